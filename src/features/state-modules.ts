@@ -1,4 +1,5 @@
 import type { StateModule } from '../state/machine/module.ts'
+import { forcedDrainsState } from './cluster/drain/state.ts'
 import { placementState } from './servers/placement/state.ts'
 import { affinityState } from './servers/routing/state.ts'
 import { registryState } from './servers/registry/state/registry.ts'
@@ -35,4 +36,5 @@ export const stateModules: readonly StateModule[] = [
   registryState,
   sessionSettingsState,
   placementState,
+  forcedDrainsState,
 ]

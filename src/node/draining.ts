@@ -1,12 +1,17 @@
 import type { NodeId } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { Draining } from '../features/cluster/drain/draining.ts'
+import { closingKey } from '../features/cluster/drain/draining-members.ts'
+import { DrainRequests } from '../features/cluster/drain/requests.ts'
+import { forcedDrainsState } from '../features/cluster/drain/state.ts'
+import { ServerDrains } from '../features/servers/placement/drains.ts'
 import type { Parts } from './parts.ts'
+import { observedNodes } from './servers.ts'
 
 /** Connects the drain lifecycle to the parts that it stops. `parts` is called only after the node has started. */
 export function wireDraining(
   base: Parts<'consensus' | 'cluster' | 'traffic' | 'drainingMembers' | 'catchUp' | 'events'>,
-  parts: () => Parts<'gateway' | 'servers' | 'selfReport' | 'toolCalls' | 'peers' | 'nodeCommands'>,
+  parts: () => Parts<'gateway' | 'servers' | 'selfReport' | 'toolCalls' | 'peers' | 'nodeCommands' | 'drains'>,
   left: () => void,
 ): Draining {
   const { node, config, traffic, cluster, catchUp, drainingMembers, events, clock, log } = base
@@ -19,6 +24,14 @@ export function wireDraining(
   }
   base.consensus.onStatus(trackLeader)
   trackLeader()
+  // A draining node asks after every call, and the answer takes a pass over all servers.
+  let known = { index: -1, untilMs: 0, isHeld: false }
+  const isHeld = (): boolean => {
+    const [index, nowMs] = [cluster.state.appliedIndex, clock.monotonic()]
+    if (index !== known.index || nowMs >= known.untilMs)
+      known = { index, untilMs: nowMs + holdCacheMs, isHeld: parts().drains.holds(node).length > 0 }
+    return known.isHeld
+  }
   return new Draining({
     node,
     limitMs: config.node.drainTimeoutMs,
@@ -26,6 +39,7 @@ export function wireDraining(
     sessions: () => parts().gateway.counters().streams,
     hasReplicasToMove: () =>
       clock.monotonic() < leaderlessSince + electionWaitMs && parts().servers.runner.hasReplicasToMove,
+    isHeld,
     wanted() {
       const drain = cluster.state.drains().get(node) ?? null
       // Leaving is irreversible, and the request may have been cancelled or completed while this node was stopped.
@@ -36,6 +50,9 @@ export function wireDraining(
     publish(how) {
       parts().selfReport.draining(how)
       events.drainingChanged(node, how)
+    },
+    publishClosing(isClosing) {
+      if (cluster.state.featureLevel >= 4) parts().peers.gossip.setState(closingKey, String(isClosing))
     },
     abandon() {
       parts().gateway.abandonSessions()
@@ -50,6 +67,28 @@ export function wireDraining(
     log,
   })
 }
+
+/** Connects the requests of operators to what the servers need of a drain. */
+export function wireDrainRequests(
+  parts: Parts<'cluster' | 'drainingMembers' | 'draining' | 'servers' | 'peers' | 'nodeCommands'>,
+): DrainRequests {
+  const { cluster, nodeCommands } = parts
+  const { registry, replicas, placement } = parts.servers
+  return new DrainRequests({
+    nodeCommands,
+    requested: () => cluster.state.drains(),
+    forced: cluster.module(forcedDrainsState),
+    servers: new ServerDrains({
+      registry,
+      replicas,
+      placement,
+      nodes: () => observedNodes(parts),
+      dataWarnings: () => Promise.resolve(new Map()),
+    }),
+  })
+}
+
+const holdCacheMs = 100
 
 /** Timeout of one leadership transfer or configuration change. A drain retries both. */
 const changeMs = 5000

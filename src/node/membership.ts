@@ -1,6 +1,7 @@
 import type { ProcessUsage } from '../features/observability/history/process-usage.ts'
 import type { Dispatch } from '../mcp/calls/dispatch.ts'
 import { startAutopilot } from './autopilot.ts'
+import { wireDrainRequests } from './draining.ts'
 import { Directory } from '../features/cluster/membership/directory.ts'
 import { NamingDifferences } from '../features/cluster/membership/naming-differences.ts'
 import { NodeCommands } from '../features/cluster/membership/node-commands.ts'
@@ -11,7 +12,9 @@ import type { MembershipParts, Parts } from './parts.ts'
 
 /** Starts the drivers that publish this node and track the other members. */
 export function wireMembership(
-  parts: Parts<'startedAt' | 'failed' | 'consensus' | 'cluster' | 'drainingMembers' | 'events' | 'servers' | 'peers'>,
+  parts: Parts<
+    'startedAt' | 'failed' | 'consensus' | 'cluster' | 'drainingMembers' | 'draining' | 'events' | 'servers' | 'peers'
+  >,
   calls: Dispatch,
   processes: Pick<ProcessUsage, 'total'>,
 ): MembershipParts {
@@ -83,5 +86,13 @@ export function wireMembership(
     changeConfiguration: (...change) => cluster.change(...change),
     clock,
   })
-  return { selfReport, namings, directory, publisher, autopilot, nodeCommands }
+  return {
+    selfReport,
+    namings,
+    directory,
+    publisher,
+    autopilot,
+    nodeCommands,
+    drains: wireDrainRequests({ ...parts, nodeCommands }),
+  }
 }

@@ -44,6 +44,7 @@ export function wireOperations(
     | 'publisher'
     | 'autopilot'
     | 'nodeCommands'
+    | 'drains'
     | 'calls'
     | 'toolCalls'
     | 'history'
@@ -91,6 +92,7 @@ function nodeStatus(
     | 'publisher'
     | 'policies'
     | 'autopilot'
+    | 'drains'
   >,
   alerts: Alerts,
 ): NodeStatus {

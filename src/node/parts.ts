@@ -19,6 +19,7 @@ import type { ClientSessions } from '../features/clients/sessions/client-session
 import type { ClusterEvents } from '../features/observability/events/cluster-events.ts'
 import type { Directory } from '../features/cluster/membership/directory.ts'
 import type { Draining } from '../features/cluster/drain/draining.ts'
+import type { DrainRequests } from '../features/cluster/drain/requests.ts'
 import type { DrainingMembers } from '../features/cluster/drain/draining-members.ts'
 import type { NamingDifferences } from '../features/cluster/membership/naming-differences.ts'
 import type { NodeCommands } from '../features/cluster/membership/node-commands.ts'
@@ -89,6 +90,7 @@ export type MembershipParts = {
   readonly publisher: Publisher
   readonly autopilot: AutopilotDriver
   readonly nodeCommands: NodeCommands
+  readonly drains: DrainRequests
 }
 
 /** Everything that a feature can be wired to. */

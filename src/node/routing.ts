@@ -3,6 +3,7 @@ import { headroomOf } from '../mcp/routing/headroom.ts'
 import { Router } from '../mcp/routing/router.ts'
 import { routingPolicies } from '../model/routing-policy.ts'
 import { gossipedAmounts } from '../features/cluster/membership/capacity.ts'
+import { drainingKey } from '../features/cluster/drain/draining-members.ts'
 import { View } from '../mcp/routing/view.ts'
 import { SubscriptionPins } from '../features/clients/sessions/subscription-pins.ts'
 import { ToolCalls } from '../features/clients/tools/tool-calls.ts'
@@ -45,6 +46,7 @@ export function wireRouting(
     state: cluster.state,
     reachable: (other) => peers.reachable(other),
     draining: (other) => (other === node ? draining.phase !== 'serving' : drainingMembers.has(other)),
+    closed: (other) => (other === node ? !draining.acceptsCalls : drainingMembers.isClosed(other)),
     servesSessions: (other) =>
       cluster.state.featureLevel >= 3 &&
       drainingMembers.servesSessions(other) &&
@@ -137,5 +139,6 @@ function wireReporting(
   catalog.onChanged(healthChanged)
   peers.onLinked(healthChanged)
   peers.gossip.onMember(healthChanged)
+  peers.gossip.onChange(({ key }) => key.startsWith(drainingKey) && healthChanged())
   return healthChanged
 }

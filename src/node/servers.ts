@@ -82,6 +82,7 @@ function startScheduler(
     replicas,
     isLinked: (other) => peers.reachable(other),
     isDraining: (other) => isDraining(parts, other),
+    isClosed: (other) => isClosed(parts, other),
     load: (other) => peers.gossip.published(other).gauges.get('cpu') ?? 0,
     deleteReplica: ({ node, generation, server }) =>
       cluster.propose({ kind: 'replica-delete', node, generation, server }, 5000),
@@ -96,26 +97,33 @@ function startScheduler(
   parts.sessions.onEnded(() => scheduler.sessionsEnded())
   consensus.onStatus(() => scheduler.observe())
   peers.onLinked(() => scheduler.observe())
-  peers.gossip.onChange(({ key }) => key === drainingKey && scheduler.observe())
+  peers.gossip.onChange(({ key }) => key.startsWith(drainingKey) && scheduler.trigger())
+}
+
+/** The members in the planner's terms, as this node sees them now. */
+export function observedNodes(
+  parts: Parts<'cluster' | 'drainingMembers' | 'draining' | 'servers' | 'peers'>,
+): PlanNode[] {
+  const { node: self, cluster, peers, servers } = parts
+  return cluster.state.members().map((member) => {
+    const { node } = member
+    const status = node !== self && !peers.reachable(node) ? 'down' : isDraining(parts, node) ? 'draining' : 'up'
+    return { ...planNode(member, servers.registry), status, isClosed: isClosed(parts, node) }
+  })
 }
 
 export function serverViewParts(
   parts: Parts<'cluster' | 'catalog' | 'drainingMembers' | 'draining' | 'servers' | 'peers' | 'calls'>,
 ): ServerViewParts {
-  const { node, cluster, catalog, peers, calls, clock } = parts
+  const { node, catalog, peers, calls, clock } = parts
   const { registry, placement, replicas } = parts.servers
   const { placements } = placement.tables
   const reachable = (other: NodeId): boolean => other === node || peers.reachable(other)
-  const nodes = (): PlanNode[] =>
-    cluster.state.members().map((member) => ({
-      ...planNode(member, registry),
-      status: !reachable(member.node) ? 'down' : isDraining(parts, member.node) ? 'draining' : 'up',
-    }))
   return {
     node,
     registry,
     replicas,
-    nodes,
+    nodes: () => observedNodes(parts),
     reachable,
     placementOf: (server) => placements.get(server),
     routingOf: (server) => calls.router.of(server).states(clock.monotonic()),
@@ -162,6 +170,10 @@ function serveOperations(
     publish: (kind, data) => events.publish(kind, data),
     metrics: parts.metrics,
   })
+}
+
+function isClosed({ node, draining, drainingMembers }: Parts<'drainingMembers' | 'draining'>, other: NodeId): boolean {
+  return other === node ? !draining.acceptsCalls : drainingMembers.isClosed(other)
 }
 
 function isDraining(

@@ -42,6 +42,10 @@ export function startWorkflowEngine(
     voters: () => consensus.status().raft?.configuration.voters ?? [],
     isReachable: (other: NodeId) => other === node || peers.reachable(other),
     isDraining: (other: NodeId) => (other === node ? draining.phase !== 'serving' : drainingMembers.has(other)),
+    refusesSteps: (other: NodeId) =>
+      other === node
+        ? draining.isStopping || !draining.acceptsCalls
+        : drainingMembers.has(other) && (!drainingMembers.servesSessions(other) || drainingMembers.isClosed(other)),
   }
   const tools = makeTools({
     ...membership,

@@ -27,7 +27,7 @@ it('follows a failover, a lost quorum, a lost connection and the recovery withou
   await expectText(stat(page, 'Leader'), survivor)
   await expectText(stat(page, 'Failure tolerance'), '0 nodes')
   await expectText(page.getByLabel(`Node ${victim.id}`), 'dead')
-  await expectText(page.getByRole('listitem').filter({ has: link(page, 'sql: healthy') }), survivor)
+  await expectText(page.getByRole('listitem').filter({ has: link(page, 'sql: ready') }), survivor)
   await expectText(card(page, 'Firing alerts'), `node_down ${victim.id}`)
   await expectAccessible(page, 'failover')
 

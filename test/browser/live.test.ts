@@ -77,7 +77,7 @@ describe('refreshes', () => {
   })
 
   it.each([
-    ['servers', '/v1/servers', 'sql healthy'],
+    ['servers', '/v1/servers', 'sql ready'],
     ['overview', '/v1/servers', /Servers up \d/],
     ['overview', '/v1/alerts', /No alerts firing|Firing alerts/],
     ['servers/sql', '/v1/routing/servers/sql', 'Balancing'],

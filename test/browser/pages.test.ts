@@ -162,7 +162,7 @@ describe('servers', () => {
     await dialog.getByLabel('Command').fill(files.command)
     await dialog.getByLabel('Arguments').fill(['--require', banner, ...files.args].join('\n'))
     await button(dialog, 'Add server').click()
-    await expectText(card(page, 'Replicas'), /n1 healthy closed/)
+    await expectText(card(page, 'Replicas'), /n1 ready closed/)
     await expectText(card(page, 'Logs'), markup)
     await expectAccessible(page, 'server')
     const [, pid] = /started (\d+)/.exec(await card(page, 'Logs').innerText())
@@ -171,7 +171,7 @@ describe('servers', () => {
     await act(page, 'Disable')
     await expectText(card(page, 'Replicas'), 'No replicas')
     await act(page, 'Enable')
-    await expectText(card(page, 'Replicas'), /n1 healthy/)
+    await expectText(card(page, 'Replicas'), /n1 ready/)
     await act(page, 'Remove')
     await expectText(page.locator('main'), '2 servers')
   })
@@ -240,7 +240,7 @@ describe('every page', () => {
     ['overview', /Servers up 2 \/ 2/],
     ['nodes', 'n1 alive leader'],
     ['nodes/n1', /Resident.*MiB.*sql/],
-    ['servers', /sql healthy 1 \/ 1/],
+    ['servers', /sql ready 1 \/ 1/],
     ['tools', 'sql__query'],
     ['workflows', 'Counts orders'],
     ['runs?status=queued', 'No run matches'],

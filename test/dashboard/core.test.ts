@@ -109,8 +109,9 @@ describe('summaries', () => {
   })
 
   it('calls a server degraded if a replica is missing or its breaker is open', () => {
-    const up = { status: 'ready', health: 'healthy', breaker: 'closed' }
-    expect(serverState({ ...up, replicas: [up] })).toBe('healthy')
+    const up = { status: 'ready', health: 'healthy', breaker: 'closed', isServing: true }
+    expect(serverState({ ...up, replicas: [up] })).toBe('ready')
+    expect(serverState({ ...up, isServing: false, health: 'disconnected', replicas: [] })).toBe('unavailable')
     expect(serverState({ ...up, replicas: [up], desiredReplicas: 2 })).toBe('degraded')
     expect(serverState({ ...up, replicas: [up, { ...up, breaker: 'open' }] })).toBe('degraded')
   })

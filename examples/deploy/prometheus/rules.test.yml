@@ -15,12 +15,12 @@ tests:
         values: 1+0x30
       - series: quorate_disk_free_bytes{job="quorate",instance="n1"}
         values: 1000-10x30
-      - series: quorate_calls_total{job="quorate",instance="n1",server="sql",outcome="unknown"}
+      - series: quorate_calls_total{job="quorate",instance="n1",server="sql",outcome="rejected"}
         values: 0+10x30
       - series: quorate_calls_total{job="quorate",instance="n1",server="sql",outcome="result"}
         values: 0+90x30
-      - series: quorate_alerts_firing{job="quorate",instance="n1",rule="server_down"}
-        values: 1+0x30
+      - series: quorate_server_serving{job="quorate",instance="n1",server="sql"}
+        values: 0+0x30
       - series: quorate_alerts_firing{job="quorate",instance="n1",rule="run_stuck"}
         values: 1+0x30
       - series: quorate_alert_notifications_total{job="quorate",instance="n1",result="failed"}
@@ -29,6 +29,13 @@ tests:
         values: 0+0x5 1+0x24
       - series: quorate_tls_certificate_expiry_timestamp_seconds{job="quorate",instance="n1"}
         values: 86400+0x30
+    alert_rule_test:
+      - alertname: QuorateServerDown
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: quorate, server: sql, severity: critical }
+            exp_annotations:
+              summary: Server sql has no healthy replica; run quorate server show sql
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 20m
@@ -62,8 +69,8 @@ tests:
         values: 0+1x30
       - series: quorate_calls_total{job="quorate",instance="n1",server="sql",outcome="result"}
         values: 0+99x30
-      - series: quorate_alerts_firing{job="quorate",instance="n1",rule="server_down"}
-        values: 0+0x30
+      - series: quorate_server_serving{job="quorate",instance="n1",server="sql"}
+        values: 1+0x30
       - series: quorate_alerts_firing{job="quorate",instance="n1",rule="run_stuck"}
         values: 0+0x30
       - series: quorate_alert_notifications_total{job="quorate",instance="n1",result="failed"}

@@ -39,19 +39,21 @@ groups:
 
       - alert: QuorateCallsFailing
         expr: >-
-          sum by (job, server) (rate(quorate_calls_total{outcome=~"not-sent|unknown"}[5m]))
+          sum by (job, server) (rate(quorate_calls_total{outcome=~"not-sent|rejected|unknown"}[5m]))
           / sum by (job, server) (rate(quorate_calls_total[5m])) > 0.05
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'Over 5% of the calls to {{ $labels.server }} get no response'
+          summary: 'Over 5% of the calls to {{ $labels.server }} are refused or get no response'
 
       - alert: QuorateServerDown
-        expr: max by (job) (quorate_alerts_firing{rule="server_down"}) > 0
+        expr: >-
+          max by (job, server) (quorate_server_serving) == 0
+          or max by (job, server) (quorate_replica_healthy) == 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: 'A server has no healthy replica; run quorate alert list'
+          summary: 'Server {{ $labels.server }} has no healthy replica; run quorate server show {{ $labels.server }}'
 
       - alert: QuorateWarning
         expr: max by (job, rule) (quorate_alerts_firing{rule=~"high_latency|resource_exhaustion|run_stuck|run_failed|compensation_failed|volume_full"}) > 0

@@ -2,7 +2,7 @@
 import type { ApiClient } from '../../api/client/client.ts'
 import type { Config } from '../../config/schema.ts'
 import { allServersOf, upstreamServersOf } from '../../config/servers.ts'
-import { acceptsCalls, serverList, serverLogs, type ServerView } from '../../features/servers/registry/operations.ts'
+import { serverList, serverLogs, serves, type ServerView } from '../../features/servers/registry/operations.ts'
 import { describeError, OperatingError } from '../../model/operating-error.ts'
 import { pause } from '../../std/pause.ts'
 import type { DevProcess } from './dev-process.ts'
@@ -45,7 +45,7 @@ export async function reportServers(cluster: DevCluster): Promise<void> {
           )
         }
         pending.delete(server.name)
-        if (acceptsCalls(server.status)) ready += 1
+        if (serves(server)) ready += 1
         await reportFailure(cluster, server)
       }
     } catch (error) {

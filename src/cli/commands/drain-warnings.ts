@@ -1,6 +1,6 @@
-/** Warns about what draining a node will cost. */
+/** Warns about what draining a node will cost, when the queried node (up to 0.3.0) returns no plan. */
 import type { ApiClient } from '../../api/client/client.ts'
-import { acceptsCalls, serverList, serverShow } from '../../features/servers/registry/operations.ts'
+import { serves, serverList, serverShow } from '../../features/servers/registry/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { warn, type Terminal } from '../printers/terminal.ts'
 
@@ -10,7 +10,7 @@ const serversCheckedMax = 50
 export async function warnOfOnlyReplicas(terminal: Terminal, client: ApiClient, node: string): Promise<void> {
   try {
     const alone = (await client.call(serverList, {})).servers.filter(({ replicas }) => {
-      const serving = replicas.filter(({ status }) => acceptsCalls(status))
+      const serving = replicas.filter(serves)
       return serving.length === 1 && serving[0]?.node === node
     })
     for (const { name, replicas, desiredReplicas } of alone.slice(0, serversCheckedMax)) {

@@ -1,5 +1,5 @@
 /** `quorate node drain|leave|remove`. Each waits for completion, reports the result and suggests the next command. */
-import type { Command } from 'commander'
+import { Option, type Command } from 'commander'
 import { pause } from '../../std/pause.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { ApiClient } from '../../api/client/client.ts'
@@ -12,25 +12,36 @@ import {
   raftStatus,
 } from '../../features/cluster/membership/operations.ts'
 import { clusterStatus } from '../../features/observability/status/operations.ts'
+import type { View } from '../../operations/operation.ts'
 import type { MemberView } from '../../features/cluster/membership/schemas.ts'
 import { fieldText, objectOf } from '../client.ts'
 import { onward, talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
 import type { ExitCode } from '../exit-codes.ts'
 import { printJson } from '../printers/printers.ts'
-import { say } from '../printers/terminal.ts'
+import { oneLine, say, type Terminal } from '../printers/terminal.ts'
+import { announceDrainPlan, printDrainPlan } from '../printers/drain-plan.ts'
 import { warnOfOnlyReplicas } from './drain-warnings.ts'
 
-type DrainOptions = NodeOptions & { readonly cancel?: boolean; readonly wait?: boolean }
+type LeaveOptions = NodeOptions & { readonly dryRun?: boolean; readonly force?: boolean }
+type DrainOptions = LeaveOptions & { readonly cancel?: boolean; readonly wait?: boolean }
 type RemoveOptions = NodeOptions & { readonly force?: boolean }
+
+const dryRunHelp = 'only show which servers would move, become unavailable or lose data'
+const forceHelp = 'finish at node.drainTimeoutMs, even if a server then has no replica'
 
 export function addNodeLifecycle(node: Command, context: CommandContext): void {
   talksToNode(node.command('drain <id>').description('stop sending new work to a node and let its calls finish'))
-    .option('--cancel', 'cancel the drain and return the node to service')
+    .option('--dry-run', dryRunHelp)
+    .option('--force', forceHelp)
+    .addOption(new Option('--cancel', 'cancel the drain and return the node to service').conflicts(['dryRun', 'force']))
     .option('--no-wait', 'do not wait for the drain to finish')
     .action((id: string, options: DrainOptions) => context.run(() => drain(context, id, options)))
   talksToNode(
     node.command('leave [id]').description('drain a node, remove it and stop it (default: the node at --url)'),
-  ).action((id: string | undefined, options: NodeOptions) => context.run(() => leave(context, id, options)))
+  )
+    .option('--dry-run', dryRunHelp)
+    .option('--force', forceHelp)
+    .action((id: string | undefined, options: LeaveOptions) => context.run(() => leave(context, id, options)))
   talksToNode(node.command('remove <id>').description('remove a permanently failed node'))
     .option('--force', 'remove the node even if it may be alive')
     .action((id: string, options: RemoveOptions) => context.run(() => remove(context, id, options)))
@@ -40,8 +51,10 @@ function drain(context: CommandContext, id: string, options: DrainOptions): Prom
   const { terminal } = context
   return withClient(context, options, async (client) => {
     const isCancelled = options.cancel === true
-    if (!isCancelled) await warnOfOnlyReplicas(terminal, client, id)
-    const body = await client.call(isCancelled ? nodeUndrain : nodeDrain, { id })
+    if (options.dryRun === true) return printPlan(terminal, await client.call(nodeDrain, { id, dryRun: true }), options)
+    const body = isCancelled
+      ? await client.call(nodeUndrain, { id })
+      : await withPlan(terminal, client, id, client.call(nodeDrain, { id, force: options.force }))
     const again = onward(terminal, options, `node drain ${id} --cancel`)
     const isAwaited = options.wait !== false
     if (isCancelled) {
@@ -50,17 +63,42 @@ function drain(context: CommandContext, id: string, options: DrainOptions): Prom
     }
     if (!isAwaited) return tell(context, { options, body, text: `${id} is draining; to cancel: ${again}` })
     say(terminal, `${id} is draining; waiting for calls in flight`)
-    const request = new DrainRequest({ id, what: 'drain', next: (words) => onward(terminal, options, words) })
+    const progress = new DrainRequest({
+      id,
+      what: 'drain',
+      terminal,
+      next: (words) => onward(terminal, options, words),
+    })
     await until(context, client, (members) => {
       const member = members.find((each) => each.id === id)
       if (member === undefined || member.status === 'left') throw refused(`${id} stopped before the drain finished`)
-      request.check(member)
+      progress.check(member)
       return member.draining === 'drained'
     })
     const text = `${id} is drained and stays drained across restarts; next: stop or upgrade it, or ${again}`
     return tell(context, { options, body, text })
   })
 }
+
+function printPlan(terminal: Terminal, plan: PlannedDrain, options: NodeOptions): void {
+  if (options.json === true) printJson(terminal, plan)
+  else printDrainPlan(terminal, plan.id, plan)
+}
+
+/** Shows the plan that the request returns. A node up to 0.3.0 returns none. */
+async function withPlan(
+  terminal: Terminal,
+  client: ApiClient,
+  id: string,
+  sent: Promise<PlannedDrain>,
+): Promise<PlannedDrain> {
+  const body = await sent
+  if (Array.isArray(body.moves)) announceDrainPlan(terminal, body)
+  else await warnOfOnlyReplicas(terminal, client, id)
+  return body
+}
+
+type PlannedDrain = View<typeof nodeDrain.output>
 
 /** Returns the message to print. A node that is down serves again when it is started. */
 async function servesAgain(context: CommandContext, client: ApiClient, id: string): Promise<string> {
@@ -82,7 +120,7 @@ async function servesAgain(context: CommandContext, client: ApiClient, id: strin
 }
 
 /** If the CLI is connected to the leaving node, another node confirms that it has left. */
-function leave(context: CommandContext, given: string | undefined, options: NodeOptions): Promise<ExitCode> {
+function leave(context: CommandContext, given: string | undefined, options: LeaveOptions): Promise<ExitCode> {
   const { terminal } = context
   return withClient(context, options, async (client) => {
     if (given === undefined && client.hasSeveralUrls)
@@ -93,16 +131,21 @@ function leave(context: CommandContext, given: string | undefined, options: Node
     const { node: asked } = await client.call(clusterStatus, {})
     const id = given ?? asked
     const before = (await client.call(nodeList, {})).members
-    await warnOfOnlyReplicas(terminal, client, id)
-    const body = await client.call(nodeLeave, { id })
+    if (options.dryRun === true) return printPlan(terminal, await client.call(nodeLeave, { id, dryRun: true }), options)
+    const body = await withPlan(terminal, client, id, client.call(nodeLeave, { id, force: options.force }))
     say(terminal, `${id} is draining and will leave when its calls finish`)
     const others = before.filter((each) => each.id !== id && each.status === 'alive')
     const witness = asked === id ? witnessOf(client, others) : client
-    const request = new DrainRequest({ id, what: 'leave', next: (words) => onward(terminal, witness, words) })
+    const progress = new DrainRequest({
+      id,
+      what: 'leave',
+      terminal,
+      next: (words) => onward(terminal, witness, words),
+    })
     try {
       await until(context, witness, (members) => {
         const member = countedOf(members, id)
-        if (member !== undefined) request.check(member)
+        if (member !== undefined) progress.check(member)
         return member === undefined
       })
       const rest = await restOf(witness)
@@ -145,9 +188,14 @@ async function restOf(client: ApiClient): Promise<string> {
   return ids.length === 1 ? `${ids.join()} is the only voter now` : `the voters are ${ids.join(', ')} now`
 }
 
-/** Follows a drain or leave request. It fails if the node dies, the request is cancelled, or the node never sees it. */
+/**
+ * Follows a drain or leave request. It fails if the node dies, the request is cancelled, the node never sees it, or a server
+ * cannot move.
+ */
 class DrainRequest {
   readonly #options: DrainRequestOptions
+  readonly #reported = new Set<string>()
+  #stuckSinceMs: number | null = null
   #wasSeen = false
   #acknowledgedAtMs = performance.now()
 
@@ -168,16 +216,36 @@ class DrainRequest {
       const back = next(`node drain ${id} --cancel`)
       throw refused(`${id} has not received the request to ${what}: ${unheard}; to cancel: ${back}`)
     }
+    this.#followServers(member.drainWaitsFor ?? [])
+  }
+
+  #followServers(holds: NonNullable<MemberView['drainWaitsFor']>): void {
+    const { id, what, next, terminal } = this.#options
+    const lineOf = ({ server, reason }: (typeof holds)[number]): string => oneLine(`server ${server}: ${reason}`)
+    for (const line of holds.filter(({ isStuck }) => !isStuck).map(lineOf)) {
+      if (!this.#reported.has(line)) say(terminal, line)
+      this.#reported.add(line)
+    }
+    // The other moves end first, so that the error names every server that has failed.
+    const isStuck = holds.length > 0 && holds.every((hold) => hold.isStuck)
+    this.#stuckSinceMs = isStuck ? (this.#stuckSinceMs ?? performance.now()) : null
+    if (this.#stuckSinceMs === null || performance.now() - this.#stuckSinceMs < stuckMsMin) return
+    const again = next(`node ${what} ${id}`)
+    const ways = `to try again: ${again}; to finish anyway: ${next(`node ${what} ${id} --force`)}; to cancel: ${next(`node drain ${id} --cancel`)}`
+    throw refused(`${id} cannot finish its ${what}, and keeps serving: ${holds.map(lineOf).join('; ')}; ${ways}`)
   }
 }
 
 type DrainRequestOptions = {
   readonly id: string
   readonly what: 'drain' | 'leave'
+  readonly terminal: Terminal
   /** Builds a suggested command from its arguments. */
   readonly next: (words: string) => string
 }
 
+/** A hold looks stuck for a moment between two steps of the planner, or while a peer link is reopened. */
+const stuckMsMin = 2000
 const unacknowledgedMsMax = 10_000
 const unheard = 'the request is still pending; run "quorate status" on that node to find the cause, such as a full disk'
 

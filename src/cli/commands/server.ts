@@ -4,7 +4,7 @@ import type { ApiClient } from '../../api/client/client.ts'
 import type { View } from '../../operations/operation.ts'
 import { serverHeadroom } from '../../features/servers/placement/operations.ts'
 import {
-  acceptsCalls,
+  serves,
   isSettled,
   serverAdd,
   serverRemove,
@@ -208,7 +208,7 @@ async function awaitStart(
   if (options.json) printJson(terminal, server)
   else printServers(terminal, [server])
   for (const warning of warningsOf(server)) if (!changed.warnings.includes(warning)) warn(terminal, warning)
-  if (acceptsCalls(server.status)) return
+  if (serves(server)) return
   const message = `server ${name} is ${state}, but its status is ${server.status}; see: ${onward(terminal, options, `server show ${name}`)}`
   if (server.status === 'failed') throw new OperatingError('server-failed', message)
   warn(terminal, message)

@@ -1,7 +1,7 @@
 /** Prints servers. The list and `show` read loosely, because an older node's answer lacks the newer fields. */
 import type { View } from '../../operations/operation.ts'
 import type { serverHeadroom } from '../../features/servers/placement/operations.ts'
-import { acceptsCalls, type LogLine, type serverMatrix } from '../../features/servers/registry/operations.ts'
+import { serves, type LogLine, type serverMatrix } from '../../features/servers/registry/operations.ts'
 import { isObject } from '../../std/is-object.ts'
 import { fieldText, listOf, objectOf } from '../client.ts'
 import { printPairs, printRows, timeText, type Column } from './printers.ts'
@@ -24,6 +24,7 @@ export function printServers(terminal: Terminal, servers: readonly Row[]): void 
 export function printServer(terminal: Terminal, server: Row): void {
   const fields = ['name', 'status', 'health', 'source', 'tools', 'resources', 'prompts']
   printPairs(terminal, [
+    ...flatten('problem', typeof server['problem'] === 'string' ? oneLine(server['problem']) : null),
     ...fields.map((field): Pair => [field, fieldText(server, field)]),
     ...flatten('version', server['version']),
     ...rolloutPairs(objectOf(server['rollout'])),
@@ -136,7 +137,7 @@ export const serverColumns: readonly Column<Row>[] = [
     text: (row) =>
       [
         ...listOf(row, 'replicas')
-          .filter((replica) => !acceptsCalls(replica['status']) || Boolean(replica['reason']))
+          .filter((replica) => !serves(replica) || Boolean(replica['reason']))
           .map((replica) => `${fieldText(replica, 'node')}: ${fieldText(replica, 'reason')}`),
         ...pendingText(row),
         ...(objectOf(row['rollout'])['status'] === 'paused' ? ['its rollout is paused'] : []),

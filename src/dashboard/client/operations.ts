@@ -47,6 +47,7 @@ function route<Declaration>(method: string, path: string, locations?: Locations)
   return { method, path, ...locations }
 }
 
+const drainRequest = { query: ['dryRun', 'force'] }
 const serverChange = { query: ['dryRun', 'ifRevision'] }
 
 export const operations = {
@@ -86,8 +87,8 @@ export const operations = {
   'login.finish': route<typeof signIn.loginFinish>('PUT', '/v1/login'),
   'login.refresh': route<typeof signIn.loginRefresh>('POST', '/v1/login/refresh'),
   'login.show': route<typeof signIn.loginShow>('GET', '/v1/login'),
-  'node.drain': route<typeof membership.nodeDrain>('POST', '/v1/nodes/{id}/drain'),
-  'node.leave': route<typeof membership.nodeLeave>('POST', '/v1/nodes/{id}/leave'),
+  'node.drain': route<typeof membership.nodeDrain>('POST', '/v1/nodes/{id}/drain', drainRequest),
+  'node.leave': route<typeof membership.nodeLeave>('POST', '/v1/nodes/{id}/leave', drainRequest),
   'node.remove': route<typeof membership.nodeRemove>('DELETE', '/v1/nodes/{id}'),
   'node.logs': route<typeof logs.nodeLogs>('GET', '/v1/nodes/{id}/logs'),
   'node.undrain': route<typeof membership.nodeUndrain>('DELETE', '/v1/nodes/{id}/drain'),

@@ -27,6 +27,7 @@ const statesByTone: readonly (readonly [Tone, readonly string[]])[] = [
       'rolled-back',
       'rate-limited',
       'unreachable',
+      'unavailable',
     ],
   ],
   [

@@ -12,12 +12,12 @@ export type Concern = {
 }
 
 export function serverConcerns(servers: readonly Server[]): Concern[] {
-  return servers.flatMap(({ name, status, rollout, pending, replicas }): Concern[] => {
+  return servers.flatMap(({ name, status, problem, rollout, pending, replicas }): Concern[] => {
     const concern = (state: string, message: string): Concern[] => [
       { state, subject: name, message, target: ['servers', name] },
     ]
     const failed = replicas.filter((replica) => replica.status === 'failed')
-    if (status === 'failed') return concern('failed', failed[0]?.reason ?? 'The server does not run')
+    if (status === 'failed') return concern('failed', problem ?? 'The server does not run')
     if (rollout.status === 'paused') return concern('paused', `An update failed and is paused: ${rollout.reason}`)
     if (pending?.blocked)
       return concern('degraded', `${plural(pending.count, 'replica')} cannot start: ${pending.reason}`)

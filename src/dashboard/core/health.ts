@@ -5,14 +5,16 @@ import type { Member, Server, Status } from '../client/operations.ts'
 export function quorumOf({ members, leader, autopilot }: Status): {
   voters: number
   alive: number
+  drained: number
   needed: number
   tolerance: number | null
 } {
   const voters = members.filter(({ raft }) => raft === 'leader' || raft === 'voter')
   const alive = voters.filter(({ status }) => status === 'alive').length
+  const drained = voters.filter(({ status, draining }) => status === 'alive' && draining !== 'no').length
   const needed = Math.floor(voters.length / 2) + 1
   const tolerance = Math.max(0, Math.min(alive - needed, autopilot?.failureTolerance ?? Infinity))
-  return { voters: voters.length, alive, needed, tolerance: leader === null ? null : tolerance }
+  return { voters: voters.length, alive, drained, needed, tolerance: leader === null ? null : tolerance }
 }
 
 export function memberState({ status, draining }: Member): string {
@@ -20,12 +22,15 @@ export function memberState({ status, draining }: Member): string {
   return draining === 'drained' ? 'drained' : 'draining'
 }
 
-export function replicaState({ status, health }: Pick<Server, 'status' | 'health'>): string {
-  return status === 'ready' && health !== 'unknown' ? health : status
+/** The status that the CLI prints too, unless a running process is of no use. */
+export function replicaState({ status, health, isServing }: Pick<Server, 'status' | 'health' | 'isServing'>): string {
+  if (status !== 'ready' && status !== 'sleeping') return status
+  if (health === 'unhealthy') return health
+  return isServing ? status : 'unavailable'
 }
 
-export function isServing(replica: Pick<Server, 'status' | 'health'>): boolean {
-  return ['healthy', 'ready', 'sleeping'].includes(replicaState(replica))
+export function isServing(subject: Pick<Server, 'isServing'>): boolean {
+  return subject.isServing
 }
 
 export function wantedReplicas({ desiredReplicas, replicas, disabled }: Server): number {
@@ -34,6 +39,6 @@ export function wantedReplicas({ desiredReplicas, replicas, disabled }: Server):
 
 export function serverState(server: Server): string {
   if (server.disabled) return 'disabled'
-  const usable = server.replicas.filter((replica) => isServing(replica) && replica.breaker === 'closed')
-  return isServing(server) && usable.length < wantedReplicas(server) ? 'degraded' : replicaState(server)
+  const usable = server.replicas.filter(({ health, breaker }) => health === 'healthy' && breaker === 'closed')
+  return server.health === 'healthy' && usable.length < wantedReplicas(server) ? 'degraded' : replicaState(server)
 }

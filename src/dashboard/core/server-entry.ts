@@ -9,6 +9,7 @@ export function serverEntryOf({
   args,
   env,
   replicas,
+  volume,
 }: Readonly<Record<string, string | undefined>>): JsonObject {
   if (json !== undefined) {
     const entry = parseField('The entry', json)
@@ -20,7 +21,13 @@ export function serverEntryOf({
   // Copies of a stdio server do not share their state, so a command gets one unless the form asks for more.
   const placement = placementOf(replicas?.trim() || (url === undefined ? '1' : 'all'))
   if (url !== undefined) return { url: url.trim(), headers: pairsOf('Headers', ':', headers), placement }
-  return { command: command?.trim(), args: linesOf(args), env: pairsOf('Environment', '=', env), placement }
+  return {
+    command: command?.trim(),
+    args: linesOf(args),
+    env: pairsOf('Environment', '=', env),
+    placement,
+    ...(volume && { volume: true }),
+  }
 }
 
 export function placementOf(replicas: string): JsonObject | undefined {

@@ -4,12 +4,14 @@ import { download } from '../client/api.ts'
 import type { Member, Status } from '../client/operations.ts'
 import { link } from '../client/router.ts'
 import { ActionButton, Dialog, DialogButton, toast } from '../components/forms.tsx'
+import { DrainButton } from './node-drain.tsx'
 
 type Props = { member: Member; status: Status }
 
 export function NodeActions({ member, status }: Props): VNode {
   const { id, raft, draining } = member
   const target = { subject: id, input: () => ({ id }) }
+  const isStuck = member.drainWaitsFor?.some((hold) => hold.isStuck) === true
   const isGone = member.status === 'dead' || member.status === 'left'
   return (
     <>
@@ -24,10 +26,10 @@ export function NodeActions({ member, status }: Props): VNode {
           Changes pause for a moment while {id} takes over. Calls are not affected.
         </ActionButton>
       )}
-      {draining === 'no' && !isGone && (
-        <ActionButton {...target} operation="node.drain" label="Drain" variant="danger" done="Drain requested">
-          The node refuses new work and finishes the work in flight. Placed replicas move to other nodes.
-        </ActionButton>
+      {(draining === 'no' || isStuck) && !isGone && (
+        <DrainButton id={id} operation="node.drain" label={isStuck ? 'Drain again' : 'Drain'} done="Drain requested">
+          The node refuses new work and finishes the work in flight. A replica serves until its replacement does.
+        </DrainButton>
       )}
       {draining !== 'no' && (
         <ActionButton {...target} operation="node.undrain" label="Undrain" done="Drain cancelled">
@@ -45,10 +47,10 @@ function RemoveNode({ member: { id, status: liveness, raft }, status }: Props): 
   if (liveness === 'left' && raft === 'none') return null
   if (liveness === 'alive' || liveness === 'suspect')
     return (
-      <ActionButton {...shared} key="leave" operation="node.leave" done={`${id} is leaving`}>
+      <DrainButton key="leave" id={id} label="Remove" operation="node.leave" done={`${id} is leaving`}>
         The node drains, leaves the cluster and stops. To return, it needs a join token and an empty data directory.
         {id === status.node && ' This page is served by that node, and will lose its connection.'}
-      </ActionButton>
+      </DrainButton>
     )
   return (
     <ActionButton

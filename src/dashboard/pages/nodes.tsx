@@ -12,6 +12,7 @@ import { useQuery } from '../client/query.ts'
 import { link } from '../client/router.ts'
 import { may } from '../client/session.ts'
 import { DownloadBackup, NodeActions } from './node-actions.tsx'
+import { DrainNotices } from './node-drain.tsx'
 import { ServerTable } from './servers/list.tsx'
 import { NodeLogs } from './calls/node-logs.tsx'
 
@@ -82,6 +83,7 @@ export function NodePage({ id }: { id: string }): VNode {
       }
       actions={status.data && <NodeActions member={member} status={status.data} />}
     >
+      <DrainNotices member={member} />
       {member.disagrees && <Notice tone="warn">{member.disagrees}</Notice>}
       <div class="card padded">
         <Facts

@@ -1,6 +1,6 @@
 import type { NodeId, ServerName } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import type { Replica } from '../../model/replica.ts'
+import { refusalOf, type Replica } from '../../model/replica.ts'
 import { SequenceHash } from '../../std/hash.ts'
 import type { Target } from './pool.ts'
 import type { View } from './view.ts'
@@ -28,7 +28,7 @@ export function preferredNode<T extends { readonly node: NodeId }>(
 
 /** The node that should hold a session's subscriptions. */
 export function homeOf(view: View, server: ServerName, affinity: Affinity): NodeId | undefined {
-  const ready = view.replicasOf(server).filter(({ node, status }) => status === 'ready' && view.canReach(node))
+  const ready = view.replicasOf(server).filter((replica) => view.accepts(replica))
   return preferredNode(ready, affinity, ({ node }) => (view.avoids(server, node, affinity.pin) ? 1 : 0))?.node
 }
 
@@ -46,9 +46,11 @@ export function noReplicaError(view: View, server: ServerName, replicas: readonl
   if (replicas.length === 0)
     return new OperatingError('server-unavailable', `server ${server} is unknown or is not running on any node`)
   const causes = replicas.map(({ node, status, reason }) =>
-    status === 'ready'
-      ? `node ${node} is unreachable from node ${view.self}`
-      : `${status} on node ${node}${reason === '' ? '' : ` (${reason})`}`,
+    status !== 'ready'
+      ? `${status} on node ${node}${reason === '' ? '' : ` (${reason})`}`
+      : view.canReach(node)
+        ? `on node ${node}, ${refusalOf({ status, reason }, view.conditionOf(node))}`
+        : `node ${node} is unreachable from node ${view.self}`,
   )
   const message = `server ${server} has no available replica: ${causes.join('; ')}`
   return new OperatingError('server-unavailable', message, { retry: 'after' })

@@ -2,7 +2,7 @@ import type { Affinity as AffinityMode, BalancingStrategy } from '../../model/co
 import type { NodeId, ServerName } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Amounts, RoutingPolicy } from '../../model/routing-policy.ts'
-import type { Replica } from '../../model/replica.ts'
+import { acceptsCalls, refusalOf, type Replica } from '../../model/replica.ts'
 import type { Random } from '../../std/random.ts'
 import type { BreakerState } from './breaker.ts'
 import { breakerOpenError, noReplicaError, preferredNode, type Affinity } from './choose.ts'
@@ -70,6 +70,8 @@ export type RouteHints = { readonly prefer: NodeId | undefined; readonly strateg
 
 export type ReplicaState = {
   readonly node: NodeId
+  /** Whether this node would send the replica a call now, and the replica would accept it. */
+  readonly isServing: boolean
   readonly health: Health
   readonly reason: string
   readonly breaker: BreakerState
@@ -150,6 +152,7 @@ export class ServerRoute {
     const { view } = this.#options
     let ready = this.#ready()
     if (ready.length === 0) this.#downSinceMs ??= nowMs
+    if (only !== null || (ready.length === 0 && !view.isStarting(this.#server))) ready = this.#readyOrClosed()
     if (demand !== null) ready = ready.filter(({ node }) => this.#shortfall(demand, node) === null)
     if (ready.length === 0 || (only !== null && !ready.some(({ node }) => node === only))) return this.#refusal(request)
 
@@ -178,17 +181,20 @@ export class ServerRoute {
   }
 
   targetOn(node: NodeId): NodeTarget | undefined {
-    return this.#ready().find((target) => target.node === node)
+    this.#ready()
+    return this.#readyOrClosed().find((target) => target.node === node)
   }
 
   states(nowMs: number): readonly ReplicaState[] {
-    this.#ready()
+    // This readmits the replicas that the next call would.
+    this.pool.admitted(this.#ready(), this.policy.circuitBreaker, nowMs)
     return this.#targets.map(({ node, replica, breaker, active, attempts, latencyMs }) => {
       const state = breaker.state(nowMs)
-      const health = this.#options.view.canReach(node) ? healthOf(replica, state) : 'disconnected'
-      const observed = health === 'disconnected' ? 'its node is unreachable' : 'its circuit breaker is open'
-      const reason = health === 'healthy' ? '' : replica.reason || observed
-      return { node, health, reason, breaker: state, active, attempts, latencyMs }
+      const condition = this.#options.view.conditionOf(node)
+      const refusal = refusalOf(replica, condition) ?? (state === 'open' ? 'its circuit breaker is open' : null)
+      const health = condition === 'unreachable' || condition === 'closed' ? 'disconnected' : healthOf(replica, state)
+      const reason = condition === 'closed' ? (refusal ?? '') : replica.reason || (refusal ?? '')
+      return { node, isServing: refusal === null, health, reason, breaker: state, active, attempts, latencyMs }
     })
   }
 
@@ -209,9 +215,17 @@ export class ServerRoute {
       this.#replicas = replicas
       this.#targets = replicas.map((replica) => this.#follow(replica))
     }
-    const ready = this.#targets.filter(({ node, replica }) => replica.status === 'ready' && view.canReach(node))
+    const ready = this.#targets.filter(({ replica }) => view.accepts(replica))
     if (ready.length > 0) this.#downSinceMs = null
     return ready
+  }
+
+  /** For a call with no alternative. Gossip may lag behind a cancelled drain, so the node itself decides. */
+  #readyOrClosed(): readonly NodeTarget[] {
+    const { view } = this.#options
+    return this.#targets.filter(({ node, replica }) =>
+      acceptsCalls(replica, view.canReach(node) ? 'serving' : 'unreachable'),
+    )
   }
 
   #follow(replica: Replica): NodeTarget {

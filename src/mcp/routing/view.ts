@@ -1,5 +1,5 @@
 import type { Member } from '../../model/member.ts'
-import { isSleeping, type Replica } from '../../model/replica.ts'
+import { acceptsCalls, isSleeping, type NodeCondition, type Replica } from '../../model/replica.ts'
 import type { NodeId, ServerName } from '../../model/ids.ts'
 
 /**
@@ -13,6 +13,8 @@ export type ViewOptions = {
   reachable(node: NodeId): boolean
   /** Whether calls should avoid the node if possible. */
   draining(node: NodeId): boolean
+  /** Whether a draining node has stopped accepting calls. */
+  readonly closed?: (node: NodeId) => boolean
   /** Whether a draining node still serves the sessions that are pinned to it. */
   readonly servesSessions?: (node: NodeId) => boolean
   /** Whether the replica is being moved or removed, and only finishes its sessions. */
@@ -30,6 +32,7 @@ export class View {
   readonly #draining: (node: NodeId) => boolean
   readonly #liveness: ViewOptions['liveness']
   readonly #servesSessions: ViewOptions['servesSessions']
+  readonly #closed: ViewOptions['closed']
   readonly #leaving: ViewOptions['leaving']
   #version = -1
   #replicas: ReadonlyMap<ServerName, readonly Replica[]> = new Map()
@@ -38,6 +41,7 @@ export class View {
     this.self = options.self
     this.#state = options.state
     this.#servesSessions = options.servesSessions
+    this.#closed = options.closed
     this.#leaving = options.leaving
     this.#reachable = (node) => options.reachable(node)
     this.#draining = (node) => options.draining(node)
@@ -55,10 +59,21 @@ export class View {
     return this.#replicas.get(server) ?? []
   }
 
-  /** Whether a reachable node is starting a replica, or has restarted and is about to. */
+  conditionOf(node: NodeId): NodeCondition {
+    if (!this.canReach(node)) return 'unreachable'
+    if (!this.#draining(node)) return 'serving'
+    return this.#closed?.(node) === true ? 'closed' : 'draining'
+  }
+
+  accepts(replica: Replica): boolean {
+    return acceptsCalls(replica, this.conditionOf(replica.node))
+  }
+
+  /** Whether a node that accepts calls is starting a replica, or has restarted and is about to. */
   isStarting(server: ServerName): boolean {
     return this.replicasOf(server).some(
-      ({ node, status, reason }) => (status === 'starting' || reason === unreported.reason) && this.canReach(node),
+      ({ node, status, reason }) =>
+        (status === 'starting' || reason === unreported.reason) && acceptsCalls(started, this.conditionOf(node)),
     )
   }
 
@@ -82,11 +97,12 @@ export class View {
    */
   awayOf(server: ServerName, node: NodeId): Liveness | null {
     if (this.canReach(node) || this.isDraining(node)) return null
-    const runs = this.replicasOf(server).some((replica) => replica.node === node && replica.status === 'ready')
+    const runs = this.replicasOf(server).some((replica) => replica.node === node && acceptsCalls(replica, 'serving'))
     return runs ? this.#liveness(node) : null
   }
 }
 
+const started = { status: 'ready', reason: '' } as const
 const unreported = { status: 'failed', reason: 'its node has restarted and has not reported it yet' } as const
 
 function presentReplicas(

@@ -24,9 +24,12 @@ describe('/v1/nodes', () => {
     })
     const ask = async (method: string, path: string, body?: string): Promise<unknown> =>
       (await send({ method, path: `/v1/nodes/${path}`, ...(body === undefined ? {} : { body }) })).json
-    expect(await ask('POST', 'n2/drain', '{}')).toEqual({ id: 'n2', wanted: 'drain' })
+    const plan = { moves: [], unavailable: [], losesData: [] }
+    expect(await ask('POST', 'n2/drain?dryRun=true', '{}')).toEqual({ id: 'n2', wanted: null, ...plan })
+    expect(await ask('POST', 'n2/leave?dryRun=true', '{}')).toEqual({ id: 'n2', wanted: null, ...plan })
+    expect(await ask('POST', 'n2/drain', '{}')).toEqual({ id: 'n2', wanted: 'drain', ...plan })
     expect(await ask('DELETE', 'n2/drain')).toEqual({ id: 'n2', wanted: null })
-    expect(await ask('POST', 'n2/leave', '{}')).toEqual({ id: 'n2', wanted: 'leave' })
+    expect(await ask('POST', 'n2/leave', '{}')).toEqual({ id: 'n2', wanted: 'leave', ...plan })
     expect(await ask('DELETE', 'n2')).toEqual({ id: 'n2' })
     expect(await ask('DELETE', 'n2?force=false')).toEqual({ id: 'n2' })
     expect(await ask('DELETE', 'n2?force=true')).toEqual({ id: 'n2' })
@@ -43,7 +46,7 @@ describe('/v1/nodes', () => {
   it.each([
     ['POST', 'n2/drain', '{"now":true}'],
     ['POST', 'n2/drain', '[]'],
-    ['POST', 'n2/leave?force=true', '{}'],
+    ['POST', 'n2/leave?now=true', '{}'],
     ['POST', 'n%202/leave', '{}'],
     ['DELETE', 'n%202', undefined],
     ['DELETE', 'n2?force=yes', undefined],

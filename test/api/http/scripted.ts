@@ -6,6 +6,7 @@ import { OperationRegistry } from '../../../src/operations/registry.ts'
 import { Metrics } from '../../../src/std/metrics.ts'
 import { handleBackup } from '../../../src/features/cluster/backup/handlers.ts'
 import { handleKv } from '../../../src/features/kv/handlers.ts'
+import { DrainRequests } from '../../../src/features/cluster/drain/requests.ts'
 import { handleMembership } from '../../../src/features/cluster/membership/handlers.ts'
 import { handleMonitoring } from '../../../src/features/observability/status/handlers.ts'
 import { handleServers } from '../../../src/features/servers/registry/handlers.ts'
@@ -85,6 +86,12 @@ function operationsOver(scripted: Scripted, metrics: Metrics): OperationRegistry
   handleMembership(operations, {
     views: scripted,
     nodeCommands: { ...nodes, ...membership },
+    drains: new DrainRequests({
+      nodeCommands: { checkDrain: (id) => id, checkLeave: (id) => id, ...nodes },
+      requested: () => new Map(),
+      forced: { tables: { nodes: new Map() } },
+      servers: { plan: async () => ({ moves: [], unavailable: [], losesData: [] }), forgetFailures: async () => {} },
+    }),
     leadership: membership,
     peers: { rpc: { handle: () => undefined } },
     directory: membership,

@@ -27,7 +27,15 @@ export function OverviewPage(): VNode {
   const firing = alerts.data?.alerts ?? []
   const isQuiet = alerts.data && !alerts.error && !status.error && status.data?.leader && firing.length === 0
   return (
-    <Page title="Overview" badge={isQuiet && <Badge tone="good" state="No alerts firing" />}>
+    <Page
+      title="Overview"
+      summary={
+        <>
+          MCP clients connect to <code>{new URL('/mcp', location.href).href}</code>
+        </>
+      }
+      badge={isQuiet && <Badge tone="good" state="No alerts firing" />}
+    >
       <Loaded query={status}>
         {(status) => (
           <>
@@ -60,7 +68,7 @@ export function OverviewPage(): VNode {
 }
 
 function ClusterStats({ status, servers }: { status: Status; servers?: readonly Server[] }): VNode {
-  const { alive, voters, tolerance } = quorumOf(status)
+  const { alive, drained, voters, tolerance } = quorumOf(status)
   const enabled = servers?.filter(({ disabled }) => !disabled) ?? []
   const serving = enabled.filter(isServing)
   return (
@@ -75,7 +83,7 @@ function ClusterStats({ status, servers }: { status: Status; servers?: readonly 
         label="Failure tolerance"
         value={optional(tolerance, (count) => plural(count, 'node'))}
         tone={tolerance === 0 && 'warn'}
-        note={`${alive} of ${plural(voters, 'voter')} alive`}
+        note={`${alive} of ${plural(voters, 'voter')} alive${drained > 0 ? `, ${drained} drained` : ''}`}
       />
       <Stat
         label="Servers up"

@@ -9,6 +9,9 @@ const httpReplicasHint = 'A number, or "all" for one on every eligible node.'
 const stdioReplicasHint =
   'One by default, because replicas do not share their state. A number, or "all" for every eligible node.'
 
+const volumeHint =
+  'Tell the server to keep its files in ${QUORATE_VOLUME}, in an argument or a variable. A server with a volume has one replica.'
+
 export function AddServer(): VNode {
   const [kind, setKind] = useState('HTTP')
   return (
@@ -44,6 +47,12 @@ export function AddServer(): VNode {
           </Field>
           <Field label="Environment" note="optional" hint="One per line, as NAME=value.">
             <textarea name="env" />
+          </Field>
+          <Field label="Volume" note="optional" hint={volumeHint}>
+            <select name="volume">
+              <option value="">None: files stay on the node</option>
+              <option value="true">Replicated: files follow the server</option>
+            </select>
           </Field>
         </>
       )}

@@ -29,6 +29,11 @@ export function ServerPage({ id: name }: { id: string }): VNode {
       <Loaded query={query}>
         {(server) => (
           <>
+            {server.problem !== null && !server.disabled && (
+              <Notice tone={server.status === 'starting' || server.pending?.blocked === false ? 'busy' : 'bad'}>
+                Not serving: {server.problem}
+              </Notice>
+            )}
             <RolloutNotice server={server} />
             {server.pending && (
               <Notice tone={server.pending.blocked ? 'warn' : 'busy'}>

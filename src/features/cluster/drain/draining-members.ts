@@ -9,6 +9,7 @@ import type { NodeId } from '../../../model/ids.ts'
 export class DrainingMembers {
   readonly #requested: () => ReadonlyMap<NodeId, Drain>
   readonly #statuses = new Map<NodeId, DrainStatus>()
+  readonly #closing = new Set<NodeId>()
 
   constructor(wanted: () => ReadonlyMap<NodeId, Drain>) {
     this.#requested = wanted
@@ -19,6 +20,12 @@ export class DrainingMembers {
     return this.#requested().has(node) && this.#statuses.get(node) !== 'drained'
   }
 
+  /** Whether the node has said that it accepts no more calls. */
+  isClosed(node: NodeId): boolean {
+    const status = this.#statuses.get(node)
+    return status === 'drained' || (status === 'draining' && this.#closing.has(node))
+  }
+
   has(node: NodeId): boolean {
     return this.#statuses.has(node) || this.#requested().has(node)
   }
@@ -26,8 +33,8 @@ export class DrainingMembers {
   /** Records the statuses gossiped so far and subscribes to updates. `changed` is called only for later changes. */
   follow(gossip: GossipSource, changed: (node: NodeId, how: DrainStatus) => void): void {
     for (const { node: owner, generation } of gossip.members()) {
-      const value = gossip.published(owner).state.get(drainingKey) ?? null
-      this.record({ owner, generation, class: 'state', key: drainingKey, value })
+      for (const key of [drainingKey, closingKey])
+        this.record({ owner, generation, class: 'state', key, value: gossip.published(owner).state.get(key) ?? null })
     }
     gossip.onChange((change) => {
       const status = this.record(change)
@@ -37,6 +44,7 @@ export class DrainingMembers {
 
   /** Records a gossiped key. Returns the node's new status, or null if it is unchanged. */
   record({ owner, class: of, key, value }: KeyChange): DrainStatus | null {
+    if (of === 'state' && key === closingKey) this.#closing[value === 'true' ? 'add' : 'delete'](owner)
     if (of !== 'state' || key !== drainingKey) return null
     const before = this.#statuses.get(owner) ?? 'serving'
     const now = value === 'draining' || value === 'drained' ? value : 'serving'
@@ -57,3 +65,6 @@ export type DrainStatus = 'serving' | 'draining' | 'drained'
 
 /** The gossip state key. Its value is `false`, `draining` or `drained`. */
 export const drainingKey = 'draining'
+
+/** `true` while a node that is still `draining` accepts no calls. Published from feature level 4. */
+export const closingKey = 'draining.closing'

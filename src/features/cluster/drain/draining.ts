@@ -8,6 +8,7 @@ import type { Drain } from '../../../model/member.ts'
 import type { DrainStatus } from './draining-members.ts'
 import { initialState, nextCheckInMs, nextState } from '../membership/lifecycle.ts'
 import type { LifecycleState, Phase, Observation, DesiredState } from '../membership/lifecycle.ts'
+import type { NodeCondition } from '../../../model/replica.ts'
 import type { Traffic } from './traffic.ts'
 
 /**
@@ -48,9 +49,14 @@ export class Draining {
     return acceptsIn[this.#state.phase]
   }
 
+  get condition(): NodeCondition {
+    if (this.phase === 'serving') return 'serving'
+    return this.phase === 'draining' ? 'draining' : 'closed'
+  }
+
   /** Whether calls forwarded by other nodes are accepted. Peers may have sent them before they learned of the drain. */
   get acceptsCalls(): boolean {
-    return this.accepts === 'everything' || this.accepts === 'known-sessions'
+    return this.condition !== 'closed'
   }
 
   /** Whether stopping now could interrupt work. */
@@ -125,13 +131,16 @@ export class Draining {
     const { clock, traffic, sessions, successors } = this.#options
     const { lastEndMs } = traffic
     const isMovingReplicas = this.phase === 'draining' && this.#options.hasReplicasToMove?.() === true
+    const desired = this.#desired()
+    const isHeld = this.phase === 'draining' && desired !== 'stop' && this.#options.isHeld?.() === true
     const mustTransferLeadership = successors().length > 0
     const nowMs = clock.monotonic()
     const canCancelLeave = !this.#mayBeRemoved
     return {
       nowMs,
-      desired: this.#desired(),
+      desired,
       inFlight: traffic.active,
+      isHeld,
       isMovingReplicas,
       lastEndMs,
       sessions: sessions(),
@@ -149,9 +158,11 @@ export class Draining {
     const before = this.#state.phase
     this.#state = state
     const { phase } = state
+    if (phase === before) return
     traffic.listen(phase === 'draining' || phase === 'closing' ? () => this.#workEnded() : null)
     log.info(`node-${phase}`, { before, wish: this.#desired(), inFlight: traffic.active, limitMs })
     if (statusIn[phase] !== statusIn[before]) publish(statusIn[phase])
+    if (phase === 'closing' || before === 'closing') this.#options.publishClosing?.(phase === 'closing')
     if (before === 'leaving') {
       this.#leaveRetry?.cancel()
       this.#leaveBlocker = null
@@ -251,6 +262,8 @@ export type DrainingOptions = {
   readonly sessions: () => number
   /** Replicas that wait for their replacements hold up the drain like calls in flight. */
   readonly hasReplicasToMove?: () => boolean
+  /** Whether closing would take down a server that can be kept serving. Only a signal overrides it. */
+  readonly isHeld?: () => boolean
   /** What an operator has requested for this node. */
   readonly wanted: () => Drain | null
   /** The voters that could take over leadership, best first. Empty unless this node leads. */
@@ -258,6 +271,7 @@ export type DrainingOptions = {
   readonly handOver: (to: NodeId) => Promise<unknown>
   /** Announces the status to the other nodes. */
   readonly publish: (how: DrainStatus) => void
+  readonly publishClosing?: (isClosing: boolean) => void
   /** Ends the sessions, and fails the calls still in flight with an unknown outcome. */
   readonly abandon: () => void
   /** Resolves when this node is no longer in the Raft configuration. */

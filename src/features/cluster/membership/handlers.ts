@@ -3,6 +3,7 @@ import { joinTokenLifetimeDefaultMs, joinTokenUsesDefault } from '../../../model
 import type { Rpc } from '../../../net/peers/rpc.ts'
 import type { Cluster } from '../../cluster-state/cluster.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
+import type { DrainRequests } from '../drain/requests.ts'
 import type { Directory } from './directory.ts'
 import { forwardedTransfer } from './forwarded-transfer.ts'
 import type { Leadership } from './leadership.ts'
@@ -28,6 +29,7 @@ import type { OperatorTokens } from './tokens.ts'
 export type MembershipHandlerParts = {
   readonly views: { members(): readonly MemberView[]; raft(): RaftView }
   readonly nodeCommands: NodeCommands
+  readonly drains: Pick<DrainRequests, 'request' | 'cancel'>
   readonly leadership: Pick<Leadership, 'transfer'>
   readonly directory: Pick<Directory, 'introduce'>
   readonly cluster: Pick<Cluster, 'change'>
@@ -41,30 +43,24 @@ export function handleMembership(operations: OperationRegistry, parts: Membershi
   handleTokens(operations, parts)
 }
 
-function handleNodes(operations: OperationRegistry, { views, nodeCommands }: MembershipHandlerParts): void {
+function handleNodes(operations: OperationRegistry, { views, nodeCommands, drains }: MembershipHandlerParts): void {
   operations.register(nodeList, () => ({ members: views.members() }))
   operations.register(
     nodeDrain,
-    async ({ id }, context) => {
-      await nodeCommands.drain(id, context)
-      return { id, wanted: 'drain' as const }
-    },
+    (input, context) => drains.request('drain', input, context),
     ({ id }) => nodeCommands.checkDrain(id),
   )
   operations.register(
     nodeUndrain,
     async ({ id }, context) => {
-      await nodeCommands.undrain(id, context)
+      await drains.cancel(id, context)
       return { id, wanted: null }
     },
     ({ id }) => nodeCommands.checkUndrain(id),
   )
   operations.register(
     nodeLeave,
-    async ({ id }, context) => {
-      await nodeCommands.leave(id, context)
-      return { id, wanted: 'leave' as const }
-    },
+    (input, context) => drains.request('leave', input, context),
     ({ id }) => nodeCommands.checkLeave(id),
   )
   operations.register(

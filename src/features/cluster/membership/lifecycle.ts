@@ -2,6 +2,9 @@
  * The lifecycle of a node as a pure state machine. A node serves, drains (it accepts no new work while the work in
  * flight ends), is drained, and leaves the cluster if requested. Operator requests, signals, the end of work in flight
  * and the clock cause the transitions.
+ *
+ * A drain is held for as long as a server depends on this node, and its timeout starts when the hold ends. A signal ends
+ * the hold at once, because whoever sent it will not wait.
  */
 export type Phase =
   | 'serving'
@@ -21,6 +24,8 @@ export type LifecycleState = {
   readonly phase: Phase
   /** When the drain timeout began. */
   readonly sinceMs: number
+  /** The timeout has not begun yet. */
+  readonly isHeld?: true
 }
 
 /** The current inputs of the state machine. All times come from one monotonic clock. */
@@ -29,6 +34,8 @@ export type Observation = {
   readonly desired: DesiredState | null
   /** Client requests and forwarded calls that have not ended. */
   readonly inFlight: number
+  /** A server still depends on this node. See `drainHolds` in the placement core. */
+  readonly isHeld?: boolean
   /** A replica here waits for its replacement or for its sessions, so other nodes still send it new calls. */
   readonly isMovingReplicas: boolean
   /** When the last request or call ended. -Infinity if none has. */
@@ -52,6 +59,8 @@ export function nextState(state: LifecycleState, observed: Observation, limitMs:
   if (phase === 'serving') return { phase: 'draining', sinceMs: nowMs }
   if (phase === 'leaving') return { ...state, phase: 'drained' }
   if (phase === 'drained') return desired === 'leave' ? { ...state, phase: 'leaving' } : state
+  if (phase === 'draining' && observed.isHeld === true) return state.isHeld ? state : { ...state, isHeld: true }
+  if (state.isHeld) return { phase, sinceMs: nowMs }
   if (nowMs >= endMs(state, observed, limitMs)) return { ...state, phase: 'drained' }
   const isClosing = phase === 'draining' && nowMs >= state.sinceMs + limitMs * closingShare
   if (!isClosing) return state
@@ -63,6 +72,7 @@ export function nextState(state: LifecycleState, observed: Observation, limitMs:
 /** The delay until time alone may cause a transition. Null if it cannot. */
 export function nextCheckInMs(state: LifecycleState, observed: Observation, limitMs: number): number | null {
   if (state.phase !== 'draining' && state.phase !== 'closing') return null
+  if (state.isHeld) return holdCheckMs
   const closingMs = state.phase === 'draining' ? state.sinceMs + limitMs * closingShare : Infinity
   return Math.max(0, Math.min(closingMs, endMs(state, observed, limitMs)) - observed.nowMs)
 }
@@ -81,4 +91,6 @@ function endMs({ phase, sinceMs }: LifecycleState, observed: Observation, limitM
 
 /** After this long without traffic, clients that follow `/readyz` are assumed to have moved. */
 const quietMs = 1000
+/** A hold also depends on peer links and gossip, which report nothing to the drain. */
+const holdCheckMs = 200
 const closingShare = 0.75

@@ -9,12 +9,23 @@ import {
   joinTokenUsesMax,
 } from '../../../model/join-token-limits.ts'
 import { integerBetween, nodeId } from '../../../operations/fields.ts'
-import { defineOperation } from '../../../operations/operation.ts'
-import { createdTokenSchema, memberSchema, raftSchema, tokenSchema } from './schemas.ts'
+import { defineOperation, type AuditRule } from '../../../operations/operation.ts'
+import { createdTokenSchema, drainPlanSchema, memberSchema, raftSchema, tokenSchema } from './schemas.ts'
 
 const change = { deadline: true, bodyBytesMax: 4096 }
 const changed = z.object({ id: z.string() })
 const desiredState = changed.extend({ wanted: z.enum(['drain', 'leave']).nullable() })
+const drainRequest = z.strictObject({
+  id: nodeId,
+  dryRun: z.boolean().optional().describe('Change nothing, and return only the plan.'),
+  force: z.boolean().optional().describe('Finish at node.drainTimeoutMs, even if a server then has no replica.'),
+})
+const plannedState = desiredState.extend(drainPlanSchema.shape)
+/** The record of a dry run must not read as a change. */
+const marksDryRun: AuditRule = {
+  fields: ({ id, dryRun }) => (dryRun === true ? { target: `${String(id)} (dry run)` } : {}),
+}
+const plannedChange = { ...change, query: ['dryRun', 'force'], audit: marksDryRun }
 const raftAddress = z
   .string()
   .max(256)
@@ -35,13 +46,15 @@ export const nodeList = defineOperation({
 export const nodeDrain = defineOperation({
   name: 'node.drain',
   summary: 'Make a node refuse new work and finish the work in flight',
+  description:
+    'Returns the plan, and does not wait. A replica serves until its replacement does; follow `drainWaitsFor` of the member. A repeated request tries failed replacements again.',
   method: 'POST',
   path: '/v1/nodes/{id}/drain',
-  input: z.strictObject({ id: nodeId }),
-  output: desiredState,
+  input: drainRequest,
+  output: plannedState,
   permission: 'operate',
   mutates: true,
-  ...change,
+  ...plannedChange,
 })
 
 export const nodeUndrain = defineOperation({
@@ -61,11 +74,11 @@ export const nodeLeave = defineOperation({
   summary: 'Drain a node, remove it from the cluster and stop it',
   method: 'POST',
   path: '/v1/nodes/{id}/leave',
-  input: z.strictObject({ id: nodeId }),
-  output: desiredState,
+  input: drainRequest,
+  output: plannedState,
   permission: 'admin',
   mutates: true,
-  ...change,
+  ...plannedChange,
 })
 
 export const nodeRemove = defineOperation({

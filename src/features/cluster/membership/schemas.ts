@@ -10,6 +10,15 @@ export const sandboxSupportSchema = z
   .object({ supported: z.boolean(), reason: z.string().nullable().describe('What the node lacks.') })
   .describe('Whether the node can run sandboxed servers.')
 
+const affectedServer = z.object({ server: z.string(), reason: z.string() })
+
+export const drainPlanSchema = z.object({
+  moves: z.array(affectedServer).describe('The servers that get a replica on another node.'),
+  unavailable: z.array(affectedServer).describe('The servers that would have no replica left.'),
+  losesData: z.array(affectedServer).describe('The servers whose data would stay behind on the node.'),
+})
+export type DrainPlan = View<typeof drainPlanSchema>
+
 export const memberSchema = z.object({
   id: z.string(),
   addresses: z.object({ http: z.string(), peer: z.string(), raft: z.string() }),
@@ -19,6 +28,10 @@ export const memberSchema = z.object({
   draining: z
     .enum(['no', 'wanted', 'draining', 'drained'])
     .describe('`wanted`: requested, but not yet confirmed by the node.'),
+  drainWaitsFor: z
+    .array(affectedServer.extend({ isStuck: z.boolean().describe('Nothing is under way that would end the wait.') }))
+    .optional()
+    .describe('The servers that keep a requested drain from finishing. Absent if there are none.'),
   raft: z.enum(['leader', 'voter', 'learner', 'none']),
   disagrees: z.string().nullable().describe('How gossip and Raft differ about this member.'),
   labels: z.record(z.string(), z.string()),

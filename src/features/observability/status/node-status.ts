@@ -6,6 +6,7 @@ import type { AutopilotDriver } from '../../cluster/membership/autopilot.ts'
 import { autopilotView, gossipedVerdict, voterWarnings } from '../../cluster/membership/autopilot-views.ts'
 import type { Cluster } from '../../cluster-state/cluster.ts'
 import type { Draining } from '../../cluster/drain/draining.ts'
+import type { DrainRequests } from '../../cluster/drain/requests.ts'
 import { memberViews } from '../../cluster/membership/member-views.ts'
 import type { StateChecks } from '../../../state/state-checks.ts'
 import type { MemberView, QuarantineView, RaftView } from '../../cluster/membership/schemas.ts'
@@ -41,7 +42,7 @@ export class NodeStatus {
       autopilot:
         autopilotView(autopilot.verdict) ??
         (raft?.leader ? gossipedVerdict(gossip.published(raft.leader).state) : null),
-      warnings: [...voterWarnings(raft), ...this.#parts.warnings()],
+      warnings: [...voterWarnings(raft), ...this.#stuckDrains(), ...this.#parts.warnings()],
     }
   }
 
@@ -86,7 +87,20 @@ export class NodeStatus {
       drains: cluster.state.drains(),
       raft: consensus().raft,
       gossip,
-    }).map((member) => ({ ...member, sandbox: this.#sandbox(member.id) }))
+    }).map((member) => {
+      const holds = member.draining === 'drained' ? [] : this.#parts.drains.holds(member.id)
+      return { ...member, ...(holds.length > 0 && { drainWaitsFor: holds }), sandbox: this.#sandbox(member.id) }
+    })
+  }
+
+  #stuckDrains(): string[] {
+    if (this.#parts.cluster.state.drains().size === 0) return []
+    return this.members().flatMap(({ id, drainWaitsFor = [] }) =>
+      drainWaitsFor
+        .filter(({ isStuck }) => isStuck)
+        .slice(0, stuckServersShownMax)
+        .map(({ server, reason }) => `the drain of ${id} cannot finish without server ${server}: ${reason}`),
+    )
   }
 
   #sandbox(node: string): StatusView['sandbox'] {
@@ -133,6 +147,7 @@ export type StatusParts = {
   readonly checks: StateChecks
   readonly autopilot: AutopilotDriver
   readonly draining: Pick<Draining, 'phase' | 'accepts' | 'reason'>
+  readonly drains: Pick<DrainRequests, 'holds'>
   readonly warnings: () => readonly string[]
   readonly consensus: () => ConsensusStatus
   readonly reachable: (node: NodeId) => boolean
@@ -142,6 +157,7 @@ export type StatusParts = {
   readonly isStopping: () => boolean
 }
 
+const stuckServersShownMax = 5
 const comeBack = 'start it with an empty node.dataDir and a join token ("quorate token create" on a member)'
 
 function quarantineView({ why, lostUpTo, verified, isOver }: QuarantineStatus): QuarantineView {

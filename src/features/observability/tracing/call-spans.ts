@@ -1,7 +1,7 @@
 import type { Call, Outcome } from '../../../mcp/calls/call.ts'
 import { errorTypeOf } from '../../../mcp/calls/error-type.ts'
 import { withMetaTraceparent } from '../../../mcp/protocol/trace-meta.ts'
-import { isWork } from '../../../mcp/routing/demand.ts'
+import { isWork, toolNameOf } from '../../../mcp/routing/demand.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { noSpanId, spanIdOf, traceIdOf } from '../../../model/trace.ts'
 import type { Clock } from '../../../std/clock.ts'
@@ -96,6 +96,7 @@ async function inSpan(
     call: id,
     server,
     method,
+    tool: toolNameOf(call)?.slice(0, 256),
     outcome: outcome.kind,
     errorType,
     durationMs: Math.round(durationMs),

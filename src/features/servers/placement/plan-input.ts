@@ -1,8 +1,9 @@
 import { writingTools } from '../../../mcp/routing/writing-tools.ts'
 import type { Member } from '../../../model/member.ts'
-import type { Replica } from '../../../model/replica.ts'
+import { acceptsCalls, type Replica } from '../../../model/replica.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
-import type { Placement, PlanNode, PlanServer } from './core/model.ts'
+import type { ReplicaIndex } from '../registry/replica-index.ts'
+import type { Placement, PlanInput, PlanNode, PlanServer } from './core/model.ts'
 
 /** Translates the registry into the planner's terms. Servers that only have a record left are planned down to zero. */
 export function planServers({ entries }: Pick<Registry, 'entries'>, placed: Iterable<string>): PlanServer[] {
@@ -11,6 +12,19 @@ export function planServers({ entries }: Pick<Registry, 'entries'>, placed: Iter
   for (const entry of entries.values())
     if (!entry.disabled && entry.placement.replicas !== null) servers.set(entry.name, planServer(entry))
   return [...servers.values()]
+}
+
+/** What the planner asks about published replicas. It judges their nodes by itself. */
+export function replicaFacts(replicas: ReplicaIndex): Required<Pick<PlanInput, 'isReady' | 'hasServed' | 'problemOf'>> {
+  const find = (server: string, node: string): Replica | undefined => replicas().get(server)?.get(node)
+  return {
+    isReady(server, node) {
+      const replica = find(server, node)
+      return replica !== undefined && acceptsCalls(replica, 'serving')
+    },
+    hasServed: (server, node) => (find(server, node)?.offer ?? null) !== null,
+    problemOf: (server, node) => find(server, node)?.reason ?? '',
+  }
 }
 
 export function planNode({ node, labels }: Member, { state }: Pick<Registry, 'state'>): PlanNode {

@@ -13,7 +13,7 @@ import { Liveness, type Contact } from './core/liveness.ts'
 import type { PlanInput, PlanNode } from './core/model.ts'
 import { failureMemoryMs, plan } from './core/planner.ts'
 import { leaseWaitMs } from './leases.ts'
-import { holdsState, onRolloutTargets, planNode, planServers, withFixedReplicas } from './plan-input.ts'
+import { holdsState, onRolloutTargets, planNode, planServers, replicaFacts, withFixedReplicas } from './plan-input.ts'
 import type { placementState } from './state.ts'
 
 /** Runs the planner and the rollouts on the leader whenever their input changes, commits the result, and cleans up after lost nodes. */
@@ -72,9 +72,12 @@ export class Scheduler {
     this.#contacts = this.#contactsOf(raft)
     const { verdicts, recheckInMs } = this.#liveness.judge(this.#contacts, clock.monotonic())
     this.#loop.trigger(recheckInMs)
-    const nodes = state
-      .members()
-      .map((member, at) => ({ ...planNode(member, registry), ...verdicts[at], load: load(member.node) }))
+    const nodes = state.members().map((member, at) => ({
+      ...planNode(member, registry),
+      ...verdicts[at],
+      load: load(member.node),
+      isClosed: this.#options.isClosed?.(member.node) === true,
+    }))
     const isAwaitingNodes = verdicts.some(({ isAwaited }) => isAwaited)
     if (!isAwaitingNodes) await this.#roll(nodes)
     await this.#place(nodes, { defersNewServers: isAwaitingNodes })
@@ -101,7 +104,7 @@ export class Scheduler {
       ),
       placements,
       now: Math.max(placement.logTime, clock.now()),
-      isReady: (server, node) => replicas().get(server)?.get(node)?.status === 'ready',
+      ...replicaFacts(replicas),
       // Older nodes would keep sending new sessions to a leaving replica.
       hasSessions: (server, node) =>
         placement.featureLevel >= 3 && (pins ??= new Set(allPins())).has(`${server}/${node}`),
@@ -190,6 +193,7 @@ export type SchedulerOptions = LoopPorts & {
   readonly replicas: ReplicaIndex
   readonly isLinked: (node: NodeId) => boolean
   readonly isDraining: (node: NodeId) => boolean
+  readonly isClosed?: (node: NodeId) => boolean
   readonly load: (node: NodeId) => number
   readonly deleteReplica: (replica: Replica) => Promise<unknown>
 }

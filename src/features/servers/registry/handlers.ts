@@ -7,15 +7,7 @@ import { planUpdate } from '../rollout/dry-run.ts'
 import { historyView } from '../rollout/history.ts'
 import { serverHistory } from '../rollout/operations.ts'
 import { notFound, type RegistryChanges } from './changes.ts'
-import {
-  acceptsCalls,
-  isSettled,
-  serverAdd,
-  serverRemove,
-  serverRestart,
-  serverUpdate,
-  type ServerView,
-} from './operations.ts'
+import { isSettled, serverAdd, serverRemove, serverRestart, serverUpdate, type ServerView } from './operations.ts'
 import { serverFollow, serverList, serverLogs, serverMatrix, serverRollback, serverShow } from './operations.ts'
 import type { ServerQueries } from './queries.ts'
 import type { ServerViewParts } from './views.ts'
@@ -70,7 +62,7 @@ export function handleServerChanges(
   operations.register(serverHistory, async ({ name }) => {
     const view = await queries.find(name)
     changes.registered(name)
-    return historyView(views.registry, name, acceptsCalls(view?.status))
+    return historyView(views.registry, name, view?.isServing === true)
   })
   operations.register(serverRemove, async ({ name }, context) => {
     await changes.remove(name, context)

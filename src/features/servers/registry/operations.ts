@@ -17,7 +17,8 @@ const replica = z.object({
   node: z.string(),
   transport: z.enum(['stdio', 'http']),
   status: z.enum(replicaStates).describe('A replica on an unreachable node counts as failed.'),
-  reason: z.string().describe('Why the replica is not ready.'),
+  isServing: z.boolean().describe('Whether the replica would accept a call now.'),
+  reason: z.string().describe('Why the replica is not ready, or does not serve.'),
   priority: z.number(),
   health,
   breaker: z.enum(['closed', 'open', 'half-open']).describe("The answering node's circuit breaker for the replica."),
@@ -36,6 +37,8 @@ const hiddenEntry = z.object({
 const server = z.object({
   name: z.string(),
   status: z.enum([...replicaStates, 'pending', 'disabled']).describe('The best status of any replica, if it has one.'),
+  isServing: z.boolean().describe('Whether a call would be accepted now, if need be by waking the server.'),
+  problem: z.string().nullable().describe("Why the server does not serve, in the server's own words if it has any."),
   replicas: z.array(replica),
   tools: z.int(),
   resources: z.int(),
@@ -263,7 +266,7 @@ export function isSettled({ replicas, pending }: ServerView): boolean {
   return pending?.blocked !== false && replicas.every(({ status }) => status !== 'starting')
 }
 
-/** Whether a server or replica in this status accepts calls. */
-export function acceptsCalls(status: unknown): boolean {
-  return status === 'ready' || status === 'sleeping'
+/** Reads `isServing` of a server or replica. A node up to 0.3.0 reports only a status. */
+export function serves({ isServing, status }: { readonly isServing?: unknown; readonly status?: unknown }): boolean {
+  return typeof isServing === 'boolean' ? isServing : status === 'ready' || status === 'sleeping'
 }

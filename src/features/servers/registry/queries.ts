@@ -13,7 +13,6 @@ import { lastDistinctLines, lastLinesMax, type Diagnostics, type StderrCursor } 
 import { capabilityMatrix, matchesFilter } from './discovery.ts'
 import { ineligibleNodes } from './eligibility.ts'
 import type { serverList, serverLogs, serverMatrix, serverShow, ServerView } from './operations.ts'
-import { acceptsCalls } from './operations.ts'
 import { serverView, serverViews, type ServerViewParts } from './views.ts'
 import { refusedProgram, serverWarnings } from './warnings.ts'
 
@@ -47,7 +46,9 @@ export class ServerQueries {
     const view = await this.find(name)
     if (view === undefined) return undefined
     const { diagnostics, reachable, catalog, registry, replicas } = this.#parts
-    const ready = view.replicas.flatMap(({ node, status }) => (acceptsCalls(status) ? [node as NodeId] : []))
+    const ready = view.replicas.flatMap(({ node, status }) =>
+      status === 'ready' || status === 'sleeping' ? [node as NodeId] : [],
+    )
     const asked = ready.filter(reachable).slice(0, replicasAskedMax)
     const entry = registry.entries.get(name)
     // Each node replaces its own process after a reload or a rollback, and only it knows how that went.

@@ -9,6 +9,9 @@ import type { EntryChange, Registry } from './registry.ts'
 /** Publishes registry and placement changes as events and metrics. Every node reports all of them. */
 export function reportServers({ registry, placement, views, publish, metrics }: ReportingParts): void {
   const enabled = metrics.oncePerScrape(() => views().filter(({ disabled }) => !disabled))
+  metrics.gauge('quorate_server_serving', '1 if the server would accept a call through this node.', ['server'], () =>
+    enabled().map(({ name, isServing }) => [name, isServing]),
+  )
   metrics.gauge('quorate_placement_desired_replicas', 'Configured placement.replicas.', ['server'], () =>
     enabled().flatMap(({ name, desiredReplicas }) =>
       desiredReplicas === null ? [] : [[name, desiredReplicas] as const],

@@ -24,9 +24,12 @@ export function serverView(name: ServerName, parts: ServerViewParts): ServerView
   // Routing and the catalog are rebuilt on demand, which a server that was just registered does not need.
   const routing = new Map(published && parts.routingOf(name).map((state) => [state.node, state]))
   const replicas = [...(published?.values() ?? [])].map((replica): ReplicaView => {
-    const { health = 'unknown', breaker = 'closed' } = routing.get(replica.node) ?? {}
+    const { health = 'unknown', breaker = 'closed', isServing = false, reason = '' } = routing.get(replica.node) ?? {}
+    const reported = replicaStatus(replica, parts)
     return {
-      ...replicaStatus(replica, parts),
+      ...reported,
+      isServing,
+      reason: isServing || reported.status === 'starting' ? reported.reason : reported.reason || reason,
       health,
       breaker,
       placement: placementReason(replica.node, placement, entry),
@@ -35,11 +38,15 @@ export function serverView(name: ServerName, parts: ServerViewParts): ServerView
   const catalog = published && parts.catalog()
   const lists = catalog?.servers.get(name)
   const hidden = (catalog && hiddenEntries(catalog).get(name)) ?? []
-  const status = statusOrder.find((each) => replicas.some((replica) => replica.status === each)) ?? 'pending'
+  const status = statusOrder.find((each) => replicas.some((replica) => statusForServer(replica) === each)) ?? 'pending'
+  const isServing = replicas.some((replica) => replica.isServing)
+  const pending = entry === undefined || entry.disabled ? null : pendingOf(entry, parts)
   const desired = entry?.rollout?.status === 'running' ? (entry.update?.next ?? entry) : entry
   return {
     name,
     status: entry?.disabled === true && status !== 'ready' ? 'disabled' : status,
+    isServing,
+    problem: isServing ? null : entry?.disabled === true ? 'it is disabled' : problemOf(replicas, pending),
     replicas,
     tools: lists?.tools.entries.length ?? 0,
     resources: lists?.resources.entries.length ?? 0,
@@ -50,7 +57,7 @@ export function serverView(name: ServerName, parts: ServerViewParts): ServerView
     disabled: entry?.disabled ?? false,
     health: healthOrder.find((each) => replicas.some((replica) => replica.health === each)) ?? 'unknown',
     desiredReplicas: desired?.placement.replicas ?? null,
-    pending: entry === undefined || entry.disabled ? null : pendingOf(entry, parts),
+    pending,
     domains: entry?.policy.domains ?? [],
     capabilities: entry?.policy.capabilities ?? {},
     metadata: entry?.policy.metadata ?? {},
@@ -64,7 +71,9 @@ export type ServerViewParts = {
   readonly registry: Registry
   readonly replicas: ReplicaIndex
   readonly placementOf: (server: string) => Placement | undefined
-  readonly routingOf: (server: ServerName) => readonly Pick<ReplicaView, 'node' | 'health' | 'breaker'>[]
+  readonly routingOf: (
+    server: ServerName,
+  ) => readonly Pick<ReplicaView, 'node' | 'health' | 'breaker' | 'isServing' | 'reason'>[]
   readonly nodes: () => readonly PlanNode[]
   readonly catalog: () => Catalog
   /** True for this node too. */
@@ -75,6 +84,8 @@ type ReplicaView = ServerView['replicas'][number]
 
 /** Per server; the log lists the rest. */
 const hiddenShownMax = 100
+const causesShownMax = 3
+const unassigned = 'no longer assigned to this node'
 const statusOrder = ['ready', 'sleeping', 'starting', 'failed'] as const
 const healthOrder = ['healthy', 'unknown', 'unhealthy', 'disconnected'] as const
 
@@ -95,7 +106,7 @@ function hiddenEntries(catalog: Catalog): ReadonlyMap<string, readonly Collision
 function replicaStatus(
   { node, transport, status, reason, priority }: Replica,
   parts: ServerViewParts,
-): Omit<ReplicaView, 'health' | 'breaker' | 'placement'> {
+): Omit<ReplicaView, 'isServing' | 'health' | 'breaker' | 'placement'> {
   if (!parts.reachable(node))
     return {
       node,
@@ -108,12 +119,31 @@ function replicaStatus(
   return { node, transport, status, reason, priority }
 }
 
+/** A process that runs where no call can get to it does not make its server ready. */
+function statusForServer({ status, health }: ReplicaView): ReplicaView['status'] {
+  return health === 'disconnected' ? 'failed' : status
+}
+
+/** A replica that has tried to run says more than one that has only been stopped, so it comes first. */
+function problemOf(replicas: readonly ReplicaView[], pending: ServerView['pending']): string {
+  const nodesByReason = new Map<string, string[]>()
+  const isFormer = ({ placement }: ReplicaView): number => Number(placement === unassigned)
+  for (const { node, reason } of replicas.toSorted((a, b) => isFormer(a) - isFormer(b))) {
+    const text = reason || 'it is starting'
+    nodesByReason.set(text, [...(nodesByReason.get(text) ?? []), node])
+  }
+  const causes = [...nodesByReason]
+    .slice(0, causesShownMax)
+    .map(([reason, nodes]) => `on ${nodes.join(', ')}: ${reason}`)
+  return [...causes, ...(pending === null ? [] : [pending.reason])].join('; ') || 'no node runs it'
+}
+
 function placementReason(node: string, placement: Placement | undefined, entry: RegistryEntry | undefined): string {
   const assignment = placement?.assignments.find((each) => each.node === node)
   if (assignment === undefined && entry !== undefined && isRolloutHost(entry, node))
     return `runs version ${entry.version}`
   if (placement === undefined) return 'runs on every eligible node'
-  if (assignment === undefined) return 'no longer assigned to this node'
+  if (assignment === undefined) return unassigned
   return assignment.state === 'stopping' ? `stopping: ${assignment.reason}` : assignment.reason
 }
 

@@ -1,4 +1,4 @@
-import { planServers, withFixedReplicas } from '../placement/plan-input.ts'
+import { planServers, replicaFacts, withFixedReplicas } from '../placement/plan-input.ts'
 import { runsAlike } from '../placement/supervisor.ts'
 import type { Revision } from '../registry/changes.ts'
 import { maskDefinition } from '../registry/masking.ts'
@@ -31,7 +31,7 @@ export function planUpdate(parts: ServerViewParts, { entry, stored, written, ...
     servers: planServers(registry, []),
     placements: new Map(placements),
     now: registry.state.logTime,
-    isReady: (server, node) => replicas().get(server)?.get(node)?.status === 'ready',
+    ...replicaFacts(replicas),
     hasLeaseEnded: () => true,
   })(subjectOf(next, { kind: 'update', targets: [] }, replicas))
 

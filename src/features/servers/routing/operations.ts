@@ -29,7 +29,9 @@ export const routingShow = defineOperation({
   output: z.object({
     server: z.string(),
     strategy: z.string(),
-    replicas: z.array(z.object({ node: z.string(), ...observed, endpoints: z.array(endpoint) })),
+    replicas: z.array(
+      z.object({ node: z.string(), isServing: z.boolean(), ...observed, endpoints: z.array(endpoint) }),
+    ),
   }),
   permission: 'read',
   mutates: false,

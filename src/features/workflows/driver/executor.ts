@@ -129,8 +129,8 @@ export class Executor {
     cancelled: LightSignal,
     reports: CallReports,
   ): Promise<AttemptOutcome> {
-    const { tools, clock, self, isDraining } = this.#options
-    if (isDraining(self.node)) return notSent({ code: 'draining', message: `node ${self.node} is draining` })
+    const { tools, clock, self, isDraining, refusesSteps = isDraining } = this.#options
+    if (refusesSteps(self.node)) return notSent({ code: 'draining', message: `node ${self.node} is draining` })
     const text = await this.#blobs.text(run, call.arguments, owner).catch((error: OperatingError) => notSent(error))
     if (typeof text !== 'string') return text
     try {

@@ -32,6 +32,8 @@ export type RuntimeOptions = {
   readonly voters: () => readonly NodeId[]
   readonly isReachable: (node: NodeId) => boolean
   readonly isDraining: (node: NodeId) => boolean
+  /** A node under an operator's drain runs steps for as long as it accepts calls. Default: `isDraining`. */
+  readonly refusesSteps?: (node: NodeId) => boolean
   readonly isLeader: () => boolean
   /** A drain waits for the work between `begin` and `end`. */
   readonly traffic: { begin(): void; end(): void }

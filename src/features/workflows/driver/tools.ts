@@ -21,7 +21,7 @@ import { requiredTools, type RegisteredServers } from './required-tools.ts'
 import { progressOf } from './tool-progress.ts'
 import { createdTask, followTask, needsTasksExtension, type TaskPorts } from './tool-tasks.ts'
 
-export type ToolsOptions = Pick<RuntimeOptions, 'self' | 'members' | 'isDraining' | 'clock'> & {
+export type ToolsOptions = Pick<RuntimeOptions, 'self' | 'members' | 'isDraining' | 'refusesSteps' | 'clock'> & {
   /** With a context, it also has that caller's listings of personal servers. */
   readonly catalog: (context?: RequestContext) => Catalog
   readonly registered: () => RegisteredServers
@@ -35,7 +35,7 @@ export type ToolsOptions = Pick<RuntimeOptions, 'self' | 'members' | 'isDraining
 }
 
 export function makeTools(options: ToolsOptions): Tools {
-  const { self, members, isDraining, catalog, calls, admission, nextCallId } = options
+  const { self, members, isDraining, refusesSteps = isDraining, catalog, calls, admission, nextCallId } = options
   const find = (tool: string): { server: ServerName; own: string } | undefined => findTool(catalog(), tool)
 
   function toolPolicy(tool: string): ToolPolicy | undefined {
@@ -155,7 +155,7 @@ export function makeTools(options: ToolsOptions): Tools {
       const node = calls.choose({ ...call, context: affinity.context }, { prefer, run })
       if (node instanceof OperatingError) return notSent(node)
       const member = members().find((each) => each.node === node)
-      if (member === undefined || isDraining(node))
+      if (member === undefined || refusesSteps(node))
         return notSent(new OperatingError('draining', `server ${call.server} runs only on draining nodes`))
       if (run !== undefined && prefer === undefined) affinity.used(call.server, node)
       return { kind: 'node', target: { node, generation: member.generation }, server: call.server }

@@ -18,6 +18,7 @@ function makeDraining() {
   const world = {
     wanted: null as Drain | null,
     sessions: 0,
+    isHeld: false,
     successors: [] as NodeId[],
     transferFails: false,
     leaveFails: 0,
@@ -30,6 +31,7 @@ function makeDraining() {
     traffic,
     sessions: () => world.sessions,
     wanted: () => world.wanted,
+    isHeld: () => world.isHeld,
     successors: () => world.successors,
     handOver: async (to) => {
       did.push(`hand over to ${to}`)
@@ -73,6 +75,36 @@ describe('a drain', () => {
     draining.reconcile()
     expect([draining.accepts, draining.reason, clock.timers]).toEqual(['everything', null, 0])
     expect(did.at(-1)).toBe('say serving')
+  })
+
+  it.each(['drain', 'leave'] as const)(
+    'accepts calls while a server holds its %s, and then has its whole timeout',
+    (wanted) => {
+      const { clock, traffic, world, did, draining } = makeDraining()
+      Object.assign(world, { wanted, isHeld: true })
+      traffic.begin()
+      draining.reconcile()
+      clock.advance(100 * limitMs)
+      expect([draining.condition, did]).toEqual(['draining', ['say draining']])
+      world.isHeld = false
+      clock.advance(limitMs / 2)
+      expect(draining.condition).toBe('draining')
+      clock.advance(limitMs)
+      expect(did).toContain('say drained')
+    },
+  )
+
+  it('keeps its timeout after a signal, whatever holds it', () => {
+    const { clock, traffic, world, draining } = makeDraining()
+    Object.assign(world, { wanted: 'drain', isHeld: true })
+    traffic.begin()
+    draining.reconcile()
+    clock.advance(100 * limitMs)
+    void draining.stop()
+    clock.advance(limitMs - 1)
+    expect(draining.phase).toBe('closing')
+    clock.advance(1)
+    expect(draining.phase).toBe('drained')
   })
 
   it('lets the outcome of its last call reach the caller before it abandons calls', () => {

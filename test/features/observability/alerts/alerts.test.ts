@@ -75,14 +75,20 @@ it('reports the servers that cannot serve', () => {
   const starting = { node: 'n1', status: 'starting', health: 'unknown', reason: '' }
   const servers = [
     { name: 'failed', replicas: [failed] },
-    { name: 'degraded', replicas: [failed, { health: 'healthy' }] },
+    { name: 'drained', problem: 'on n1: its node is drained', replicas: [{ status: 'ready' }] },
+    { name: 'degraded', problem: null, replicas: [failed, { health: 'healthy' }] },
     { name: 'disabled', replicas: [failed], disabled: true },
     { name: 'slow', replicas: [starting] },
     { name: 'looping', replicas: [starting] },
     { name: 'new', replicas: [], pending: { reason: 'waiting for n1 to start it', blocked: false } },
     { name: 'unplaced', replicas: [], pending: { reason: 'no gpu' } },
   ]
-  expect(subjects(serversDown(servers, (name) => name === 'looping'))).toEqual(['failed', 'looping', 'unplaced'])
+  expect(subjects(serversDown(servers, (name) => name === 'looping'))).toEqual([
+    'failed',
+    'drained',
+    'looping',
+    'unplaced',
+  ])
 })
 
 it("reports latency above a server's threshold, given enough calls", () => {

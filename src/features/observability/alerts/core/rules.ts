@@ -30,21 +30,23 @@ export function nodesDown(
     .map(({ id }) => ({ rule: 'node_down', subject: id, message: `node ${id} is unreachable from node ${self}` }))
 }
 
-export type ServerObservation = Pick<ServerView, 'name' | 'disabled' | 'pending'> & {
+export type ServerObservation = Pick<ServerView, 'name' | 'disabled' | 'pending' | 'problem'> & {
   readonly replicas: readonly Pick<ServerView['replicas'][number], 'node' | 'status' | 'health' | 'reason'>[]
 }
 
-/** A slow first start is not an outage, but the restart of a server that `wasDown` does not end one. */
+/**
+ * Fires for a server that does not serve, or whose serving replicas all fail their health checks. A slow first start is not an
+ * outage, but the restart of a server that `wasDown` does not end one.
+ */
 export function serversDown(servers: readonly ServerObservation[], wasDown: (server: string) => boolean): Condition[] {
-  return servers.flatMap(({ name, disabled, pending, replicas }): Condition[] => {
-    if (disabled || replicas.some(({ health }) => health === 'healthy')) return []
+  return servers.flatMap(({ name, disabled, pending, problem, replicas }): Condition[] => {
+    if (disabled || (problem === null && replicas.some(({ health }) => health === 'healthy'))) return []
     if (replicas.length === 0 && pending === null) return []
     const isStarting =
       replicas.every(({ status }) => status === 'starting') && (replicas.length > 0 || pending?.blocked === false)
     if (isStarting && !wasDown(name)) return []
-    const replica = replicas.find(({ reason }) => reason !== '') ?? replicas[0]
-    const state = replica?.status === 'ready' ? 'its circuit breaker is open' : replica?.status
-    const reason = replica === undefined ? pending?.reason : `on ${replica.node}: ${replica.reason || state}`
+    const unhealthy = replicas.find(({ health }) => health === 'unhealthy')
+    const reason = problem ?? `on ${unhealthy?.node}: ${unhealthy?.reason}`
     return [{ rule: 'server_down', subject: name, message: `server ${name} has no healthy replica (${reason})` }]
   })
 }

@@ -1,5 +1,7 @@
 /** The planner's inputs and its output. A `Placement` is also the replicated record. */
 
+import type { NodeCondition } from '../../../../model/replica.ts'
+
 /** Amounts by resource name. `memory` is in bytes. */
 export type Amounts = Readonly<Record<string, number>>
 
@@ -7,6 +9,8 @@ export type PlanNode = {
   readonly id: string
   /** A `suspect` node keeps its replicas and gets no new ones. */
   readonly status: 'up' | 'suspect' | 'draining' | 'down'
+  /** A draining node that accepts no more calls. */
+  readonly isClosed?: boolean
   /** Includes `node`, the node's id. */
   readonly labels: Readonly<Record<string, string>>
   readonly capacity: Amounts
@@ -66,12 +70,22 @@ export type PlanInput = {
   /** Log time. */
   readonly now: number
   isReady(server: string, node: string): boolean
+  /** Whether the node still has the record of a replica that has been ready there. */
+  hasServed?(server: string, node: string): boolean
+  /** Why the replica on the node is not ready, in the server's own words if it has any. */
+  problemOf?(server: string, node: string): string
   /** Whether a live session is pinned to the replica. */
   hasSessions?(server: string, node: string): boolean
   /** Whether the server's processes hold state that outlives sessions. It then never moves for balance. */
   holdsState?(server: string): boolean
   /** Whether the lease of a `stopping` replica has certainly ended. */
   hasLeaseEnded(server: string, assignment: Assignment): boolean
+}
+
+export function conditionOf({ status, isClosed }: PlanNode): NodeCondition {
+  if (status === 'down' || status === 'suspect') return 'unreachable'
+  if (status === 'up') return 'serving'
+  return isClosed === true ? 'closed' : 'draining'
 }
 
 /** Whether the assignment counts towards the server's `replicas`. */

@@ -1,5 +1,6 @@
+import { acceptsCalls } from '../../../../model/replica.ts'
 import { sameValue } from '../../../../std/same-value.ts'
-import { emptyPlacement, isCounted } from './model.ts'
+import { conditionOf, emptyPlacement, isCounted } from './model.ts'
 import type { Assignment, Placement, PlanInput, PlanNode, PlanServer } from './model.ts'
 import { compareRanks, NodePool, type Search } from './node-pool.ts'
 
@@ -50,6 +51,8 @@ export function previewer(
   }
 }
 
+const draining = 'draining'
+const didNotStart = 'its replacement did not start'
 const concurrentMovesMax = 8
 /** How long a node is avoided after the server failed to start there. */
 export const failureMemoryMs = 300_000
@@ -71,8 +74,10 @@ class Draft {
     this.#input = input
     this.#pool = pool
     this.#assignments = new Map(before.assignments.map((assignment) => [assignment.node, assignment]))
+    const isSticky = before.failures.length > 0 && this.#remembersFailures()
     this.#failures = before.failures.filter(
-      ({ node, at }) => server.replicas > 0 && (this.#assignments.has(node) || input.now - at < failureMemoryMs),
+      ({ node, at }) =>
+        server.replicas > 0 && (isSticky || this.#assignments.has(node) || input.now - at < failureMemoryMs),
     )
   }
 
@@ -134,7 +139,9 @@ class Draft {
       if (this.#cancelMove()) continue
       // A node where the server failed earlier is better than none.
       const anywhere = this.#search(null, { avoidsFailures: false })
-      const node = this.#pool.best(this.#server, this.#search(null)) ?? this.#pool.best(this.#server, anywhere)
+      const fresh = this.#pool.best(this.#server, this.#search(null))
+      if (fresh === undefined && this.#returnToFormerHost()) continue
+      const node = fresh ?? this.#pool.best(this.#server, anywhere)
       if (node === undefined) return { count, reason: this.#pool.explain(this.#server, anywhere) }
       this.#assign(node, this.#causes.shift())
     }
@@ -150,7 +157,13 @@ class Draft {
     }
     const target = this.#pool.best(this.#server, this.#search(assignment))
     if (target === undefined) {
-      if (!this.#isReady(assignment) && this.#cancelMove()) return this.#revoke(assignment, cause)
+      const failure = this.#failureText(assignment, cause)
+      const isLost = cause !== draining || !this.#isHolding(assignment.node)
+      if ((isLost || !this.#isReady(assignment)) && this.#cancelMove(failure)) return this.#revoke(assignment, cause)
+      if (isLost && this.#formerHost() !== undefined) return this.#revoke(assignment, failure)
+      // The failed replacement is gone by now, and this text is all that is left of its last words.
+      if (cause === draining && this.#failures.length > 0 && assignment.reason.includes(didNotStart))
+        return this.#put({ ...assignment, state: 'stranded' })
       return this.#put({ ...assignment, state: 'stranded', reason: `${cause}, but no other node can take it` })
     }
     if (assignment.leaseMs > 0) return this.#revoke(assignment, cause)
@@ -160,7 +173,7 @@ class Draft {
 
   /** Keeps as many leaving replicas as there are replacements that are not ready yet, and those that have sessions. */
   #finishMoves(): void {
-    let missing = this.#server.replicas - this.#counted().filter((each) => this.#isReady(each)).length
+    let missing = this.#server.replicas - this.#counted().filter((each) => this.#serves(each)).length
     for (const assignment of this.#all().filter(({ state }) => state === 'leaving')) {
       if (missing > 0 && this.#isReady(assignment)) missing -= 1
       else if (!this.#hasSessions(assignment)) this.#assignments.delete(assignment.node)
@@ -174,10 +187,63 @@ class Draft {
     return this.#input.hasSessions?.(this.#server.name, node) === true
   }
 
-  #cancelMove(): boolean {
+  #cancelMove(failure = didNotStart): boolean {
     const leaving = this.#all().find(({ state }) => state === 'leaving')
-    if (leaving !== undefined) this.#put({ ...leaving, state: 'active', reason: 'kept: its replacement did not start' })
+    if (leaving !== undefined) this.#put({ ...leaving, state: 'active', reason: `kept: ${failure}` })
     return leaving !== undefined
+  }
+
+  /** A server that had to stop first goes back to its draining node if it starts on no other. */
+  #returnToFormerHost(): boolean {
+    const node = this.#formerHost()
+    if (node === undefined) return false
+    const cause = this.#causes.shift() ?? ''
+    const failure = cause.includes(didNotStart)
+      ? cause.slice(cause.indexOf(didNotStart), -1)
+      : 'no other node can take it'
+    this.#put({
+      node: node.id,
+      state: 'stranded',
+      epoch: 0,
+      leaseMs: this.#server.leaseMs,
+      reason: `returned: ${failure}`,
+    })
+    return true
+  }
+
+  #formerHost(): PlanNode | undefined {
+    const server = this.#server
+    return this.#input.nodes.find(
+      (node) =>
+        this.#isHolding(node.id) &&
+        this.#input.hasServed?.(server.name, node.id) === true &&
+        !this.#assignments.has(node.id) &&
+        !this.#hasFailed(node.id) &&
+        (server.exclusion(node) ?? this.#pool.shortage(server, node)) === null,
+    )
+  }
+
+  /**
+   * A drain tries each node once, however slowly it fails. It starts over after `failureMemoryMs`, unless the server is
+   * exclusive: each attempt interrupts that one, so only an operator repeats it.
+   */
+  #remembersFailures(): boolean {
+    const { name, leaseMs } = this.#server
+    return this.#input.nodes.some(({ id }) => {
+      if (!this.#isHolding(id) || this.#input.hasServed?.(name, id) !== true) return false
+      return leaseMs > 0 || this.#assignments.get(id)?.state !== 'stranded'
+    })
+  }
+
+  /** Whether the node is draining and still accepts calls. */
+  #isHolding(id: string): boolean {
+    const node = this.#pool.node(id)
+    return node?.status === 'draining' && node.isClosed !== true
+  }
+
+  #failureText({ node }: Assignment, cause: string): string {
+    const problem = cause === draining ? 'that node is draining too' : this.#input.problemOf?.(this.#server.name, node)
+    return `${didNotStart} on ${node}: ${problem || cause}`
   }
 
   #assign(node: PlanNode, cause: string | undefined): void {
@@ -197,7 +263,7 @@ class Draft {
   }
 
   #trouble(assignment: Assignment): string | null {
-    if (this.#pool.node(assignment.node)?.status === 'draining') return 'draining'
+    if (this.#pool.node(assignment.node)?.status === 'draining') return draining
     return this.#hasFailed(assignment.node) && !this.#isReady(assignment) ? 'repeated start failures' : null
   }
 
@@ -229,6 +295,13 @@ class Draft {
 
   #isReady({ node, epoch }: Assignment): boolean {
     return epoch > 0 && this.#input.isReady(this.#server.name, node)
+  }
+
+  /** Whether calls can get to the replica, so that it can take over from another. */
+  #serves(assignment: Assignment): boolean {
+    const node = this.#pool.node(assignment.node)
+    const status = this.#isReady(assignment) ? 'ready' : 'starting'
+    return node !== undefined && acceptsCalls({ status, reason: '' }, conditionOf(node))
   }
 
   #put(assignment: Assignment): void {

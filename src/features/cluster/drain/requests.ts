@@ -1,0 +1,65 @@
+import type { NodeId } from '../../../model/ids.ts'
+import type { Drain } from '../../../model/member.ts'
+import type { ModuleHandle } from '../../../state/module-handle.ts'
+import type { NodeCommands } from '../membership/node-commands.ts'
+import type { DrainPlan, MemberView } from '../membership/schemas.ts'
+import type { forcedDrainsState } from './state.ts'
+
+/** Plans, requests and cancels drains and leaves, and tells what holds one up. Any node accepts these requests. */
+export class DrainRequests {
+  readonly #options: DrainRequestOptions
+
+  constructor(options: DrainRequestOptions) {
+    this.#options = options
+  }
+
+  /** After a dry run, `wanted` is what was requested before. */
+  async request(
+    what: Drain,
+    { id, dryRun = false, force = false }: { id: string; dryRun?: boolean | undefined; force?: boolean | undefined },
+    limits: { readonly timeoutMs: number },
+  ): Promise<DrainPlan & { id: string; wanted: Drain | null }> {
+    const { nodeCommands, servers, requested, forced } = this.#options
+    const node = what === 'drain' ? nodeCommands.checkDrain(id) : nodeCommands.checkLeave(id)
+    const plan = await servers.plan(node)
+    if (dryRun) return { id, wanted: requested().get(node) ?? null, ...plan }
+    // The force of one request must never apply to another, which may be a leave.
+    if (force)
+      await forced.requireLevel(4, 'forcing a drain (SIGTERM also drains a node within its timeout)', limits.timeoutMs)
+    else await this.#setForced(node, false, limits)
+    await servers.forgetFailures(node, limits.timeoutMs)
+    await nodeCommands[what](id, limits)
+    if (force) await this.#setForced(node, true, limits)
+    return { id, wanted: what, ...plan }
+  }
+
+  async cancel(id: string, limits: { readonly timeoutMs: number }): Promise<void> {
+    await this.#options.nodeCommands.undrain(id, limits)
+    await this.#setForced(id, false, limits)
+  }
+
+  /** The servers that keep a requested drain of the node from closing it. */
+  holds(node: string): Holds {
+    const { requested, forced, servers } = this.#options
+    return requested().has(node as NodeId) && !forced.tables.nodes.has(node) ? servers.holds(node) : []
+  }
+
+  async #setForced(node: string, isForced: boolean, { timeoutMs }: { readonly timeoutMs: number }): Promise<void> {
+    const { forced } = this.#options
+    if (forced.tables.nodes.has(node) === isForced) return
+    await forced.propose('set', { node, isForced }, { timeoutMs })
+  }
+}
+
+type Holds = NonNullable<MemberView['drainWaitsFor']>
+
+export type DrainRequestOptions = {
+  readonly nodeCommands: Pick<NodeCommands, 'checkDrain' | 'checkLeave' | 'drain' | 'leave' | 'undrain'>
+  readonly requested: () => ReadonlyMap<NodeId, Drain>
+  readonly forced: ModuleHandle<typeof forcedDrainsState>
+  readonly servers: {
+    plan(node: string): Promise<DrainPlan>
+    holds(node: string): Holds
+    forgetFailures(node: string, timeoutMs: number): Promise<void>
+  }
+}

@@ -1,0 +1,82 @@
+import type { ServerName } from '../../../model/ids.ts'
+import { firstBatch } from '../../../state/reconcile-loop.ts'
+import type { ModuleHandle } from '../../../state/module-handle.ts'
+import type { DrainPlan } from '../../cluster/membership/schemas.ts'
+import type { ServerViewParts } from '../registry/views.ts'
+import { drainHolds, forecastDrain, type DrainHold, type DrainInput } from './core/drain.ts'
+import { holdsState, onRolloutTargets, planServer, planServers, replicaFacts, withFixedReplicas } from './plan-input.ts'
+import type { placementState } from './state.ts'
+
+/** Answers what a drain waits for and what it would do, from this node's state. The rules are in core/drain.ts. */
+export class ServerDrains {
+  readonly #parts: ServerDrainParts
+
+  constructor(parts: ServerDrainParts) {
+    this.#parts = parts
+  }
+
+  holds(node: string): DrainHold[] {
+    return drainHolds(this.#input(), node)
+  }
+
+  async plan(node: string): Promise<DrainPlan> {
+    const effects = forecastDrain(this.#input(), node).toSorted((a, b) => (a.server < b.server ? -1 : 1))
+    const written = await this.#parts.dataWarnings(
+      node,
+      effects.map(({ server }) => server as ServerName),
+    )
+    const plan: Record<keyof DrainPlan, DrainPlan['moves'][number][]> = { moves: [], unavailable: [], losesData: [] }
+    for (const { server, kind, reason } of effects) {
+      if (kind === 'moves') plan.moves.push({ server, reason })
+      if (kind === 'stops') plan.unavailable.push({ server, reason })
+      if (kind === 'blocks') plan.unavailable.push({ server, reason: `${reason}; only a forced drain would finish` })
+      const loss = written.get(server) ?? (kind === 'stops' ? null : this.#lossWithoutVolume(server, node))
+      if (loss !== null) plan.losesData.push({ server, reason: loss })
+    }
+    return plan
+  }
+
+  /** Lets the planner try again the nodes on which a replacement for one of this node's replicas has failed. */
+  async forgetFailures(node: string, timeoutMs: number): Promise<void> {
+    const { placement } = this.#parts
+    const changes = placement.tables.placements.entries().flatMap(([server, { revision, ...record }]) => {
+      const isAssigned = (id: string): boolean => record.assignments.some((each) => each.node === id)
+      const failures = record.failures.filter((failure) => isAssigned(failure.node))
+      const isChanged = isAssigned(node) && failures.length < record.failures.length
+      return isChanged ? [{ server, revision, placement: { ...record, failures } }] : []
+    })
+    if (changes.length > 0) await placement.propose('commit', firstBatch(changes), { timeoutMs })
+  }
+
+  #lossWithoutVolume(server: string, node: string): string | null {
+    const { registry, replicas } = this.#parts
+    const entry = registry.entries.get(server)
+    if (entry === undefined || entry.policy.volume || !holdsState(entry, replicas().get(server)?.values() ?? []))
+      return null
+    return `it has tools that may write and no volume, so what it keeps in memory or in files on ${node} does not follow it`
+  }
+
+  #input(): DrainInput {
+    const { registry, placement, replicas, nodes } = this.#parts
+    const placements = new Map(placement.tables.placements.entries())
+    const enabled = [...registry.entries.values()].filter(({ disabled }) => !disabled)
+    return {
+      ...replicaFacts(replicas),
+      nodes: withFixedReplicas(registry, nodes()),
+      // Feature level 1 has no planner, so every eligible node runs every server.
+      servers: (placement.isEnabled ? planServers(registry, []) : []).map((server) =>
+        onRolloutTargets(server, registry.entries.get(server.name), placements.get(server.name)),
+      ),
+      unplaced: enabled.filter((entry) => entry.placement.replicas === null || !placement.isEnabled).map(planServer),
+      placements,
+      now: placement.logTime,
+      hasFailed: (server, node) => replicas().get(server)?.get(node)?.status === 'failed',
+    }
+  }
+}
+
+export type ServerDrainParts = Pick<ServerViewParts, 'registry' | 'replicas' | 'nodes'> & {
+  readonly placement: ModuleHandle<typeof placementState>
+  /** For each of the servers that keeps files on the node outside a volume, a sentence that says where. */
+  readonly dataWarnings: (node: string, servers: readonly ServerName[]) => Promise<ReadonlyMap<string, string>>
+}

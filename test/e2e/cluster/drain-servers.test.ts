@@ -1,0 +1,110 @@
+import { execFile } from 'node:child_process'
+import { writeFileSync } from 'node:fs'
+import path from 'node:path'
+import { afterAll, beforeAll, expect, it, vi } from 'vitest'
+import { startLocalCluster, type LocalCluster, type LocalNode } from '../../../scripts/lib/local-cluster.ts'
+import { builtCli } from '../../../scripts/lib/node-process.ts'
+import { waitFor } from '../../wait.ts'
+import { api, call, fixture, hostsOf, serverWhen } from '../server-api.ts'
+
+vi.setConfig({ testTimeout: 180_000, hookTimeout: 120_000 })
+
+const drainTimeoutMs = 1000
+let cluster: LocalCluster
+beforeAll(async () => {
+  cluster = await startLocalCluster({
+    nodes: 3,
+    config: {
+      registry: { allowCommands: true },
+      node: { drainTimeoutMs },
+      alerts: { rules: { server_down: { forMs: 0 } } },
+    },
+  })
+})
+afterAll(() => cluster?.stop())
+
+const quorate = (node: LocalNode, ...args: string[]) =>
+  new Promise<{ code: unknown; stdout: string; stderr: string }>((resolve) =>
+    execFile(process.execPath, [builtCli, '--url', node.url, ...args], (error, stdout, stderr) =>
+      resolve({ code: error?.code ?? 0, stdout, stderr }),
+    ),
+  )
+
+/** Adds a server with one replica. Returns its node, another node, and a function that changes how it starts from now on. */
+async function add(name: string, entry = {}) {
+  const file = path.join(cluster.dir, `${name}.json`)
+  const starts = (rules: object) => writeFileSync(file, JSON.stringify(rules))
+  starts({})
+  const body = { name, ...fixture('picky'), env: { RULES_FILE: file }, placement: { replicas: 1 }, ...entry }
+  expect((await api(cluster.nodes[0], 'POST /servers', body)).status).toBe(201)
+  const [id] = await hostsOf(cluster.nodes[0], name)
+  const other = cluster.nodes.find((node) => node.id !== id)
+  await hostsOf(other, name)
+  return { host: cluster.node(id), other, starts }
+}
+
+async function whileCalling<Result>(node: LocalNode, tool: string, work: Promise<Result>): Promise<Result> {
+  const state = { isDone: false }
+  void work.finally(() => (state.isDone = true))
+  while (!state.isDone) {
+    expect((await call(node, tool)).body.error).toBeUndefined()
+    await new Promise((resolve) => setTimeout(resolve, 50))
+  }
+  return work
+}
+
+async function restore(name: string, host: LocalNode, other: LocalNode) {
+  await api(other, `DELETE /servers/${name}`)
+  expect((await quorate(other, 'node', 'drain', host.id, '--cancel')).code).toBe(0)
+}
+
+it('fails without a failed call while the replacement does not start, and outlasts its timeout for a slow one', async () => {
+  const { host, other, starts } = await add('once')
+  const plan = await quorate(other, 'node', 'drain', host.id, '--dry-run')
+  expect(plan.stdout).toMatch(/^once\tmoves\tto n\d.*\nonce\tloses data\t.*no volume/)
+
+  starts({ only: host.pid })
+  const failed = await whileCalling(other, 'once__pid', quorate(other, 'node', 'drain', host.id))
+  expect(failed.code).toBe(1)
+  expect(failed.stderr).toMatch(/keeps serving: server once: its replacement did not start on n\d: .*code 1/)
+  expect((await api(other, 'GET /status')).body.warnings).toContainEqual(expect.stringContaining('without server once'))
+
+  starts({ delayMs: 4 * drainTimeoutMs })
+  const slow = await whileCalling(other, 'once__pid', quorate(other, 'node', 'drain', host.id))
+  expect([slow.code, slow.stderr]).toEqual([0, expect.stringContaining('server once: waiting for it to start on')])
+  await restore('once', host, other)
+})
+
+it('brings back a server with a volume whose successors fail, and tells the truth after --force', async () => {
+  const { host, other, starts } = await add('stored', { volume: true })
+  starts({ only: host.pid })
+  const failed = await quorate(other, 'node', 'leave', host.id)
+  expect([failed.code, failed.stderr]).toEqual([
+    1,
+    expect.stringMatching(/server stored: its replacement did not start/),
+  ])
+  expect((await call(other, 'stored__pid')).status).toBe(200)
+
+  expect((await quorate(other, 'node', 'drain', host.id, '--force')).code).toBe(0)
+  await serverWhen(other, 'stored', ({ isServing, problem }) => !isServing && /^on n\d/.test(problem))
+  expect((await quorate(other, 'server', 'show', 'stored')).stdout).toMatch(/^problem\t/)
+  expect(await (await fetch(`${other.url}/metrics`)).text()).toContain('quorate_server_serving{server="stored"} 0')
+  await restore('stored', host, other)
+})
+
+it('lists a server that can run nowhere else as unavailable, and alerts once it is', async () => {
+  const { host, other } = await add('pinned', { placement: { where: { node: 'n3' } } })
+  const drained = await quorate(other, 'node', 'drain', host.id)
+  expect([drained.code, drained.stderr]).toEqual([
+    0,
+    expect.stringMatching(/^warning: server pinned becomes unavailable/),
+  ])
+  expect((await api(other, 'GET /servers/pinned')).body).toMatchObject({
+    status: 'failed',
+    isServing: false,
+    problem: 'on n3: its node is drained',
+  })
+  expect((await call(other, 'pinned__pid')).body.error.code).toBe('draining')
+  const alerts = async () => (await api(other, 'GET /alerts')).body.alerts
+  await waitFor('the alert', async () => (await alerts()).some(({ subject }) => subject === 'pinned'), 90_000)
+})
