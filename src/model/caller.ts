@@ -98,9 +98,15 @@ const apiKeyPrefix = 'k'
 const credentialKeyLength = 33
 const credentialKeys = new WeakMap<Principal, string>()
 
+/** Request ids and trace contexts differ between a call and its retry, and say nothing about who calls. */
+const perRequestHeader =
+  /(?:^|-)(?:request|correlation|trace|span)-?id$|^(?:traceparent|tracestate|baggage|b3|sentry-trace|x-cloud-trace-context)$|^x-b3-/
+
 /** A server may answer each tenant differently, so one credential with other headers gets another key. */
 function keyWithHeadersOf(caller: Caller | undefined): string | null {
   const credential = credentialKeyOf(caller)
-  const headers = Object.entries(caller?.forwardedHeaders ?? {}).sort(([a], [b]) => (a < b ? -1 : 1))
+  const headers = Object.entries(caller?.forwardedHeaders ?? {})
+    .filter(([name]) => !perRequestHeader.test(name))
+    .sort(([a], [b]) => (a < b ? -1 : 1))
   return headers.length === 0 ? credential : `${credential ?? ''}+${sha256Hex(JSON.stringify(headers)).slice(0, 32)}`
 }

@@ -14,7 +14,9 @@ import type { WorkflowServices } from '../features/workflows/service/index.ts'
 import { workflowState } from '../features/workflows/state/module.ts'
 import { tasksOf, type Run } from '../features/workflows/state/records.ts'
 import { parseTaskKey } from '../features/workflows/state/task-key.ts'
+import { forwardedPairs } from '../model/caller-headers.ts'
 import type { RequestContext } from '../model/principal.ts'
+import { isSecretName } from '../model/secrets.ts'
 import { RawJson } from '../operations/raw-json.ts'
 import { toJsonText } from '../std/json-text.ts'
 import { memberIds } from './history.ts'
@@ -36,7 +38,12 @@ export function wireInbox(parts: InboxParts, loadWorkflows: () => Promise<Workfl
         given,
       )
     },
-    isSecretHeader: () => false,
+    isSecretHeader({ server }, name) {
+      const pairs = forwardedPairs(parts.servers.policyOf(server)?.forwardHeaders)
+      const names = pairs.filter(([from]) => from.toLowerCase() === name).map(([, to]) => to)
+      // The definition has changed or is gone, so the header's purpose is unknown.
+      return names.length === 0 || names.some((to) => isSecretName(to))
+    },
   }
   const [state, { sealer }] = [cluster.module(approvalsState), consensus]
   handleInbox(operations, { state, steps, access, sealer, secrets, askAwaited: () => askAwaited(parts) })

@@ -31,3 +31,32 @@ it('enforces policies on the upgraded node and warns during a rolling upgrade, a
   await endsWith(n2, 'held', 'approval-pending')
   expect((await send(n1, '', 'GET /status')).text).not.toContain('policies bind only')
 }, 300_000)
+
+it('finds the held calls and keyed answers of the last release, during and after a rolling upgrade', async () => {
+  const servers = { echo: fixture('echo') }
+  const config = { policies }
+  const cluster = await startLocalCluster({ nodes: 3, servers, config, cli: (await releasedBuild()).cli })
+  onTestFinished(() => cluster.stop())
+  const [n1, n2, n3] = cluster.nodes
+  const heldId = async (node) => (await endsWith(node, 'held', 'approval-pending')).error.details.approval
+  const keyed = (node, idempotencyKey, text, isDone) =>
+    sendUntil(node, '', route, isDone, { arguments: { text }, idempotencyKey })
+  const answered = (node, key) => keyed(node, key, key.repeat(1000), (body) => body.result)
+  // Only a node that finds the key's record refuses other arguments.
+  const knows = async (node, key) => {
+    const { error } = await keyed(node, key, 'other', (body) => body.result ?? body.error?.code === 'bad-request')
+    return error !== undefined && JSON.stringify(await answered(node, key)).includes(key.repeat(1000))
+  }
+  const id = await heldId(n1)
+  await answered(n1, 'old')
+  await n1.restart(builtCli)
+  await answered(n1, 'mixed')
+  expect([await heldId(n1), await knows(n1, 'old'), await knows(n2, 'mixed')]).toEqual([id, true, true])
+
+  await n2.restart(builtCli)
+  await n3.restart(builtCli)
+  await sendUntil(n3, '', `GET /approvals/${id}`, (body) => body.isCallerWaiting === false)
+  expect([await heldId(n3), await knows(n3, 'old'), await knows(n3, 'mixed')]).toEqual([id, true, true])
+  await send(n2, '', `POST /approvals/${id}/approve`, {})
+  await sendUntil(n2, '', `GET /approvals/${id}`, (body) => body.status === 'executed')
+}, 300_000)

@@ -81,6 +81,15 @@ describe('an idempotency key', () => {
     ])
   })
 
+  it.each(['x-request-id', 'x-correlation-id', 'x-amzn-trace-id', 'baggage'])(
+    'ignores the header %s, which a retry renews',
+    async (name) => {
+      const node = keyedNode()
+      for (const value of ['1', '2']) await node.call('{}', 'ann', { forwardedHeaders: { [name]: value } })
+      expect(node.runs).toBe(1)
+    },
+  )
+
   it('keeps the form that older nodes look for, and its answer after the upgrade', async () => {
     expect(callKeyOf(callOf()).keyByName).toBe(sha256Hex('["ann","k"]').slice(0, 32))
     const node = keyedNode(3)
