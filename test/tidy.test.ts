@@ -12,7 +12,7 @@ const cluster = ['raft', 'gossip', 'gossip-driver', 'autopilot', 'storage', 'con
   (name) => `cluster/${name}`,
 )
 const mcp = ['protocol', 'routing', 'calls', 'forwarding', 'upstream', 'gateway'].map((name) => `mcp/${name}`)
-const belowFeatures = [...base, 'config', 'expressions', ...net, ...cluster, 'state', 'blobs', ...mcp, 'operations']
+const belowFeatures = [...base, 'config', 'expressions', ...net, ...cluster, 'state', 'blobs', ...mcp, 'replica', 'operations']
 const table: Record<string, Folder> = {
   std: { imports: [] },
   model: { imports: ['std'], pure: true },
@@ -38,6 +38,7 @@ const table: Record<string, Folder> = {
   'mcp/forwarding': { imports: [...base, ...net, 'cluster/gossip-driver', 'mcp/protocol', 'mcp/calls'] },
   'mcp/upstream': { imports: [...base, 'net/http-client', 'mcp/protocol', 'mcp/routing', 'mcp/calls'] },
   'mcp/gateway': { imports: [...base, 'mcp/protocol', 'mcp/calls', 'mcp/routing'] },
+  replica: { imports: [...base, 'mcp/protocol', 'mcp/routing', 'mcp/calls', 'mcp/upstream'], packages: [] },
   operations: { imports: [...base, 'mcp/calls'] },
   features: { imports: belowFeatures },
   api: {
@@ -63,6 +64,7 @@ const table: Record<string, Folder> = {
       'net/http-client',
       'mcp/protocol',
       'mcp/upstream',
+      'replica',
       'operations',
       'features',
       'api',
@@ -90,7 +92,7 @@ const featureImports: Record<string, readonly string[]> = {
 const root = path.resolve(import.meta.dirname, '..')
 const src = path.join(root, 'src')
 /** Replicated state and feature cores are pure wherever they live. */
-const pureFile = /^(?:features\/.*\/(?:state\.ts$|state\/|core\/)|state\/machine\/)/
+const pureFile = /^(?:features\/.*\/(?:state\.ts$|state\/|core\/)|state\/machine\/|replica\/(?:lifecycle|model)\.ts$)/
 const importPattern =
   /(?:^|\n)\s*(?:import|export)\s(?:[^'"]*?\sfrom\s)?['"]([^'"]+)['"]|import\(\s*['"]([^'"]+)['"]\s*\)/g
 /** The dashboard may import the types of operation declarations, which add no code to it. */

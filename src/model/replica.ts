@@ -53,3 +53,44 @@ export function refusalOf({ status, reason }: Pick<Replica, 'status' | 'reason'>
   if (status === 'ready') return null
   return reason || (status === 'starting' ? 'it is starting' : 'it has failed')
 }
+
+/**
+ * Where a replica is in its life.
+ *
+ * - `fetching`: it waits for something that its process needs, such as its volume.
+ * - `starting`: its process is spawned or its URL dialled, and its listings are fetched.
+ * - `trial`: it is connected, and must stay healthy for a while before it replaces the previous definition.
+ * - `serving`: it is connected and takes calls.
+ * - `sleeping`: it has no process, and the next call starts one.
+ * - `stopping`: it takes no new calls, and ends once those in flight have had their time.
+ * - `failed`: it could not start or has exited, and is started again after a delay.
+ */
+export const phases = ['fetching', 'starting', 'trial', 'serving', 'sleeping', 'stopping', 'failed'] as const
+export type Phase = (typeof phases)[number]
+
+/** The reason of a replica that is `fetching`. Its record says `starting`, because the format has no other status for it. */
+export function fetchingReason(server: ServerName, what: string): string {
+  return `server ${server} is fetching ${what}`
+}
+
+/** The phase as far as a record shows it. Only the replica's node knows of a trial, a stop or a restart that queues calls. */
+export function phaseOf(replica: Pick<Replica, 'server' | 'status' | 'reason'>): Phase {
+  if (replica.status === 'ready') return isSleeping(replica) ? 'sleeping' : 'serving'
+  const isFetching = replica.status === 'starting' && replica.reason.startsWith(fetchingReason(replica.server, ''))
+  return isFetching ? 'fetching' : replica.status
+}
+
+/**
+ * Adds a process's last words to the reason of its end. Those of a process that has served may quote one caller's data, so they
+ * are set apart, and `reasonForCallers` leaves them out.
+ */
+export function withLastWords(reason: string, words: string, { hasServed }: { readonly hasServed: boolean }): string {
+  return words === '' ? reason : `${reason}${hasServed ? afterServing : ': '}${words}`
+}
+
+/** A replica's reason as the error of a call may give it. */
+export function reasonForCallers(reason: string): string {
+  return reason.split(afterServing, 1)[0] ?? reason
+}
+
+const afterServing = '; its last words: '

@@ -62,14 +62,13 @@ export function wireCredentials(
       },
     })
   }
-  upstreams.provideTokens((server) => {
+  upstreams.provide({ tokensOf: (server) => {
     const target = targetFor(server)
     return target && tokensOf(target)
-  })
+  } })
   const onAccessChanged = (listener: () => void): (() => void) => access.policies.onChanged(listener)
   const exchange = new TokenExchange({ ...ports, policies: access.policies, log })
-  upstreams.provideAccounts(
-    new ServerAccounts({
+  upstreams.provide({ accounts: new ServerAccounts({
       ...ports,
       personal,
       listings,
@@ -78,8 +77,7 @@ export function wireCredentials(
       tokensOf,
       exchange,
       onAccessChanged,
-    }),
-  )
+    }) })
 
   const logins = new Logins({ ...ports, registry, personal: personal.state, httpOf, challenges })
   const loginStatus = handleCredentials(parts.operations, {

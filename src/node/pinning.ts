@@ -16,7 +16,7 @@ export function wirePinning(parts: Parts<'cluster' | 'events' | 'metrics' | 'ope
     },
   })
   parts.stops.add('pinning', () => pins.stop())
-  servers.upstreams.providePins(pins)
+  servers.upstreams.provide({ pins })
   handlePinning(parts.operations, {
     pins,
     rpc: parts.peers.rpc,

@@ -22,9 +22,8 @@ export function startReload({
   clock,
   log,
 }: Parts<'reloader' | 'operations' | 'servers' | 'cluster' | 'peers'>): void {
-  const { supervisor } = servers.runner
   const replacing = (): string[] =>
-    supervisor.names().filter((name) => supervisor.attempt(name)?.spec.source === 'file')
+    servers.upstreams.all().flatMap(({ name, state }) => (state.trial?.spec.source === 'file' ? [name] : []))
   const reload = (): View<typeof configReload.output> => ({ node, ...reloader.reload(), replacing: replacing() })
   peers.rpc.handle(reloadNode, reload)
   operations.register(configReload, ({ node: target = node }, { signal, timeoutMs }) => {

@@ -149,7 +149,6 @@ function serveOperations(
 ): void {
   const { generation, operations, peers, sessions, events, reloader, clock } = parts
   const { registry, placement, upstreams } = parts.servers
-  const { supervisor } = parts.servers.runner
   const { placements } = placement.tables
   const views = serverViewParts(parts)
   const { nodes, reachable } = views
@@ -157,7 +156,7 @@ function serveOperations(
     ...views,
     volumes: parts.cluster.module(volumesState).tables.volumes,
     catchUp: () => ignoreRefusal(sessions.catchUp()),
-    diagnostics: new Diagnostics({ generation, rpc: peers.rpc, reachable, registry, upstreams, supervisor, reloader }),
+    diagnostics: new Diagnostics({ generation, rpc: peers.rpc, reachable, registry, upstreams, reloader }),
     clock,
   })
   handleServers(operations, queries)

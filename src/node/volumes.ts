@@ -21,12 +21,12 @@ export function wireVolumes(
     state,
     blobs,
     placement,
-    restart: (server) => upstreams.restart(server),
+    restart: (server) => upstreams.get(server)?.command({ kind: 'restart' }),
     clock,
     random,
     log,
   })
-  upstreams.provideVolumes(volumes)
+  upstreams.provide({ volumes })
   void consensus.regained.then(() => stops.isRunning || volumes.start())
   handleVolumes(operations, {
     state,

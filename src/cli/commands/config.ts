@@ -12,8 +12,10 @@ import { showConfig } from '../../config/show.ts'
 import { silentLog } from '../../std/log/log.ts'
 import { realClock } from '../../std/clock.ts'
 import { Random } from '../../std/random.ts'
-import { makeUpstreams } from '../../mcp/upstream/upstreams.ts'
-import type { UpstreamStatus } from '../../mcp/upstream/server/upstream.ts'
+import { Upstreams } from '../../mcp/upstream/upstreams.ts'
+import { LocalReplicas } from '../../replica/local-replicas.ts'
+import type { ReplicaStatus } from '../../replica/model.ts'
+import { standalone } from '../../replica/spec.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { printsJson, wholeNumberOption, type CommandContext } from '../command.ts'
@@ -90,7 +92,7 @@ async function validate(context: CommandContext, options: ValidateOptions): Prom
 
 type Report = {
   readonly server: string
-  readonly status: UpstreamStatus['status']
+  readonly status: ReplicaStatus['status']
   readonly tools: number
   readonly reason: string
   /** The last stderr lines of a server that is not ready. */
@@ -103,21 +105,17 @@ async function reach(
   options: { config: Config; servers: readonly ConfiguredServer[]; timeoutMs: number },
 ): Promise<Report[]> {
   const dataDir = mkdtempSync(path.join(tmpdir(), 'quorate-validate-'))
-  const seen = new Map<string, UpstreamStatus>()
+  const seen = new Map<string, ReplicaStatus>()
   let settle: () => void = () => undefined
   const settled = new Promise<void>((resolve) => (settle = resolve))
   const isDecided = (server: ConfiguredServer): boolean => {
     const status = seen.get(server.name)?.status
     return status === 'ready' || status === 'failed'
   }
-  const upstreams = makeUpstreams({
-    ...noClients,
-    servers: options.servers,
-    dataDir,
-    log: silentLog,
-    clock: realClock,
-    random: new Random(Date.now()),
-    version,
+  const ports = { ...noClients, log: silentLog, clock: realClock, random: new Random(Date.now()) }
+  const upstreams = new LocalReplicas({
+    ...ports,
+    upstreams: new Upstreams({ ...ports, dataDir, version }),
     onStatus: (server, status) => {
       // A restart must not hide the failure that caused it.
       if (status.status !== 'starting') seen.set(server, status)
@@ -127,7 +125,8 @@ async function reach(
   const timer = realClock.after(options.timeoutMs, settle)
   terminal.interrupted.addEventListener('abort', settle, { once: true })
   try {
-    await upstreams.start()
+    for (const server of options.servers)
+      upstreams.of(server.name).command({ kind: 'run', spec: standalone(server), gate: null, idleMs: null })
     if (options.servers.length > 0) await settled
     return options.servers.map(({ name }) => {
       const report = reportOf(name, seen.get(name), options.timeoutMs)
@@ -150,7 +149,7 @@ const noClients = {
   notifySession: () => undefined,
 }
 
-function reportOf(server: string, status: UpstreamStatus | undefined, timeoutMs: number): Omit<Report, 'stderr'> {
+function reportOf(server: string, status: ReplicaStatus | undefined, timeoutMs: number): Omit<Report, 'stderr'> {
   const tools: unknown = JSON.parse(status?.offer?.tools ?? '[]')
   return {
     server,
@@ -160,7 +159,7 @@ function reportOf(server: string, status: UpstreamStatus | undefined, timeoutMs:
   }
 }
 
-function reasonOf(status: UpstreamStatus | undefined, timeoutMs: number): string {
+function reasonOf(status: ReplicaStatus | undefined, timeoutMs: number): string {
   if (status?.status === 'ready') return ''
   return status?.status === 'failed' ? status.reason : `not ready within ${timeoutMs} ms (--timeout)`
 }

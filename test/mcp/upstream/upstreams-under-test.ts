@@ -6,17 +6,21 @@ import type { Log, LogFields } from '../../../src/std/log/log.ts'
 import { asJsonText, toJsonText, type JsonText } from '../../../src/std/json-text.ts'
 import { Random } from '../../../src/std/random.ts'
 import type { UpstreamLimits } from '../../../src/mcp/upstream/limits.ts'
-import type { ClientSession, UpstreamStatus } from '../../../src/mcp/upstream/server/upstream.ts'
+import type { ClientSession } from '../../../src/mcp/upstream/server/upstream.ts'
 import { defaultRoutingPolicy } from '../../../src/model/routing-policy.ts'
 import type { ConfiguredServer } from '../../../src/model/configured-server.ts'
-import { makeUpstreams, type RunningUpstreams } from '../../../src/mcp/upstream/upstreams.ts'
+import { Upstreams } from '../../../src/mcp/upstream/upstreams.ts'
+import { LocalReplicas } from '../../../src/replica/local-replicas.ts'
+import type { Gate, ReplicaStatus } from '../../../src/replica/model.ts'
+import { standalone, type ReplicaSpec } from '../../../src/replica/spec.ts'
 import type { CallId, NodeId, ServerName, SessionId } from '../../../src/model/ids.ts'
 import { countingClock } from '../../counting-clock.ts'
 import { waitFor } from '../../wait.ts'
 
 /** Real upstreams in a temporary directory, with their notifications and statuses recorded. */
 export type UnderTest = {
-  readonly upstreams: RunningUpstreams
+  readonly upstreams: LocalReplicas
+  readonly connections: Upstreams
   readonly dataDir: string
   readonly log: RecordedLog
   /** Stands in for the replicated session records. */
@@ -25,10 +29,12 @@ export type UnderTest = {
   readonly leader: { aheadMs: number }
   /** Messages that servers sent to sessions outside a call. */
   readonly notified: readonly { session: SessionId; server: ServerName; message: JsonText }[]
-  readonly statuses: readonly (UpstreamStatus & { server: string })[]
+  readonly statuses: readonly (ReplicaStatus & { server: string })[]
   /** Number of pending timers. */
   liveTimers(): number
-  ready(server: string): Promise<UpstreamStatus>
+  /** Makes the server's replica run this definition. */
+  run(server: ConfiguredServer, options?: Partial<ReplicaSpec> & { gate?: Gate; idleMs?: number | null }): void
+  ready(server: string): Promise<ReplicaStatus>
   call(server: string, tool: string, input?: object, options?: CallOptions): Promise<Outcome>
   stop(): Promise<void>
 }
@@ -98,9 +104,10 @@ export async function startUpstreams(
   const sessions: UnderTest['sessions'] = new Map()
   const leader = { aheadMs: 0 }
   const notified: { session: SessionId; server: ServerName; message: JsonText }[] = []
-  const statuses: (UpstreamStatus & { server: string })[] = []
-  const upstreams = makeUpstreams({
-    node: testNode,
+  const statuses: (ReplicaStatus & { server: string })[] = []
+  const ports = { node: testNode, log, clock: countingClock(timers), random: new Random(1) }
+  const connections = new Upstreams({
+    ...ports,
     generation: 1,
     sessions: {
       find: (id) => sessions.get(id),
@@ -108,20 +115,25 @@ export async function startUpstreams(
       all: () => [...sessions].map(([id, session]) => ({ id, ...session })),
       logTime: () => Date.now() + leader.aheadMs,
     },
-    notifySession: (session, notification) => notified.push({ session, ...notification }),
-    servers,
     dataDir,
-    log,
-    clock: countingClock(timers),
-    random: new Random(1),
     version: '1.2.3',
     limits: { restartDelayMinMs: 10, restartDelayMaxMs: 100, ...limits },
+  })
+  const upstreams = new LocalReplicas({
+    ...ports,
+    upstreams: connections,
+    notifySession: (session, notification) => notified.push({ session, ...notification }),
     onStatus: (server, status) => statuses.push({ server, ...status }),
   })
+  const run: UnderTest['run'] = (server, { gate = null, idleMs = null, ...spec } = {}) =>
+    upstreams.of(server.name).command({ kind: 'run', spec: { ...standalone(server), ...spec }, gate, idleMs })
   await upstreams.start()
+  for (const server of servers) run(server)
   let calls = 0
   return {
     upstreams,
+    connections,
+    run,
     dataDir,
     log,
     sessions,

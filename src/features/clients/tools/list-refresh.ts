@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import type { RunningUpstreams } from '../../../mcp/upstream/upstreams.ts'
+import type { LocalReplicas } from '../../../replica/local-replicas.ts'
 import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
 import { emptyScope, type Catalog } from '../../../mcp/routing/catalog.ts'
 import { listingContents } from '../../../mcp/routing/listing-contents.ts'
@@ -71,7 +71,7 @@ async function refreshHere(options: ListRefreshOptions, { server, list }: Refres
 
 export type ListRefreshOptions = {
   readonly rpc: Rpc
-  readonly upstreams: Pick<RunningUpstreams, 'call' | 'statuses' | 'allowed'>
+  readonly upstreams: Pick<LocalReplicas, 'call' | 'statuses' | 'allowed'>
   readonly catalog: { current(): Catalog; onChanged(listener: () => void): () => void }
   readonly nextCallId: () => CallId
   readonly clock: Clock

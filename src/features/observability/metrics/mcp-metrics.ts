@@ -1,7 +1,7 @@
 /** Metrics of sessions, of this node's servers, and of what it retains for clients that reconnect. */
 import type { NotificationQueues } from '../../../mcp/calls/notification-queues.ts'
 import type { ResumableCalls } from '../../../mcp/calls/resumable-calls.ts'
-import type { RunningUpstreams } from '../../../mcp/upstream/upstreams.ts'
+import type { LocalReplicas } from '../../../replica/local-replicas.ts'
 import type { MetricRow, Metrics } from '../../../std/metrics.ts'
 import type { ClientSessions } from '../../clients/sessions/client-sessions.ts'
 import { upstreamStates } from '../../servers/registry/operations.ts'
@@ -98,7 +98,7 @@ export function addMcpMetrics(metrics: Metrics, sources: McpSources): void {
 
 type McpSources = {
   readonly sessions: ClientSessions
-  readonly upstreams: Pick<RunningUpstreams, 'statuses' | 'figures'>
+  readonly upstreams: Pick<LocalReplicas, 'statuses' | 'figures'>
   readonly resumableCalls: Pick<ResumableCalls, 'counters'>
   readonly notificationQueues: Pick<NotificationQueues, 'counters'>
   readonly peers: { figures(): PeerFigures }

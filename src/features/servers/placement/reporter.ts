@@ -1,5 +1,7 @@
 import type { ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import type { LocalReplicas } from '../../../replica/local-replicas.ts'
+import { runsAlike } from '../../../replica/spec.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { firstBatch, ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
 import { coalescingMs } from '../registry/coalescing.ts'
@@ -7,12 +9,9 @@ import type { Registry, RegistryEntry } from '../registry/registry.ts'
 import type { RolloutReport } from '../registry/state/versions.ts'
 import { withReport } from '../rollout/core/model.ts'
 import type { placementState, PlannedChange, ReplicaReport } from './state.ts'
-import { runsAlike } from './supervisor.ts'
 
 /** Tells the leader what only this node knows: failed starts, returned leases and the progress of its rollout steps. */
 export class Reporter {
-  /** Consecutive failed starts; 0 once the server was ready. */
-  readonly startFailures = new Map<string, number>()
   readonly steps = new Map<string, RolloutReport>()
   readonly #options: ReporterOptions
   readonly #loop: ReconcileLoop
@@ -33,7 +32,6 @@ export class Reporter {
   }
 
   forget(name: string): void {
-    this.startFailures.delete(name)
     this.steps.delete(name)
     this.#failedAs.delete(name)
   }
@@ -53,14 +51,15 @@ export class Reporter {
   }
 
   #replicaReports(): ReplicaReport[] {
-    const { placement, registry, node, isGone } = this.#options
+    const { placement, registry, node, upstreams } = this.#options
     return placement.tables.placements.entries().flatMap(([server, { assignments, failures }]): ReplicaReport[] => {
       const assignment = assignments.find((each) => each.node === node)
       if (assignment === undefined) return []
       const report = { server, node, epoch: assignment.epoch }
+      const state = upstreams.get(server as ServerName)?.state
       if (assignment.state === 'stopping')
-        return isGone(server as ServerName) && assignment.leaseMs > 0 ? [{ ...report, kind: 'stopped' }] : []
-      const count = this.startFailures.get(server)
+        return (state?.instances.size ?? 0) === 0 && assignment.leaseMs > 0 ? [{ ...report, kind: 'stopped' }] : []
+      const count = state?.startFailures
       if (failures.some((failure) => failure.node === node))
         return count === 0 ? [{ ...report, kind: 'recovered' }] : []
       const entry = registry.entries.get(server)
@@ -87,11 +86,10 @@ export type ReporterOptions = LoopPorts & {
   readonly node: string
   readonly registry: Pick<Registry, 'entries' | 'state'>
   readonly placement: ModuleHandle<typeof placementState>
-  /** No process of the server is left on this node. */
-  readonly isGone: (name: ServerName) => boolean
+  readonly upstreams: Pick<LocalReplicas, 'get'>
 }
 
-export const startFailuresMax = 3
+const startFailuresMax = 3
 
 function startsAlike(failed: RegistryEntry | undefined, entry: RegistryEntry): boolean {
   if (failed === undefined || failed.restartedAt !== entry.restartedAt) return false

@@ -1,9 +1,10 @@
 import type { LookupFunction } from 'node:net'
-import type { RunningUpstreams } from '../../../mcp/upstream/upstreams.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { rolloutSettingsOf } from '../../../model/rollout-settings.ts'
-import type { ServerPolicy } from '../../../model/server-policy.ts'
+import type { LocalReplicas } from '../../../replica/local-replicas.ts'
+import { isReady, type Gate } from '../../../replica/model.ts'
+import { differsBySecrets, runsAlike, type ReplicaSpec } from '../../../replica/spec.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { LoopPorts } from '../../../state/reconcile-loop.ts'
 import type { Registry, RegistryEntry, Runnable } from '../registry/registry.ts'
@@ -11,33 +12,21 @@ import { changedServers, type ReplicaIndex } from '../registry/replica-index.ts'
 import type { Step, Turn } from '../rollout/core/model.ts'
 import { isRolloutHost, turnOn } from '../rollout/entry.ts'
 import type { Assignment } from './core/model.ts'
-import { Leases } from './leases.ts'
+import { killAfterLeaseMs, Leases } from './leases.ts'
 import type { Timer } from '../../../std/clock.ts'
-import { Reporter, startFailuresMax } from './reporter.ts'
-import { Retirements } from './retirements.ts'
+import { Reporter } from './reporter.ts'
 import type { placementState } from './state.ts'
-import {
-  differsBySecrets,
-  runsAlike,
-  Supervisor,
-  type Gate,
-  type ReplicaSpec,
-  type SupervisorOptions,
-} from './supervisor.ts'
 
 /**
  * Decides which version of each server this node runs, from the registry, the assignments and the rollouts. It reads only local
- * state, so replicas keep running without a quorum; exclusive ones do so until their lease ends.
+ * state, so replicas keep running without a quorum; exclusive ones do so until their lease ends. It tells each replica what is
+ * wanted, and keeps no record of what the replica is doing.
  */
 export class Runner {
-  readonly supervisor: Supervisor
   readonly #options: RunnerOptions
   readonly #leases: Leases
   readonly #reporter: Reporter
-  readonly #retirements: Retirements
   readonly #changedServers: () => string[]
-  /** Servers that are published as failed although they do not run here, with the reason. */
-  readonly #placeholders = new Map<ServerName, string>()
   /** Servers whose last assignment here was `leaving`. */
   readonly #moved = new Set<ServerName>()
   #plannerWait: Timer | null = null
@@ -45,22 +34,11 @@ export class Runner {
   #isActive = false
 
   constructor(options: RunnerOptions) {
-    const { upstreams, clock } = options
-    const recheck = (name: ServerName): void => this.#reconcile([name])
     this.#options = options
     this.#changedServers = changedServers(options.replicas)
     this.#leases = new Leases({ ...options, changed: (names) => this.#reconcile(names as ServerName[]) })
-    this.#retirements = new Retirements({ clock, recheck, hasSessions: (name) => upstreams.hasSessions(name) })
-    this.#reporter = new Reporter({
-      ...options,
-      isGone: (name) => this.supervisor.running(name) === undefined && !this.supervisor.stopping.has(name),
-    })
-    this.supervisor = new Supervisor({
-      ...options,
-      changed: recheck,
-      failed: options.replacementFailed,
-      started: (name) => this.#reporter.startFailures.delete(name),
-    })
+    this.#reporter = new Reporter(options)
+    options.upstreams.onChange((name) => this.#reconcile([name]))
     // Without names, a node's profile or the feature level has changed.
     const changed = (names: string[]): void =>
       names.length > 0 ? this.#reconcile(names as ServerName[]) : this.reconcile()
@@ -79,45 +57,21 @@ export class Runner {
     this.#plannerWait?.cancel()
     this.#leases.stop()
     this.#reporter.stop()
-    this.#retirements.stop()
-    this.supervisor.stop()
+    for (const replica of this.#options.upstreams.all()) replica.command({ kind: 'hold' })
   }
 
   /** Whether this node's replica record of the server should be kept. */
   isPublished(name: ServerName): boolean {
-    return !this.#isActive || this.#options.upstreams.has(name) || this.#placeholders.has(name)
+    return !this.#isActive || Boolean(this.#options.upstreams.get(name)?.state.published)
   }
 
   /** Whether a drain should wait, because a replica here may still be handed over or has sessions to finish. */
   get hasReplicasToMove(): boolean {
-    const { upstreams } = this.#options
-    return [...this.supervisor.names(), ...this.supervisor.stopping.keys()].some(
-      (name) =>
-        (this.#assignment(name)?.state ?? 'stranded') !== 'stranded' ||
-        (this.#awaitsSessions && this.#isServedElsewhere(name) && upstreams.hasSessions(name) === true),
-    )
-  }
-
-  stopped(name: ServerName): Promise<void> {
-    return this.supervisor.stopping.get(name) ?? Promise.resolve()
-  }
-
-  recordStart(name: ServerName, outcome: 'ready' | 'failed'): void {
-    if (this.supervisor.running(name) === undefined) return
-    const { startFailures } = this.#reporter
-    startFailures.set(name, outcome === 'ready' ? 0 : (startFailures.get(name) ?? 0) + 1)
-    this.#reporter.trigger()
-  }
-
-  /** The replica has failed. That ends a rollout which has already replaced it. */
-  recordFailure(name: ServerName, reason: string): void {
-    const entry = this.#options.registry.entries.get(name)
-    const step = entry?.rollout?.steps.find(({ node }) => node === this.#options.node)
-    const running = this.supervisor.running(name)
-    if (entry === undefined || running === undefined || step?.replaces !== 'ready') return
-    if (turnOn(entry, step.node) !== 'next' || keepsProcess(entry, running)) return
-    this.#reportStep(entry, 'failed', reason)
-    this.#reporter.trigger()
+    return this.#options.upstreams.all().some(({ name, state }) => {
+      if (state.instances.size === 0) return false
+      if ((this.#assignment(name)?.state ?? 'stranded') !== 'stranded') return true
+      return this.#awaitsSessions && this.#isServedElsewhere(name) && state.hasSessions
+    })
   }
 
   /** The published replicas or the leader may have changed. */
@@ -127,46 +81,31 @@ export class Runner {
 
   /** Looks at every server, so it is only for changes that may affect them all. */
   reconcile(): void {
-    const { entries } = this.#options.registry
-    this.#reconcile(
-      new Set([...this.supervisor.names(), ...this.#placeholders.keys(), ...entries.keys()] as ServerName[]),
-    )
+    const { registry, upstreams } = this.#options
+    this.#reconcile(new Set([...upstreams.all().map(({ name }) => name), ...registry.entries.keys()] as ServerName[]))
   }
 
   #reconcile(names: Iterable<ServerName>): void {
     if (!this.#isActive) return
-    const { registry, publishFailure, changed } = this.#options
+    const { registry, changed } = this.#options
     for (const name of names) {
       const entry = registry.entries.get(name)
-      const before = this.#placeholders.get(name)
-      const reason = entry === undefined ? this.#forget(name) : this.#converge(entry)
-      if (reason === null) this.#placeholders.delete(name)
-      else this.#placeholders.set(name, reason)
-      if (entry !== undefined && reason !== null && reason !== before) publishFailure(entry.policy, reason)
+      if (entry === undefined) this.#forget(name)
+      else this.#converge(entry)
     }
     changed()
     this.#reporter.trigger()
   }
 
-  /** Returns the reason for a placeholder, if the server needs one. */
-  #converge(entry: RegistryEntry): string | null {
+  #converge(entry: RegistryEntry): void {
     const { name } = entry
     const turn = turnOn(entry, this.#options.node)
     const version = (turn === 'previous' ? entry.update?.previous : entry.update?.next) ?? entry
     const wanted = this.#shouldRun(entry, version) ? version.resolve() : null
-    if (wanted instanceof OperatingError) {
-      if (turn === 'trial') {
-        this.#reportStep(entry, 'failed', wanted.message)
-        return null
-      }
-      this.#remove(name, entry)
-      this.#reporter.startFailures.set(name, startFailuresMax)
-      return wanted.message
-    }
-    if (wanted !== null) this.#run(entry, wanted, turn)
-    else if (this.#staysForSessions(entry)) this.supervisor.hold(name)
-    else return this.#withdraw(entry)
-    return null
+    if (wanted === null) this.#withdraw(entry)
+    else if (!(wanted instanceof OperatingError)) this.#run(entry, wanted, turn)
+    else if (turn === 'trial') this.#reportStep(entry, 'failed', wanted.message)
+    else this.#remove(name, entry, wanted.message)
   }
 
   /**
@@ -193,7 +132,7 @@ export class Runner {
     if (policy.exclusive) return assignment !== undefined && this.#leases.remainingMs(name, assignment.epoch) > 0
     if (!placement.isEnabled) return isMember() && this.#staysWithoutPlanner()
     if (placement.tables.placements.has(name)) return assignment !== undefined
-    return this.supervisor.running(name) !== undefined
+    return this.#options.upstreams.has(name)
   }
 
   #run(entry: RegistryEntry, { server, links }: Runnable, turn: Turn | null): void {
@@ -202,15 +141,21 @@ export class Runner {
     const hasTurn = turn === 'trial' || turn === 'next'
     const epoch = placement.exclusive ? (assignment?.epoch ?? 0) : 0
     const rolledAt = hasTurn && rollout?.kind === 'restart' ? rollout.id : 0
-    const spec = { server, links, source, restartedAt, epoch, rolledAt }
+    const lookup = source === 'api' ? this.#options.guardedLookup : undefined
+    const spec = { server, links, lookup, source, restartedAt, epoch, rolledAt }
     if (assignment?.state === 'leaving') this.#moved.add(name)
     else this.#moved.delete(name)
-    this.#retirements.cancel(name)
-    this.supervisor.run(spec, this.#gate(entry, spec, turn))
+    const replica = this.#options.upstreams.of(name)
+    const idleMs = entry.policy.placement.idleMs ?? null
+    replica.command({ kind: 'run', spec, gate: this.#gate(entry, spec, turn), idleMs })
     if (!hasTurn) return
-    const attempt = this.supervisor.attempt(name)
-    if (attempt === undefined) this.#reportStep(entry, this.#options.upstreams.isDraining(name) ? 'draining' : 'done')
-    else if (attempt.failure !== null) this.#reportStep(entry, 'failed', attempt.failure)
+    const { trial, current, draining } = replica.state
+    // A failure after the trial ends a rollout that has replaced a working replica.
+    const wasWorking = rollout?.steps.find(({ node }) => node === this.#options.node)?.replaces === 'ready'
+    if (turn === 'next' && wasWorking && current?.phase === 'failed' && !keepsProcess(entry, current.spec))
+      this.#reportStep(entry, 'failed', current.reason)
+    else if (trial === null) this.#reportStep(entry, draining.length > 0 ? 'draining' : 'done')
+    else if (trial.failure !== null) this.#reportStep(entry, 'failed', trial.failure)
   }
 
   /** What a replacement must prove before the running process is given up. */
@@ -220,51 +165,63 @@ export class Runner {
     const { healthyMs } = rolloutSettingsOf(spec.server)
     if (source === 'mounted' || placement.featureLevel < 3) return null
     if (turn === 'trial') return { healthyMs: keepsProcess(entry, spec) ? 0 : healthyMs, rollout: rollout?.id ?? null }
-    const current = this.supervisor.running(name)
-    if (current?.epoch !== spec.epoch || spec.restartedAt > current.restartedAt) return null
-    if (upstreams.status(name)?.status !== 'ready') return null
+    const running = upstreams.get(name)?.state.current
+    if (!running || !isReady(running)) return null
+    const { spec: current } = running
+    if (current.epoch !== spec.epoch || spec.restartedAt > current.restartedAt) return null
     if (source === 'file' || differsBySecrets(current.server, spec.server)) return { healthyMs, rollout: null }
     // A rollback, or a node that missed the rollout: the version is already proven.
     return rollout === undefined || spec.epoch > 0 ? null : { healthyMs: 0, rollout: null }
   }
 
-  /** A replica that has only moved stays until its last session ends. One whose definition changed has `drainMs`. */
-  #staysForSessions(entry: RegistryEntry): boolean {
+  /**
+   * How long a replica that is no longer wanted may stay for its sessions. One that has only moved stays until the last has ended,
+   * and one whose definition changed has `drainMs`.
+   */
+  #sessionsMs(entry: RegistryEntry, running: ReplicaSpec): number {
     const { node, labels } = this.#options
     const { name, policy, placement, disabled, restartedAt } = entry
-    const running = this.supervisor.running(name)
-    if (running === undefined || running.epoch > 0 || placement.exclusive || disabled) return false
-    if (!this.#awaitsSessions || restartedAt > running.restartedAt) return false
+    if (running.epoch > 0 || placement.exclusive || disabled) return 0
+    if (!this.#awaitsSessions || restartedAt > running.restartedAt) return 0
     // A guard stops a replica at once; a label does not.
     const { where } = entry.update && !entry.rollout?.isPlaced ? placement : policy.placement
-    if (entry.exclusion({ id: node, labels: { ...labels, ...where } }) !== null) return false
+    if (entry.exclusion({ id: node, labels: { ...labels, ...where } }) !== null) return 0
     const resolved = this.#moved.has(name) ? entry.resolve() : null
     const isMove = resolved !== null && 'server' in resolved && runsAlike(running.server, resolved.server)
-    return this.#retirements.keeps(name, isMove ? Infinity : rolloutSettingsOf(policy).drainMs)
+    return isMove ? Infinity : rolloutSettingsOf(policy).drainMs
   }
 
-  #withdraw(entry: RegistryEntry): string | null {
-    this.#remove(entry.name, entry)
+  #withdraw(entry: RegistryEntry): void {
+    const replica = this.#options.upstreams.get(entry.name)
+    const limitMs = replica?.state.current ? this.#sessionsMs(entry, replica.state.current.spec) : 0
+    if (limitMs > 0) replica?.command({ kind: 'retire', limitMs })
+    if (limitMs === 0 || !replica?.state.current) this.#remove(entry.name, entry, null)
+  }
+
+  /** Why the server keeps a record on this node although it does not run here, if it does. */
+  #absenceOf(entry: RegistryEntry): string | null {
     if (entry.disabled || entry.placement.replicas === null) return null
     // The last record keeps the server's tools listed while it moves.
     if (!this.#options.replicas().get(entry.name)?.get(this.#options.node)?.offer) return null
     return this.#isServedElsewhere(entry.name) ? null : 'stopped on this node; waiting for a lease or a replacement'
   }
 
-  #remove(name: ServerName, entry: RegistryEntry | undefined): void {
-    const epoch = this.supervisor.running(name)?.epoch ?? 0
+  /** `refusal` says why the definition cannot run here although it should. */
+  #remove(name: ServerName, entry: RegistryEntry | undefined, refusal: string | null): void {
+    const { upstreams } = this.#options
+    const reason = refusal ?? (entry === undefined ? null : this.#absenceOf(entry))
+    const replica = reason === null ? upstreams.get(name) : upstreams.of(name)
+    const epoch = replica?.state.current?.spec.epoch ?? 0
     const isExclusive = epoch > 0 || entry?.placement.exclusive === true
-    this.#reporter.startFailures.delete(name)
-    this.#retirements.cancel(name)
+    const lease = isExclusive ? { leftMs: this.#leases.remainingMs(name, epoch), killAfterMs: killAfterLeaseMs } : null
     this.#moved.delete(name)
-    this.supervisor.remove(name, isExclusive ? this.#leases.remainingMs(name, epoch) : null)
+    replica?.command({ kind: 'remove', reason, isRefused: refusal !== null, lease })
   }
 
-  #forget(name: ServerName): null {
-    this.#remove(name, undefined)
+  #forget(name: ServerName): void {
+    this.#remove(name, undefined, null)
     this.#reporter.forget(name)
-    this.supervisor.forget(name)
-    return null
+    this.#options.upstreams.forget(name)
   }
 
   #reportStep({ name, rollout }: RegistryEntry, state: Step['state'], reason = ''): void {
@@ -297,16 +254,13 @@ export type RunnerOptions = LoopPorts & {
   readonly labels: Readonly<Record<string, string>>
   readonly registry: Pick<Registry, 'entries' | 'onChange' | 'state'>
   readonly placement: ModuleHandle<typeof placementState>
-  readonly upstreams: SupervisorOptions['upstreams'] &
-    Pick<RunningUpstreams, 'has' | 'status' | 'hasSessions' | 'isDraining'>
+  readonly upstreams: Pick<LocalReplicas, 'get' | 'of' | 'all' | 'has' | 'forget' | 'onChange'>
   readonly replicas: ReplicaIndex
   readonly guardedLookup: LookupFunction
   /** Whether the state lists this node. Before that, the cluster's feature level is unknown. */
   readonly isMember: () => boolean
   /** False once this node is stopping, or its drain has run out of time. */
   readonly awaitsSessions: () => boolean
-  readonly publishFailure: (server: ServerPolicy, reason: string) => void
-  readonly replacementFailed: SupervisorOptions['failed']
   /** Servers may have been replaced or withdrawn. */
   readonly changed: () => void
 }
@@ -314,7 +268,7 @@ export type RunnerOptions = LoopPorts & {
 const reasonLengthMax = 500
 
 /** Whether an update changes only settings that need no new process. */
-function keepsProcess({ update }: RegistryEntry, { server }: Runnable): boolean {
+function keepsProcess({ update }: RegistryEntry, { server }: ReplicaSpec): boolean {
   const previous = update?.previous.resolve()
   return previous !== undefined && 'server' in previous && runsAlike(previous.server, server)
 }

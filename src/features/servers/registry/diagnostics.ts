@@ -1,10 +1,9 @@
 import type { StderrLine } from '../../../mcp/upstream/stdio/stderr-tail.ts'
-import type { RunningUpstreams } from '../../../mcp/upstream/upstreams.ts'
+import type { LocalReplicas } from '../../../replica/local-replicas.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { Reloader } from '../../cluster/reload/reloader.ts'
-import type { Supervisor } from '../placement/supervisor.ts'
 import type { Replacement } from '../rollout/views.ts'
 import { maskDefinition } from './masking.ts'
 import type { LogLine } from './operations.ts'
@@ -97,12 +96,15 @@ export class Diagnostics {
   }
 
   #replacement(server: ServerName): Replacement {
-    const { supervisor, upstreams } = this.#options
-    const [attempt, failure] = [supervisor.attempt(server), supervisor.lastFailure(server)]
-    const settled = upstreams.isDraining(server) ? 'draining' : 'none'
+    const replica = this.#options.upstreams.get(server)
+    if (replica === undefined) return { state: 'none', failure: null }
+    const { trial, lastFailure: failure, draining } = replica.state
+    const settled = draining.length > 0 ? 'draining' : 'none'
+    // Read late, because a process's last lines may arrive after its exit.
+    const lines = (failure && replica.trafficOf(failure.instance).stderr?.after(0)) ?? []
     return {
-      state: attempt === undefined ? settled : attempt.failure === null ? 'starting' : 'failed',
-      failure: failure === undefined ? null : { reason: failure.reason, stderr: lastDistinctLines(failure.stderr()) },
+      state: trial === null ? settled : trial.failure === null ? 'starting' : 'failed',
+      failure: failure && { reason: failure.reason, stderr: lastDistinctLines(lines.map(({ text }) => text)) },
     }
   }
 
@@ -118,8 +120,7 @@ export type DiagnosticsOptions = {
   readonly rpc: Rpc
   readonly reachable: (node: NodeId) => boolean
   readonly registry: Registry
-  readonly upstreams: Pick<RunningUpstreams, 'stderr' | 'status' | 'listProblems' | 'isDraining'>
-  readonly supervisor: Pick<Supervisor, 'attempt' | 'lastFailure'>
+  readonly upstreams: Pick<LocalReplicas, 'stderr' | 'status' | 'listProblems' | 'get'>
   readonly reloader: Pick<Reloader, 'variables'>
 }
 

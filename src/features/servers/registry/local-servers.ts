@@ -2,7 +2,7 @@ import type { Clock } from '../../../std/clock.ts'
 import type { Random } from '../../../std/random.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
-import type { PolicyLookup, ServerPolicy } from '../../../model/server-policy.ts'
+import type { PolicyLookup } from '../../../model/server-policy.ts'
 import type { LinkSource } from '../../../mcp/upstream/connection/link.ts'
 import { routingPolicies } from '../../../model/routing-policy.ts'
 import { declaredAmounts } from '../../cluster/membership/capacity.ts'
@@ -12,7 +12,6 @@ import { NotificationQueues } from '../../../mcp/calls/notification-queues.ts'
 import { CallMeasurements } from '../../../mcp/calls/call-measurements.ts'
 import { Serve } from '../../../mcp/calls/serve.ts'
 import type { Config } from '../../../config/schema.ts'
-import type { UpstreamStatus } from '../../../mcp/upstream/server/upstream.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Sealer } from '../../../state/sealer.ts'
 import { sharedLookup } from '../../../std/shared-lookup.ts'
@@ -28,8 +27,9 @@ import { replicaIndex, type ReplicaIndex } from './replica-index.ts'
 import { registryState } from './state/registry.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { ServeCalls } from '../../../mcp/forwarding/inbound-calls.ts'
-import { sleepingReason, type Replica } from '../../../model/replica.ts'
-import { makeUpstreams, type RunningUpstreams } from '../../../mcp/upstream/upstreams.ts'
+import type { Replica } from '../../../model/replica.ts'
+import { Upstreams } from '../../../mcp/upstream/upstreams.ts'
+import { LocalReplicas } from '../../../replica/local-replicas.ts'
 import type { ClientSessions } from '../../clients/sessions/client-sessions.ts'
 import type { Cluster } from '../../cluster-state/cluster.ts'
 import type { Traffic } from '../../cluster/drain/traffic.ts'
@@ -44,7 +44,7 @@ import { NodeSandboxHost } from './sandbox-host.ts'
  * The runner decides which servers run.
  */
 export type LocalServers = {
-  readonly upstreams: RunningUpstreams
+  readonly upstreams: LocalReplicas
   readonly registry: Registry
   readonly placement: ModuleHandle<typeof placementState>
   readonly runner: Runner
@@ -111,53 +111,27 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
   })
   const placement = cluster.module(placementState)
   const replicas = replicaIndex(cluster.state)
-  const publish = (policy: ServerPolicy, { isSleeping, ...status }: UpstreamStatus): void => {
-    const { name: server, priority, whenUnavailable, groups } = policy
-    const transport = policy.transport === 'http' ? 'http' : 'stdio'
-    const reason = isSleeping && status.status === 'ready' ? sleepingReason : status.reason
-    publisher().setReplica({
-      node,
-      generation,
-      server,
-      transport,
-      priority,
-      whenUnavailable,
-      groups,
-      ...status,
-      reason,
-    })
-  }
-  // A change of `idleMs` does not restart the server, so its running definition may be out of date.
-  const updateIdleMs = (name: string): void => {
-    const { policy } = registry.entries.get(name) ?? {}
-    if (policy !== undefined) upstreams.sleepAfter(policy.name, policy.placement.idleMs ?? null)
-  }
   const notificationQueues = new NotificationQueues({ epoch: generation, clock })
-  const upstreams: RunningUpstreams = makeUpstreams({
+  const { dataDir } = config.node
+  const connections = new Upstreams({ node, generation, sessions, dataDir, log, clock, random, version })
+  const upstreams: LocalReplicas = new LocalReplicas({
     node,
-    generation,
-    servers: [],
-    sessions,
+    upstreams: connections,
     notifySession: (session, notification) => notificationQueues.put(session, notification),
-    dataDir: config.node.dataDir,
-    sandboxHost,
+    onStatus(server, status) {
+      const running = upstreams.definition(server)
+      const policy = running ? { ...running, transport: running.link.kind } : registry.entries.get(server)?.policy
+      if (policy === undefined) return
+      const { priority, whenUnavailable, groups } = policy
+      const transport = policy.transport === 'http' ? 'http' : 'stdio'
+      publisher().setReplica({ node, generation, server, transport, priority, whenUnavailable, groups, ...status })
+    },
+    onReplacementFailed: (server, reason) => options.publishEvent('rollout-failed', { server, node, reason }),
     log,
     clock,
     random,
-    version,
-    onStatus(name, status) {
-      // During an update, the running definition may be older than the registry's.
-      const running = upstreams.definition(name)
-      if (running !== undefined) publish({ ...running, transport: running.link.kind }, status)
-      if (status.status === 'ready') runner.recordStart(name, 'ready')
-      if (status.status === 'ready') updateIdleMs(name)
-      if (status.status === 'failed') runner.recordFailure(name, status.reason)
-    },
-    onStartFailed(name) {
-      // One of several endpoints may fail while the server is ready.
-      if (upstreams.status(name)?.status !== 'ready') runner.recordStart(name, 'failed')
-    },
   })
+  upstreams.provide({ sandboxHost })
   const runner = new Runner({
     node,
     labels: { ...config.node.labels, node },
@@ -167,9 +141,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     replicas,
     guardedLookup: guardedLookup(sharedLookup),
     isMember: () => cluster.state.members().some((member) => member.node === node),
-    publishFailure: (policy, reason) => publish(policy, { status: 'failed', reason, offer: null, isolation: 'shared' }),
     awaitsSessions: options.awaitsSessions,
-    replacementFailed: (server, reason) => options.publishEvent('rollout-failed', { server, node, reason }),
     changed() {
       publisher().trigger()
       admission.policiesChanged()
@@ -178,7 +150,6 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     random,
     log,
   })
-  registry.onChange((changes) => changes.forEach(({ name }) => updateIdleMs(name)))
   const admission = new Admission({
     node,
     policyOf: routingPolicies((name) => upstreams.definition(name), config.orchestration),
@@ -190,7 +161,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
   }
   const suspended = new SuspendedCalls({
     node,
-    respond: upstreams.respond,
+    respond: (id, answer) => connections.serverRequests.respond(id, answer),
     clock,
     unattended: traffic,
   })
@@ -213,7 +184,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     mount: (server, links) => registry.mount(server, links),
     unmount(name) {
       registry.unmount(name)
-      return runner.stopped(name)
+      return upstreams.get(name)?.stopped() ?? Promise.resolve()
     },
     admission,
     suspended,

@@ -1,5 +1,5 @@
 import { planServers, replicaFacts, withFixedReplicas } from '../placement/plan-input.ts'
-import { runsAlike } from '../placement/supervisor.ts'
+import { runsAlike } from '../../../replica/spec.ts'
 import type { Revision } from '../registry/changes.ts'
 import { maskDefinition } from '../registry/masking.ts'
 import type { ServerViewParts } from '../registry/views.ts'

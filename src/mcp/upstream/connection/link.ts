@@ -35,6 +35,8 @@ export type Link = {
    * or the wait ends. Never rejects.
    */
   listen(): Promise<void>
+  /** What the process last wrote to stderr that may explain its end or its silence, masked. Empty if there is nothing. */
+  lastWords?(): string
   /**
    * Closes the link, gracefully at first, and resolves once everything is released. Unsent requests fail immediately.
    * Must be called only once.

@@ -137,6 +137,11 @@ export class McpConnection {
     return this.#link.hasSession
   }
 
+  /** See `Link.lastWords`. */
+  get lastWords(): string {
+    return this.#link.lastWords?.() ?? ''
+  }
+
   get hasStreams(): boolean {
     return this.#link.hasStreams
   }

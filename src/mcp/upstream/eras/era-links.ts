@@ -153,6 +153,10 @@ class EraLink implements Link {
     return this.#emulator === null ? this.#legacy.listen() : Promise.resolve()
   }
 
+  lastWords(): string {
+    return this.#legacy.lastWords?.() ?? ''
+  }
+
   async close(): Promise<void> {
     const closed = [this.#legacy.close(), this.#isHttp ? this.#modern.close() : Promise.resolve()]
     this.#stop()

@@ -14,6 +14,7 @@ import { LogBudget } from '../stdio/log-budget.ts'
 import { signalGroup } from '../stdio/process-group.ts'
 import { spawnIsolated } from '../stdio/spawn-isolated.ts'
 import { commandLine, proxyPort } from './command-line.ts'
+import { denialIn } from './denials.ts'
 import { EgressProxy } from './egress-proxy.ts'
 import type { EgressPolicy } from './egress-rules.ts'
 import { fileViewOf } from './file-view.ts'
@@ -33,6 +34,7 @@ export class Sandbox implements Confinement {
   #memory: MemoryLimit | null = null
   #pid: number | undefined
   #stopReason: string | null = null
+  #refusedHost: string | null = null
   #isClosed = false
 
   constructor(options: ChildOptions, settings: SandboxSettings, host: SandboxHost) {
@@ -55,6 +57,14 @@ export class Sandbox implements Confinement {
 
   get stopReason(): string | null {
     return this.#stopReason ?? (this.#memory?.wasKilledByKernel === true ? this.#memory.reason : null)
+  }
+
+  denialIn(lines: readonly string[]): string | null {
+    const { dataDir } = this.#host
+    const privatePaths = [dataDir, ...this.#host.privatePaths()].map((each) => path.resolve(each))
+    const cwd = path.resolve(this.#options.link.cwd ?? '.')
+    const isOffline = this.#settings.network !== 'host'
+    return denialIn(lines, { cwd, privatePaths, isOffline, refusedHost: this.#refusedHost })
   }
 
   /** Spares bubblewrap, whose end would kill the server before it could clean up. */
@@ -148,6 +158,7 @@ export class Sandbox implements Confinement {
     }
     const budget = new LogBudget(clock, refusalsLoggedPerSecond)
     const onRefused = (host: string, reason: string): void => {
+      this.#refusedHost = host
       const suppressed = budget.take()
       if (suppressed === null) return
       log.warn('sandbox-host-refused', {

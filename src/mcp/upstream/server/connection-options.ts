@@ -6,7 +6,7 @@ import type { HttpServerOptions } from '../http/http-server.ts'
 import { makeMask } from '../mask.ts'
 import type { StderrTail } from '../stdio/stderr-tail.ts'
 import { stdioLinks } from '../stdio/stdio-link.ts'
-import { withVolume, type VolumeProvider } from '../stdio/volume-link.ts'
+import { withVolume, type ServerVolume } from '../stdio/volume-link.ts'
 import type { ConnectionCredentials } from './accounts.ts'
 import type { ServerOptions } from './server-upstreams.ts'
 
@@ -14,8 +14,8 @@ export type ConnectionOptions = Pick<ServerOptions, 'server' | 'links' | 'mask'>
 
 /** What all connections of one server share. */
 export type ConnectionHost = Omit<HttpServerOptions, 'server' | 'link' | 'tokens'> &
-  Pick<Parameters<typeof stdioLinks>[0], 'records' | 'startQueue' | 'sandboxHost'> & {
-    readonly volumes: VolumeProvider | undefined
+  Pick<Parameters<typeof stdioLinks>[0], 'records' | 'startQueue' | 'confine'> & {
+    readonly volume?: ServerVolume | undefined
     readonly stderr: readonly StderrTail[]
     /** Those of an in-process server. */
     readonly links: LinkSource | undefined
@@ -23,7 +23,7 @@ export type ConnectionHost = Omit<HttpServerOptions, 'server' | 'link' | 'tokens
 
 export function connectionOptions(
   { server, secrets, tokens }: ConnectionCredentials,
-  { volumes, stderr, links: given, ...host }: ConnectionHost,
+  { volume, stderr, links: given, ...host }: ConnectionHost,
 ): ConnectionOptions {
   const { link, endpoints } = server
   const mask = makeMask(link, process.env, {
@@ -35,7 +35,7 @@ export function connectionOptions(
   const onStderr = (text: string): void => stderr.forEach((tail) => tail.add(text, host.clock.now(), mask))
   let links = given
   if (link.kind === 'stdio')
-    links = withVolume({ ...server, link }, volumes, (filled) => stdioLinks({ ...common, link: filled, onStderr }))
+    links = withVolume(server.name, link, volume, (filled) => stdioLinks({ ...common, link: filled, onStderr }))
   if (link.kind === 'http') links = httpLinks({ ...common, link })
   assert(links !== undefined, 'an in-process server comes with its links')
   return { server, links, mask, tokens }

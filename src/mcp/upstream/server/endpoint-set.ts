@@ -18,14 +18,15 @@ import { refreshListMethod } from '../listings/listings.ts'
 import { httpLinks } from '../http/http-links.ts'
 import { ServerUpstreams, type ServerOptions } from './server-upstreams.ts'
 import { timeOf } from './supervised-upstream.ts'
-import type { UpstreamStatus } from './upstream.ts'
+import type { Connections, ConnectionStatus } from './connections.ts'
+import type { Mask } from '../mask.ts'
 import { withContinuationPart, withTaskEndpoint } from '../../calls/stateless.ts'
 
 /**
  * The `endpoints` of one HTTP server, presented as a single upstream. Each endpoint has its own connection, health checks and
  * breaker. Calls go to the best tier that has a usable endpoint, and a session with state stays on the endpoint that holds it.
  */
-export class EndpointSet implements Pick<ServerUpstreams, keyof ServerUpstreams> {
+export class EndpointSet implements Connections {
   readonly #options: ServerOptions
   /** In tier order. */
   readonly #endpoints: readonly Endpoint[]
@@ -33,7 +34,9 @@ export class EndpointSet implements Pick<ServerUpstreams, keyof ServerUpstreams>
   readonly #pins = new Map<SessionId, Endpoint>()
   /** Where recent calls got no answer, so that a retry by the calling node goes elsewhere. */
   readonly #unanswered = new Map<CallId, Endpoint[]>()
-  #published: UpstreamStatus | null = null
+  #published: ConnectionStatus | null = null
+  /** The best endpoint before the set was closed. The call that opens it again must not go to a lower tier that was faster. */
+  #awaited: Endpoint | null = null
 
   constructor(options: ServerOptions) {
     this.#options = options
@@ -52,7 +55,7 @@ export class EndpointSet implements Pick<ServerUpstreams, keyof ServerUpstreams>
     return this.#best().upstream.listProblems
   }
 
-  get status(): UpstreamStatus {
+  get status(): ConnectionStatus {
     return this.#best().status
   }
 
@@ -73,17 +76,32 @@ export class EndpointSet implements Pick<ServerUpstreams, keyof ServerUpstreams>
     return this.#best().upstream.checkHealth()
   }
 
-  start(): void {
-    for (const { upstream } of this.#endpoints) upstream.start()
+  masksOf(): Mask[] {
+    return [this.#options.mask]
   }
 
-  /** An endpoint that is down keeps reconnecting, and does not keep the others awake. */
-  sleep(): boolean {
-    return this.#ready().filter(({ upstream }) => !upstream.sleep()).length === 0 && this.status.isSleeping === true
+  /** Each endpoint then reconnects by itself. */
+  open(): void {
+    for (const { upstream } of this.#endpoints) upstream.open()
   }
 
-  wake(): void {
-    for (const { upstream } of this.#endpoints) upstream.wake()
+  get holdsState(): boolean {
+    return this.#endpoints.some(({ upstream }) => upstream.holdsState)
+  }
+
+  closeIfUnused(): boolean {
+    if (this.holdsState) return false
+    this.#awaited = this.#best()
+    this.#published = null
+    for (const endpoint of this.#endpoints) {
+      endpoint.upstream.closeIfUnused()
+      endpoint.isClosed = true
+    }
+    return true
+  }
+
+  answerClosed(call: Call): Promise<Outcome> | null {
+    return (this.#awaited ?? this.#best()).upstream.answerClosed(call)
   }
 
   async stop(): Promise<void> {
@@ -149,7 +167,7 @@ export class EndpointSet implements Pick<ServerUpstreams, keyof ServerUpstreams>
   }
 
   #connect(definition: ServerEndpoint, index: number): Endpoint {
-    const { server, log, onStartFailed } = this.#options
+    const { server, log } = this.#options
     assert(server.link.kind === 'http', 'only HTTP servers have endpoints')
     const link = { ...server.link, url: definition.url }
     const options = { ...this.#options, server: { ...server, link }, log: log.child({ endpoint: index }) }
@@ -157,26 +175,34 @@ export class EndpointSet implements Pick<ServerUpstreams, keyof ServerUpstreams>
       ...options,
       links: httpLinks({ ...options, link }),
       isEndpoint: true,
+      reconnects: true,
       onStatus: (status) => this.#onStatus(endpoint, status),
-      onStartFailed: () => {
-        if (index === 0 && this.status.status === 'failed') onStartFailed?.()
-      },
     })
     const endpoint: Endpoint = new Endpoint(definition, index, upstream)
     return endpoint
   }
 
-  #onStatus(endpoint: Endpoint, status: UpstreamStatus): void {
+  #onStatus(endpoint: Endpoint, status: ConnectionStatus): void {
     const { clients, server, node } = this.#options
+    if (endpoint.isClosed && status.status === 'starting' && !status.isWithheld)
+      return endpoint === this.#awaited ? this.#options.onStatus(status) : undefined
     const health = healthOf(status, 'closed')
     const hasChanged = health !== healthOf(endpoint.status, 'closed')
+    const wasClosed = endpoint.isClosed
     endpoint.status = status
+    endpoint.isClosed = false
     if (hasChanged) {
       if (health === 'healthy') endpoint.breaker.close()
       this.#announce(endpoint)
-      for (const session of clients.subscribers(server.name, node)) this.adopt(session)
     }
-    if (sameValue(this.#published, this.status)) return
+    if (endpoint === this.#awaited && status.status !== 'failed') this.#awaited = null
+    // If the awaited endpoint has failed, the next best that may still connect takes its place.
+    else if (endpoint === this.#awaited) this.#awaited = this.#best().isClosed ? this.#best() : null
+    if (this.#awaited !== null) return
+    if (hasChanged || wasClosed) for (const session of clients.subscribers(server.name, node)) this.adopt(session)
+    // While all endpoints are down, the attempts of the first one count as those of the server.
+    const isAttempt = endpoint.index === 0 && this.status.status === 'failed'
+    if (!isAttempt && sameValue(this.#published, this.status)) return
     this.#published = this.status
     this.#options.onStatus(this.#published)
   }
@@ -187,8 +213,7 @@ export class EndpointSet implements Pick<ServerUpstreams, keyof ServerUpstreams>
 
   /** The endpoint whose status and listings represent the server. */
   #best(): Endpoint {
-    const rankOf = ({ status }: Endpoint): number =>
-      2 * healthStates.indexOf(healthOf(status, 'closed')) + (status.isSleeping ? 1 : 0)
+    const rankOf = ({ status }: Endpoint): number => healthStates.indexOf(healthOf(status, 'closed'))
     return this.#endpoints.reduce((best, each) => (rankOf(each) < rankOf(best) ? each : best))
   }
 
@@ -283,7 +308,9 @@ class Endpoint extends Target {
   readonly upstream: ServerUpstreams
   readonly tierRank: number
   readonly #identity: Pick<EndpointState, 'index' | 'tier' | 'weight'>
-  status: UpstreamStatus
+  /** A closed endpoint keeps its last status until it has connected again, or has failed to. */
+  status: ConnectionStatus
+  isClosed = false
 
   constructor({ weight, tier }: ServerEndpoint, index: number, upstream: ServerUpstreams) {
     super()
@@ -299,7 +326,7 @@ class Endpoint extends Target {
   }
 
   get isReady(): boolean {
-    return this.status.status === 'ready'
+    return this.status.status === 'ready' && !this.isClosed
   }
 
   state(nowMs: number): EndpointState {

@@ -5,7 +5,7 @@ import type { Mask } from '../mask.ts'
 import type { Account } from './accounts.ts'
 import { EndpointSet } from './endpoint-set.ts'
 import { ServerUpstreams, type ServerOptions } from './server-upstreams.ts'
-import type { UpstreamStatus } from './upstream.ts'
+import type { ConnectionStatus } from './connections.ts'
 
 /** One principal's copy of a personal server on this node, with its own shared and per-session connections. */
 export class PrincipalUpstream {
@@ -34,7 +34,7 @@ export class PrincipalUpstream {
     this.usedAt = options.clock.monotonic()
     this.#events = events
     const Upstream = options.server.endpoints.length > 1 ? EndpointSet : ServerUpstreams
-    this.upstream = new Upstream({ ...options, onStatus: (status) => this.#onStatus(status) })
+    this.upstream = new Upstream({ ...options, reconnects: true, onStatus: (status) => this.#onStatus(status) })
   }
 
   /** Resolves when it is ready, has failed or is stopped. */
@@ -52,7 +52,7 @@ export class PrincipalUpstream {
   }
 
   start(): void {
-    if (!this.#isStopped) this.upstream.start()
+    if (!this.#isStopped) this.upstream.open()
   }
 
   callEnded(now: number): void {
@@ -74,7 +74,7 @@ export class PrincipalUpstream {
     return this.closed
   }
 
-  #onStatus({ status, reason, offer }: UpstreamStatus): void {
+  #onStatus({ status, reason, offer }: ConnectionStatus): void {
     if (this.#isStopped || status === 'starting') return
     if (status === 'ready' && offer !== null && offer !== this.offer) {
       this.offer = offer

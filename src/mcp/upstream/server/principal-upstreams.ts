@@ -19,7 +19,7 @@ import type { ConnectionOptions } from './connection-options.ts'
 import { PrincipalUpstream } from './principal-upstream.ts'
 import type { ServerOptions, ServerUpstreams } from './server-upstreams.ts'
 import { timeOf } from './supervised-upstream.ts'
-import type { UpstreamStatus } from './upstream.ts'
+import type { Connections, ConnectionStatus } from './connections.ts'
 
 export type PrincipalUpstreamsOptions = Omit<ServerOptions, keyof ConnectionOptions> &
   Pick<ServerOptions, 'server'> & {
@@ -31,8 +31,8 @@ export type PrincipalUpstreamsOptions = Omit<ServerOptions, keyof ConnectionOpti
  * A personal server on this node. It has no connection of its own. A principal's opens with its first call, and closes when it
  * is idle, when its credentials change, or when `isolatedMax` needs the room. No call ever uses another principal's.
  */
-export class PrincipalUpstreams implements Pick<ServerUpstreams, keyof ServerUpstreams> {
-  readonly status: UpstreamStatus
+export class PrincipalUpstreams implements Connections {
+  readonly status: ConnectionStatus
   readonly listProblems: readonly string[] = []
   readonly #options: PrincipalUpstreamsOptions
   readonly #instance = randomUUID()
@@ -72,18 +72,19 @@ export class PrincipalUpstreams implements Pick<ServerUpstreams, keyof ServerUps
     return Promise.resolve(program === null ? `server ${name} cannot start: its command was not found` : null)
   }
 
-  start(): void {
-    this.#unsubscribe = this.#options.accounts.onChanged(() => this.#closeOutdated())
+  /** Each call opens what it needs. */
+  open(): void {
+    this.#unsubscribe ??= this.#options.accounts.onChanged(() => this.#closeOutdated())
     this.#options.onStatus(this.status)
   }
 
-  sleep(): boolean {
+  closeIfUnused(): boolean {
     this.#closeIdle(0)
     return this.#open.size === 0
   }
 
-  wake(): void {
-    // Each call opens what it needs.
+  answerClosed(): null {
+    return null
   }
 
   async stop(): Promise<void> {
@@ -194,7 +195,6 @@ export class PrincipalUpstreams implements Pick<ServerUpstreams, keyof ServerUps
       clients: clients.restrictedTo((session) => isSessionOf(session, account.principal)),
       hasRoom: () => own.upstream.perSessionCount === 0 || this.#makeRoom(),
       // One account's failure says nothing about the replica.
-      onStartFailed: () => undefined,
       onEndpoint: () => undefined,
     }
     const own: PrincipalUpstream = new PrincipalUpstream(account, options, {
@@ -216,8 +216,7 @@ export class PrincipalUpstreams implements Pick<ServerUpstreams, keyof ServerUps
     if (this.#leaving.size > isolatedMax) return false
     if (this.perSessionCount < isolatedMax) return true
     const unused = [...this.#open.values()].filter(({ callers }) => callers === 0)
-    // `sleep` refuses if a client would lose a subscription or the state of its session.
-    const evicted = unused.find(({ upstream }) => upstream.sleep()) ?? unused[0]
+    const evicted = unused.find(({ upstream }) => !upstream.holdsState) ?? unused[0]
     if (evicted !== undefined) this.#close(evicted)
     return this.perSessionCount < isolatedMax
   }
@@ -243,7 +242,7 @@ export class PrincipalUpstreams implements Pick<ServerUpstreams, keyof ServerUps
     for (const own of this.#open.values()) {
       const { callers, usedAt, upstream } = own
       if (callers > 0 || now - usedAt < leastMs) continue
-      if (upstream.status.status !== 'ready' || upstream.status.reason !== '' || upstream.sleep()) this.#close(own)
+      if (upstream.status.status !== 'ready' || upstream.status.reason !== '' || !upstream.holdsState) this.#close(own)
     }
   }
 

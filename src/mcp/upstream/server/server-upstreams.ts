@@ -12,13 +12,12 @@ import type { PendingCall } from './health-monitor.ts'
 import { ListingFilter } from '../listings/listing-filter.ts'
 import { SessionUpstreams, type SessionUpstreamsOptions } from './session-upstreams.ts'
 import { SharedUpstream, type SharedOptions } from './shared-upstream.ts'
-import type { ClientSession, UpstreamStatus } from './upstream.ts'
+import type { Connections, ConnectionStatus } from './connections.ts'
+import type { Mask } from '../mask.ts'
+import type { ClientSession } from './upstream.ts'
 import { PinFilter, type ToolPins } from '../listings/pin-filter.ts'
 import type { StreamAddress } from '../../calls/stateless.ts'
-import { within } from '../../../std/within.ts'
-import { isSubscribed } from '../connection/clients.ts'
 import { isPassive, passiveAnswer } from './passive-calls.ts'
-import { timeOf } from './supervised-upstream.ts'
 import { EraBridge } from '../eras/era-bridge.ts'
 import { EraLinks } from '../eras/era-links.ts'
 
@@ -37,12 +36,12 @@ export type ServerOptions = Omit<
   readonly isEndpoint?: boolean
   readonly pins?: ToolPins | undefined
   /** Sends a resource update to a stateless client's listen stream. */
-  readonly notifyStream?: (stream: StreamAddress, message: JsonText) => void
+  readonly notifyStream?: ((stream: StreamAddress, message: JsonText) => void) | undefined
   /** An endpoint's health or breaker has changed. */
   readonly onEndpoint?: (state: EndpointState) => void
 }
 
-export class ServerUpstreams {
+export class ServerUpstreams implements Connections {
   readonly #options: ServerOptions
   readonly #shared: SharedUpstream
   readonly #perSession: SessionUpstreams
@@ -53,6 +52,7 @@ export class ServerUpstreams {
   #listed: Offer | null = null
   /** The filtered listings. They are retained while the server is not ready. */
   #offer: Offer | null = null
+  #wasOpened = false
   #wasReady = false
   /** Calls on per-session connections to an HTTP server, which can block its health checks. */
   readonly #sessionCalls = new Set<PendingCall>()
@@ -99,11 +99,11 @@ export class ServerUpstreams {
     return this.#shared.listProblems
   }
 
-  get status(): UpstreamStatus {
+  get status(): ConnectionStatus {
     const { status } = this.#shared
     if (status.status !== 'ready' || !this.#pinFilter?.isWaiting) return status
     const reason = `server ${this.#options.server.name} waits for its tools to be pinned, which needs a quorum and feature level 2`
-    return { ...status, status: 'starting', reason }
+    return { ...status, status: 'starting', reason, isWithheld: true }
   }
 
   /** The number of open per-session connections. */
@@ -120,30 +120,31 @@ export class ServerUpstreams {
     return this.#shared.checkHealth()
   }
 
-  start(): void {
-    if (this.#pinFilter) this.#options.pins?.attach(this.#pinFilter)
-    this.#shared.start()
+  masksOf(): Mask[] {
+    return [this.#options.mask]
   }
 
-  /**
-   * Ends all connections until the next call. Returns false if a client would lose a subscription or the state of its own
-   * connection. The caller makes sure that no call is in flight.
-   */
-  sleep(): boolean {
-    if (this.status.isSleeping) return true
+  open(): void {
+    if (this.#pinFilter && !this.#wasOpened) this.#options.pins?.attach(this.#pinFilter)
+    this.#wasOpened = true
+    this.#shared.open()
+  }
+
+  /** Whether a client would lose a subscription, or the state of its own connection, if all were closed. */
+  get holdsState(): boolean {
     const { clients, server, node } = this.#options
     const { pooled } = this.#bridge
     const { sessions } = this.#perSession
-    if (this.#shared.isolation === 'session' && sessions.some((session) => !pooled.has(session))) return false
-    if (this.#shared.hasSubscribers || pooled.hasSubscribers) return false
-    if (sessions.length > 0 && clients.subscribers(server.name, node).length > 0) return false
-    if (this.status.status !== 'ready' || !this.#shared.sleep()) return false
-    for (const session of sessions) this.#perSession.release(session)
-    return true
+    if (this.#shared.isolation === 'session' && sessions.some((session) => !pooled.has(session))) return true
+    if (this.#shared.hasSubscribers || pooled.hasSubscribers) return true
+    return sessions.length > 0 && clients.subscribers(server.name, node).length > 0
   }
 
-  wake(): void {
-    void this.#shared.wake()
+  closeIfUnused(): boolean {
+    if (this.holdsState) return false
+    this.#shared.close()
+    for (const session of this.#perSession.sessions) this.#perSession.release(session)
+    return true
   }
 
   async stop(): Promise<void> {
@@ -160,30 +161,14 @@ export class ServerUpstreams {
     }
     const refusal = this.#listingFilter.refusal(call)
     if (refusal !== null) return Promise.resolve(refusal)
-    const outcome = this.#shared.status.isSleeping
-      ? this.#callSleeping(call, listener, cancelled)
-      : this.#bridge.call(call, listener, cancelled)
-    return this.#listingFilter.answered(call.method, outcome)
+    return this.#listingFilter.answered(call.method, this.#bridge.call(call, listener, cancelled))
   }
 
-  async #callSleeping(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
-    if (isPassive(call)) return passiveAnswer(call, this.#listed)
-    const { clock, server } = this.#options
-    const timeoutMs = timeOf(call, server)
-    const endsAt = clock.monotonic() + timeoutMs
-    await within(this.#shared.wake(), { clock, ms: timeoutMs, cancelled })
-    if (cancelled.aborted) return { kind: 'cancelled' }
-    const { status, reason, isSleeping } = this.status
-    const leftMs = Math.floor(endsAt - clock.monotonic())
-    if (status !== 'ready' || isSleeping || leftMs <= 0) {
-      const message = reason || `server ${server.name} did not wake within ${timeoutMs} ms`
-      return { kind: 'not-sent', error: new OperatingError('server-unavailable', message, { retry: 'elsewhere' }) }
-    }
-    // The new process may list other tools, which the filters must judge again.
+  answerClosed(call: Call): Promise<Outcome> | null {
     const refusal = this.#listingFilter.refusal(call)
-    return (
-      refusal ?? this.#bridge.call(call.timeoutMs === null ? call : { ...call, timeoutMs: leftMs }, listener, cancelled)
-    )
+    if (refusal !== null) return Promise.resolve(refusal)
+    if (!isPassive(call)) return null
+    return this.#listingFilter.answered(call.method, Promise.resolve(passiveAnswer(call, this.#listed)))
   }
 
   async #perform(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
@@ -211,7 +196,6 @@ export class ServerUpstreams {
   adopt(session: SessionId): void {
     const client = this.#options.clients.find(session)
     if (client === undefined || !this.#wasReady) return
-    if (isSubscribed(client, this.#options.server.name)) this.wake()
     if (this.#isIsolated(client)) this.#perSession.adopt(session)
     else this.#shared.adopt(session)
   }
@@ -235,7 +219,7 @@ export class ServerUpstreams {
     this.#perSession.sessionsEnded(ended)
   }
 
-  #onStatus(status: UpstreamStatus): void {
+  #onStatus(status: ConnectionStatus): void {
     if (status.offer !== null) this.#pinFilter?.observeShared(status.offer.tools)
     this.#listed = status.offer ?? this.#listed
     if (status.offer !== null) this.#bridge.setTools(status.offer.tools)

@@ -26,7 +26,7 @@ import { SharedLevels } from '../connection/shared-levels.ts'
 import { SharedSubscriptions, type Subscriber } from '../connection/shared-subscriptions.ts'
 import { SupervisedUpstream, type SupervisedOptions } from './supervised-upstream.ts'
 import type { TaskOwners } from '../connection/task-owners.ts'
-import type { UpstreamStatus } from './upstream.ts'
+import type { ConnectionStatus } from './connections.ts'
 
 /**
  * The connection that sessions share. It also supplies the server's listings. A session receives only messages that
@@ -77,7 +77,7 @@ export class SharedUpstream implements Audience {
     return this.#supervised.listProblems
   }
 
-  get status(): UpstreamStatus {
+  get status(): ConnectionStatus {
     return this.#supervised.status
   }
 
@@ -89,20 +89,16 @@ export class SharedUpstream implements Audience {
     return this.#supervised.checkHealth()
   }
 
-  start(): void {
-    this.#supervised.start()
+  open(): void {
+    this.#supervised.open()
   }
 
   get hasSubscribers(): boolean {
     return this.#subscriptions.uris().length > 0
   }
 
-  sleep(): boolean {
-    return this.#supervised.sleep()
-  }
-
-  wake(): Promise<void> {
-    return this.#supervised.wake()
+  close(): void {
+    this.#supervised.close()
   }
 
   stop(): Promise<void> {

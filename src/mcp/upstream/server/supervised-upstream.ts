@@ -22,14 +22,15 @@ import { McpConnection, nodeIdentity, type Audience } from '../connection/mcp-co
 import { ListingTracker } from '../listings/listing-tracker.ts'
 import { refreshListMethod, type ListKind } from '../listings/listings.ts'
 import type { CallTime } from '../connection/requests.ts'
-import type { UpstreamStatus } from './upstream.ts'
+import type { ConnectionStatus } from './connections.ts'
+import { reasonForCallers, withLastWords } from '../../../model/replica.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { ListingFilter } from '../listings/listing-filter.ts'
 import type { RootsSource } from '../connection/roots.ts'
 
 /**
- * Keeps one server running and connected. Reconnects with backoff, and pauses restarts of a process that exits too
- * often. If the server loses the session, it is renewed immediately and the affected calls are retried once.
+ * The main connection to one server. If the server loses the session, it is renewed immediately and the affected calls are
+ * retried once. After any other end, the owner decides when to open it again.
  */
 export type SupervisedOptions = Pick<MonitorOptions, 'ping' | 'otherCalls'> & {
   readonly server: ConfiguredServer
@@ -42,9 +43,9 @@ export type SupervisedOptions = Pick<MonitorOptions, 'ping' | 'otherCalls'> & {
   readonly version: string
   readonly limits: UpstreamLimits
   readonly audience: Audience
-  onStatus(status: UpstreamStatus): void
-  /** A connection ended before it became ready. */
-  readonly onStartFailed?: () => void
+  onStatus(status: ConnectionStatus): void
+  /** Reconnects by itself, with backoff. For an endpoint or a principal, whose failure is not the replica's. */
+  readonly reconnects?: boolean
   /** A connection has started accepting calls. */
   ready(connection: McpConnection): void
   /** The connection has stopped accepting calls. */
@@ -59,8 +60,6 @@ export class SupervisedUpstream {
   readonly #stopping = new LightSignal()
   /** Connections that accept no new calls but still have calls in flight. */
   readonly #retired = new Set<McpConnection>()
-  /** Monotonic times of process restarts. Only those within the window count. */
-  #restarts: number[] = []
   #connection: McpConnection | null = null
   /** Tracks the listings of the current connection. */
   #tracker: ListingTracker | null = null
@@ -69,9 +68,9 @@ export class SupervisedUpstream {
   #isReady = false
   /** Set while a lost session is being renewed. Calls wait for it. */
   #renewal: Deferred<void> | null = null
-  /** Set from the decision to sleep until the next connection is ready or has failed. */
-  #sleep: { readonly wanted: Deferred<void>; readonly ended: Deferred<void> } | null = null
-  #status: UpstreamStatus
+  /** Null while no connection is wanted. It is aborted when that changes. */
+  #wanted: LightSignal | null = null
+  #status: ConnectionStatus
   #running: Promise<void> | null = null
 
   constructor(options: SupervisedOptions) {
@@ -79,19 +78,14 @@ export class SupervisedUpstream {
     const { restartDelayMinMs: minMs, restartDelayMaxMs: maxMs } = options.limits
     this.#backoff = new Backoff({ minMs, maxMs }, options.random)
     this.#isolation = isolationOf(options.server, null)
-    this.#status = {
-      status: 'starting',
-      reason: `server ${options.server.name} is starting`,
-      offer: null,
-      isolation: this.#isolation,
-    }
+    this.#status = this.#starting()
   }
 
   get listProblems(): readonly string[] {
     return this.#tracker?.listProblems.map(this.#options.mask) ?? []
   }
 
-  get status(): UpstreamStatus {
+  get status(): ConnectionStatus {
     return this.#status
   }
 
@@ -124,32 +118,27 @@ export class SupervisedUpstream {
     return this.#tracker?.settled() ?? Promise.resolve()
   }
 
-  start(): void {
-    this.#options.onStatus(this.#status)
-    this.#running = this.#run()
+  open(): void {
+    if (this.#wanted !== null || this.#isStopping) return
+    const wanted = (this.#wanted = new LightSignal())
+    this.#status = this.#starting()
+    // The previous process must be gone first.
+    this.#running = this.#running?.then(() => this.#run(wanted)) ?? this.#run(wanted)
   }
 
-  /** Closes a healthy connection and opens no other until `wake` is called. Returns false if there is none. */
-  sleep(): boolean {
-    const { connection } = this
-    if (connection === null || this.#status.reason !== '') return false
-    this.#sleep = { wanted: deferred(), ended: deferred() }
+  /** Closes the connection without a report, and opens no other until `open` is called. */
+  close(): void {
+    const connection = this.#connection
+    this.#endRun()
     this.#detach()
-    this.#options.log.info('upstream-sleeping')
-    this.#publish({ ...this.#status, isSleeping: true })
-    void connection.close()
-    return true
-  }
-
-  /** Resolves when the server is ready, has failed or is stopped. Concurrent callers share one start. */
-  wake(): Promise<void> {
-    this.#sleep?.wanted.resolve()
-    return this.#sleep?.ended.promise ?? Promise.resolve()
+    this.#endRenewal()
+    this.#status = this.#starting()
+    void connection?.close()
   }
 
   async stop(): Promise<void> {
     this.#stopping.abort()
-    this.#endSleep()
+    this.#endRun()
     this.#monitor?.stop()
     this.#endRenewal()
     await Promise.all([...this.#retired].map((connection) => connection.close()))
@@ -186,21 +175,25 @@ export class SupervisedUpstream {
     return { kind: 'result', result: toJsonText({}) }
   }
 
-  async #run(): Promise<void> {
-    while (!this.#isStopping) {
+  #starting(): ConnectionStatus {
+    const reason = `server ${this.#options.server.name} is starting`
+    return { status: 'starting', reason, offer: null, isolation: this.#isolation }
+  }
+
+  async #run(wanted: LightSignal): Promise<void> {
+    while (this.#wanted === wanted) {
       await this.#runConnection()
-      if (this.#isStopping) return
-      if (this.#sleep !== null) {
-        await this.#sleep.wanted.promise
-        if (!this.#isStopping) this.#options.log.info('upstream-waking')
-        continue
-      }
-      const isRenewal = this.#renewal !== null
-      const isFirst = this.#backoff.attempt === 0
-      const delayMs = this.#backoff.next() + (isRenewal ? 0 : this.#pauseMs())
+      if (this.#wanted !== wanted) return
       // The first renewal of a lost session is immediate. Repeated ones back off.
-      if (!(isRenewal && isFirst)) await pause(delayMs, { signal: this.#stopping, clock: this.#options.clock })
+      const isImmediate = this.#renewal !== null && this.#backoff.attempt === 0
+      const delayMs = this.#backoff.next()
+      if (!isImmediate) await pause(delayMs, { signal: wanted, clock: this.#options.clock })
     }
+  }
+
+  #endRun(): void {
+    this.#wanted?.abort()
+    this.#wanted = null
   }
 
   /** Runs one connection until it ends. */
@@ -223,11 +216,9 @@ export class SupervisedUpstream {
     }
     const end = await ended.promise
     const { clock, server, limits } = this.#options
-    if (clock.monotonic() - readyAt >= healthyAfter(server, limits, { wasSessionLost: end.kind === 'session-lost' })) {
+    if (clock.monotonic() - readyAt >= healthyAfter(server, limits, { wasSessionLost: end.kind === 'session-lost' }))
       this.#backoff.reset()
-      this.#restarts = []
-    }
-    if (end.kind === 'dead' || this.#isStopping || this.#sleep !== null) await connection.close()
+    if (end.kind === 'dead' || this.#isStopping) await connection.close()
     else this.#retire(connection)
   }
 
@@ -276,27 +267,26 @@ export class SupervisedUpstream {
     this.#monitor = new HealthMonitor({ ...this.#options, connection, changed })
     this.#options.ready(connection)
     this.#endRenewal()
-    this.#endSleep()
     this.#publish({ status: 'ready', reason: '', offer })
   }
 
   /** Takes the current connection out of service. Only the first reason is reported. */
-  #lose(kind: LinkEnd['kind'], sentence: string): void {
+  #lose(kind: LinkEnd['kind'], cause: string): void {
     const connection = this.#connection
     if (connection === null) return
     const wasReady = this.#isReady
+    const sentence = withLastWords(cause, connection.lastWords, { hasServed: wasReady })
     this.#detach()
     // Abort the handshake's pending requests instead of waiting for them.
     if (!wasReady) void connection.close()
-    this.#endSleep()
     if (this.#isStopping) return
     this.#options.log.warn('upstream-ended', { reason: sentence })
-    if (!wasReady) this.#options.onStartFailed?.()
     if (kind === 'session-lost' && wasReady) {
       this.#renewal = deferred()
       return
     }
     this.#endRenewal()
+    if (this.#options.reconnects !== true) this.#endRun()
     this.#publish({ status: 'failed', reason: sentence, offer: null })
   }
 
@@ -309,12 +299,6 @@ export class SupervisedUpstream {
     this.#isReady = false
   }
 
-  #endSleep(): void {
-    this.#sleep?.wanted.resolve()
-    this.#sleep?.ended.resolve()
-    this.#sleep = null
-  }
-
   #retire(connection: McpConnection): void {
     this.#retired.add(connection)
     void connection.drained().then(async () => {
@@ -323,37 +307,16 @@ export class SupervisedUpstream {
     })
   }
 
-  /**
-   * The extra delay before a restart once a stdio server exceeds `restartsMax` within the window. HTTP servers have no
-   * such limit, because reconnecting is cheap.
-   */
-  #pauseMs(): number {
-    const { server, clock, limits, log } = this.#options
-    const { restartsMax, restartsWindowMs } = limits
-    if (server.link.kind !== 'stdio') return 0
-    const now = clock.monotonic()
-    this.#restarts = this.#restarts.filter((at) => now - at < restartsWindowMs)
-    const oldest = this.#restarts.length < restartsMax ? undefined : this.#restarts[0]
-    const pauseMs = oldest === undefined ? 0 : oldest + restartsWindowMs - now
-    this.#restarts.push(now + pauseMs)
-    if (oldest === undefined) return 0
-    const limit = `${restartsMax} restarts within ${restartsWindowMs / 60_000} minutes`
-    const reason = `${this.#status.reason}; restarts are paused after ${limit} and resume automatically`
-    log.error('upstream-resting', { reason })
-    this.#publish({ status: 'failed', reason, offer: null })
-    return pauseMs
-  }
-
-  #publish(known: Omit<UpstreamStatus, 'isolation'>): void {
+  #publish(known: Omit<ConnectionStatus, 'isolation'>): void {
     const status = { ...known, isolation: this.#isolation }
-    if (this.#isStopping || isSameStatus(this.#status, status)) return
+    if (this.#isStopping || (status.status === 'ready' && isSameStatus(this.#status, status))) return
     this.#status = status
     this.#options.onStatus(status)
   }
 
   #whyNotReady(): string {
     if (this.#isStopping) return `server ${this.#options.server.name} is being stopped`
-    return this.#status.reason || `server ${this.#options.server.name} is renewing its session`
+    return reasonForCallers(this.#status.reason) || `server ${this.#options.server.name} is renewing its session`
   }
 
   #unavailable(message: string): OperatingError {
@@ -407,9 +370,8 @@ export function callTime(call: TimedCall, server: ServerTimes, leftMs: number): 
   return { leftMs: Math.max(0, leftMs), timeoutMs, leftMaxMs: Math.max(0, leftMs) + extensionMs }
 }
 
-function isSameStatus(a: UpstreamStatus, b: UpstreamStatus): boolean {
+function isSameStatus(a: ConnectionStatus, b: ConnectionStatus): boolean {
   if (a.status !== b.status || a.reason !== b.reason || a.isolation !== b.isolation) return false
-  if (a.isSleeping !== b.isSleeping) return false
   const [one, other] = [a.offer, b.offer]
   if (one === null || other === null) return one === other
   return (Object.keys(one) as (keyof Offer)[]).every((part) => one[part] === other[part])

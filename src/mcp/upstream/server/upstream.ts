@@ -1,20 +1,6 @@
-import type { Offer } from '../../../model/offer.ts'
 import type { NodeId, ServerName, SessionId } from '../../../model/ids.ts'
-import type { Isolation } from '../../../model/isolation.ts'
 import type { LogLevel } from '../../../model/log-level.ts'
 import type { JsonText } from '../../../std/json-text.ts'
-
-/** The status that an upstream reports on every change. The node publishes it. */
-export type UpstreamStatus = {
-  readonly status: 'starting' | 'ready' | 'failed'
-  /** One sentence. A ready server has one only while it fails its health checks. */
-  readonly reason: string
-  readonly offer: Offer | null
-  /** Which sessions share a connection. */
-  readonly isolation: Isolation
-  /** A ready server has stopped for lack of calls. It still accepts them, and the next one wakes it. */
-  readonly isSleeping?: true
-}
 
 /** The part of the replicated session record that upstreams need. */
 export type ClientSession = {

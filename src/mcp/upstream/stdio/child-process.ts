@@ -6,6 +6,7 @@ import type { Log } from '../../../std/log/log.ts'
 import type { ChildRecords } from './child-records.ts'
 import type { UpstreamLimits } from '../limits.ts'
 import type { Mask } from '../mask.ts'
+import { RecentLines, lastWordsOf } from './last-words.ts'
 import { LineSplitter } from './line-splitter.ts'
 import { LogBudget } from './log-budget.ts'
 import { MaskedLines } from './masked-lines.ts'
@@ -47,6 +48,8 @@ export type Confinement = {
   terminate(): void
   /** Why the confinement ended the process, if it did. */
   readonly stopReason: string | null
+  /** What the confinement denied the process, as one clause, if these stderr lines show that it mattered. */
+  denialIn(lines: readonly string[]): string | null
   close(): void
 }
 
@@ -57,6 +60,9 @@ export class Child {
   /** Its streams are null when the spawn itself failed. */
   readonly #process: ChildProcess
   readonly #isClosed = deferred<void>()
+  readonly #recent = new RecentLines()
+  /** Set at the exit, if the confinement may have caused it. */
+  #denial: string | null = null
   #drainTimer: Timer | null = null
   #hasEnded = false
   #flushStderr: (() => void) | undefined
@@ -100,6 +106,16 @@ export class Child {
     this.#confinement?.close()
   }
 
+  lastWords(): string {
+    const { mask } = this.#options
+    const words = lastWordsOf(this.#recentLines.map(mask))
+    return this.#denial === null ? words : `${words} (${mask(this.#denial)})`
+  }
+
+  get #recentLines(): string[] {
+    return this.#recent.at(this.#options.clock.monotonic())
+  }
+
   #record(): void {
     const { records, server, link, log } = this.#options
     const group = this.#process.pid
@@ -124,7 +140,7 @@ export class Child {
     child.on('exit', (code, signal) => {
       log.info('upstream-process-exited', { group: child.pid, code, signal })
       const exit = signal === null ? `exited with code ${code}` : `was killed by ${signal}`
-      const reason = this.#confinement === undefined ? exit : (this.#confinement.stopReason ?? `${exit} in its sandbox`)
+      const reason = this.#confinement?.stopReason ?? exit
       // The last output may still be in the pipe, or a grandchild may hold the pipe open.
       this.#releaseSoon(reason)
       child.on('close', () => {
@@ -152,6 +168,7 @@ export class Child {
     const budget = new LogBudget(clock, limits.logLinesPerSecond)
     const write = (text: string, isCut: boolean): void => {
       onStderr?.(text)
+      this.#recent.add(text, clock.monotonic())
       const suppressed = budget.take()
       if (suppressed === null) return
       log.info('upstream-stderr', {
@@ -191,7 +208,8 @@ export class Child {
     this.#process.stdout?.destroy()
     this.#process.stderr?.destroy()
     this.#flushStderr?.()
-    this.#events.ended(reason)
+    if (this.#process.exitCode !== null) this.#denial = this.#confinement?.denialIn(this.#recentLines) ?? null
+    this.#events.ended(this.#denial === null ? reason : `${reason} in its sandbox`)
   }
 
   /** Waits briefly for the `close` event of a process that has already exited. */

@@ -1,5 +1,7 @@
 import { accessSync, constants, existsSync, statSync } from 'node:fs'
 import path from 'node:path'
+import { describeError } from '../../../model/operating-error.ts'
+import { SandboxRefusal } from '../sandbox/host.ts'
 
 /**
  * Explains why a stdio server could not be spawned. The system reports a missing command, working directory and script
@@ -9,6 +11,11 @@ export function describeSpawnFailure(error: unknown, link: Spawned): string {
   const code = error instanceof Error && 'code' in error ? String(error.code) : 'unknown error'
   const cause = directoryProblem(link.cwd) ?? commandProblem(code, link)
   return `cannot be started${cause === null ? '' : `: ${cause}`} (${code})`
+}
+
+/** Explains why a server did not get as far as its spawn. */
+export function describeStartFailure(error: unknown): string {
+  return `cannot be started${error instanceof SandboxRefusal ? ' in its sandbox' : ''}: ${describeError(error)}`
 }
 
 type Spawned = { readonly command: string; readonly cwd: string | null; readonly env: Readonly<Record<string, string>> }

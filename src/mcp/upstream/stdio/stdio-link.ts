@@ -1,5 +1,6 @@
 import { jsonLine } from '../../../std/json-text.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { assert } from '../../../std/assert.ts'
 import { errorText, rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import { MessageOutline } from '../../protocol/message-outline.ts'
 import { readServerMessages } from '../../protocol/server-messages.ts'
@@ -8,8 +9,8 @@ import { LineSplitter } from './line-splitter.ts'
 import type { Link, LinkFailure, LinkEvents, LinkSource } from '../connection/link.ts'
 import type { StartQueue } from '../server/start-queue.ts'
 import { notSent, oversized } from '../connection/unanswered.ts'
-import { describeSpawnFailure } from './spawn-failure.ts'
-import { SandboxRefusal, type SandboxHost } from '../sandbox/host.ts'
+import { describeSpawnFailure, describeStartFailure } from './spawn-failure.ts'
+import { SandboxRefusal } from '../sandbox/host.ts'
 
 /**
  * Newline-delimited JSON-RPC over a child's pipes. While the child is not reading, messages queue here instead of in
@@ -22,8 +23,12 @@ export function stdioLinks(options: StdioOptions): LinkSource {
   }
 }
 
-/** The start queue is shared by all servers on this node. */
-type StdioOptions = ChildOptions & { readonly startQueue: StartQueue; readonly sandboxHost?: SandboxHost | undefined }
+type StdioOptions = ChildOptions & {
+  /** Shared by all servers on this node. */
+  readonly startQueue: StartQueue
+  /** Required for a server with a sandbox. */
+  readonly confine?: ((options: ChildOptions) => Confinement) | undefined
+}
 
 /** `id` is null for a notification or a response. */
 type Message = { readonly id: number | null; readonly text: string; readonly bytes: number }
@@ -35,7 +40,7 @@ class StdioLink implements Link {
   readonly #events: LinkEvents
   /** Null until the start queue spawns the process. */
   #child: Child | null = null
-  #cancelStart: (() => void) | undefined
+  readonly #cancelStart: () => void
   #queue: Message[] = []
   #queueBytes = 0
   /** True while the child has not started or is not reading. Nothing is written meanwhile. */
@@ -46,30 +51,13 @@ class StdioLink implements Link {
   constructor(options: StdioOptions, events: LinkEvents) {
     this.#options = options
     this.#events = events
-    const { sandbox } = options.server
-    if (!sandbox) this.#enqueueStart(undefined)
-    else
-      void import('../sandbox/sandbox.ts')
-        .then(({ Sandbox }) => {
-          if (options.sandboxHost === undefined) throw new SandboxRefusal('this process cannot run sandboxes')
-          this.#enqueueStart(new Sandbox(options, sandbox, options.sandboxHost))
-        })
-        .catch((error: unknown) => this.#failStart(error))
-  }
-
-  #enqueueStart(confinement: Confinement | undefined): void {
-    if (!this.#hasEnded) this.#cancelStart = this.#options.startQueue.take(() => this.#start(confinement))
+    assert(!options.server.sandbox || options.confine !== undefined, 'a server with a sandbox is confined')
+    this.#cancelStart = options.startQueue.take(() => this.#start())
   }
 
   #failStart(error: unknown): void {
     const { link, mask } = this.#options
-    this.#end(
-      mask(
-        error instanceof SandboxRefusal
-          ? `cannot be started in its sandbox: ${error.message}`
-          : describeSpawnFailure(error, link),
-      ),
-    )
+    this.#end(mask(error instanceof SandboxRefusal ? describeStartFailure(error) : describeSpawnFailure(error, link)))
   }
 
   /** A line over the size limit is skipped, so that only the call it belongs to fails. */
@@ -106,7 +94,7 @@ class StdioLink implements Link {
       else if ('id' in message) this.#events.failed(message.id, oversized(server.name, reason))
   }
 
-  #start(confinement: Confinement | undefined): void {
+  #start(): void {
     const lines = this.#splitLines()
     const drained = (): void => {
       this.#isBlocked = false
@@ -120,7 +108,7 @@ class StdioLink implements Link {
           drained,
           ended: (reason) => this.#end(reason),
         },
-        confinement,
+        this.#options.confine?.(this.#options),
       )
     } catch (error) {
       return this.#failStart(error)
@@ -178,12 +166,16 @@ class StdioLink implements Link {
     return Promise.resolve()
   }
 
+  lastWords(): string {
+    return this.#child?.lastWords() ?? ''
+  }
+
   async close(): Promise<void> {
     const { exitGraceMs } = this.#options.limits
     const graceMs = this.#hasEnded ? 0 : exitGraceMs
     this.#flush()
     this.#end('was stopped')
-    this.#cancelStart?.()
+    this.#cancelStart()
     await this.#child?.end(graceMs)
   }
 

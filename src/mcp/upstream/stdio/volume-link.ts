@@ -3,7 +3,6 @@ import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import { describeError } from '../../../model/operating-error.ts'
 import { volumeReference, volumeVariable, type VolumeSettings } from '../../../model/volume.ts'
-import { assert } from '../../../std/assert.ts'
 import type { Link, LinkEvents, LinkSource } from '../connection/link.ts'
 import { notSent } from '../connection/unanswered.ts'
 
@@ -22,15 +21,18 @@ export type AttachedVolume = {
 
 type StdioDefinition = Extract<ConfiguredServer['link'], { kind: 'stdio' }>
 
+/** The volume of one server. */
+export type ServerVolume = { readonly directory: string; readonly attach: () => Promise<AttachedVolume> }
+
 /** `linksOf` gets the definition with the volume's directory filled in. */
 export function withVolume(
-  { name, volume, link }: Pick<ConfiguredServer, 'name' | 'volume'> & { readonly link: StdioDefinition },
-  volumes: VolumeProvider | undefined,
+  name: ServerName,
+  link: StdioDefinition,
+  volume: ServerVolume | undefined,
   linksOf: (link: StdioDefinition) => LinkSource,
 ): LinkSource {
-  if (!volume) return linksOf(link)
-  assert(volumes !== undefined, 'a server with a volume runs only on a node')
-  const directory = volumes.directoryOf(name)
+  if (volume === undefined) return linksOf(link)
+  const { directory, attach } = volume
   const fill = (text: string): string => text.replaceAll(volumeReference, () => directory)
   const env = Object.fromEntries(Object.entries(link.env).map(([variable, value]) => [variable, fill(value)]))
   const links = linksOf({
@@ -40,7 +42,7 @@ export function withVolume(
     cwd: link.cwd && fill(link.cwd),
   })
   return {
-    open: (events) => new VolumeLink(name, volumes.attach(name, volume), links, events),
+    open: (events) => new VolumeLink(name, attach(), links, events),
     close: () => links.close(),
   }
 }
@@ -99,6 +101,10 @@ class VolumeLink implements Link {
 
   listen(): Promise<void> {
     return this.#process?.listen() ?? Promise.resolve()
+  }
+
+  lastWords(): string {
+    return this.#process?.lastWords?.() ?? ''
   }
 
   async close(): Promise<void> {

@@ -2,6 +2,8 @@
 import { describe, expect, it } from 'vitest'
 import { configSchema } from '../../../../src/config/schema.ts'
 import { ClusterState } from '../../../../src/features/cluster-state/state.ts'
+import { defaultLimits } from '../../../../src/mcp/upstream/limits.ts'
+import { LocalReplicas } from '../../../../src/replica/local-replicas.ts'
 import { Runner } from '../../../../src/features/servers/placement/runner.ts'
 import { Scheduler } from '../../../../src/features/servers/placement/scheduler.ts'
 import { placementState } from '../../../../src/features/servers/placement/state.ts'
@@ -72,17 +74,17 @@ async function workToRegister(count: number, settings: object) {
   })
   const placement = moduleHandle(placementState, host)
   const replicas = replicaIndex(state)
-  const statuses = new Map()
-  const publish = (server, status) => {
-    statuses.set(server, { status })
-    publisher.setReplica({
-      ...replica,
-      server,
-      status,
-      whenUnavailable: 'keep',
-      offer: status === 'ready' ? offer : null,
-    })
-  }
+  const upstreams = new LocalReplicas({
+    ...ports,
+    node,
+    upstreams: {
+      limits: defaultLimits,
+      connect: (_, { onStatus }) => ({
+        open: () => clock.after(20, () => onStatus({ status: 'ready', reason: '', offer, isolation: 'shared' })),
+      }),
+    },
+    onStatus: (server, status) => publisher.setReplica({ ...replica, server, whenUnavailable: 'keep', ...status }),
+  })
   const runner = new Runner({
     ...ports,
     node,
@@ -97,15 +99,7 @@ async function workToRegister(count: number, settings: object) {
         get: (name) => ((work.runner += 1), registry.entries.get(name)),
       },
     },
-    upstreams: {
-      has: (name) => statuses.has(name),
-      status: (name) => statuses.get(name),
-      hasSessions: () => null,
-      set({ name }) {
-        publish(name, 'starting')
-        clock.after(20, () => publish(name, 'ready'))
-      },
-    },
+    upstreams,
     isMember: () => true,
     awaitsSessions: () => true,
     changed: () => publisher.trigger(),

@@ -1,6 +1,6 @@
 /**
- * The real registry, scheduler, runner and state machine of several nodes in virtual time. The log and the processes are
- * modelled: each node applies the log with its own lag, and a server's `command` says how its process behaves.
+ * The real registry, scheduler, runner, replicas and state machine of several nodes in virtual time. Only the log and the
+ * processes are modelled: each node applies the log with its own lag, and a server's `command` says how its process behaves.
  */
 import { configSchema } from '../../../../src/config/schema.ts'
 import { ClusterState } from '../../../../src/features/cluster-state/state.ts'
@@ -12,10 +12,13 @@ import { publishDeclarations } from '../../../../src/features/servers/registry/d
 import { Registry } from '../../../../src/features/servers/registry/registry.ts'
 import { registryState } from '../../../../src/features/servers/registry/state/registry.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
+import { acceptsCalls } from '../../../../src/model/replica.ts'
+import { LocalReplicas } from '../../../../src/replica/local-replicas.ts'
 import { moduleHandle } from '../../../../src/state/module-handle.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'
 import { Random } from '../../../../src/std/random.ts'
 import { ManualClock } from '../../../cluster/consensus/manual-clock.ts'
+import { simulatedCall, SimulatedProcesses } from '../../../replica/simulated-processes.ts'
 
 const config = configSchema.parse({ registry: { allowCommands: true } })
 const sealer = { seal: (text) => Promise.resolve(text), open: (text) => text, onUnlocked() {} }
@@ -27,8 +30,11 @@ export class SimulatedCluster {
   readonly ids = ['n1', 'n2', 'n3', 'n4']
   readonly nodes = new Map<string, SimulatedNode>()
   readonly log = [{ time: 0, command: moduleCommand('feature-level', 'raise', 3) }]
-  /** Errors that a component logged. */
+  /** Errors that a component logged, and calls whose fate contradicted their replica's record. */
   readonly errors: unknown[] = []
+  readonly draining = new Set<string>()
+  /** How the calls that `run` sends to every node have ended. */
+  readonly outcomes = { result: 0, unknown: 0, 'not-sent': 0 }
   leader: string | null = 'n1'
   term = 1
   /** One proposal in so many is lost, or applied without an answer. */
@@ -44,6 +50,14 @@ export class SimulatedCluster {
   get processes() {
     return [...this.nodes.values()].flatMap(({ processes }) => [...processes.alive])
   }
+
+  /** The nodes that say that their replica accepts calls. */
+  get accepting() {
+    return [...this.nodes.values()].filter((node) => node.isAccepting)
+  }
+
+  /** One in so many steps sends a call to a node. */
+  callEvery = 4
 
   pick<Item>(items: readonly Item[]): Item {
     return items[this.random.below(items.length)]
@@ -77,6 +91,8 @@ export class SimulatedCluster {
       this.clock.advance(stepMs)
       for (const node of this.nodes.values()) if (this.random.below(3) > 0) node.catchUp()
       await new Promise((resolve) => setImmediate(resolve))
+      if (this.random.below(this.callEvery) === 0) this.pick([...this.nodes.values()]).call()
+      if (this.errors.length > 0) throw new Error(`at ${this.clock.now()}: ${JSON.stringify(this.errors[0])}`)
       this.check()
     }
   }
@@ -103,7 +119,11 @@ export class SimulatedCluster {
 const stepMs = 40
 
 class SimulatedNode {
-  readonly processes: Processes
+  readonly id: string
+  readonly processes: SimulatedProcesses
+  readonly upstreams: LocalReplicas
+  /** The replica's record as this node last proposed it. */
+  record = null
   readonly registry: Registry
   readonly changes: RegistryChanges
   readonly #cluster: SimulatedCluster
@@ -137,27 +157,26 @@ class SimulatedNode {
     const state = moduleHandle(registryState, host)
     const placement = moduleHandle(placementState, host)
     const replicas = () => new Map(this.#replicas.size === 0 ? [] : [['s', new Map(this.#replicas)]])
-    const log = { ...silentLog, error: (...entry) => cluster.errors.push(entry) }
+    const log = { ...silentLog, error: (...entry) => entry[0] === 'upstream-resting' || cluster.errors.push(entry) }
     const registry = new Registry({ node, config, state, sealer, env: {}, sandboxProblem: () => null })
     const ports = { node, registry, placement, replicas, clock, random, log }
-    const publish = (status) => cluster.append({ replica: { server: 's', node, status, offer: {} } })
+    const publish = (record) => {
+      this.record = record
+      if (!this.#isStopped) cluster.append({ replica: { server: 's', node, status: null, ...record, offer: {} } })
+    }
+    this.id = node
     this.registry = registry
     this.changes = new RegistryChanges(registry, replicas)
-    this.processes = new Processes(node, ports, ({ status, reason }) => {
-      publish(status)
-      if (status !== 'starting') this.#runner.recordStart('s', status)
-      if (status === 'failed') this.#runner.recordFailure('s', reason)
-    })
+    this.processes = new SimulatedProcesses(node, ports)
+    this.upstreams = new LocalReplicas({ ...ports, upstreams: this.processes, onStatus: (_, status) => publish(status) })
     this.#runner = new Runner({
       ...ports,
       labels: labelsOf(node),
-      upstreams: this.processes,
+      upstreams: this.upstreams,
       isMember: () => true,
       awaitsSessions: () => true,
-      publishFailure: () => publish('failed'),
-      replacementFailed() {},
       changed: () => {
-        if (!this.#runner.isPublished('s') && this.#replicas.has(node)) publish(null)
+        if (!this.#runner.isPublished('s') && (this.record !== null || this.#replicas.has(node))) publish(null)
       },
     })
     const isUp = (id) => cluster.nodes.has(id)
@@ -175,7 +194,7 @@ class SimulatedNode {
         clientSessions: () => [],
       },
       isLinked: isUp,
-      isDraining: () => false,
+      isDraining: (id) => cluster.draining.has(id),
       load: () => 0,
       deleteReplica: (replica) => Promise.resolve(cluster.append({ replica: { ...replica, status: null } })),
     })
@@ -183,6 +202,41 @@ class SimulatedNode {
     this.#runner.start()
     const declare = () => publishDeclarations(registry, { node, generation: 1 }).catch(() => clock.after(100, declare))
     void declare()
+  }
+
+  get isAccepting(): boolean {
+    return this.record !== null && acceptsCalls(this.record, 'serving')
+  }
+
+  /** The instance that takes the calls. */
+  get current() {
+    return this.upstreams.get('s')?.state.current ?? null
+  }
+
+  isCurrent(process): boolean {
+    return this.#runs(this.current, process)
+  }
+
+  isOnTrial(process): boolean {
+    return this.#runs(this.upstreams.get('s')?.state.trial?.instance, process)
+  }
+
+  #runs(instance, { connections }): boolean {
+    return Boolean(instance) && this.upstreams.get('s').trafficOf(instance).connections === connections
+  }
+
+  /** Sends a call, which may be refused only while the record says so, and must be refused if the record says so now. */
+  call() {
+    const { random, errors, outcomes } = this.#cluster
+    const wasAccepting = this.isAccepting
+    void this.upstreams.call(...simulatedCall({ ms: random.below(120) })).then(
+      ({ kind, error }) => {
+        outcomes[kind] += 1
+        if (kind === 'not-sent' ? wasAccepting && this.isAccepting : !wasAccepting)
+          errors.push(`a call on ${this.id} ended as ${kind} (${error?.message}) with ${JSON.stringify(this.record)}`)
+      },
+      (error) => errors.push(error.message),
+    )
   }
 
   catchUp() {
@@ -223,78 +277,4 @@ class SimulatedNode {
 
 function labelsOf(node: string) {
   return { node, zone: node < 'n3' ? 'a' : 'b' }
-}
-
-/** The processes of the one server on a node. `bad` never starts, `bad-NODE` not there, and `late` exits after its start. */
-class Processes {
-  readonly alive = new Set()
-  #current
-  readonly #node: string
-  readonly #ports
-  readonly #onStatus
-
-  constructor(node: string, ports, onStatus) {
-    this.#node = node
-    this.#ports = ports
-    this.#onStatus = onStatus
-  }
-
-  has = () => this.#current !== undefined
-  status = () => this.#current
-  hasSessions = () => null
-  isDraining = () => false
-  reinstate = () => null
-  kill = () => this.alive.clear()
-
-  set(server) {
-    this.#serve(this.#spawn(server))
-  }
-
-  remove() {
-    this.#serve(undefined)
-    return Promise.resolve()
-  }
-
-  trial(server, { stopsFirst }) {
-    const process = this.#spawn(server)
-    if (stopsFirst) this.#serve(process)
-    const { clock } = this.#ports
-    return {
-      verify: (healthyMs) =>
-        new Promise((resolve) => {
-          process.onChange = () =>
-            process.status === 'ready' ? clock.after(healthyMs, () => resolve(null)) : resolve(process.reason)
-          if (process.status !== 'starting') process.onChange()
-        }),
-      stderr: () => [],
-      accept: () => Promise.resolve(this.#serve(process)),
-      discard: () => process.isServing || this.alive.delete(process),
-    }
-  }
-
-  #serve(process) {
-    if (process === this.#current) return
-    this.alive.delete(this.#current)
-    this.#current = process
-    if (process === undefined) return
-    process.isServing = true
-    this.#onStatus(process)
-  }
-
-  #spawn({ link: { command } }) {
-    const { clock, random } = this.#ports
-    const process = { node: this.#node, command, status: 'starting', reason: '', isServing: false }
-    const become = (status) => {
-      if (!this.alive.has(process)) return
-      Object.assign(process, { status, reason: status === 'failed' ? `${command} exited` : '' })
-      if (process.isServing) this.#onStatus(process)
-      process.onChange?.()
-    }
-    const startMs = random.below(300)
-    const starts = command !== 'bad' && command !== `bad-${this.#node}`
-    clock.after(startMs, () => become(starts ? 'ready' : 'failed'))
-    if (command === 'late') clock.after(startMs + 100, () => become('failed'))
-    this.alive.add(process)
-    return process
-  }
 }

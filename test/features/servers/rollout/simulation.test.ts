@@ -11,7 +11,8 @@ async function withServer(seed: number, placement: object, parallel = 1) {
   const cluster = new SimulatedCluster(seed)
   const entryOn = (node) => node.registry.entries.get('s')
   const entry = () => entryOn([...cluster.nodes.values()][0])
-  const serving = () => cluster.processes.filter(({ isServing, status }) => isServing && status === 'ready')
+  const isServing = (process) => cluster.nodes.get(process.node).isCurrent(process)
+  const serving = () => cluster.processes.filter((process) => process.isConnected && isServing(process))
   /** Every node agrees that no rollout runs, and only ready processes of the current definition are left. */
   const isSettled = () => {
     if (![...cluster.nodes.values()].every((node) => entryOn(node)?.rollout?.status !== 'running')) return false
@@ -34,7 +35,7 @@ async function withServer(seed: number, placement: object, parallel = 1) {
   await settle()
   await cluster.run(400)
   const update = (patch) => cluster.request((changes) => changes.update('s', patch, write))
-  return { cluster, entry, serving, settle, update }
+  return { cluster, entry, isServing, serving, settle, update }
 }
 
 function randomPatch(cluster: SimulatedCluster, round: number, commands: readonly string[]) {
@@ -50,7 +51,7 @@ function randomPatch(cluster: SimulatedCluster, round: number, commands: readonl
 
 it.each(seeds(0))('keeps serving through good and bad updates and leader changes (seed %i)', async (seed) => {
   const parallel = 1 + (seed % 2)
-  const { cluster, entry, serving, settle, update } = await withServer(
+  const { cluster, entry, isServing, serving, settle, update } = await withServer(
     seed,
     { replicas: [null, 1, 2, 3][seed % 4] },
     parallel,
@@ -59,11 +60,11 @@ it.each(seeds(0))('keeps serving through good and bad updates and leader changes
     if (cluster.leader !== null && cluster.random.below(60) === 0) cluster.elect()
     const nodes = serving().map(({ node }) => node)
     const trials = cluster.processes.filter(
-      ({ isServing, node, command }) => !isServing && nodes.includes(node) && command === newest,
+      (process) => cluster.nodes.get(process.node).isOnTrial(process) && nodes.includes(process.node) && process.command === newest,
     )
     if (nodes.length === 0) throw new Error('no replica serves')
     if (trials.length > parallel) throw new Error(`${trials.length} replicas are being replaced`)
-    if (cluster.processes.some(({ isServing, command }) => isServing && ['bad', 'late'].includes(command)))
+    if (cluster.processes.some((process) => isServing(process) && ['bad', 'late'].includes(process.command)))
       throw new Error('a bad version takes calls')
   }
   let newest = ''

@@ -348,7 +348,7 @@ describe('a stdio server', () => {
     const test = await start([stdioServer('failing', { FAIL_AT_START: '1', FAIL_STARTS: starts })], { restartsMax: 3 })
     const failed = await failure(test, 'paused')
     expect(failed.reason).toBe(
-      'server failing exited with code 3; restarts are paused after 3 restarts within 10 minutes and resume automatically',
+      'server failing exited with code 3: can not go on; restarts are paused after 3 restarts within 10 minutes and resume automatically',
     )
     expect(linesOf(starts)).toHaveLength(4)
     const outcome = await test.call('failing', 'ok')

@@ -2,7 +2,8 @@ import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { waitFor } from '../../../wait.ts'
+import { isSleeping } from '../../src/model/replica.ts'
+import { waitFor } from '../wait.ts'
 import {
   addSession,
   isAlive,
@@ -11,7 +12,7 @@ import {
   stdioServer,
   testNode,
   type UnderTest,
-} from '../upstreams-under-test.ts'
+} from '../mcp/upstream/upstreams-under-test.ts'
 
 const idleMs = 50
 let t: UnderTest
@@ -19,14 +20,14 @@ beforeEach(async () => void (t = await startUpstreams([])))
 afterEach(() => t.stop())
 
 const pid = async (options = {}) => resultOf(await t.call('s', 'pid', {}, options)).structuredContent['pid'] as number
-const isAsleep = () => t.upstreams.status('s').isSleeping === true
+const isAsleep = () => isSleeping(t.upstreams.status('s'))
 const asleep = () => waitFor('sleep', () => isAsleep() && t.upstreams.processes().size === 0)
 const wakings = () => t.log.lines.filter(({ event }) => event === 'upstream-waking').length
 
 async function start(server = stdioServer('s', {}, 'echo')) {
-  t.upstreams.set(server)
+  t.run(server)
   await t.ready('s')
-  t.upstreams.sleepAfter('s', idleMs)
+  t.run(server, { idleMs })
 }
 
 it('stops an unused server, and starts it once for concurrent calls, again and again', async () => {
@@ -116,7 +117,7 @@ it('reports a failed waking as a failed start, and does not send the call', asyn
 it('wakes for good when idleMs is removed', async () => {
   await start()
   await asleep()
-  t.upstreams.sleepAfter('s', null)
+  t.run(t.upstreams.definition('s'))
   await waitFor('the server to wake', () => !isAsleep())
   await pause(10 * idleMs)
   expect(isAsleep()).toBe(false)

@@ -1,0 +1,71 @@
+/** Finds the line of a process's stderr that says why it ended. */
+import { stripVTControlCharacters } from 'node:util'
+
+/** The end of one process's stderr. */
+export class RecentLines {
+  readonly #lines: { readonly text: string; readonly at: number }[] = []
+
+  add(text: string, at: number): void {
+    if (this.#lines.push({ text, at }) > linesMax) this.#lines.shift()
+  }
+
+  /** Older lines say nothing about what has just happened. */
+  at(nowMs: number): string[] {
+    return this.#lines.flatMap(({ text, at }) => (nowMs - at <= ageMaxMs ? [text] : []))
+  }
+}
+
+/** Enough for a message above a stack trace and the properties of its error. */
+const linesMax = 60
+/** Longer than the default `startTimeoutMs`, so that a server which hangs after a complaint is quoted too. */
+const ageMaxMs = 90_000
+const wordsLengthMax = 240
+/** An error this far from the end was not what ended the process. */
+const messagesSearched = 8
+
+/** Returns the last error message, or else the last line. The lines must be masked already, because they are cut. */
+export function lastWordsOf(stderr: readonly string[]): string {
+  const lines = stderr.map((line) => stripVTControlCharacters(line.slice(0, 2000)).replaceAll(/\p{Cc}/gu, ' '))
+  const spoken = lines.filter((line, index) => /\w/.test(line) && !noise.test(line) && !isQuotedSource(lines, index))
+  // Stack frames, source excerpts and the properties of an error are indented.
+  const unindented = spoken.filter((line) => !/^\s+[^\s×╰]/.test(line))
+  const messages = unindented.length > 0 ? unindented : spoken
+  const last = messages.length - 1
+  let chosen = messages.findLastIndex((line, index) => index > last - messagesSearched && complaint.test(line))
+  if (chosen === -1) chosen = last
+  const words = [messages[chosen], chosen < last ? messages[last] : undefined]
+  // npm states its error first, and then gives many lines of advice.
+  if (npmError.test(messages[chosen] ?? '')) {
+    while (npmError.test(messages[chosen - 1] ?? '')) chosen -= 1
+    words.splice(0, 2, messages[chosen])
+  }
+  const text = words.join(' ').replaceAll(/\s+/g, ' ').trim()
+  return text.length > wordsLengthMax ? `${text.slice(0, wordsLengthMax - 3)}...` : text
+}
+
+const complaint = /error|ERR!|exception|fatal|panic|fail|invalid|denied|missing|not found|no such|cannot|unauthori|×/i
+const npmError = /^npm (?:error|ERR!) /
+
+/** What runtimes and launchers print around an error. */
+const noise = new RegExp(
+  [
+    /^Node\.js v\d/,
+    /^Require stack:/,
+    /^- \//,
+    /^Traceback \(most recent/,
+    /^[│╭]/,
+    /^npm (?:error|ERR!) (?:(?:code|errno|syscall) \S+|\w+)\s*$/,
+    /^npm (?:error|ERR!) A complete log/,
+    /^npm notice/,
+    /^note: run with `RUST_BACKTRACE/,
+    /^exit status \d+$/,
+  ]
+    .map(({ source }) => source)
+    .join('|'),
+)
+
+/** Node.js prints the place and the source line of an uncaught error above a row of carets. */
+function isQuotedSource(lines: readonly string[], index: number): boolean {
+  const isCarets = (line = ''): boolean => /^\s*\^+\s*$/.test(line)
+  return isCarets(lines[index + 1]) || (isCarets(lines[index + 2]) && /:\d+$/.test(lines[index] ?? ''))
+}

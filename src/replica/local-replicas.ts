@@ -1,0 +1,186 @@
+/**
+ * The replicas of this node, by server. It holds no state of theirs: it finds the replica that a call or a message is for, and
+ * answers questions from its lifecycle. A server that fails affects no other, and `stop` leaves no process, socket or timer behind.
+ */
+import type { Call, CallListener, ControlMessage, ControlSink, Outcome } from '../mcp/calls/call.ts'
+import { ListingFilter } from '../mcp/upstream/listings/listing-filter.ts'
+import type { Connections } from '../mcp/upstream/server/connections.ts'
+import type { EndpointState } from '../mcp/upstream/server/endpoint-set.ts'
+import type { StderrLine } from '../mcp/upstream/stdio/stderr-tail.ts'
+import type { ConnectionProviders, Upstreams } from '../mcp/upstream/upstreams.ts'
+import type { ConfiguredServer } from '../model/configured-server.ts'
+import type { NodeId, ServerName, SessionId } from '../model/ids.ts'
+import type { Offer } from '../model/offer.ts'
+import type { KnownSecrets } from '../std/log/known-secrets.ts'
+import type { Signal } from '../std/signal.ts'
+import { statusOf, type ReplicaStatus } from './model.ts'
+import { notHere, Replica, type ReplicaOptions } from './replica.ts'
+import type { StartProviders } from './start-steps.ts'
+import type { Traffic } from './traffic.ts'
+
+export type LocalReplicasOptions = Omit<ReplicaOptions, 'upstreams' | 'providers' | 'onEndpoint' | 'onChange'> & {
+  readonly upstreams: Upstreams
+}
+
+export class LocalReplicas {
+  readonly #options: ReplicaOptions & LocalReplicasOptions
+  readonly #replicas = new Map<ServerName, Replica>()
+  readonly #changeListeners: ReplicaOptions['onChange'][] = []
+  readonly #endpointListeners: ReplicaOptions['onEndpoint'][] = []
+  readonly #messageListeners: ControlSink['sendControl'][] = []
+  #isStopped = false
+
+  constructor(options: LocalReplicasOptions) {
+    this.#options = {
+      ...options,
+      providers: {},
+      onChange: (name) => this.#changeListeners.forEach((listener) => listener(name)),
+      onEndpoint: (name, state) => this.#endpointListeners.forEach((listener) => listener(name, state)),
+    }
+  }
+
+  /** Terminates the orphans of an earlier run of this node. No replica may run before that. */
+  start(): Promise<void> {
+    return this.#options.upstreams.reap()
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopped = true
+    for (const replica of this.all()) replica.command({ kind: 'shut-down' })
+    await Promise.all(this.all().map((replica) => replica.stopped()))
+  }
+
+  /** Gives the servers that start from now on what a feature of the node supplies. */
+  provide(providers: StartProviders & ConnectionProviders): void {
+    Object.assign(this.#options.providers, providers)
+  }
+
+  get(name: ServerName): Replica | undefined {
+    return this.#replicas.get(name)
+  }
+
+  /** Creates the replica if there is none. It stays after a removal, because its stderr may explain why it was moved. */
+  of(name: ServerName): Replica {
+    const replica = this.#replicas.get(name) ?? new Replica(name, this.#options)
+    this.#replicas.set(name, replica)
+    if (this.#isStopped) replica.command({ kind: 'shut-down' })
+    return replica
+  }
+
+  /** Drops the replica of a server that is no longer defined, unless it is still stopping. */
+  forget(name: ServerName): void {
+    if (this.get(name)?.state.instances.size === 0) this.#replicas.delete(name)
+  }
+
+  all(): Replica[] {
+    return [...this.#replicas.values()]
+  }
+
+  call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+    return this.#replicas.get(call.server)?.call(call, listener, cancelled) ?? Promise.resolve(notHere(call.server))
+  }
+
+  sendControl(session: SessionId, message: ControlMessage): void {
+    for (const listener of this.#messageListeners) listener(session, message)
+    if (this.#options.upstreams.receive(session, message) || message.kind !== 'notification') return
+    for (const replica of this.#replicas.values()) {
+      const holder = message.server === null || message.server === replica.name ? replica.holderOf(session) : null
+      if (holder !== null) replica.trafficOf(holder).connections?.notify(session, message)
+    }
+  }
+
+  /** Releases all state of these sessions. */
+  sessionsEnded(ids: readonly SessionId[]): void {
+    const ended = new Set(ids)
+    this.#options.upstreams.serverRequests.sessionsEnded(ended)
+    for (const name of this.#replicas.keys()) for (const traffic of this.#traffic(name)) traffic.sessionsEnded(ended)
+  }
+
+  /** If the pin names this node, the session's subscriptions are restored here. Otherwise its local state is released. */
+  pinned({ session, server, node }: { session: SessionId; server: ServerName; node: NodeId }): void {
+    if (node === this.#options.node) this.get(server)?.adopt(session)
+    else for (const traffic of this.#traffic(server)) traffic.release(session)
+  }
+
+  onChange(listener: ReplicaOptions['onChange']): void {
+    this.#changeListeners.push(listener)
+  }
+
+  /** Calls the listener when an endpoint's health or breaker changes. */
+  onEndpoint(listener: ReplicaOptions['onEndpoint']): void {
+    this.#endpointListeners.push(listener)
+  }
+
+  /** Also passes the listener the clients' responses and notifications that reach this node. */
+  onClientMessage(listener: ControlSink['sendControl']): void {
+    this.#messageListeners.push(listener)
+  }
+
+  has(name: ServerName): boolean {
+    return this.definition(name) !== undefined
+  }
+
+  /** The definition that takes the server's calls. During an update it may be older than the registry's. */
+  definition(name: ServerName): ConfiguredServer | undefined {
+    return this.#replicas.get(name)?.state.current?.launched.server
+  }
+
+  /** The status of the current instance. Unlike the published one, it is `starting` while calls wait for a replacement. */
+  status(name: ServerName): ReplicaStatus | undefined {
+    const current = this.get(name)?.state.current
+    return current ? statusOf(current) : undefined
+  }
+
+  statuses(): ReadonlyMap<ServerName, ReplicaStatus> {
+    return new Map(this.all().flatMap(({ name, state }) => (state.current ? [[name, statusOf(state.current)]] : [])))
+  }
+
+  /** Filters a server's listings down to what clients may see. */
+  allowed(name: ServerName, offer: Offer): Offer {
+    const server = this.definition(name)
+    return this.#connections(name)?.allowed(offer) ?? (server ? new ListingFilter(server).offered(offer) : offer)
+  }
+
+  /** Why the server's lists are incomplete or out of date, masked. */
+  listProblems(name: ServerName): readonly string[] {
+    return this.#connections(name)?.listProblems ?? []
+  }
+
+  /** Empty unless the server runs here with several endpoints. */
+  endpoints(name: ServerName): readonly EndpointState[] {
+    return this.#connections(name)?.states?.() ?? []
+  }
+
+  /** Recent stderr lines, masked, with a sequence number above `after`. */
+  stderr(name: ServerName, after = 0): readonly StderrLine[] {
+    return this.get(name)?.stderr.after(after) ?? []
+  }
+
+  /** The secrets that the server's connections hold for that principal. Null if the server does not run here. */
+  secretsOf(name: ServerName, principal: string | null): readonly KnownSecrets[] | null {
+    const traffic = this.#traffic(name)
+    const masks = traffic.flatMap(({ connections }) => connections?.masksOf(principal) ?? [])
+    return traffic.length === 0 ? null : masks.flatMap((mask) => mask.inMessages?.() ?? [])
+  }
+
+  /** The server of each child process, by pid. */
+  processes(): ReadonlyMap<number, string> {
+    return this.#options.upstreams.processes()
+  }
+
+  /** The number of per-session connections of each server, and the number of pending server-initiated requests. */
+  figures(): { readonly own: ReadonlyMap<ServerName, number>; readonly serverRequests: number } {
+    const own = [...this.statuses().keys()].map((name) => [name, this.#connections(name)?.perSessionCount ?? 0] as const)
+    return { own: new Map(own), serverRequests: this.#options.upstreams.serverRequests.count }
+  }
+
+  #traffic(name: ServerName): Traffic[] {
+    const replica = this.get(name)
+    return replica === undefined ? [] : Array.from(replica.state.instances, (each) => replica.trafficOf(each))
+  }
+
+  #connections(name: ServerName): Connections | null {
+    const replica = this.get(name)
+    return replica?.state.current ? replica.trafficOf(replica.state.current).connections : null
+  }
+}

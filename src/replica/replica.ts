@@ -1,0 +1,300 @@
+/**
+ * The driver of one replica. It feeds the lifecycle with commands, connection statuses and ticks, performs its effects, publishes
+ * its status, and admits calls by that same status. It decides nothing itself.
+ */
+import type { Call, CallListener, Outcome } from '../mcp/calls/call.ts'
+import { toolNameOf } from '../mcp/routing/demand.ts'
+import { isSubscribed } from '../mcp/upstream/connection/clients.ts'
+import type { EndpointState } from '../mcp/upstream/server/endpoint-set.ts'
+import { timeOf } from '../mcp/upstream/server/supervised-upstream.ts'
+import { StderrTail } from '../mcp/upstream/stdio/stderr-tail.ts'
+import { describeStartFailure } from '../mcp/upstream/stdio/spawn-failure.ts'
+import type { ConnectionOwner, ConnectionProviders, Launch, Upstreams } from '../mcp/upstream/upstreams.ts'
+import type { NodeId, ServerName, SessionId } from '../model/ids.ts'
+import { OperatingError } from '../model/operating-error.ts'
+import { acceptsCalls, fetchingReason, reasonForCallers, refusalOf } from '../model/replica.ts'
+import { unreachable } from '../std/assert.ts'
+import type { Clock, Timer } from '../std/clock.ts'
+import { deferred, type Deferred } from '../std/deferred.ts'
+import type { JsonText } from '../std/json-text.ts'
+import type { Log } from '../std/log/log.ts'
+import type { Random } from '../std/random.ts'
+import { sameValue } from '../std/same-value.ts'
+import type { Signal } from '../std/signal.ts'
+import { within } from '../std/within.ts'
+import { Lifecycle } from './lifecycle.ts'
+import { isReady, type Command, type Effect, type Instance, type Observation, type ReplicaStatus } from './model.ts'
+import { prepareLaunch, type StartProviders } from './start-steps.ts'
+import { Traffic } from './traffic.ts'
+
+export type ReplicaOptions = {
+  readonly node: NodeId
+  readonly upstreams: Pick<Upstreams, 'connect' | 'kill' | 'clients' | 'limits'>
+  readonly providers: StartProviders & ConnectionProviders
+  readonly clock: Clock
+  readonly random: Random
+  readonly log: Log
+  /** Called for every change of what the node says about the replica. */
+  onStatus(server: ServerName, status: ReplicaStatus): void
+  /** The lifecycle may have moved on, other than by a command. */
+  onChange(server: ServerName): void
+  onEndpoint(server: ServerName, state: EndpointState): void
+  onReplacementFailed?(server: ServerName, reason: string): void
+  /** Delivers a server message that belongs to a session but not to a call. */
+  notifySession(session: SessionId, notification: { readonly server: ServerName; readonly message: JsonText }): void
+}
+
+export class Replica {
+  readonly name: ServerName
+  readonly stderr = new StderrTail()
+  readonly #options: ReplicaOptions
+  readonly #lifecycle: Lifecycle
+  readonly #traffic = new WeakMap<Instance, Traffic>()
+  /** Effects can cause events, whose own effects queue up behind them. */
+  readonly #effects: Effect[] = []
+  #isPerforming = false
+  /** Where every call goes while the replica has nothing to wait for and nothing to choose. */
+  #direct: Traffic | null = null
+  #announced: { readonly instance: Instance | null; readonly status: ReplicaStatus } | null = null
+  #timer: { readonly at: number; readonly timer: Timer } | null = null
+  #nextEvent: Deferred<void> | null = null
+
+  constructor(name: ServerName, options: ReplicaOptions) {
+    this.name = name
+    this.#options = options
+    const { upstreams, random } = options
+    this.#lifecycle = new Lifecycle({ usageOf: (each) => this.trafficOf(each), limits: upstreams.limits, random })
+  }
+
+  get state(): Readonly<Omit<Lifecycle, 'handle'>> {
+    return this.#lifecycle
+  }
+
+  /** The state shows the result as soon as this returns. */
+  command(command: Command): void {
+    this.#handle(command)
+  }
+
+  /** Resolves once no instance is stopping. */
+  async stopped(): Promise<void> {
+    while ([...this.state.instances].some(({ phase }) => phase === 'stopping')) await this.#afterNextEvent()
+  }
+
+  call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+    if (this.#direct !== null) return this.#direct.call(call, listener, cancelled)
+    return this.#admit(call, listener, cancelled) ?? this.#queue(call, listener, cancelled)
+  }
+
+  /** The instance that holds the session's state. */
+  holderOf(session: SessionId): Instance | null {
+    if (this.state.instances.size === 1) return this.state.current
+    const holds = (old: Instance): boolean => isReady(old) && this.trafficOf(old).sessions.has(session)
+    return this.state.draining.find(holds) ?? this.state.current
+  }
+
+  /** The session is pinned to this node. Its subscriptions need the server awake. */
+  adopt(session: SessionId, instance = this.holderOf(session)): void {
+    if (instance === null) return
+    this.trafficOf(instance).adopt(session)
+    const client = instance.phase === 'sleeping' ? this.#options.upstreams.clients.find(session) : undefined
+    if (client !== undefined && isSubscribed(client, this.name)) this.#observe({ kind: 'needed', instance })
+  }
+
+  trafficOf(instance: Instance): Traffic {
+    let traffic = this.#traffic.get(instance)
+    if (traffic !== undefined) return traffic
+    traffic = new Traffic(instance, {
+      clock: this.#options.clock,
+      isPinnedHere: (session) => this.#isPinnedHere(session),
+      maySleep: () => this.#lifecycle.idleMs !== null,
+      onDrained: () => this.#observe({ kind: 'tick' }),
+    })
+    this.#traffic.set(instance, traffic)
+    return traffic
+  }
+
+  /** Returns null if the call is accepted, but has to wait for the server to start. */
+  #admit(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> | null {
+    const { current, published } = this.state
+    if (current === null || published === null) return Promise.resolve(notHere(this.name))
+    const refusal = refusalOf(published, 'serving')
+    if (refusal !== null) return Promise.resolve(unavailable(reasonForCallers(refusal)))
+    const instance = this.#instanceFor(call, current)
+    if (instance.phase === 'sleeping') {
+      const answer = this.trafficOf(instance).connections?.answerClosed(call)
+      if (answer) return answer
+      if (!instance.isOpen) this.#observe({ kind: 'needed', instance })
+    }
+    return isConnected(instance) ? this.trafficOf(instance).call(call, listener, cancelled) : null
+  }
+
+  async #queue(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+    const { clock } = this.#options
+    const timeoutMs = this.state.current === null ? 0 : timeOf(call, this.state.current.spec.server)
+    const endsAt = clock.monotonic() + timeoutMs
+    for (;;) {
+      await within(this.#afterNextEvent(), { clock, ms: endsAt - clock.monotonic(), cancelled })
+      if (cancelled.aborted) return { kind: 'cancelled' }
+      const leftMs = Math.floor(endsAt - clock.monotonic())
+      if (leftMs <= 0) return unavailable(`server ${this.name} did not start within ${timeoutMs} ms`)
+      const outcome = this.#admit(call.timeoutMs === null ? call : { ...call, timeoutMs: leftMs }, listener, cancelled)
+      if (outcome !== null) return outcome
+    }
+  }
+
+  /** Only a pinned session stays on a replaced instance, and only for tools that the instance has. */
+  #instanceFor(call: Call, current: Instance): Instance {
+    if (call.origin === null) return current
+    const holder = this.holderOf(call.origin.session) ?? current
+    if (holder === current) return current
+    if (!call.origin.isContinued) {
+      this.trafficOf(holder).sessions.delete(call.origin.session)
+      return current
+    }
+    const tool = toolNameOf(call)
+    return tool !== null && !lists(holder, tool) && lists(current, tool) ? current : holder
+  }
+
+  #observe(observation: Observation): void {
+    if (this.#handle(observation)) this.#options.onChange(this.name)
+  }
+
+  /** Returns false if the event was caused by an effect. The event before it then finishes the work of both. */
+  #handle(event: Command | Observation): boolean {
+    this.#effects.push(...this.#lifecycle.handle(event, this.#options.clock.monotonic()))
+    const { current, published, instances } = this.state
+    const isDirect = current !== null && published !== null && acceptsCalls(published, 'serving')
+    this.#direct = isDirect && instances.size === 1 && isConnected(current) ? this.trafficOf(current) : null
+    if (this.#isPerforming) return false
+    this.#isPerforming = true
+    try {
+      for (let effect = this.#effects.shift(); effect; effect = this.#effects.shift()) this.#perform(effect)
+    } finally {
+      this.#isPerforming = false
+    }
+    this.#armTimer()
+    this.#nextEvent?.resolve()
+    this.#nextEvent = null
+    this.#announce()
+    return true
+  }
+
+  #perform(effect: Effect): void {
+    const { name } = this
+    if (effect.kind === 'log') return this.#options.log[effect.level](effect.event, { server: name, ...effect.fields })
+    if (effect.kind === 'replacement-failed') return this.#options.onReplacementFailed?.(name, effect.reason)
+    const { instance, kind } = effect
+    const { connections, sessions } = this.trafficOf(instance)
+    switch (kind) {
+      case 'start':
+        if (instance.phase === 'stopping') return
+        return connections === null ? this.#prepare(instance) : connections.open()
+      case 'check':
+        return void connections?.checkHealth().then((problem) => this.#observe({ kind: 'checked', instance, problem }))
+      case 'sleep':
+        if (instance.phase === 'serving' && connections?.closeIfUnused()) this.#observe({ kind: 'slept', instance })
+        return
+      case 'stop':
+        if (connections === null) return this.#observe({ kind: 'stopped', instance })
+        return void connections.stop().finally(() => this.#observe({ kind: 'stopped', instance }))
+      case 'kill':
+        return this.#options.upstreams.kill(name)
+      case 'hand-over':
+        for (const session of sessions) if (this.#isPinnedHere(session)) this.adopt(session, this.state.current)
+        return
+      default:
+        return unreachable(kind)
+    }
+  }
+
+  /** Runs the start steps of an instance that has no connections yet. */
+  #prepare(instance: Instance): void {
+    const { name } = this
+    const fail = (error: unknown): void => {
+      const { offer, isolation } = instance
+      const reason = `server ${name} ${describeStartFailure(error)}`
+      this.#options.log.warn('upstream-ended', { server: name, reason })
+      this.#observe({ kind: 'status', instance, status: { status: 'failed', reason, offer, isolation } })
+    }
+    const fetching = <Result>(what: string, work: Promise<Result>): Promise<Result> => {
+      const onEnded = (): void =>
+        this.#observe({ kind: 'step', instance, phase: 'starting', reason: `server ${name} is starting` })
+      this.#observe({ kind: 'step', instance, phase: 'fetching', reason: fetchingReason(name, what) })
+      work.then(onEnded, onEnded)
+      return work
+    }
+    try {
+      const launch = prepareLaunch({ ...this.#options.providers, spec: instance.launched, fetching })
+      if (launch instanceof Promise) launch.then((prepared) => this.#connect(instance, prepared)).catch(fail)
+      else this.#connect(instance, launch)
+    } catch (error) {
+      fail(error)
+    }
+  }
+
+  #connect(instance: Instance, launch: Launch): void {
+    if (instance.phase === 'stopping') return
+    const { name, state } = this
+    const traffic = this.trafficOf(instance)
+    if (instance === state.trial?.instance) traffic.stderr = new StderrTail()
+    // During an update, two instances may be subscribed on a session's behalf.
+    const isAudible = (session: SessionId): boolean =>
+      instance === state.current ? this.holderOf(session) === instance : instance !== state.trial?.instance
+    const owner: ConnectionOwner = {
+      stderr: traffic.stderr === null ? [this.stderr] : [this.stderr, traffic.stderr],
+      onStatus: (status) => this.#observe({ kind: 'status', instance, status }),
+      onEndpoint: (endpoint) => instance === state.current && this.#options.onEndpoint(name, endpoint),
+      notifySession: (session, message) =>
+        isAudible(session) && this.#options.notifySession(session, { server: name, message }),
+    }
+    traffic.connections = this.#options.upstreams.connect(launch, owner, this.#options.providers)
+    traffic.connections.open()
+  }
+
+  /** A record also holds settings of the definition, so a new instance is announced even with the same status. */
+  #announce(): void {
+    const { published: status, current: instance } = this.state
+    const before = this.#announced
+    if (status !== null && before !== null && sameValue(before.status, status))
+      if (before.instance === instance || (instance !== null && !isReady(instance))) return
+    this.#announced = status && { instance, status }
+    if (status !== null) this.#options.onStatus(this.name, status)
+  }
+
+  #armTimer(): void {
+    const { clock } = this.#options
+    const at = this.state.wakeAt
+    if (at === (this.#timer?.at ?? Infinity)) return
+    this.#timer?.timer.cancel()
+    const tick = (): void => {
+      this.#timer = null
+      this.#observe({ kind: 'tick' })
+    }
+    this.#timer = at === Infinity ? null : { at, timer: clock.after(Math.max(0, at - clock.monotonic()), tick) }
+  }
+
+  #afterNextEvent(): Promise<void> {
+    return (this.#nextEvent ??= deferred()).promise
+  }
+
+  #isPinnedHere(session: SessionId): boolean {
+    return this.#options.upstreams.clients.find(session)?.pins.get(this.name) === this.#options.node
+  }
+}
+
+export function notHere(server: ServerName): Outcome {
+  const message = `server ${server} does not run on this node`
+  return { kind: 'not-sent', error: new OperatingError('not-here', message, { retry: 'elsewhere' }) }
+}
+
+function unavailable(message: string): Outcome {
+  return { kind: 'not-sent', error: new OperatingError('server-unavailable', message, { retry: 'elsewhere' }) }
+}
+
+function isConnected({ phase }: Instance): boolean {
+  return phase === 'serving' || phase === 'trial'
+}
+
+function lists({ offer }: Instance, tool: string): boolean {
+  return offer?.tools.includes(JSON.stringify(tool)) === true
+}

@@ -1,0 +1,81 @@
+/**
+ * What a start does, in order. Each step takes the launch that the steps before it have prepared, and returns it with its own
+ * part. A step that throws fails the start with its message, and the next attempt begins again with the first step.
+ *
+ * The result is handed to the connections, which spawn the process or dial the URL, shake hands and fetch the listings. A
+ * restart after a crash, and a waking, repeat only that, so they run exactly what the first start ran.
+ */
+import { SandboxRefusal, type SandboxHost } from '../mcp/upstream/sandbox/host.ts'
+import type { TokenSource } from '../mcp/upstream/http/token-source.ts'
+import type { AttachedVolume, VolumeProvider } from '../mcp/upstream/stdio/volume-link.ts'
+import type { Launch } from '../mcp/upstream/upstreams.ts'
+import type { ConfiguredServer } from '../model/configured-server.ts'
+import { isPersonal, withCredentialValues } from '../model/credential-references.ts'
+import { assert } from '../std/assert.ts'
+import type { ReplicaSpec } from './spec.ts'
+
+const startSteps: readonly StartStep[] = [credentials, fencingToken, volume, sandbox]
+
+/** A step that does not concern the server returns the launch at once, so that it costs other servers nothing. */
+type StartStep = (launch: Launch, context: StartContext) => Launch | Promise<Launch>
+
+export type StartContext = StartProviders & {
+  readonly spec: ReplicaSpec
+  /** Shows the replica as `fetching` until `work` has ended. `what` completes "is fetching". */
+  fetching<Result>(what: string, work: Promise<Result>): Promise<Result>
+}
+
+/** What the steps need from the node's features. */
+export type StartProviders = {
+  readonly tokensOf?: (server: ConfiguredServer) => TokenSource | undefined
+  readonly volumes?: VolumeProvider
+  /** Without it, a server with `sandbox` fails to start. */
+  readonly sandboxHost?: SandboxHost
+}
+
+/** Runs the steps. The result is a promise only if a step had to wait. */
+export function prepareLaunch(context: StartContext): Launch | Promise<Launch> {
+  const { server, links, lookup } = context.spec
+  return startSteps.reduce<Launch | Promise<Launch>>(
+    (launch, step) => (launch instanceof Promise ? launch.then((done) => step(done, context)) : step(launch, context)),
+    { server, links, lookup, secrets: [], tokens: undefined },
+  )
+}
+
+/** Fills in the shared credentials. A personal server gets each principal's when that principal connects. */
+function credentials(launch: Launch, { tokensOf }: StartContext): Launch {
+  const { server } = launch
+  if (isPersonal(server)) return launch
+  const secrets = Object.values(server.secrets ?? {})
+  return { ...launch, server: withCredentialValues(server), secrets, tokens: tokensOf?.(server) }
+}
+
+/** An exclusive stdio server gets its epoch, and no per-session processes unless it asks for them. */
+function fencingToken(launch: Launch, { spec: { epoch } }: StartContext): Launch {
+  const { link, isolation } = launch.server
+  if (epoch === 0 || link.kind !== 'stdio') return launch
+  const env = { ...link.env, QUORATE_PLACEMENT_EPOCH: String(epoch) }
+  const fenced = { isolation: isolation === 'auto' ? 'shared' : isolation, link: { ...link, env } } as const
+  return { ...launch, server: { ...launch.server, ...fenced } }
+}
+
+/** Every process of the server first waits until its directory holds the newest checkpoint. */
+function volume(launch: Launch, context: StartContext): Launch {
+  const { name, volume: settings } = launch.server
+  const { volumes } = context
+  if (!settings) return launch
+  assert(volumes !== undefined, 'a server with a volume runs only on a node')
+  const attach = (): Promise<AttachedVolume> => context.fetching('its volume', volumes.attach(name, settings))
+  return { ...launch, volume: { directory: volumes.directoryOf(name), attach } }
+}
+
+/** Loads the sandbox's code on first use, and confines every process of the server. */
+function sandbox(launch: Launch, { sandboxHost }: StartContext): Launch | Promise<Launch> {
+  const { sandbox: settings, link } = launch.server
+  if (!settings || link.kind !== 'stdio') return launch
+  if (sandboxHost === undefined) throw new SandboxRefusal('this process cannot run sandboxes')
+  return import('../mcp/upstream/sandbox/sandbox.ts').then(({ Sandbox }) => ({
+    ...launch,
+    confine: (options) => new Sandbox(options, settings, sandboxHost),
+  }))
+}

@@ -1,0 +1,97 @@
+/** The calls and sessions of one instance. This is all that a call touches on its way to the connections. */
+import { isBound } from '../mcp/calls/affinity.ts'
+import type { Call, CallListener, Outcome } from '../mcp/calls/call.ts'
+import { resultTypeOf } from '../mcp/protocol/modern.ts'
+import type { Connections } from '../mcp/upstream/server/connections.ts'
+import { isPassive } from '../mcp/upstream/server/passive-calls.ts'
+import type { StderrTail } from '../mcp/upstream/stdio/stderr-tail.ts'
+import type { SessionId } from '../model/ids.ts'
+import { assert } from '../std/assert.ts'
+import type { Clock } from '../std/clock.ts'
+import type { Signal } from '../std/signal.ts'
+import type { Instance, Usage } from './model.ts'
+
+export type TrafficOptions = {
+  readonly clock: Clock
+  readonly isPinnedHere: (session: SessionId) => boolean
+  readonly maySleep: () => boolean
+  /** The last call of a stopping instance has ended. */
+  readonly onDrained: () => void
+}
+
+export class Traffic implements Usage {
+  /** Null until the start steps have run. */
+  connections: Connections | null = null
+  /** Its own last lines, kept only for an instance that started on trial. */
+  stderr: StderrTail | null = null
+  /** The live sessions that have used the instance. */
+  readonly sessions = new Set<SessionId>()
+  readonly #instance: Instance
+  readonly #options: TrafficOptions
+  #inFlight = 0
+  #usedAt = -Infinity
+  /** Work that outlives its call, such as a task, may go on until then. */
+  #unfinishedUntil = -Infinity
+
+  constructor(instance: Instance, options: TrafficOptions) {
+    this.#instance = instance
+    this.#options = options
+  }
+
+  get isBusy(): boolean {
+    return this.#inFlight > 0
+  }
+
+  /** A call in flight may be about to pin its session. */
+  get hasSessions(): boolean | null {
+    return this.sessions.size === 0 ? null : this.isBusy || [...this.sessions].some(this.#options.isPinnedHere)
+  }
+
+  idleAt(idleMs: number): number {
+    return Math.max(this.#usedAt + idleMs, this.#unfinishedUntil)
+  }
+
+  call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+    assert(this.connections !== null, 'only a connected instance takes calls')
+    if (call.origin !== null) this.sessions.add(call.origin.session)
+    this.#inFlight += 1
+    const outcome = this.connections.call(call, listener, cancelled)
+    const onEnded = this.#options.maySleep() ? (ended: Outcome) => this.#used(call, ended) : this.#ended
+    outcome.then(onEnded, this.#ended)
+    return outcome
+  }
+
+  /** The session is pinned to this node. */
+  adopt(session: SessionId): void {
+    this.sessions.add(session)
+    this.connections?.adopt(session)
+  }
+
+  /** The session is pinned to another node. */
+  release(session: SessionId): void {
+    this.sessions.delete(session)
+    this.connections?.release(session)
+  }
+
+  sessionsEnded(ended: ReadonlySet<SessionId>): void {
+    for (const session of this.sessions.size === 0 ? [] : ended) this.sessions.delete(session)
+    this.connections?.sessionsEnded(ended)
+  }
+
+  #used(call: Call, outcome: Outcome): void {
+    if (!isPassive(call)) this.#usedAt = this.#options.clock.monotonic()
+    if (isUnfinished(call, outcome)) this.#unfinishedUntil = this.#usedAt + this.#instance.spec.server.timeoutMaxMs
+    this.#ended()
+  }
+
+  readonly #ended = (): void => {
+    this.#inFlight -= 1
+    if (this.#inFlight === 0 && this.#instance.phase === 'stopping') this.#options.onDrained()
+  }
+}
+
+/** The call has started a task, or the server has asked for input. */
+function isUnfinished(call: Call, outcome: Outcome): boolean {
+  if (outcome.kind !== 'result' || call.method !== 'tools/call') return false
+  return isBound(call) || resultTypeOf(outcome.result) !== 'complete'
+}
