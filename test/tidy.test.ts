@@ -12,7 +12,18 @@ const cluster = ['raft', 'gossip', 'gossip-driver', 'autopilot', 'storage', 'con
   (name) => `cluster/${name}`,
 )
 const mcp = ['protocol', 'routing', 'calls', 'forwarding', 'upstream', 'gateway'].map((name) => `mcp/${name}`)
-const belowFeatures = [...base, 'config', 'expressions', ...net, ...cluster, 'state', 'blobs', ...mcp, 'replica', 'operations']
+const belowFeatures = [
+  ...base,
+  'config',
+  'expressions',
+  ...net,
+  ...cluster,
+  'state',
+  'blobs',
+  ...mcp,
+  'replica',
+  'operations',
+]
 const table: Record<string, Folder> = {
   std: { imports: [] },
   model: { imports: ['std'], pure: true },

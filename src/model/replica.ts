@@ -59,7 +59,7 @@ export function refusalOf({ status, reason }: Pick<Replica, 'status' | 'reason'>
  *
  * - `fetching`: it waits for something that its process needs, such as its volume.
  * - `starting`: its process is spawned or its URL dialled, and its listings are fetched.
- * - `trial`: it is connected, and must stay healthy for a while before it replaces the previous definition.
+ * - `trial`: a new definition must stay healthy for a while before it replaces the previous one.
  * - `serving`: it is connected and takes calls.
  * - `sleeping`: it has no process, and the next call starts one.
  * - `stopping`: it takes no new calls, and ends once those in flight have had their time.

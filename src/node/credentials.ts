@@ -62,13 +62,16 @@ export function wireCredentials(
       },
     })
   }
-  upstreams.provide({ tokensOf: (server) => {
-    const target = targetFor(server)
-    return target && tokensOf(target)
-  } })
+  upstreams.provide({
+    tokensOf: (server) => {
+      const target = targetFor(server)
+      return target && tokensOf(target)
+    },
+  })
   const onAccessChanged = (listener: () => void): (() => void) => access.policies.onChanged(listener)
   const exchange = new TokenExchange({ ...ports, policies: access.policies, log })
-  upstreams.provide({ accounts: new ServerAccounts({
+  upstreams.provide({
+    accounts: new ServerAccounts({
       ...ports,
       personal,
       listings,
@@ -77,7 +80,8 @@ export function wireCredentials(
       tokensOf,
       exchange,
       onAccessChanged,
-    }) })
+    }),
+  })
 
   const logins = new Logins({ ...ports, registry, personal: personal.state, httpOf, challenges })
   const loginStatus = handleCredentials(parts.operations, {

@@ -14,11 +14,13 @@ export function wireModernMcp({
     modern.resourceUpdated(stream, from, message)
     return null
   })
-  servers.upstreams.provide({ notifyStream: ({ node, id }, message) => {
-    peers.rpc
-      .request(node, resourceUpdated, { stream: id, message })
-      .catch((error: unknown) => log.debug('resource-update-dropped', { node, error }))
-  } })
+  servers.upstreams.provide({
+    notifyStream: ({ node, id }, message) => {
+      peers.rpc
+        .request(node, resourceUpdated, { stream: id, message })
+        .catch((error: unknown) => log.debug('resource-update-dropped', { node, error }))
+    },
+  })
 
   metrics.counter(
     'quorate_mcp_stateless_requests_total',

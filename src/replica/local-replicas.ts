@@ -170,7 +170,9 @@ export class LocalReplicas {
 
   /** The number of per-session connections of each server, and the number of pending server-initiated requests. */
   figures(): { readonly own: ReadonlyMap<ServerName, number>; readonly serverRequests: number } {
-    const own = [...this.statuses().keys()].map((name) => [name, this.#connections(name)?.perSessionCount ?? 0] as const)
+    const own = [...this.statuses().keys()].map(
+      (name) => [name, this.#connections(name)?.perSessionCount ?? 0] as const,
+    )
     return { own: new Map(own), serverRequests: this.#options.upstreams.serverRequests.count }
   }
 

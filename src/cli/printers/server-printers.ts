@@ -33,6 +33,7 @@ export function printServer(terminal: Terminal, server: Row): void {
       const key = `replica.${text('node')}`
       return [
         [key, `${text('status')}, ${text('health')}, breaker ${text('breaker')}`],
+        ...flatten(`${key}.phase`, replica['phase']),
         ...flatten(`${key}.reason`, replica['reason']),
         ...flatten(`${key}.placement`, replica['placement']),
         ...stderrOf(replica).map((line): Pair => [`${key}.stderr`, line]),

@@ -76,10 +76,12 @@ export function attachLibrary(parts: NodeParts, { options, events, closed }: Own
   access.filter = callerFilter(options.filter, mounts, log)
 
   const rootsListeners = new Set<() => void>()
-  parts.servers.upstreams.provide({ rootsOf: (server) => {
-    const roots = mounts.rootsOf(server) ?? options.roots
-    return roots && rootsSource(roots, server, rootsListeners)
-  } })
+  parts.servers.upstreams.provide({
+    rootsOf: (server) => {
+      const roots = mounts.rootsOf(server) ?? options.roots
+      return roots && rootsSource(roots, server, rootsListeners)
+    },
+  })
   return { parts, local, sessions, mounts, notifyRootsChanged: () => rootsListeners.forEach((listener) => listener()) }
 }
 

@@ -105,7 +105,14 @@ export class Upstreams {
       ...(server.link.kind === 'in-process' && inProcessLimits),
       ...this.#options.limits,
     }
-    const common = { log: log.child({ server: server.name }), clock, random, version, limits, ...(lookup && { lookup }) }
+    const common = {
+      log: log.child({ server: server.name }),
+      clock,
+      random,
+      version,
+      limits,
+      ...(lookup && { lookup }),
+    }
     const host = { ...common, records: this.#records, startQueue: this.#startQueue, stderr, links, volume, confine }
     const connect = (credentials: ConnectionCredentials): ConnectionOptions => connectionOptions(credentials, host)
     const roots = rootsOf?.(server.name)

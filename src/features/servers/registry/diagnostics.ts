@@ -48,9 +48,10 @@ export class Diagnostics {
   }
 
   /** A replica stays published as ready during a restart, so only its node knows whether the restart is over. */
-  async isUpdating(server: ServerName, nodes: readonly NodeId[]): Promise<boolean> {
+  async restarting(server: ServerName, nodes: readonly NodeId[]): Promise<string[]> {
     const asked = nodes.map((node) => this.#options.rpc.request(node, isReady, { server }, { timeoutMs: 1000 }))
-    return (await Promise.all(asked.map((answer) => answer.catch(asNull)))).includes(false)
+    const answers = await Promise.all(asked.map((answer) => answer.catch(asNull)))
+    return nodes.filter((_, index) => answers[index] === false)
   }
 
   /** Skips nodes that do not answer. */

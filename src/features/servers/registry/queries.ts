@@ -58,11 +58,11 @@ export class ServerQueries {
     const replacing = new Set([entry?.rollout?.failure?.node ?? [], mayReplace ? hosts : []].flat() as NodeId[])
     // Read in the same turn as the definition, so that the two belong together.
     const revision = entry?.source === 'api' ? entry.revision : null
-    const [replacements, shown, definition, isRestarting, listProblems] = await Promise.all([
+    const [replacements, shown, definition, restarting, listProblems] = await Promise.all([
       diagnostics.replacements(name as ServerName, [...replacing].filter(reachable).slice(0, replacementsAskedMax)),
       this.#withStderr(view),
       diagnostics.definition(name),
-      diagnostics.isUpdating(name as ServerName, asked),
+      diagnostics.restarting(name as ServerName, asked),
       diagnostics.listProblems(name as ServerName, asked),
     ])
     const faults = view.replicas.length === 0 ? [] : catalog().faults.filter(({ server }) => server === name)
@@ -73,9 +73,14 @@ export class ServerQueries {
     const [record, settings] = [this.#parts.volumes.get(name), entry?.policy.volume]
     const rollout = withReplacements(entry, replacements)
     const isReplacing = [...replacements.values()].some(({ state }) => state === 'starting')
-    const updating = isRestarting || isReplacing || rollout.status === 'running'
+    const updating = restarting.length > 0 || isReplacing || rollout.status === 'running'
     return {
       ...shown,
+      replicas: shown.replicas.map((replica) => {
+        if (restarting.includes(replica.node)) return { ...replica, phase: 'starting' }
+        const isOnTrial = replica.phase === 'serving' && replacements.get(replica.node)?.state === 'starting'
+        return isOnTrial ? { ...replica, phase: 'trial' } : replica
+      }),
       rollout,
       replacements: [...replacements].flatMap(([node, each]) => (each.state === 'none' ? [] : [{ node, ...each }])),
       volume: record || settings ? volumeView(record, settings) : null,

@@ -1,7 +1,7 @@
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import type { Collision } from '../../../mcp/routing/public-lists.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
-import { isSleeping, type Replica } from '../../../model/replica.ts'
+import { isSleeping, phaseOf, type Phase, type Replica } from '../../../model/replica.ts'
 import { isCounted, type Placement, type PlanNode } from '../placement/core/model.ts'
 import { explainExclusions } from '../placement/core/node-pool.ts'
 import { isRolloutHost } from '../rollout/entry.ts'
@@ -30,6 +30,7 @@ export function serverView(name: ServerName, parts: ServerViewParts): ServerView
       ...reported,
       isServing,
       reason: isServing || reported.status === 'starting' ? reported.reason : reported.reason || reason,
+      phase: parts.reachable(replica.node) ? shownPhase(replica, placement) : 'failed',
       health,
       breaker,
       placement: placementReason(replica.node, placement, entry),
@@ -106,7 +107,7 @@ function hiddenEntries(catalog: Catalog): ReadonlyMap<string, readonly Collision
 function replicaStatus(
   { node, transport, status, reason, priority }: Replica,
   parts: ServerViewParts,
-): Omit<ReplicaView, 'isServing' | 'health' | 'breaker' | 'placement'> {
+): Omit<ReplicaView, 'isServing' | 'phase' | 'health' | 'breaker' | 'placement'> {
   if (!parts.reachable(node))
     return {
       node,
@@ -136,6 +137,11 @@ function problemOf(replicas: readonly ReplicaView[], pending: ServerView['pendin
     .slice(0, causesShownMax)
     .map(([reason, nodes]) => `on ${nodes.join(', ')}: ${reason}`)
   return [...causes, ...(pending === null ? [] : [pending.reason])].join('; ') || 'no node runs it'
+}
+
+function shownPhase(replica: Replica, placement: Placement | undefined): Phase {
+  const isStopping = placement?.assignments.some(({ node, state }) => node === replica.node && state === 'stopping')
+  return isStopping === true && replica.status !== 'ready' ? 'stopping' : phaseOf(replica)
 }
 
 function placementReason(node: string, placement: Placement | undefined, entry: RegistryEntry | undefined): string {

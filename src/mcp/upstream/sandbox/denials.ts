@@ -29,7 +29,8 @@ export function denialIn(stderr: readonly string[], facts: SandboxFacts): string
 
 const missing = /ENOENT|no such file|cannot find (?:module|package)|no module named|can't open file|does not exist/i
 const refusal = /\b403\b|proxy|tunnel|fetch failed|connect/i
-const noNetwork = /ENOTFOUND|EAI_AGAIN|ENETUNREACH|ECONNREFUSED|name resolution|network is unreachable|connection refused/i
+const noNetwork =
+  /ENOTFOUND|EAI_AGAIN|ENETUNREACH|ECONNREFUSED|name resolution|network is unreachable|connection refused/i
 
 /** The name of a file or module that the server misses, although the node has it. */
 function hiddenName(lines: readonly string[], { cwd, privatePaths }: SandboxFacts): string | undefined {

@@ -175,7 +175,8 @@ describe('registering servers', () => {
   })
 
   it('reconciles a server when it is added and when its replica changes, and not when others do', async () => {
-    expect((await workToRegister(200, {})).runner).toBeLessThanOrEqual(3 * 200 + 10)
+    // Its entry, its connection, and its record as starting and as ready.
+    expect((await workToRegister(200, {})).runner).toBeLessThanOrEqual(4 * 200 + 10)
   })
 
   it('reports only the servers whose replicas were added, replaced or removed', () => {

@@ -168,7 +168,11 @@ class SimulatedNode {
     this.registry = registry
     this.changes = new RegistryChanges(registry, replicas)
     this.processes = new SimulatedProcesses(node, ports)
-    this.upstreams = new LocalReplicas({ ...ports, upstreams: this.processes, onStatus: (_, status) => publish(status) })
+    this.upstreams = new LocalReplicas({
+      ...ports,
+      upstreams: this.processes,
+      onStatus: (_, status) => publish(status),
+    })
     this.#runner = new Runner({
       ...ports,
       labels: labelsOf(node),

@@ -60,7 +60,10 @@ it.each(seeds(0))('keeps serving through good and bad updates and leader changes
     if (cluster.leader !== null && cluster.random.below(60) === 0) cluster.elect()
     const nodes = serving().map(({ node }) => node)
     const trials = cluster.processes.filter(
-      (process) => cluster.nodes.get(process.node).isOnTrial(process) && nodes.includes(process.node) && process.command === newest,
+      (process) =>
+        cluster.nodes.get(process.node).isOnTrial(process) &&
+        nodes.includes(process.node) &&
+        process.command === newest,
     )
     if (nodes.length === 0) throw new Error('no replica serves')
     if (trials.length > parallel) throw new Error(`${trials.length} replicas are being replaced`)

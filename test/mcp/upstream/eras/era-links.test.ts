@@ -146,7 +146,11 @@ it('ends a legacy call whose input is impossible, endless, late or cancelled', a
   const call = (options) => under.call('s', 't', {}, { session, received, ...options })
   expect(messageOf(await under.call('s', 't'))).toContain('supports roots')
   expect(
-    messageOf(await call({ flows: () => under.connections.serverRequests.respond(received.at(-1).id, { result: '{"roots":[]}' }) })),
+    messageOf(
+      await call({
+        flows: () => under.connections.serverRequests.respond(received.at(-1).id, { result: '{"roots":[]}' }),
+      }),
+    ),
   ).toContain('32 rounds')
   expect(messageOf(await call({ timeoutMs: 300 }))).toContain('within 300 ms')
   const abort = new AbortController()
@@ -159,7 +163,9 @@ it("gives a modern server the node's roots, whatever the client sends", async ()
   const server = stdioServer('s', {}, 'modern-conformance')
   const under = await startUpstreams([])
   onTestFinished(() => under.stop())
-  under.upstreams.provide({ rootsOf: () => ({ list: () => [{ uri: 'file:///node' }], onChange: () => () => undefined }) })
+  under.upstreams.provide({
+    rootsOf: () => ({ list: () => [{ uri: 'file:///node' }], onChange: () => () => undefined }),
+  })
   under.run({ ...server, link: { ...server.link, args: [...server.link.args, 'stdio'] } })
   await under.ready('s')
   for (const inputResponses of [undefined, { client_roots: { roots: [{ uri: 'file:///' }] } }]) {
