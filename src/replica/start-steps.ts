@@ -37,7 +37,8 @@ export type StartProviders = {
 export function prepareLaunch(context: StartContext): Launch | Promise<Launch> {
   const { server, links, lookup } = context.spec
   return startSteps.reduce<Launch | Promise<Launch>>(
-    (launch, step) => (launch instanceof Promise ? launch.then((done) => step(done, context)) : step(launch, context)),
+    (launch, step) =>
+      launch instanceof Promise ? launch.then((ready) => step(ready, context)) : step(launch, context),
     { server, links, lookup, secrets: [], tokens: undefined },
   )
 }

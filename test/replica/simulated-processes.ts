@@ -18,7 +18,7 @@ export type SimulatedProcess = {
   readonly connections: Connections
   isConnected: boolean
   /** Ends the process at once, as a crash or SIGKILL does. */
-  exit(): void
+  readonly exit: () => void
 }
 
 export const slowStartMs = 15_000
@@ -57,18 +57,18 @@ export class SimulatedProcesses {
     let isWanted = false
     let current: SimulatedProcess | null = null
     /** The process that is ending, and what waits for that. */
-    let ending: { process: SimulatedProcess; then: (() => void)[] } | null = null
+    let ending: { process: SimulatedProcess; waiting: (() => void)[] } | null = null
     const report = (status, reason = '') => onStatus({ status, reason, offer: listed, isolation: 'shared' })
     const endCalls = () =>
       calls.forEach((settle) => settle({ kind: 'unknown', error: new OperatingError('outcome-unknown', 'exited') }))
-    const afterExit = (next: () => void) => (ending === null ? next() : void ending.then.push(next))
+    const afterExit = (next: () => void) => (ending === null ? next() : void ending.waiting.push(next))
 
     const exit = (process: SimulatedProcess) => {
       if (!this.alive.delete(process)) return
       if (process === ending?.process) {
-        const { then } = ending
+        const { waiting } = ending
         ending = null
-        return then.forEach((next) => next())
+        return waiting.forEach((next) => next())
       }
       current = null
       isWanted = false
@@ -93,7 +93,7 @@ export class SimulatedProcesses {
     const close = () => {
       isWanted = false
       if (current === null) return
-      ending = { process: current, then: [] }
+      ending = { process: current, waiting: [] }
       current.isConnected = false
       if (command !== 'stubborn') clock.after(random.below(80), current.exit)
       current = null
