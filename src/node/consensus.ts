@@ -176,7 +176,7 @@ export async function openConsensus(options: ConsensusHandleOptions): Promise<Co
     state: cluster.state,
     propose: (...proposal) => cluster.propose(...proposal),
     diverged: (why) => lose(new OperatingError('state-diverged', why)),
-    condemn: (why) => thread.condemn(why),
+    markForDeletion: (why) => thread.markForDeletion(why),
     clock,
     random,
     log,

@@ -24,8 +24,8 @@ export class StateChecks {
   /** The newest index for which a mismatch was logged. */
   #loggedIndex = 0
   #isDiverged = false
-  /** The pending call of `condemn` after a divergence. */
-  #condemnation: (() => void) | null = null
+  /** The pending call of `markForDeletion` after a divergence. */
+  #pendingMark: (() => void) | null = null
 
   constructor(options: StateChecksOptions) {
     this.#options = options
@@ -40,7 +40,7 @@ export class StateChecks {
 
   stop(): void {
     this.#reconciler.stop()
-    this.#condemnation?.()
+    this.#pendingMark?.()
   }
 
   /** The outcome at the newest index that has a majority or a mismatch. */
@@ -84,17 +84,17 @@ export class StateChecks {
   }
 
   #diverge({ own, reports }: StateCheck, { index, digest, agreed }: CheckOutcome): void {
-    const { node, log, clock, diverged, condemn } = this.#options
+    const { node, log, clock, diverged, markForDeletion } = this.#options
     this.#isDiverged = true
     log.error('state-diverged', { index, own, majority: digest, agreed })
     const why = `the state of node ${node} at entry ${index} (${own}) differs from that of ${agreed.join(', ')} (${digest})`
     diverged(why)
     // Give a just-proposed report time to leave this node before it stops, so that peers learn of the mismatch.
-    const timer = clock.after(reports.has(node) ? 0 : reportFlushMs, () => this.#condemnation?.())
-    this.#condemnation = () => {
-      this.#condemnation = null
+    const timer = clock.after(reports.has(node) ? 0 : reportFlushMs, () => this.#pendingMark?.())
+    this.#pendingMark = () => {
+      this.#pendingMark = null
       timer.cancel()
-      condemn(why)
+      markForDeletion(why)
     }
   }
 
@@ -115,7 +115,7 @@ export type StateChecksOptions = {
   /** This node's state differs from the cluster's and must not be served. Called at most once, with a sentence. */
   readonly diverged: (why: string) => void
   /** Called shortly after `diverged`: the next start must not trust this node's log and snapshots. */
-  readonly condemn: (why: string) => void
+  readonly markForDeletion: (why: string) => void
   readonly clock: Clock
   readonly random: Random
   readonly log: Log

@@ -58,7 +58,7 @@ export class MemoryLogStore implements LogStore {
     this.#isOpen = true
     const why = disk.condemned ?? disk.damage
     this.#isDamaged = why !== null
-    if (why !== null) return this.#stored(disk.nodeId, { why, condemned: disk.condemned !== null })
+    if (why !== null) return this.#stored(disk.nodeId, { why, isMarkedForDeletion: disk.condemned !== null })
     disk.generation += 1
     this.lastQuarantine = disk.quarantine
     if (!disk.hardState.isRecovering) disk.quarantine = null
@@ -78,7 +78,7 @@ export class MemoryLogStore implements LogStore {
     return this.#stored(disk.nodeId, null)
   }
 
-  async condemn(why: string): Promise<void> {
+  async markForDeletion(why: string): Promise<void> {
     this.#disk.condemned = why
   }
 

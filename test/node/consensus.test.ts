@@ -23,7 +23,7 @@ const thread: Consensus = {
   learnPeer: done,
   applied: done,
   saveSnapshot: done,
-  condemn: done,
+  markForDeletion: done,
   stop: () => Promise.resolve(),
 }
 

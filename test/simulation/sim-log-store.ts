@@ -71,9 +71,9 @@ export class SimLogStore implements LogStore {
     return this.#store.lastQuarantine
   }
 
-  async condemn(why: string): Promise<void> {
+  async markForDeletion(why: string): Promise<void> {
     this.#disk.isCondemned = true
-    await this.#store.condemn(why)
+    await this.#store.markForDeletion(why)
     this.#disk.isCondemnedDurably = true
   }
 
@@ -127,7 +127,7 @@ export class SimLogStore implements LogStore {
 
   #checkFound(stored: StoredNode): void {
     const disk = this.#disk
-    this.#isCondemned = stored.damage?.condemned === true
+    this.#isCondemned = stored.damage?.isMarkedForDeletion === true
     if (disk.isCondemnedDurably && !disk.votes.isDamaged && !this.#isCondemned)
       this.#watch.broken('who is condemned is told so', `${stored.damage?.why ?? 'nothing'} is told`)
     if (stored.damage !== null) {

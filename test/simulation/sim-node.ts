@@ -203,8 +203,8 @@ export class Life implements ConsensusEvents {
     this.#toConsensus.post(() => this.#consensus?.propose(id, change))
   }
 
-  condemn(): void {
-    this.#toConsensus.post(() => this.#consensus?.condemn('its state is another than the cluster has'))
+  markForDeletion(): void {
+    this.#toConsensus.post(() => this.#consensus?.markForDeletion('its state is another than the cluster has'))
   }
 
   stopMain(us: number): void {

@@ -43,7 +43,7 @@ export function performStorageFault(simulation: Simulation, fault: StorageFault)
       return
     case 'condemn':
       disk.isCondemned = true
-      node.life?.condemn()
+      node.life?.markForDeletion()
       simulation.restartLater(node, 500)
       return
     case 'wipe':

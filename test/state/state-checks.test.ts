@@ -63,7 +63,7 @@ function makeChecks(world: World): {
       diverged.push(why)
       proposedBefore = proposed.length
     },
-    condemn: (why) => condemned.push(why),
+    markForDeletion: (why) => condemned.push(why),
     clock,
     random: new Random(1),
     log,

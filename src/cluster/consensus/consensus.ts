@@ -31,7 +31,7 @@ export type Consensus = {
    * This node's state has diverged. Durably marks its data as untrusted for the next start, then fails with
    * `state-diverged`. `why` is a sentence for the operator.
    */
-  condemn(why: string): void
+  markForDeletion(why: string): void
   /** Disconnects and refuses peers that do not support this feature level. */
   requireLevel(level: number): void
   /** Implemented by the thread, which owns the network transport. */

@@ -54,7 +54,7 @@ export class ConsensusLoop implements Consensus {
   #ticks = 0
   #featureLevel = 1
   #stopping: Promise<void> | undefined
-  #condemning: Promise<void> | undefined
+  #markingForDeletion: Promise<void> | undefined
   /** Set once, by `stop` or a failure. Nothing is sent, written or emitted afterwards. */
   #ending: Promise<void> | undefined
 
@@ -178,9 +178,9 @@ export class ConsensusLoop implements Consensus {
     this.#guard(() => this.#raft?.snapshots.save(snapshot))
   }
 
-  condemn(why: string): void {
+  markForDeletion(why: string): void {
     this.#guard(() => {
-      this.#condemning ??= this.#condemn(why)
+      this.#markingForDeletion ??= this.#markForDeletion(why)
     })
   }
 
@@ -254,14 +254,14 @@ export class ConsensusLoop implements Consensus {
   /**
    * Stops as after a failed write. Peers are unaffected, because all they received came from the log, not the state.
    */
-  async #condemn(why: string): Promise<void> {
+  async #markForDeletion(why: string): Promise<void> {
     const { nodeId } = this.#stored
     const error = new OperatingError(
       'state-diverged',
       `node ${nodeId} has diverged from the cluster: ${why}: restart it to fetch the log and state from its peers; its old data is kept for inspection`,
     )
     try {
-      await this.#ports.store.condemn(why)
+      await this.#ports.store.markForDeletion(why)
       this.#fail(error)
     } catch (cause) {
       this.#fail(cause)
@@ -411,7 +411,7 @@ export class ConsensusLoop implements Consensus {
     this.#disk.end()
     const { store, snapshots } = this.#ports
     try {
-      await Promise.all([this.#transport.close(), this.#writer.end(), this.#raft?.end(), this.#condemning])
+      await Promise.all([this.#transport.close(), this.#writer.end(), this.#raft?.end(), this.#markingForDeletion])
       await snapshots.close()
       await store.close()
     } catch (error) {

@@ -21,8 +21,8 @@ export async function recoverStores(
     if (lost !== null) log('error', 'snapshot-lost', { why: lost, startsFrom: 'the log, which goes back to entry 1' })
     return { stored, recovered }
   }
-  // Snapshots are trusted by file name, so a condemned one must be moved out of the way.
-  if (stored.damage?.condemned === true) await snapshots.setAside()
+  // Snapshots are trusted by file name, so one that is marked for deletion must be moved out of the way.
+  if (stored.damage?.isMarkedForDeletion === true) await snapshots.setAside()
   const { snapshot, entries, hardState } = recovery.begin
   return { stored: await store.quarantine(recovery.begin), recovered: { snapshot, entries, hardState } }
 }

@@ -36,7 +36,7 @@ export type Recovery =
  */
 export function decideRecovery(stored: StoredNode, found: FoundSnapshots): Recovery {
   const { entries, hardState, damage, snapshot: named } = stored
-  if (damage !== null) return quarantine(stored, damage.condemned ? null : found.newest, damage.why)
+  if (damage !== null) return quarantine(stored, damage.isMarkedForDeletion ? null : found.newest, damage.why)
   const { newest } = found
   const isNewer = newest !== null && newest.index > (named?.index ?? 0) && isIn(entries, newest)
   if (isNewer) return start({ snapshot: newest, entries, hardState })
@@ -55,7 +55,7 @@ function start({ snapshot, entries, hardState }: Recovered, lost: string | null 
 }
 
 function quarantine(stored: StoredNode, snapshot: SnapshotMeta | null, why: string): Recovery {
-  const isTrusted = stored.damage?.condemned !== true
+  const isTrusted = stored.damage?.isMarkedForDeletion !== true
   const entries = isTrusted ? following(stored.entries, snapshot) : []
   const from = snapshot?.index ?? 0
   const last = entries.at(-1)

@@ -25,7 +25,7 @@ export type ToThread =
   | { readonly kind: 'learn-peer'; readonly node: NodeId; readonly raftAddress: string }
   | { readonly kind: 'require-level'; readonly level: number }
   | { readonly kind: 'set-secrets'; readonly secrets: Secrets<string> }
-  | { readonly kind: 'condemn'; readonly why: string }
+  | { readonly kind: 'mark-for-deletion'; readonly why: string }
   | { readonly kind: 'stop' }
 
 export type Command = { readonly id: ProposalId; readonly data: Uint8Array }

@@ -110,8 +110,8 @@ class ConsensusThread implements Consensus {
     if (this.#state === 'running') this.#post({ kind: 'set-secrets', secrets })
   }
 
-  condemn(why: string): void {
-    if (this.#state === 'running') this.#post({ kind: 'condemn', why })
+  markForDeletion(why: string): void {
+    if (this.#state === 'running') this.#post({ kind: 'mark-for-deletion', why })
   }
 
   learnPeer(node: NodeId, raftAddress: string): void {

@@ -78,8 +78,8 @@ function receive(consensus: Consensus, message: ToThread): void {
     case 'require-level':
       featureLevel = message.level
       return consensus.requireLevel(message.level)
-    case 'condemn':
-      return consensus.condemn(message.why)
+    case 'mark-for-deletion':
+      return consensus.markForDeletion(message.why)
     case 'stop':
       void consensus.stop().then(leave)
       return undefined

@@ -32,7 +32,7 @@ export type LogStore = {
    * Durably marks this node's log and snapshots as untrusted for its next start. `why` is a sentence. May be called
    * during a write, or after a failed one.
    */
-  condemn(why: string): Promise<void>
+  markForDeletion(why: string): Promise<void>
   /**
    * Verifies the next piece on disk (a few thousand records or about 1 MiB) concurrently with writes, and wraps around
    * at the end. Allows one call at a time. A failed call does not fail the store.
@@ -87,7 +87,7 @@ export type LogDamage = {
   /** A sentence for the operator: which file or record, and what is wrong with it. */
   readonly why: string
   /** The snapshots are untrusted too. */
-  readonly condemned: boolean
+  readonly isMarkedForDeletion: boolean
 }
 
 /** The verified remains of a corrupt log: a snapshot and the intact entries that follow it. Either may be absent. */

@@ -96,7 +96,7 @@ export class RecordLogStore implements LogStore {
       if (why === null) return await this.#begin(log, { nodeId, generation, promise, joined })
       this.#damaged = { why, log, vote, identity: { nodeId, generation, promise, joined } }
       const { snapshot, entries } = log
-      const damage = { why, condemned: condemned !== null }
+      const damage = { why, isMarkedForDeletion: condemned !== null }
       const hardState = knownHardState(log, vote)
       const quarantine = log.meta?.quarantine ?? null
       const previous = quarantine === null ? null : quarantineOf(quarantine)
@@ -189,7 +189,7 @@ export class RecordLogStore implements LogStore {
     })
   }
 
-  async condemn(why: string): Promise<void> {
+  async markForDeletion(why: string): Promise<void> {
     const meta = this.#opened()
     this.#condemned = why
     try {

@@ -27,7 +27,7 @@ export type VoteRecord = Omit<Meta, 'quarantine'> & {
   readonly term: Term
   readonly vote: NodeId | null
   readonly isRecovering: boolean
-  /** Why this node's data must not be trusted at its next start. */
+  /** Why this node's data is marked for deletion at its next start. The field has this name on disk. */
   readonly condemned: string | null
   readonly lastIndex: Index
   readonly lastHash: Uint8Array

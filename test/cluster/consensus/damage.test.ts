@@ -234,7 +234,7 @@ describe('a condemned node', () => {
     await writeMany(leader, 60, cluster.nodes)
     const node = cluster.node(leader.id === n1 ? n2 : n1)
     await waitFor('its snapshot', () => (node.recorder.last?.raft?.snapshotIndex ?? 0) > 0)
-    node.started.consensus.condemn('the digest at 40 is another')
+    node.started.consensus.markForDeletion('the digest at 40 is another')
     const failure = await waitFor('the failure', () => node.recorder.failures[0])
     expect([failure.code, failure.message]).toEqual([
       'state-diverged',

@@ -43,8 +43,8 @@ export class GatedStore implements LogStore {
     return this.#store.quarantine(begin)
   }
 
-  condemn(why: string): Promise<void> {
-    return this.#store.condemn(why)
+  markForDeletion(why: string): Promise<void> {
+    return this.#store.markForDeletion(why)
   }
 
   scrub(): Promise<ScrubReport> {

@@ -37,7 +37,7 @@ function node(change: Partial<StoredNode> = {}): StoredNode {
 
 /** The same node with a corrupt log, of which an intact prefix remains. */
 function damaged(change: Partial<StoredNode> = {}): StoredNode {
-  return node({ damage: { why: 'entry 10 is damaged', condemned: false }, ...change })
+  return node({ damage: { why: 'entry 10 is damaged', isMarkedForDeletion: false }, ...change })
 }
 
 function found(change: Partial<FoundSnapshots> = {}): FoundSnapshots {
@@ -259,7 +259,7 @@ describe('a node enters quarantine with', () => {
     ],
     [
       'its term alone, when it is condemned',
-      damaged({ damage: { why: 'x', condemned: true } }),
+      damaged({ damage: { why: 'x', isMarkedForDeletion: true } }),
       found(),
       'quarantine: no snapshot, no entries, commit 0!',
     ],

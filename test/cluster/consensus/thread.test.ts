@@ -76,7 +76,7 @@ describe('the consensus thread', () => {
     const first = await start(n1)
     await leaderOf([first])
     await write(first, 'before', [first])
-    first.started.consensus.condemn('its digest is another')
+    first.started.consensus.markForDeletion('its digest is another')
     const failure = await waitFor('the failure', () => first.recorder.failures[0])
     expect([failure.code, failure.message]).toEqual([
       'state-diverged',

@@ -210,7 +210,7 @@ describe('LevelLogStore', () => {
       const before = await everyRow()
       const damage = await openDamage()
       expect(damage.why).toMatch(message)
-      expect(damage).toMatchObject({ sound, condemned: false })
+      expect(damage).toMatchObject({ sound, isMarkedForDeletion: false })
       expect(await everyRow()).toEqual(before)
     },
   )

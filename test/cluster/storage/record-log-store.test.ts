@@ -121,7 +121,7 @@ describe('the two copies of term and vote', () => {
     await make(file).open({ nodeId: n1 })
     for (const bytes of first.rows.values()) bytes[bytes.length - 1] = 0x2a
     const damaged = make(atCrash)
-    expect(await damaged.open({ nodeId: null })).toMatchObject({ damage: { condemned: false }, generation: 0 })
+    expect(await damaged.open({ nodeId: null })).toMatchObject({ damage: { isMarkedForDeletion: false }, generation: 0 })
     const begin = { why: 'it was damaged', snapshot: null, entries: [], hardState: recovering.hardState }
     expect(await damaged.quarantine(begin)).toMatchObject({ generation: 1000 })
   })
@@ -134,7 +134,7 @@ describe('the two copies of term and vote', () => {
     const make = (): RecordLogStore =>
       new RecordLogStore({ where: 'memory', records, voteFile, clock: new ManualClock() })
     const damaged = make()
-    expect(await damaged.open({ nodeId: null })).toMatchObject({ damage: { condemned: false } })
+    expect(await damaged.open({ nodeId: null })).toMatchObject({ damage: { isMarkedForDeletion: false } })
     voteFile.gate = Promise.reject(new Error('the power is gone'))
     const begin = { why: 'it was lost', snapshot: null, entries: [], hardState: recovering.hardState }
     await expect(damaged.quarantine(begin)).rejects.toMatchObject({ code: 'storage-failed' })

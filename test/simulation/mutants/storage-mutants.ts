@@ -81,7 +81,7 @@ export const storageMutants: readonly Mutant[] = [
     name: 'quarantine-is-none',
     what: 'a log that begins anew counts at once',
     file: 'src/cluster/consensus/recovery.ts',
-    search: 'if (damage !== null) return quarantine(stored, damage.condemned ? null : found.newest, damage.why)',
+    search: 'if (damage !== null) return quarantine(stored, damage.isMarkedForDeletion ? null : found.newest, damage.why)',
     replace:
       'if (damage !== null) return start({ snapshot: found.newest, entries: following(entries, found.newest), hardState })',
     within: 50,
@@ -90,7 +90,7 @@ export const storageMutants: readonly Mutant[] = [
     name: 'condemned-is-trusted',
     what: 'what is condemned is begun with',
     file: 'src/cluster/consensus/recovery.ts',
-    search: 'const isTrusted = stored.damage?.condemned !== true',
+    search: 'const isTrusted = stored.damage?.isMarkedForDeletion !== true',
     replace: 'const isTrusted = true',
     within: 100,
   },
