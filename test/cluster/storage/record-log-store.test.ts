@@ -121,7 +121,10 @@ describe('the two copies of term and vote', () => {
     await make(file).open({ nodeId: n1 })
     for (const bytes of first.rows.values()) bytes[bytes.length - 1] = 0x2a
     const damaged = make(atCrash)
-    expect(await damaged.open({ nodeId: null })).toMatchObject({ damage: { isMarkedForDeletion: false }, generation: 0 })
+    expect(await damaged.open({ nodeId: null })).toMatchObject({
+      damage: { isMarkedForDeletion: false },
+      generation: 0,
+    })
     const begin = { why: 'it was damaged', snapshot: null, entries: [], hardState: recovering.hardState }
     expect(await damaged.quarantine(begin)).toMatchObject({ generation: 1000 })
   })

@@ -81,7 +81,8 @@ export const storageMutants: readonly Mutant[] = [
     name: 'quarantine-is-none',
     what: 'a log that begins anew counts at once',
     file: 'src/cluster/consensus/recovery.ts',
-    search: 'if (damage !== null) return quarantine(stored, damage.isMarkedForDeletion ? null : found.newest, damage.why)',
+    search:
+      'if (damage !== null) return quarantine(stored, damage.isMarkedForDeletion ? null : found.newest, damage.why)',
     replace:
       'if (damage !== null) return start({ snapshot: found.newest, entries: following(entries, found.newest), hardState })',
     within: 50,
