@@ -78,12 +78,14 @@ export class ListingTracker {
     this.#schedule()
   }
 
-  /** Fetches a list now because a client named an unknown entry. Rate-limited, since any client can trigger it. */
+  /**
+   * Fetches a list now because a client named an unknown entry, even from a server that promises notifications: some never
+   * send them. Rate-limited, since any client can trigger it.
+   */
   async refresh(kind: ListKind): Promise<void> {
     const { clock, limits } = this.#options
-    const mayBeOutdated = this.#polled.includes(kind) || this.#stale.has(kind)
     const isAllowed = clock.monotonic() - this.#refreshedAtMs >= limits.refreshEveryMs
-    if (this.#fetching.has(kind) || !mayBeOutdated || !isAllowed) return this.#fetching.get(kind)
+    if (this.#fetching.has(kind) || !this.#tracked.includes(kind) || !isAllowed) return this.#fetching.get(kind)
     this.#refreshedAtMs = clock.monotonic()
     return this.#fetch(kind)
   }

@@ -86,7 +86,7 @@ it('constantly changing lists are refetched in a burst of ten, then every ten se
 })
 
 /** Tracks a remote server whose lists the test can change. A list is an array, an error or a promise. */
-function trackRemote(lists) {
+function trackRemote(lists, { isRemote = true } = {}) {
   const clock = new ManualClock()
   const seen = { offer: null, requests: 0 }
   const tracker = new ListingTracker({
@@ -94,7 +94,7 @@ function trackRemote(lists) {
     log: silentLog,
     clock,
     limits: defaultLimits,
-    isRemote: true,
+    isRemote,
     isListed: () => true,
     async ask(method) {
       const [kind] = method.split('/')
@@ -137,6 +137,15 @@ it('serves and polls tools while another list hangs', async () => {
   lists.tools = []
   await pass(55)
   expect(seen.offer.tools).toBe('[]')
+})
+
+it('refreshes for an unknown name the list of a local server that declares listChanged and sends nothing', async () => {
+  const lists = { tools: [], prompts: [] }
+  const { tracker, seen, pass } = trackRemote(lists, { isRemote: false })
+  await pass(1)
+  lists.tools = [{ name: 'late' }]
+  for (const kind of ['tools', 'tools', 'resources']) await tracker.refresh(kind)
+  expect([seen.offer.tools, seen.requests]).toEqual(['[{"name":"late"}]', 3])
 })
 
 it('limits the rate of refreshes for unknown names', async () => {
