@@ -91,7 +91,7 @@ function extensionCall({ catalog, lists }: TargetContext, { method, params }: Ro
   const [server] = extended
   if (server === undefined) return undefined
   // The capabilities count all servers, also those that the caller's role hides.
-  if (customExtensionsOf(lists.capabilities).length > 0) return call(server, paramsToServer(server, params, { method }))
+  if (customExtensionsOf(lists.capabilities).length > 0) return call(server, paramsToServer(server, params, { method }), resultKindOf(params))
   const urls = extended.slice(0, 5).map((each) => `/mcp/${each}`)
   return refused(rpcCodes.methodNotFound, `Method not found; for the extensions of a server, use ${urls.join(' or ')}`)
 }
@@ -111,10 +111,14 @@ export function findNamed({ catalog, lists }: TargetContext, list: 'tools' | 'pr
     const message = `Unknown ${list === 'tools' ? 'tool' : 'prompt'}: ${quoted(name)}${unavailableOwnerHint(catalog, missing)}`
     return { kind: 'unknown', error: rpcError(rpcCodes.invalidParams, message), missing }
   }
-  const task = jsonMember(params, 'task')
-  const result = task !== undefined && jsonKind(params, task.start) === 'object' ? 'task-made' : 'plain'
   const own = renamed(params, ['name'], { from: name, to: entry.own })
-  return { kind: 'call', server: entry.server, params: own, result, entry }
+  return { kind: 'call', server: entry.server, params: own, result: resultKindOf(params), entry }
+}
+
+/** Any request may ask to run as a task. */
+function resultKindOf(params: JsonText): 'task-made' | 'plain' {
+  const task = jsonMember(params, 'task')
+  return task !== undefined && jsonKind(params, task.start) === 'object' ? 'task-made' : 'plain'
 }
 
 function ambiguous(name: string, candidates: readonly ListingEntry[]): Target {
@@ -167,7 +171,7 @@ function subscribedAt({ subscriptions }: TargetContext, uri: string): ServerName
 }
 
 function resourceCall(server: ServerName, method: string, params: JsonText): TargetCall {
-  return { server, params: paramsToServer(server, params, { method }), result: 'plain' }
+  return { server, params: paramsToServer(server, params, { method }), result: resultKindOf(params) }
 }
 
 function notFoundError(uri: string): JsonText {

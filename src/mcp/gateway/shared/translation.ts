@@ -28,7 +28,7 @@ export function messageToClient(server: ServerName, message: JsonText): JsonText
 
 /**
  * Where a result holds task ids outside `_meta`: nowhere, in a created task, at its top level, or in a list. A `linked`
- * result answers the read of a qualified URI.
+ * result answers the read of a qualified URI, with contents or with a created task.
  */
 export const resultKinds = ['plain', 'task-made', 'task', 'task-list', 'linked'] as const
 export type ResultKind = (typeof resultKinds)[number]
@@ -38,7 +38,7 @@ export function isResultKind(text: string): text is ResultKind {
 }
 
 export function resultToClient(server: ServerName, kind: ResultKind, result: JsonText): JsonText {
-  if (kind === 'linked') return withQualifiedContents(server, result)
+  if (kind === 'linked') return resultToClient(server, 'task-made', withQualifiedContents(server, result))
   if (!mayNameTask(result)) return result
   if (kind === 'task-list') return editJson(result, taskListEdits(server, result))
   return withPrefix(server, result, [...pathsOfTask[kind], ['_meta', relatedTask, 'taskId']])
