@@ -146,7 +146,7 @@ export class RegistryChanges {
 
   async #patched(name: string, patch: Entry, flags: Flags): Promise<Revision> {
     const entry = this.registered(name, flags.ifRevision)
-    const revision = await this.#revise(entry, (stored) => mergePatch(stored, patch), flags)
+    const revision = await this.#revise(entry, (stored) => patchWithinLimit(stored, patch), flags)
     const redirected = redirectedCredentials(revision.stored, revision.written, patch)
     if (redirected.length === 0) return revision
     throw new OperatingError(
@@ -290,8 +290,21 @@ function checkInput(entry: Entry): void {
         `${field}: contains "${redacted}"; send the real value or leave the field out`,
       )
   }
-  if (Buffer.byteLength(JSON.stringify(entry)) > entryBytesMax)
+  if (bytesOf(entry) > entryBytesMax)
     throw new OperatingError('too-large', `a server definition is limited to ${entryBytesMax} bytes`)
+}
+
+/** A definition that is already above the limit may still be changed, as long as it does not grow. */
+function patchWithinLimit(stored: Entry, patch: Entry): Entry {
+  const patched = mergePatch(stored, patch)
+  const bytes = bytesOf(patched)
+  if (bytes <= Math.max(entryBytesMax, bytesOf(stored))) return patched
+  const message = `a server definition is limited to ${entryBytesMax} bytes, and this change would make it ${bytes}; set unused keys to null`
+  throw new OperatingError('too-large', message)
+}
+
+function bytesOf(entry: Entry): number {
+  return Buffer.byteLength(JSON.stringify(entry))
 }
 
 /** RFC 7396: objects merge, null deletes, and anything else replaces. */

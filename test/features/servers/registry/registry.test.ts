@@ -83,6 +83,13 @@ async function patched(entry, patch) {
   return (await changes.update('s', patch, {})).warnings
 }
 
+it('applies the size limit to the result of a patch', async () => {
+  const large = 'x'.repeat(400 * 1024)
+  const entry = { url: 'https://old.test/mcp', metadata: { a: large } }
+  await expect(patched(entry, { metadata: { b: large } })).rejects.toMatchObject({ code: 'too-large' })
+  expect(await patched(entry, { metadata: { a: null, b: large } })).toEqual([])
+})
+
 it.each([
   [{ url: 'https://new.test/mcp' }, withHeader, 'headers.Authorization'],
   [{ url: 'http://old.test:443/mcp' }, withHeader, 'headers.Authorization'],
