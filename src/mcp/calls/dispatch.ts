@@ -6,7 +6,6 @@ import { pause } from '../../std/pause.ts'
 import type { Random } from '../../std/random.ts'
 import { compose, type Stage } from '../../std/stage.ts'
 import { toolNameOf } from '../routing/demand.ts'
-import type { Verdict } from '../routing/breaker.ts'
 import type { Affinity } from '../routing/choose.ts'
 import type { NodeTarget, Router } from '../routing/router.ts'
 import { affinityOf, plannedAffinity, type CallAffinity } from './affinity.ts'
@@ -228,7 +227,7 @@ export class Dispatch implements Calls {
     return (outcome) => {
       const nowMs = clock.monotonic()
       const durationMs = nowMs - begunAt
-      let verdict: Verdict = verdictOf(call, outcome, durationMs, configuredMs)
+      let verdict = verdictOf(call, outcome, durationMs, configuredMs)
       // Endpoints have their own breakers, and a lost or drained node is out of rotation already. Neither may keep the
       // last replica shut out once it can serve again.
       if (verdict === 'failure' && (policy.hasEndpoints || !view.canReach(target.node) || view.isDraining(target.node)))

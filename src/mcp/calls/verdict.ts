@@ -1,15 +1,16 @@
 import type { OperatingError } from '../../model/operating-error.ts'
 import { jsonScalarAt } from '../../std/json-text.ts'
-import type { Verdict } from '../routing/breaker.ts'
 import { isWork } from '../routing/demand.ts'
+import type { AttemptVerdict } from '../routing/pool.ts'
 import type { Call, Outcome } from './call.ts'
 
 /** Decides what an attempt's outcome says about its replica. `configuredMs` is the operator's timeout for the call. */
-export function verdictOf(call: Call, outcome: Outcome, durationMs: number, configuredMs: number): Verdict {
+export function verdictOf(call: Call, outcome: Outcome, durationMs: number, configuredMs: number): AttemptVerdict {
   if (!isWork(call.method)) return 'neutral'
   switch (outcome.kind) {
     case 'result':
-      return 'success'
+      // Many servers write `"isError":false` into every result, so the pattern spares most of them a parse.
+      return mayBeToolError.test(outcome.result) && jsonScalarAt(outcome.result, 'isError') === true ? 'tool-error' : 'success'
     case 'error':
       return jsonScalarAt(outcome.error, 'code') === internalError ? 'provokable' : 'success'
     case 'unknown': {
@@ -41,5 +42,6 @@ export function isCausedByCaller({ error }: { readonly error: OperatingError }):
   return limit === 'messageBytesMax' || volume !== undefined || error.message.startsWith('the session has ended')
 }
 
+const mayBeToolError = /isError"\s*:\s*true/
 const internalError = -32_603
 const timerSlackMs = 2

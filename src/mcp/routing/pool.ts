@@ -2,10 +2,12 @@ import type { BalancingStrategy, CircuitBreakerPolicy } from '../../model/config
 import type { Random } from '../../std/random.ts'
 import { Breaker, type BreakerState, type Verdict } from './breaker.ts'
 import { balance, leastBusy, movingAverage, type Balanced } from './strategies.ts'
+import { ToolErrors } from './tool-errors.ts'
 
 /** What this node has observed of one replica, which is a node that runs a server or one of a server's endpoints. */
 export class Target implements Balanced {
   readonly breaker = new Breaker()
+  readonly toolErrors = new ToolErrors()
   weight = 1
   headroom = 1
   active = 0
@@ -24,9 +26,12 @@ export type PoolOptions<T> = {
   readonly random: Random
 }
 
+/** A `tool-error` is a result with `isError`, which the pool judges by the other replicas' results. */
+export type AttemptVerdict = Verdict | 'tool-error'
+
 export type AttemptEnd = {
   readonly ticket: number
-  readonly verdict: Verdict
+  readonly verdict: AttemptVerdict
   readonly durationMs: number
   readonly nowMs: number
 }
@@ -70,7 +75,7 @@ export class Pool<T extends Target> {
   begin(target: T, isGuarded: boolean): number {
     target.active += 1
     target.attempts += 1
-    return isGuarded ? target.breaker.begin() : -1
+    return isGuarded ? target.breaker.begin() : unguarded
   }
 
   end(target: T, policy: CircuitBreakerPolicy, { ticket, verdict, durationMs, nowMs }: AttemptEnd): void {
@@ -80,7 +85,7 @@ export class Pool<T extends Target> {
       target.latencyMs = movingAverage(target.latencyMs, durationMs)
     const { breaker } = target
     const wasClosed = breaker.retryAtMs === null
-    let state = breaker.end(ticket, verdict, policy, nowMs)
+    let state = breaker.end(ticket, this.#judge(target, verdict, ticket), policy, nowMs)
     if (state === null) return
     const closed = this.#options.ready().filter((other) => other.breaker.retryAtMs === null)
     if (breaker.isProvoked && !this.#canReplace(closed, target)) {
@@ -95,10 +100,21 @@ export class Pool<T extends Target> {
     if (target.breaker.retryAtMs !== null) this.#options.breakerChanged(target, target.breaker.close())
   }
 
+  #judge(target: T, verdict: AttemptVerdict, ticket: number): Verdict {
+    if (verdict !== 'success' && verdict !== 'tool-error') return verdict
+    // A pinned session has no choice of replica, so its errors cannot be compared.
+    if (ticket !== unguarded) target.toolErrors.record(verdict === 'tool-error')
+    if (verdict === 'success') return verdict
+    const isBetter = (other: T): boolean => this.#options.isInRotation(other) && target.toolErrors.isWorseThan(other.toolErrors)
+    return this.#options.ready().some(isBetter) ? 'provokable' : 'success'
+  }
+
   #canReplace(others: readonly T[], target: T): boolean {
     return others.some((other) => this.#options.isInRotation(other) || !this.#options.isInRotation(target))
   }
 }
+
+const unguarded = -1
 
 /** Spreads repeated attempts over replicas that are equally busy. */
 function rotated<T>(targets: readonly T[], turn: number): T[] {

@@ -1,0 +1,27 @@
+/**
+ * Tells a broken replica from a caller's mistakes. Both give results with `isError`, so such a result counts against a replica
+ * only in comparison: a sibling is succeeding now, and at that sibling's usual share of errors, this replica's run of them would
+ * be very unlikely. Replicas that fail alike are therefore never blamed.
+ */
+export class ToolErrors {
+  /** Results with `isError` since the last one without. */
+  #run = 0
+  #results = 0
+  #share = 0.5
+
+  record(isError: boolean): void {
+    this.#run = isError ? this.#run + 1 : 0
+    this.#results += 1
+    // The mean of all results so far, and later of the recent ones.
+    this.#share += (Number(isError) - this.#share) * Math.max(1 / (this.#results + 1), recentWeight)
+  }
+
+  isWorseThan(sibling: ToolErrors): boolean {
+    return sibling.#results > 0 && sibling.#run === 0 && Math.max(sibling.#share, shareMin) ** this.#run < chanceMax
+  }
+}
+
+const recentWeight = 0.02
+/** Even beside a flawless sibling, a few errors in a row prove nothing. */
+const shareMin = 0.05
+const chanceMax = 1e-4
