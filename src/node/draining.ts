@@ -5,8 +5,9 @@ import { closingKey } from '../features/cluster/drain/draining-members.ts'
 import { DrainRequests } from '../features/cluster/drain/requests.ts'
 import { forcedDrainsState } from '../features/cluster/drain/state.ts'
 import { ServerDrains } from '../features/servers/placement/drains.ts'
+import { dataWarning } from '../features/servers/volumes/data-warnings.ts'
 import type { Parts } from './parts.ts'
-import { observedNodes } from './servers.ts'
+import { dataWarningParts, observedNodes } from './servers.ts'
 
 /** Connects the drain lifecycle to the parts that it stops. `parts` is called only after the node has started. */
 export function wireDraining(
@@ -82,8 +83,9 @@ export function wireDrainRequests(
       registry,
       replicas,
       placement,
+      clock: parts.clock,
       nodes: () => observedNodes(parts),
-      dataWarnings: () => Promise.resolve(new Map()),
+      dataWarning: (server, node) => dataWarning(dataWarningParts(parts), server, node),
     }),
   })
 }

@@ -11,6 +11,7 @@ import { handleServerChanges, handleServers } from '../features/servers/registry
 import { ServerQueries } from '../features/servers/registry/queries.ts'
 import { reportServers } from '../features/servers/registry/reporting.ts'
 import type { ServerViewParts } from '../features/servers/registry/views.ts'
+import { dataWarning, serveStrayFiles, type DataWarningParts } from '../features/servers/volumes/data-warnings.ts'
 import { volumesState } from '../features/servers/volumes/state.ts'
 import { ignoreRefusal } from '../mcp/calls/ignore-refusal.ts'
 import type { NodeId } from '../model/ids.ts'
@@ -112,6 +113,11 @@ export function observedNodes(
   })
 }
 
+export function dataWarningParts({ cluster, servers, peers }: Parts<'cluster' | 'servers' | 'peers'>): DataWarningParts {
+  const { registry, replicas } = servers
+  return { rpc: peers.rpc, registry, replicas, volumes: cluster.module(volumesState).tables.volumes }
+}
+
 export function serverViewParts(
   parts: Parts<'cluster' | 'catalog' | 'drainingMembers' | 'draining' | 'servers' | 'peers' | 'calls'>,
 ): ServerViewParts {
@@ -155,9 +161,16 @@ function serveOperations(
   const queries = new ServerQueries({
     ...views,
     volumes: parts.cluster.module(volumesState).tables.volumes,
+    dataWarning: (server, node) => dataWarning(dataWarningParts(parts), server, node),
     catchUp: () => ignoreRefusal(sessions.catchUp()),
     diagnostics: new Diagnostics({ generation, rpc: peers.rpc, reachable, registry, upstreams, reloader }),
     clock,
+  })
+  serveStrayFiles({
+    rpc: peers.rpc,
+    dataDir: parts.config.node.dataDir,
+    definition: (server) => parts.servers.upstreams.definition(server),
+    processes: () => parts.servers.upstreams.processes(),
   })
   handleServers(operations, queries)
   handleServerChanges(operations, { changes: new RegistryChanges(registry, views.replicas), queries, views, clock })

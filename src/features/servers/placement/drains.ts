@@ -1,9 +1,11 @@
-import type { ServerName } from '../../../model/ids.ts'
+import pLimit from 'p-limit'
+import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { firstBatch } from '../../../state/reconcile-loop.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
+import type { Clock } from '../../../std/clock.ts'
 import type { DrainPlan } from '../../cluster/membership/schemas.ts'
 import type { ServerViewParts } from '../registry/views.ts'
-import { drainHolds, forecastDrain, type DrainHold, type DrainInput } from './core/drain.ts'
+import { drainHolds, forecastDrain, type DrainEffect, type DrainHold, type DrainInput } from './core/drain.ts'
 import { holdsState, onRolloutTargets, planServer, planServers, replicaFacts, withFixedReplicas } from './plan-input.ts'
 import type { placementState } from './state.ts'
 
@@ -21,10 +23,7 @@ export class ServerDrains {
 
   async plan(node: string): Promise<DrainPlan> {
     const effects = forecastDrain(this.#input(), node).toSorted((a, b) => (a.server < b.server ? -1 : 1))
-    const written = await this.#parts.dataWarnings(
-      node,
-      effects.map(({ server }) => server as ServerName),
-    )
+    const written = await this.#dataWarnings(node, effects)
     const plan: Record<keyof DrainPlan, DrainPlan['moves'][number][]> = { moves: [], unavailable: [], losesData: [] }
     for (const { server, kind, reason } of effects) {
       if (kind === 'moves') plan.moves.push({ server, reason })
@@ -46,6 +45,17 @@ export class ServerDrains {
       return isChanged ? [{ server, revision, placement: { ...record, failures } }] : []
     })
     if (changes.length > 0) await placement.propose('commit', firstBatch(changes), { timeoutMs })
+  }
+
+  /** A silent node, or one with very many servers, must not use up the time of the request. */
+  async #dataWarnings(node: string, effects: readonly DrainEffect[]): Promise<Map<string, string | null>> {
+    const { dataWarning, clock } = this.#parts
+    const endMs = clock.monotonic() + searchMs
+    const warningOf = async ({ server }: DrainEffect): Promise<[string, string | null]> => [
+      server,
+      clock.monotonic() < endMs ? await dataWarning(server as ServerName, node as NodeId) : null,
+    ]
+    return new Map(await pLimit(searchesMax).map(effects, warningOf))
   }
 
   #lossWithoutVolume(server: string, node: string): string | null {
@@ -75,8 +85,12 @@ export class ServerDrains {
   }
 }
 
+const searchMs = 1000
+const searchesMax = 16
+
 export type ServerDrainParts = Pick<ServerViewParts, 'registry' | 'replicas' | 'nodes'> & {
   readonly placement: ModuleHandle<typeof placementState>
-  /** For each of the servers that keeps files on the node outside a volume, a sentence that says where. */
-  readonly dataWarnings: (node: string, servers: readonly ServerName[]) => Promise<ReadonlyMap<string, string>>
+  readonly clock: Pick<Clock, 'monotonic'>
+  /** A sentence on the files that the server keeps on the node outside a volume, if there is evidence of any. */
+  readonly dataWarning: (server: ServerName, node: NodeId) => Promise<string | null>
 }

@@ -159,7 +159,8 @@ export function lastDistinctLines(lines: readonly string[]): string[] {
   return [...distinct].toReversed().filter((text) => text.trim() !== '')
 }
 
-function asNull(error: unknown): null {
+/** For a question to a node that may not answer. Any other error is a bug. */
+export function asNull(error: unknown): null {
   if (error instanceof OperatingError) return null
   throw error
 }

@@ -58,12 +58,13 @@ export class ServerQueries {
     const replacing = new Set([entry?.rollout?.failure?.node ?? [], mayReplace ? hosts : []].flat() as NodeId[])
     // Read in the same turn as the definition, so that the two belong together.
     const revision = entry?.source === 'api' ? entry.revision : null
-    const [replacements, shown, definition, restarting, listProblems] = await Promise.all([
+    const [replacements, shown, definition, restarting, listProblems, strayData] = await Promise.all([
       diagnostics.replacements(name as ServerName, [...replacing].filter(reachable).slice(0, replacementsAskedMax)),
       this.#withStderr(view),
       diagnostics.definition(name),
       diagnostics.restarting(name as ServerName, asked),
       diagnostics.listProblems(name as ServerName, asked),
+      Promise.all(asked.map((node) => this.#parts.dataWarning(name as ServerName, node))),
     ])
     const faults = view.replicas.length === 0 ? [] : catalog().faults.filter(({ server }) => server === name)
     const entryProblems = faults.map(({ node, list, reason }) => ({ node, message: `${list}: ${reason}` }))
@@ -88,7 +89,7 @@ export class ServerQueries {
       revision,
       updating,
       problems: [...listProblems, ...entryProblems, ...stuckReplicas(entry, replacements)],
-      warnings,
+      warnings: [...warnings, ...strayData.filter((warning) => warning !== null).slice(0, 1)],
       ineligible: entry === undefined ? [] : ineligibleNodes(entry, this.#parts),
     }
   }
@@ -151,6 +152,7 @@ export class ServerQueries {
 export type QueryParts = ServerViewParts & {
   readonly diagnostics: Diagnostics
   readonly volumes: { get(server: string): VolumeRecord | undefined }
+  readonly dataWarning: (server: ServerName, node: NodeId) => Promise<string | null>
   /** Never rejects. */
   readonly catchUp: () => Promise<unknown>
   readonly clock: Clock

@@ -1,0 +1,71 @@
+/** Warns of data that would not follow a server to another node. `server show` and the plan of a drain say the same. */
+import { homedir } from 'node:os'
+import path from 'node:path'
+import { writingTools } from '../../../mcp/routing/writing-tools.ts'
+import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { NodeId, ServerName } from '../../../model/ids.ts'
+import { volumeReference, volumeVariable } from '../../../model/volume.ts'
+import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
+import { asNull } from '../registry/diagnostics.ts'
+import type { Registry } from '../registry/registry.ts'
+import type { ReplicaIndex } from '../registry/replica-index.ts'
+import type { VolumeRecord } from './state.ts'
+
+export type DataWarningParts = {
+  readonly rpc: Rpc
+  readonly registry: Pick<Registry, 'entries' | 'state'>
+  readonly replicas: ReplicaIndex
+  readonly volumes: { get(server: string): VolumeRecord | undefined }
+}
+
+/** Null if there is no evidence, or the node does not answer. */
+export async function dataWarning(parts: DataWarningParts, server: ServerName, node: NodeId): Promise<string | null> {
+  const { rpc, registry, replicas, volumes } = parts
+  const policy = registry.entries.get(server)?.policy
+  if (policy?.transport !== 'stdio' || registry.state.featureLevel < 4) return null
+  const isVolumeUsed = Boolean(policy.volume) && (volumes.get(server)?.entries ?? 0) > 0
+  const seen = await rpc.request(node, readFiles, { server, isVolumeUsed }, { timeoutMs }).catch(asNull)
+  if (seen === null) return null
+  const remedy = `tell it to keep its data in ${volumeReference}, in an argument or a variable`
+  if (seen.files.length > 0) {
+    const where = `it writes files outside ${policy.volume ? 'its' : 'a'} volume, which stay on ${node} when it moves (${seen.files.join(', ')})`
+    return `${where}; ${policy.volume ? remedy : `give it a volume and ${remedy}`}`
+  }
+  if (!policy.volume || isVolumeUsed || seen.defaults === null) return null
+  const own = replicas().get(server)?.values() ?? []
+  if (writingTools(own, (tool) => (Object.hasOwn(policy.tools, tool) ? policy.tools[tool] : undefined)).length === 0) return null
+  return `its volume is empty and its entry does not refer to it, so files that it writes to ${seen.defaults} stay on ${node} when it moves; ${remedy}`
+}
+
+export type LocalFileParts = {
+  readonly rpc: Rpc
+  readonly dataDir: string
+  readonly definition: (server: ServerName) => ConfiguredServer | undefined
+  /** The server of each process that this node has started. */
+  readonly processes: () => ReadonlyMap<number, string>
+}
+
+/** Answers other nodes' questions about the files of this node's servers. */
+export function serveStrayFiles({ rpc, dataDir, definition, processes }: LocalFileParts): void {
+  rpc.handle(readFiles, async ({ server: name, isVolumeUsed }) => {
+    const { link, sandbox } = definition(name) ?? {}
+    if (link?.kind !== 'stdio') return { files: [], defaults: null }
+    const { findStrayFiles } = await import('./stray-files.ts')
+    const pids = [...processes()].flatMap(([pid, server]) => (server === name ? [pid] : []))
+    const files = await findStrayFiles({ name, sandbox: sandbox ?? null, pids, dataDir, ignoresOldFiles: isVolumeUsed })
+    const { [volumeVariable]: volume = volumeReference, ...env } = link.env
+    const refers = [...link.args, ...Object.values(env), link.cwd ?? ''].some((text) => text.includes(volume) || text.includes(volumeReference))
+    // A sandbox leaves no other place to write to, so there the search is conclusive.
+    if (refers || sandbox) return { files, defaults: null }
+    const home = 'HOME' in env ? 'its home' : `its home (${homedir()})`
+    const cwd = link.cwd ? 'its working directory' : `its working directory (${path.resolve()})`
+    return { files, defaults: `${home} or ${cwd}` }
+  })
+}
+
+/** `defaults`: where a server that is not told of its volume would write unseen. */
+const readFiles: RpcMethod<
+  { server: ServerName; isVolumeUsed: boolean },
+  { files: readonly string[]; defaults: string | null }
+> = { name: 'volumes.stray-files' }
+const timeoutMs = 2000

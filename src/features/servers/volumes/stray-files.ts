@@ -1,0 +1,181 @@
+/**
+ * Looks for files that a server has written outside its volume, which stay behind when it moves.
+ *
+ * A sandboxed server can write only to its home and to `sandbox.write`, and the home is its own, so whatever lies there is
+ * evidence. Other servers share their directories with the machine. For those, the evidence comes from Linux's /proc: files that
+ * a process has open for writing, and files beside its script or in its working directory that changed after it started. The
+ * node's own home is never searched. Caches and logs do not count, no link is followed, and a search reads a bounded number of
+ * directory entries.
+ */
+import type { Dirent } from 'node:fs'
+import { lstat, opendir, readdir, readlink, realpath, statfs } from 'node:fs/promises'
+import { uptime } from 'node:os'
+import path from 'node:path'
+import { isWithin, type SandboxSettings } from '../../../model/sandbox.ts'
+import { processTree, readProc } from '../../../std/process-tree.ts'
+
+export type StraySubject = {
+  readonly name: string
+  readonly sandbox: Pick<SandboxSettings, 'write'> | null
+  /** The processes that the node has started for the server. */
+  readonly pids: readonly number[]
+  /** Holds the volumes and the homes of sandboxes. */
+  readonly dataDir: string
+  /** The volume has data, so the files of earlier processes may have been superseded. */
+  readonly ignoresOldFiles: boolean
+}
+
+/** Up to three paths. The homes of callers appear as a pattern, because their file names are private. */
+export async function findStrayFiles(subject: StraySubject): Promise<string[]> {
+  const dataDir = await realpath(subject.dataDir)
+  const search = new Search(dataDir)
+  const startedAt = Math.min(...subject.pids.map(startTimeOf))
+  if (subject.sandbox === null) for (const pid of subject.pids.slice(0, processesMax)) await search.process(pid)
+  else {
+    const homes = path.join(dataDir, 'sandboxes')
+    const names = (await readdir(homes).catch(() => [])).filter((each) => each.split(/[+@]/)[0] === subject.name)
+    for (const name of names.sort().slice(0, processesMax)) {
+      const label = name.includes('@') ? path.join(homes, `${subject.name}@*`) : undefined
+      await search.home(path.join(homes, name), subject.ignoresOldFiles ? startedAt : 0, label)
+    }
+    for (const directory of subject.sandbox.write) await search.shared(path.resolve(directory), startedAt)
+  }
+  return [...search.found]
+}
+
+class Search {
+  readonly found = new Set<string>()
+  readonly #dataDir: string
+  #entriesLeft = entriesMax
+
+  constructor(dataDir: string) {
+    this.#dataDir = dataDir
+  }
+
+  async home(home: string, since: number, label: string | undefined): Promise<void> {
+    await this.#walk(home, { since, depth: 8, label, skips: (file) => tooling.test(path.relative(home, file)) })
+    // A package that npx has installed may keep its data beside its own code.
+    const installs = path.join(home, '.npm', '_npx')
+    for (const install of await this.#entriesOf(installs)) {
+      const bin = path.join(installs, install.name, 'node_modules', '.bin')
+      for (const { name } of await this.#entriesOf(bin)) {
+        const script = await realpath(path.join(bin, name)).catch(() => '')
+        if (!isWithin(script, installs)) continue
+        const installedAt = (await installTimeOf(script)) ?? Infinity
+        await this.#walk(codeDirectoryOf(script), { since: Math.max(since, installedAt), depth: 2, label, skips: isCode })
+      }
+    }
+  }
+
+  async process(root: number): Promise<void> {
+    const startedAt = startTimeOf(root)
+    for (const pid of processTree(root).slice(0, processesMax)) {
+      const cwd = await readlink(`/proc/${pid}/cwd`).catch(() => null)
+      if (cwd === null) continue
+      await this.#openFiles(pid)
+      const word = readProc(`${pid}/cmdline`).split('\0').slice(1).find((each) => !each.startsWith('-')) ?? ''
+      const script = await realpath(path.resolve(cwd, word)).catch(() => '')
+      const isScript = code.test(script)
+      const installedAt = isScript ? await installTimeOf(script) : undefined
+      if (installedAt !== undefined) await this.shared(codeDirectoryOf(script), installedAt)
+      // Others write to these directories too, and only this process is known to have written at all.
+      for (const directory of isScript && installedAt === undefined ? [codeDirectoryOf(script), cwd] : [cwd])
+        if (await mayHaveWritten(pid, directory)) await this.shared(directory, startedAt)
+    }
+  }
+
+  /** A directory that is not the server's alone. */
+  async shared(directory: string, since: number): Promise<void> {
+    if (isWithin(directory, this.#dataDir)) return
+    const skips = (file: string): boolean => file === this.#dataDir || path.basename(file).startsWith('.') || isCode(file)
+    await this.#walk(directory, { since, depth: 2, skips })
+  }
+
+  async #openFiles(pid: number): Promise<void> {
+    for (const { name } of await this.#entriesOf(`/proc/${pid}/fd`)) {
+      const flags = Number.parseInt(/^flags:\s*(\d+)/m.exec(readProc(`${pid}/fdinfo/${name}`))?.[1] ?? '0', 8)
+      if (Number(name) <= 2 || (flags & accessMode) === 0) continue
+      const file = await readlink(`/proc/${pid}/fd/${name}`).catch(() => '')
+      const isData = path.isAbsolute(file) && !isWithin(file, this.#dataDir) && !file.includes('/.cache/')
+      if (isData && !disposable.test(path.basename(file))) await this.#consider(file, 0, undefined)
+    }
+  }
+
+  async #walk(directory: string, walk: Walk): Promise<void> {
+    for (const entry of await this.#entriesOf(directory)) {
+      const file = path.join(directory, entry.name)
+      if (disposable.test(entry.name) || walk.skips(file)) continue
+      if (entry.isFile()) await this.#consider(file, walk.since, walk.label)
+      else if (entry.isDirectory() && walk.depth > 1) await this.#walk(file, { ...walk, depth: walk.depth - 1 })
+    }
+  }
+
+  async #consider(file: string, since: number, label: string | undefined): Promise<void> {
+    const stats = this.found.size < foundMax ? await lstat(file).catch(() => null) : null
+    if (stats?.isFile() === true && stats.size > 0 && stats.mtimeMs > since) this.found.add(label ?? file.slice(0, pathLengthMax))
+  }
+
+  async #entriesOf(directory: string): Promise<Dirent[]> {
+    const entries: Dirent[] = []
+    if (this.found.size >= foundMax || this.#entriesLeft <= 0) return entries
+    try {
+      for await (const entry of await opendir(directory)) if (entries.push(entry) >= directoryEntriesMax) break
+    } catch {
+      // A directory that is gone or unreadable holds no evidence.
+    }
+    this.#entriesLeft -= entries.length
+    return entries
+  }
+}
+
+type Walk = {
+  /** Only files that were modified after this wall time count. */
+  readonly since: number
+  readonly depth: number
+  /** Reported in place of a file's path. */
+  readonly label?: string | undefined
+  readonly skips: (file: string) => boolean
+}
+
+const foundMax = 3
+const entriesMax = 2000
+const directoryEntriesMax = 500
+const processesMax = 16
+const pathLengthMax = 300
+const accessMode = 0o3
+const tmpfs = 0x01021994
+const ticksPerSecond = 100
+
+const disposable = /cache|^(?:node_modules|logs?|tmp)$|\.(?:log|pid|lock|pyc|tmp)$/i
+const code = /\.(?:[cm]?[jt]s|py|rb|sh|php|jar)$/
+/** What package managers keep in a home. */
+const tooling = /^\.(?:npm|node-gyp|yarn|bun|deno|cargo|rustup|m2|local\/(?:bin|lib|(?:share|state)\/(?:uv|pipx|pnpm)))$/
+
+function isCode(file: string): boolean {
+  return code.test(file)
+}
+
+function codeDirectoryOf(script: string): string {
+  const directory = path.dirname(script)
+  return /^(?:dist|build|bin|lib|src)$/.test(path.basename(directory)) ? path.dirname(directory) : directory
+}
+
+/** When npm finished installing the package of this script. Undefined if npm has not installed it. */
+async function installTimeOf(script: string): Promise<number | undefined> {
+  const at = script.indexOf('/node_modules/')
+  if (at === -1) return undefined
+  return (await lstat(`${script.slice(0, at)}/node_modules/.package-lock.json`).catch(() => null))?.mtimeMs
+}
+
+/** In wall time. Infinity if the process has ended. */
+function startTimeOf(pid: number): number {
+  const stat = readProc(`${pid}/stat`)
+  const ticks = Number(stat.slice(stat.lastIndexOf(')') + 2).split(' ')[19] ?? Infinity)
+  return Date.now() - (uptime() - ticks / ticksPerSecond) * 1000
+}
+
+/** The kernel counts what a process writes to files, unless they are in memory. */
+async function mayHaveWritten(pid: number, directory: string): Promise<boolean> {
+  if (!/^write_bytes: 0$/m.test(readProc(`${pid}/io`))) return true
+  return (await statfs(directory).catch(() => null))?.type === tmpfs
+}
