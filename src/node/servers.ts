@@ -113,7 +113,11 @@ export function observedNodes(
   })
 }
 
-export function dataWarningParts({ cluster, servers, peers }: Parts<'cluster' | 'servers' | 'peers'>): DataWarningParts {
+export function dataWarningParts({
+  cluster,
+  servers,
+  peers,
+}: Parts<'cluster' | 'servers' | 'peers'>): DataWarningParts {
   const { registry, replicas } = servers
   return { rpc: peers.rpc, registry, replicas, volumes: cluster.module(volumesState).tables.volumes }
 }

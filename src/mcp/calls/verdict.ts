@@ -10,7 +10,9 @@ export function verdictOf(call: Call, outcome: Outcome, durationMs: number, conf
   switch (outcome.kind) {
     case 'result':
       // Many servers write `"isError":false` into every result, so the pattern spares most of them a parse.
-      return mayBeToolError.test(outcome.result) && jsonScalarAt(outcome.result, 'isError') === true ? 'tool-error' : 'success'
+      return mayBeToolError.test(outcome.result) && jsonScalarAt(outcome.result, 'isError') === true
+        ? 'tool-error'
+        : 'success'
     case 'error':
       return jsonScalarAt(outcome.error, 'code') === internalError ? 'provokable' : 'success'
     case 'unknown': {

@@ -105,7 +105,8 @@ export class Pool<T extends Target> {
     // A pinned session has no choice of replica, so its errors cannot be compared.
     if (ticket !== unguarded) target.toolErrors.record(verdict === 'tool-error')
     if (verdict === 'success') return verdict
-    const isBetter = (other: T): boolean => this.#options.isInRotation(other) && target.toolErrors.isWorseThan(other.toolErrors)
+    const isBetter = (other: T): boolean =>
+      this.#options.isInRotation(other) && target.toolErrors.isWorseThan(other.toolErrors)
     return this.#options.ready().some(isBetter) ? 'provokable' : 'success'
   }
 

@@ -383,17 +383,20 @@ it('holds queued calls to a lowered concurrencyMax', async () => {
 describe('results with isError', () => {
   const toolError = { kind: 'result', result: '{"content":[],"isError": true}' }
 
-  it.each(balancingStrategies)('take a replica out while its siblings succeed, until it recovers, under %s', async (strategy) => {
-    const world = simulate({ policy: { loadBalancing: { strategy } } })
-    world.answer = (node) => (node === 'a' ? toolError : ok)
-    await world.run(60)
-    expect((await world.run(300))[0]).toBe(0)
-    world.now += 60_000
-    expect((await world.run(300))[0]).toBe(1)
-    world.answer = () => ok
-    world.now += 60_000
-    expect((await world.run(300))[0]).toBeGreaterThan(60)
-  })
+  it.each(balancingStrategies)(
+    'take a replica out while its siblings succeed, until it recovers, under %s',
+    async (strategy) => {
+      const world = simulate({ policy: { loadBalancing: { strategy } } })
+      world.answer = (node) => (node === 'a' ? toolError : ok)
+      await world.run(60)
+      expect((await world.run(300))[0]).toBe(0)
+      world.now += 60_000
+      expect((await world.run(300))[0]).toBe(1)
+      world.answer = () => ok
+      world.now += 60_000
+      expect((await world.run(300))[0]).toBeGreaterThan(60)
+    },
+  )
 
   it.each([1, 0.9, 0.5, 0.1])('eject no replica if a share of %s of all calls gets them', async (share) => {
     const changes = []

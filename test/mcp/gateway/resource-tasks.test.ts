@@ -10,8 +10,11 @@ const catalog = buildCatalog([replica({ server: 'files', node: 'n1', offer: offe
 const context = { catalog, lists: catalog.all, searchServersMax: 8, subscriptions: () => [] }
 const targetOf = (method, params) => findTarget({ method, params: JSON.stringify(params) }, context)
 
-it.each(['data://report', qualifiedUri('files', 'data://report')])('routes the task that a read of %s creates', (uri) => {
-  const read = targetOf('resources/read', { uri, task: { ttl: 60_000 } })
-  const { taskId } = JSON.parse(resultToClient(read.server, read.result, '{"task":{"taskId":"1"}}')).task
-  expect(targetOf('tasks/result', { taskId })).toMatchObject({ server: 'files', params: '{"taskId":"1"}' })
-})
+it.each(['data://report', qualifiedUri('files', 'data://report')])(
+  'routes the task that a read of %s creates',
+  (uri) => {
+    const read = targetOf('resources/read', { uri, task: { ttl: 60_000 } })
+    const { taskId } = JSON.parse(resultToClient(read.server, read.result, '{"task":{"taskId":"1"}}')).task
+    expect(targetOf('tasks/result', { taskId })).toMatchObject({ server: 'files', params: '{"taskId":"1"}' })
+  },
+)

@@ -33,7 +33,8 @@ export async function dataWarning(parts: DataWarningParts, server: ServerName, n
   }
   if (!policy.volume || isVolumeUsed || seen.defaults === null) return null
   const own = replicas().get(server)?.values() ?? []
-  if (writingTools(own, (tool) => (Object.hasOwn(policy.tools, tool) ? policy.tools[tool] : undefined)).length === 0) return null
+  if (writingTools(own, (tool) => (Object.hasOwn(policy.tools, tool) ? policy.tools[tool] : undefined)).length === 0)
+    return null
   return `its volume is empty and its entry does not refer to it, so files that it writes to ${seen.defaults} stay on ${node} when it moves; ${remedy}`
 }
 
@@ -54,7 +55,9 @@ export function serveStrayFiles({ rpc, dataDir, definition, processes }: LocalFi
     const pids = [...processes()].flatMap(([pid, server]) => (server === name ? [pid] : []))
     const files = await findStrayFiles({ name, sandbox: sandbox ?? null, pids, dataDir, ignoresOldFiles: isVolumeUsed })
     const { [volumeVariable]: volume = volumeReference, ...env } = link.env
-    const refers = [...link.args, ...Object.values(env), link.cwd ?? ''].some((text) => text.includes(volume) || text.includes(volumeReference))
+    const refers = [...link.args, ...Object.values(env), link.cwd ?? ''].some(
+      (text) => text.includes(volume) || text.includes(volumeReference),
+    )
     // A sandbox leaves no other place to write to, so there the search is conclusive.
     if (refers || sandbox) return { files, defaults: null }
     const home = 'HOME' in env ? 'its home' : `its home (${homedir()})`

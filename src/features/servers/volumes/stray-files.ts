@@ -62,7 +62,12 @@ class Search {
         const script = await realpath(path.join(bin, name)).catch(() => '')
         if (!isWithin(script, installs)) continue
         const installedAt = (await installTimeOf(script)) ?? Infinity
-        await this.#walk(codeDirectoryOf(script), { since: Math.max(since, installedAt), depth: 2, label, skips: isCode })
+        await this.#walk(codeDirectoryOf(script), {
+          since: Math.max(since, installedAt),
+          depth: 2,
+          label,
+          skips: isCode,
+        })
       }
     }
   }
@@ -73,7 +78,11 @@ class Search {
       const cwd = await readlink(`/proc/${pid}/cwd`).catch(() => null)
       if (cwd === null) continue
       await this.#openFiles(pid)
-      const word = readProc(`${pid}/cmdline`).split('\0').slice(1).find((each) => !each.startsWith('-')) ?? ''
+      const word =
+        readProc(`${pid}/cmdline`)
+          .split('\0')
+          .slice(1)
+          .find((each) => !each.startsWith('-')) ?? ''
       const script = await realpath(path.resolve(cwd, word)).catch(() => '')
       const isScript = code.test(script)
       const installedAt = isScript ? await installTimeOf(script) : undefined
@@ -87,7 +96,8 @@ class Search {
   /** A directory that is not the server's alone. */
   async shared(directory: string, since: number): Promise<void> {
     if (isWithin(directory, this.#dataDir)) return
-    const skips = (file: string): boolean => file === this.#dataDir || path.basename(file).startsWith('.') || isCode(file)
+    const skips = (file: string): boolean =>
+      file === this.#dataDir || path.basename(file).startsWith('.') || isCode(file)
     await this.#walk(directory, { since, depth: 2, skips })
   }
 
@@ -112,7 +122,8 @@ class Search {
 
   async #consider(file: string, since: number, label: string | undefined): Promise<void> {
     const stats = this.found.size < foundMax ? await lstat(file).catch(() => null) : null
-    if (stats?.isFile() === true && stats.size > 0 && stats.mtimeMs > since) this.found.add(label ?? file.slice(0, pathLengthMax))
+    if (stats?.isFile() === true && stats.size > 0 && stats.mtimeMs > since)
+      this.found.add(label ?? file.slice(0, pathLengthMax))
   }
 
   async #entriesOf(directory: string): Promise<Dirent[]> {
@@ -149,7 +160,8 @@ const ticksPerSecond = 100
 const disposable = /cache|^(?:node_modules|logs?|tmp)$|\.(?:log|pid|lock|pyc|tmp)$/i
 const code = /\.(?:[cm]?[jt]s|py|rb|sh|php|jar)$/
 /** What package managers keep in a home. */
-const tooling = /^\.(?:npm|node-gyp|yarn|bun|deno|cargo|rustup|m2|local\/(?:bin|lib|(?:share|state)\/(?:uv|pipx|pnpm)))$/
+const tooling =
+  /^\.(?:npm|node-gyp|yarn|bun|deno|cargo|rustup|m2|local\/(?:bin|lib|(?:share|state)\/(?:uv|pipx|pnpm)))$/
 
 function isCode(file: string): boolean {
   return code.test(file)

@@ -91,7 +91,8 @@ function extensionCall({ catalog, lists }: TargetContext, { method, params }: Ro
   const [server] = extended
   if (server === undefined) return undefined
   // The capabilities count all servers, also those that the caller's role hides.
-  if (customExtensionsOf(lists.capabilities).length > 0) return call(server, paramsToServer(server, params, { method }), resultKindOf(params))
+  if (customExtensionsOf(lists.capabilities).length > 0)
+    return call(server, paramsToServer(server, params, { method }), resultKindOf(params))
   const urls = extended.slice(0, 5).map((each) => `/mcp/${each}`)
   return refused(rpcCodes.methodNotFound, `Method not found; for the extensions of a server, use ${urls.join(' or ')}`)
 }

@@ -17,8 +17,15 @@ function tree(files: Record<string, number>) {
     writeFileSync(file, 'x')
     utimesSync(file, time, time)
   }
-  const subject = { name: 's', sandbox: { write: [] }, pids: [], dataDir: path.join(root, 'data'), ignoresOldFiles: false }
-  const find = async (more = {}) => (await findStrayFiles({ ...subject, ...more })).map((file) => path.relative(root, file)).sort()
+  const subject = {
+    name: 's',
+    sandbox: { write: [] },
+    pids: [],
+    dataDir: path.join(root, 'data'),
+    ignoresOldFiles: false,
+  }
+  const find = async (more = {}) =>
+    (await findStrayFiles({ ...subject, ...more })).map((file) => path.relative(root, file)).sort()
   return { root, find }
 }
 
