@@ -1,6 +1,6 @@
 import type { NodeId, ServerName } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { refusalOf, type Replica } from '../../model/replica.ts'
+import { reasonForCallers, refusalOf, type Replica } from '../../model/replica.ts'
 import { SequenceHash } from '../../std/hash.ts'
 import type { Target } from './pool.ts'
 import type { View } from './view.ts'
@@ -47,7 +47,7 @@ export function noReplicaError(view: View, server: ServerName, replicas: readonl
     return new OperatingError('server-unavailable', `server ${server} is unknown or is not running on any node`)
   const causes = replicas.map(({ node, status, reason }) =>
     status !== 'ready'
-      ? `${status} on node ${node}${reason === '' ? '' : ` (${reason})`}`
+      ? `${status} on node ${node}${reason === '' ? '' : ` (${reasonForCallers(reason)})`}`
       : view.canReach(node)
         ? `on node ${node}, ${refusalOf({ status, reason }, view.conditionOf(node))}`
         : `node ${node} is unreachable from node ${view.self}`,

@@ -3,7 +3,7 @@ import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import { publicName } from '../../../mcp/routing/public-name.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import type { RequestContext } from '../../../model/principal.ts'
-import { isSleeping, type Replica } from '../../../model/replica.ts'
+import { isSleeping, reasonForCallers, type Replica } from '../../../model/replica.ts'
 import type { Amounts } from '../../../model/routing-policy.ts'
 import type { Surroundings } from '../warnings/warnings.ts'
 
@@ -47,7 +47,7 @@ export function makeInspector(parts: InspectorParts): Inspector {
     if (replicas.some((each) => isSleeping(each) || (each.status === 'ready' && each.reason === ''))) return null
     if (replicas.length === 0)
       return parts.servers().has(server) ? `no node runs it; see "quorate server show ${server}"` : null
-    return replicas.find(({ reason }) => reason !== '')?.reason ?? 'it is starting'
+    return reasonForCallers(replicas.find(({ reason }) => reason !== '')?.reason ?? 'it is starting')
   }
 
   return {

@@ -26,24 +26,28 @@ const messagesSearched = 8
 /** Returns the last error message, or else the last line. The lines must be masked already, because they are cut. */
 export function lastWordsOf(stderr: readonly string[]): string {
   const lines = stderr.map((line) => stripVTControlCharacters(line.slice(0, 2000)).replaceAll(/\p{Cc}/gu, ' '))
+  // uv wraps one message over all the lines from its mark on.
+  const mark = lines.findLastIndex((line) => /^\s*× /.test(line))
+  if (mark !== -1) return shortened(lines.slice(mark))
   const spoken = lines.filter((line, index) => /\w/.test(line) && !noise.test(line) && !isQuotedSource(lines, index))
   // Stack frames, source excerpts and the properties of an error are indented.
-  const unindented = spoken.filter((line) => !/^\s+[^\s×╰]/.test(line))
+  const unindented = spoken.filter((line) => !/^\s/.test(line))
   const messages = unindented.length > 0 ? unindented : spoken
   const last = messages.length - 1
   let chosen = messages.findLastIndex((line, index) => index > last - messagesSearched && complaint.test(line))
   if (chosen === -1) chosen = last
-  const words = [messages[chosen], chosen < last ? messages[last] : undefined]
+  if (!npmError.test(messages[chosen] ?? '')) return shortened([messages[chosen], chosen < last ? messages[last] : ''])
   // npm states its error first, and then gives many lines of advice.
-  if (npmError.test(messages[chosen] ?? '')) {
-    while (npmError.test(messages[chosen - 1] ?? '')) chosen -= 1
-    words.splice(0, 2, messages[chosen])
-  }
-  const text = words.join(' ').replaceAll(/\s+/g, ' ').trim()
+  while (npmError.test(messages[chosen - 1] ?? '')) chosen -= 1
+  return shortened([messages[chosen]])
+}
+
+function shortened(lines: readonly (string | undefined)[]): string {
+  const text = lines.join(' ').replaceAll(/\s+/g, ' ').trim()
   return text.length > wordsLengthMax ? `${text.slice(0, wordsLengthMax - 3)}...` : text
 }
 
-const complaint = /error|ERR!|exception|fatal|panic|fail|invalid|denied|missing|not found|no such|cannot|unauthori|×/i
+const complaint = /error|ERR!|exception|fatal|panic|fail|invalid|denied|missing|not found|no such|cannot|unauthori/i
 const npmError = /^npm (?:error|ERR!) /
 
 /** What runtimes and launchers print around an error. */
@@ -59,6 +63,8 @@ const noise = new RegExp(
     /^npm notice/,
     /^note: run with `RUST_BACKTRACE/,
     /^exit status \d+$/,
+    /^goroutine \d+ /,
+    /^[\w./*()-]+\([^ ]*\)$/,
   ]
     .map(({ source }) => source)
     .join('|'),

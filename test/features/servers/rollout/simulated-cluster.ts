@@ -4,6 +4,7 @@
  */
 import { configSchema } from '../../../../src/config/schema.ts'
 import { ClusterState } from '../../../../src/features/cluster-state/state.ts'
+import { ServerDrains } from '../../../../src/features/servers/placement/drains.ts'
 import { Runner } from '../../../../src/features/servers/placement/runner.ts'
 import { Scheduler } from '../../../../src/features/servers/placement/scheduler.ts'
 import { placementState } from '../../../../src/features/servers/placement/state.ts'
@@ -33,6 +34,8 @@ export class SimulatedCluster {
   /** Errors that a component logged, and calls whose fate contradicted their replica's record. */
   readonly errors: unknown[] = []
   readonly draining = new Set<string>()
+  /** The draining nodes that nothing holds any more. They take no calls. */
+  readonly closed = new Set<string>()
   /** How the calls that `run` sends to every node have ended. */
   readonly outcomes = { result: 0, unknown: 0, 'not-sent': 0 }
   leader: string | null = 'n1'
@@ -51,9 +54,9 @@ export class SimulatedCluster {
     return [...this.nodes.values()].flatMap(({ processes }) => [...processes.alive])
   }
 
-  /** The nodes that say that their replica accepts calls. */
+  /** The open nodes that say that their replica accepts calls. */
   get accepting() {
-    return [...this.nodes.values()].filter((node) => node.isAccepting)
+    return [...this.nodes.values()].filter((node) => node.isAccepting && !this.closed.has(node.id))
   }
 
   /** One in so many steps sends a call to a node. */
@@ -74,6 +77,11 @@ export class SimulatedCluster {
     if (id === this.leader) this.elect()
   }
 
+  undrain(id: string) {
+    this.draining.delete(id)
+    this.closed.delete(id)
+  }
+
   elect() {
     this.leader = null
     this.clock.after(this.random.below(600), () => {
@@ -91,6 +99,7 @@ export class SimulatedCluster {
       this.clock.advance(stepMs)
       for (const node of this.nodes.values()) if (this.random.below(3) > 0) node.catchUp()
       await new Promise((resolve) => setImmediate(resolve))
+      for (const id of this.draining) if (this.nodes.get(id)?.drains.holds(id).length === 0) this.closed.add(id)
       if (this.random.below(this.callEvery) === 0) this.pick([...this.nodes.values()]).call()
       if (this.errors.length > 0) throw new Error(`at ${this.clock.now()}: ${JSON.stringify(this.errors[0])}`)
       this.check()
@@ -124,6 +133,7 @@ class SimulatedNode {
   readonly upstreams: LocalReplicas
   /** The replica's record as this node last proposed it. */
   record = null
+  readonly drains: ServerDrains
   readonly registry: Registry
   readonly changes: RegistryChanges
   readonly #cluster: SimulatedCluster
@@ -162,7 +172,9 @@ class SimulatedNode {
     const ports = { node, registry, placement, replicas, clock, random, log }
     const publish = (record) => {
       this.record = record
-      if (!this.#isStopped) cluster.append({ replica: { server: 's', node, status: null, ...record, offer: {} } })
+      // As the publisher does, keep the last listings.
+      const offer = record?.offer ?? this.#replicas.get(node)?.offer ?? null
+      if (!this.#isStopped) cluster.append({ replica: { server: 's', node, status: null, ...record, offer } })
     }
     this.id = node
     this.registry = registry
@@ -184,6 +196,15 @@ class SimulatedNode {
       },
     })
     const isUp = (id) => cluster.nodes.has(id)
+    const planNode = (id) => ({
+      id,
+      labels: labelsOf(id),
+      capacity: {},
+      load: 0,
+      status: !isUp(id) ? 'down' : cluster.draining.has(id) ? 'draining' : 'up',
+      isClosed: cluster.closed.has(id),
+    })
+    this.drains = new ServerDrains({ ...ports, nodes: () => ids.map(planNode) })
     this.#scheduler = new Scheduler({
       ...ports,
       raft: () => ({
@@ -199,6 +220,7 @@ class SimulatedNode {
       },
       isLinked: isUp,
       isDraining: (id) => cluster.draining.has(id),
+      isClosed: (id) => cluster.closed.has(id),
       load: () => 0,
       deleteReplica: (replica) => Promise.resolve(cluster.append({ replica: { ...replica, status: null } })),
     })

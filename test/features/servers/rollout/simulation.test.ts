@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest'
 import { bySuite } from '../../../suite.ts'
+import { slowStartMs } from '../../../replica/simulated-processes.ts'
 import { SimulatedCluster } from './simulated-cluster.ts'
 
 const write = { request: { principal: null } }
@@ -123,6 +124,74 @@ it.each(seeds(1000))(
     expect(entry().resolve().server.link.command).toMatch(/^good/)
   },
 )
+
+/** Adds a server, and waits until it accepts calls. */
+async function withServing(seed: number, definition: object) {
+  const cluster = new SimulatedCluster(seed)
+  await cluster.run(400)
+  await cluster.request((changes) => changes.add('s', { rollout: { healthyMs: 400 }, ...definition }, write))
+  await cluster.until('a replica', () => cluster.accepting.length > 0)
+  await cluster.run(1000)
+  return cluster
+}
+
+it.each(seeds(2000))('keeps serving through drains, sleep and slow or failing starts (seed %i)', async (seed) => {
+  const command = ['good', 'slow', 'bad-n2', 'bad-n3'][seed % 4]
+  const idleMs = seed % 3 === 0 ? { idleMs: 1000 } : {}
+  const cluster = await withServing(seed, { command, placement: { replicas: 1 + (seed % 5 === 0), ...idleMs } })
+  cluster.callEvery = 'idleMs' in idleMs ? 20 : 3
+  cluster.check = () => {
+    if (cluster.leader !== null && cluster.random.below(200) === 0) cluster.elect()
+    if (cluster.accepting.length === 0) throw new Error('no replica accepts calls')
+  }
+  for (let round = 1; round <= 3; round += 1) {
+    const { id } = cluster.pick(cluster.accepting)
+    cluster.draining.add(id)
+    if (command === 'good' && cluster.random.below(2) === 0)
+      await cluster.request((changes) => changes.update('s', { args: [`${round}`] }, write))
+    await cluster.until(`the drain of ${id}`, () => cluster.closed.has(id), 60_000 + slowStartMs)
+    await cluster.run(cluster.random.below(3000))
+    cluster.undrain(id)
+  }
+  expect(cluster.outcomes.unknown).toBe(0)
+})
+
+it.each(seeds(3000).slice(0, bySuite(2, 40)))('holds a drain whose replacement fails (seed %i)', async (seed) => {
+  const cluster = await withServing(seed, { command: 'bad-n2', placement: { replicas: 1, where: { zone: 'a' } } })
+  cluster.draining.add('n1')
+  cluster.check = () => expect(cluster.accepting.map(({ id }) => id)).toEqual(['n1'])
+  const holds = () => cluster.nodes.get('n1').drains.holds('n1')
+  await cluster.until('the drain to be stuck', () => holds()[0]?.isStuck)
+  expect(holds()[0].reason).toContain('bad-n2 gave up')
+  await cluster.run(10_000)
+  expect(cluster.outcomes.result).toBeGreaterThan(0)
+})
+
+it.each(seeds(4000))('says what it does through crashes of processes and nodes (seed %i)', async (seed) => {
+  const exclusive = seed % 2 === 0
+  const placement = { replicas: exclusive ? 1 : 2, exclusive, leaseMs: 1000, ...(seed % 4 < 2 && { idleMs: 1000 }) }
+  const cluster = await withServing(seed, { command: 'good', placement })
+  cluster.callEvery = cluster.pick([2, 12])
+  cluster.check = () => {
+    if (exclusive && cluster.processes.length > 1) throw new Error('two processes of an exclusive server run')
+  }
+  for (let round = 1; round <= 15; round += 1) {
+    const [down, [drained]] = [cluster.ids.find((id) => !cluster.nodes.has(id)), cluster.draining]
+    const host = cluster.accepting.length > 0 ? cluster.pick(cluster.accepting).id : cluster.pick([...cluster.nodes.keys()])
+    await cluster.pick<() => unknown>([
+      () => cluster.processes.length > 0 && cluster.pick(cluster.processes).exit(),
+      () => (down === undefined ? cluster.crash(host) : cluster.start(down)),
+      () => (drained === undefined ? cluster.draining.add(host) : cluster.undrain(drained)),
+      () => cluster.request((changes) => changes.update('s', { args: [`${round}`] }, write)),
+      () => cluster.request((changes) => changes.restart('s', cluster.pick([true, false]), write)),
+    ])()
+    await cluster.run(cluster.random.below(2500))
+  }
+  await cluster.until('every replica to accept calls', () => cluster.accepting.length === placement.replicas)
+  const { result } = cluster.outcomes
+  await cluster.until('an answer', () => cluster.outcomes.result > result)
+  expect(cluster.errors).toEqual([])
+})
 
 it('keeps the last ten versions, and among them the one to return to', async () => {
   const { cluster, entry, settle, update } = await withServer(1, { replicas: 1 })
