@@ -159,9 +159,13 @@ export class Replica {
     if (this.#handle(observation)) this.#options.onChange(this.name)
   }
 
-  /** Returns false if the event was caused by an effect. The event before it then finishes the work of both. */
+  /**
+   * Returns whether the node should look at the replica again. An event that an effect has caused leaves that, and the rest of the
+   * work, to the event before it.
+   */
   #handle(event: Command | Observation): boolean {
-    this.#effects.push(...this.#lifecycle.handle(event, this.#options.clock.monotonic()))
+    const effects = this.#lifecycle.handle(event, this.#options.clock.monotonic())
+    this.#effects.push(...effects)
     const { current, published, instances } = this.state
     const isDirect = current !== null && published !== null && acceptsCalls(published, 'serving')
     this.#direct = isDirect && instances.size === 1 && isConnected(current) ? this.trafficOf(current) : null
@@ -176,7 +180,7 @@ export class Replica {
     this.#nextEvent?.resolve()
     this.#nextEvent = null
     this.#announce()
-    return true
+    return event.kind !== 'tick' || effects.some(({ kind }) => kind !== 'sleep')
   }
 
   #perform(effect: Effect): void {

@@ -177,7 +177,8 @@ it.each(seeds(4000))('says what it does through crashes of processes and nodes (
   }
   for (let round = 1; round <= 15; round += 1) {
     const [down, [drained]] = [cluster.ids.find((id) => !cluster.nodes.has(id)), cluster.draining]
-    const host = cluster.accepting.length > 0 ? cluster.pick(cluster.accepting).id : cluster.pick([...cluster.nodes.keys()])
+    const host =
+      cluster.accepting.length > 0 ? cluster.pick(cluster.accepting).id : cluster.pick([...cluster.nodes.keys()])
     await cluster.pick<() => unknown>([
       () => cluster.processes.length > 0 && cluster.pick(cluster.processes).exit(),
       () => (down === undefined ? cluster.crash(host) : cluster.start(down)),

@@ -76,7 +76,8 @@ describe('the last words', () => {
 describe('the sandbox', () => {
   const root = mkdtempSync(path.join(tmpdir(), 'quorate-denials-'))
   for (const folder of ['app', 'node_modules/dep', 'data']) mkdirSync(path.join(root, folder), { recursive: true })
-  for (const file of ['app/main.js', 'app/lib.js', 'app/helper.py', 'data/key']) writeFileSync(path.join(root, file), '')
+  for (const file of ['app/main.js', 'app/lib.js', 'app/helper.py', 'data/key'])
+    writeFileSync(path.join(root, file), '')
   afterAll(() => rmSync(root, { recursive: true }))
   const facts = { cwd: '/', privatePaths: [`${root}/data`], isOffline: true, refusedHost: null }
   const main = `${root}/app/main.js`
