@@ -2,3 +2,6 @@ import type { ServerName } from './ids.ts'
 
 /** The server that holds the built-in tools. The name is reserved, so replicated state and peer frames refuse it. */
 export const builtinServerName = 'quorate' as ServerName
+
+/** The server whose tools are the exposed workflows. */
+export const workflowServerName = 'workflows' as ServerName

@@ -43,8 +43,9 @@ export const callerKeys = {
   heldCall: keyWithHeadersOf,
   storedAnswer: keyWithHeadersOf,
 
+  /** Sessions, and the tickets that stand in for one. */
   session: nameOf,
-  /** Runs and schedules, and the idempotency keys that start them. */
+  /** Runs and schedules, and the idempotency keys of operations. */
   run: nameOf,
   rateLimit: nameOf,
   /** The choice of a replica or an endpoint, and the share of a queue. */
@@ -89,6 +90,8 @@ export type Revocations = {
    * again. Returns a function that unsubscribes.
    */
   onRevoked(listener: RevocationListener): () => void
+  /** Reports an ended key that no other key of its name has overlapped, as one does in a rotation. For state in memory only. */
+  onNameEnded(listener: (principal: Principal) => void): void
 }
 
 /** `hasEnded` takes a key of `callerKeys`, other than a name. */

@@ -44,6 +44,16 @@ export const anonymousContext: RequestContext = { principal: null }
 /** The program that embeds the node. It has every right. No credential maps to this id. */
 export const systemContext: RequestContext = { principal: { id: 'system', roles: ['admin'] } }
 
+const guardRole = 'policy-check'
+
+/** Whom the guard of a policy is called as. A workflow that serves as a guard passes it on to its steps. */
+export const guardPrincipal: Principal = { id: 'system', roles: [guardRole] }
+
+/** Policies do not apply to such calls, so guards cannot trigger each other. */
+export function isGuardCall(context: Pick<RequestContext, 'principal'> | undefined): boolean {
+  return context?.principal?.id === guardPrincipal.id && context.principal.roles.includes(guardRole)
+}
+
 export const builtinRoleNames: readonly string[] = ['admin', 'operator', 'viewer', 'client']
 
 /** The names of keys and roles. */

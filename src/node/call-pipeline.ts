@@ -8,6 +8,7 @@
 import { countCalls, drainOperations } from '../features/cluster/drain/stages.ts'
 import type { KeyedCalls } from '../features/clients/idempotency/keyed-calls.ts'
 import { traceAttempts, traceCalls, traceOperations } from '../features/observability/tracing/call-spans.ts'
+import { refreshRoles } from '../features/security/access/current-roles.ts'
 import { authorizeCalls, authorizeOperations } from '../features/security/access/enforcement.ts'
 import { checkOwnership } from '../features/security/access/ownership.ts'
 import type { RateLimiter } from '../features/security/access/rate-limiter.ts'
@@ -55,6 +56,7 @@ type PipelineParts = Parts<
   | 'sessionSettings'
   | 'tracer'
   | 'traffic'
+  | 'trust'
   | 'waiting'
 >
 
@@ -74,6 +76,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
   const receiving: Stage<Receive>[] = [
     // First, so that every later record has the trace id.
     traceCalls(parts),
+    // Before everything that reads roles.
+    refreshRoles(access.policies),
     // Before every record, so that it shows a refusal even if the client gets a URL elicitation.
     addConnectLinks(connectLinkPorts(parts)),
     // Metrics, recent calls and audit precede every refusal, so that they see it.
@@ -87,6 +91,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     guarding(sessionSettings.refuseUnmounted, waiting),
     // Roles, then rate limits. Before deduplication, so that an answer is replayed only to a caller who is still allowed.
     guarding(authorizeCalls(access, limiter, servers.policyOf), waiting),
+    // A guard's call passes no policy, so it must reach only the servers that the policy's author chose.
+    parts.trust.guardCalls,
     // Before policies, so that a call that is held for approval keeps its headers.
     attachForwardedHeaders(servers.policyOf),
     // After roles, so that no guard or approver sees a forbidden call. Before deduplication, so that a held call claims no key
@@ -130,6 +136,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     recheckAfterCatchUp(access, () => catchUp.isDone),
     // After authorization: a right to the operation covers only the caller's own objects.
     checkOwnership(access, operations),
+    // The right to change a workflow must not yield the rights that it runs with.
+    parts.trust.operations,
     // Last, so that only an authorized request learns of a drain or delays it.
     drainOperations(node, draining, traffic),
     // Only an authorized request may open a connection to a personal server.

@@ -2,6 +2,7 @@ import { wireInbox } from './inbox.ts'
 import { wireOperations } from './operations.ts'
 import type { NodeParts } from './parts.ts'
 import { startReload } from './reload.ts'
+import { wireRevocations } from './revocations.ts'
 import { startServers } from './servers.ts'
 import { startUpgrades } from './upgrades.ts'
 import { wireWorkflows } from './workflows.ts'
@@ -21,6 +22,7 @@ const features: readonly ((parts: NodeParts) => unknown)[] = [
   wireCredentials,
   wirePinning,
   startServers,
+  wireRevocations,
   startReload,
   startUpgrades,
   startSecretRotation,

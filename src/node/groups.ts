@@ -6,7 +6,7 @@ import type { Parts } from './parts.ts'
 
 /** Puts the definitions of groups into the catalog, and replicates those of this node's file. */
 export function wireGroups(
-  parts: Parts<'catalog' | 'catchUp' | 'cluster' | 'consensus' | 'events' | 'operations' | 'reloader'>,
+  parts: Parts<'catalog' | 'catchUp' | 'cluster' | 'consensus' | 'events' | 'operations' | 'reloader' | 'storedCredentials'>,
 ): void {
   const { node, config, catalog, catchUp, consensus, events } = parts
   const show = (): void =>
@@ -25,7 +25,7 @@ export function wireGroups(
   consensus.onNews(() => loop.trigger(500))
   consensus.levels.onRaised(() => store.levelRaised())
   parts.reloader.handle(['groups'], (next) => () => store.reload(next.groups))
-  handleGroups(parts.operations, store, () => catalog.current())
+  handleGroups(parts.operations, store, (caller) => parts.storedCredentials.listings.catalogOf(caller))
   show()
   loop.trigger()
 }

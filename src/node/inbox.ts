@@ -10,6 +10,7 @@ import type { CallSecrets } from '../features/security/approvals/shown-call.ts'
 import { approvalsState } from '../features/security/approvals/state.ts'
 import { awaitedApprovals } from '../features/security/approvals/waiters.ts'
 import { runApprove, runReject } from '../features/workflows/operations.ts'
+import { isRestrictedRun, isRunOf } from '../features/workflows/run-owner.ts'
 import type { WorkflowServices } from '../features/workflows/service/index.ts'
 import { workflowState } from '../features/workflows/state/module.ts'
 import { tasksOf, type Run } from '../features/workflows/state/records.ts'
@@ -84,8 +85,9 @@ function stepApprovals(
 
   function entriesOf({ runs }: WorkflowServices, run: string, request: RequestContext): InboxEntry[] {
     const { spec, tasks, workflow } = runs.snapshot(run)
+    if (isRestrictedRun(spec) && !access.allows(request, 'admin')) return []
     const principal = spec.context.principal?.id ?? null
-    const isOwn = principal !== null && principal === request.principal?.id
+    const isOwn = request.principal !== null && isRunOf(spec, request.principal) === true
     const isInReach = isOwn || access.allows(request, 'operate')
     const mayApprove = isInReach && access.mayInvoke(request, runApprove)
     const mayReject = isInReach && access.mayInvoke(request, runReject)

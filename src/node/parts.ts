@@ -27,6 +27,7 @@ import type { Publisher } from '../features/servers/registry/publisher.ts'
 import type { SelfReport } from '../features/cluster/membership/self-report.ts'
 import type { Reloader } from '../features/cluster/reload/reloader.ts'
 import type { Policies } from './policies.ts'
+import type { TrustChecks } from './trust.ts'
 import type { Stops } from './shutdown.ts'
 import type { ToolCalls } from '../features/clients/tools/tool-calls.ts'
 import type { Traffic } from '../features/cluster/drain/traffic.ts'
@@ -100,6 +101,7 @@ export type NodeParts = NodeNetwork &
     readonly toolCalls: ToolCalls
     readonly listingLoader: ListingLoader
     readonly policies: Policies
+    readonly trust: TrustChecks
     readonly history: { readonly recorder: Recorder; readonly processes: ProcessUsage }
     readonly model: Model | undefined
     readonly sessionSettings: SessionSettings

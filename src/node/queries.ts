@@ -13,6 +13,8 @@ import { toJsonText } from '../std/json-text.ts'
 export function wireQueries(
   parts: Parts<
     | 'catalog'
+    | 'storedCredentials'
+    | 'listingLoader'
     | 'sessions'
     | 'nextCallId'
     | 'reloader'
@@ -54,12 +56,13 @@ export function wireQueries(
       const [grants, visible] = [access.grantsOf(context.request), access.catalog(context.request).servers]
       const readsResources = grants.role.resources.length > 0
       const passesFilter = (name: string): boolean => access.filter?.(context.request.principal)?.allows(name) ?? true
-      return sourcesOf(catalog.current(), servers.registry.entries)
+      return sourcesOf(parts.storedCredentials.listings.catalogOf(context.request), servers.registry.entries)
         .filter(({ name }) => visible.has(name) || (grants.mentions(name) && passesFilter(name)))
         .filter(({ name }) => !ports.unmounted(context).includes(name))
         .map((source) => ({
           ...source,
-          hasResources: source.hasResources && readsResources && passesFilter(source.name),
+          // A list that could not be loaded is asked for again, so that the failure is reported.
+          hasResources: (source.hasResources || parts.listingLoader.isUnlisted(source.name, context.request)) && readsResources && passesFilter(source.name),
         }))
     },
   }

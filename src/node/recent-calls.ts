@@ -3,21 +3,21 @@ import { handleCalls } from '../features/observability/calls/handlers.ts'
 import { PayloadCapture } from '../features/observability/calls/payloads.ts'
 import { RecentCalls } from '../features/observability/calls/recent-calls.ts'
 import { handleNodeLogs } from '../features/observability/logs/handlers.ts'
-import { isGuardCall } from '../features/security/policies/guards.ts'
 import { workflowState } from '../features/workflows/state/module.ts'
 import type { Call } from '../mcp/calls/call.ts'
 import type { CallEnd } from '../mcp/calls/stages.ts'
 import { builtinServerName } from '../model/builtin-server.ts'
 import type { NodeId } from '../model/ids.ts'
-import type { RequestContext } from '../model/principal.ts'
+import { isGuardCall, type RequestContext } from '../model/principal.ts'
 import type { Permission } from '../operations/operation.ts'
 import { memberIds } from './history.ts'
 import type { Parts } from './parts.ts'
 
 export function startRecentCalls(
-  parts: Parts<'access' | 'catalog' | 'cluster' | 'consensus' | 'operations' | 'peers' | 'reloader' | 'servers'>,
+  parts: Parts<'access' | 'storedCredentials' | 'cluster' | 'consensus' | 'operations' | 'peers' | 'reloader' | 'servers'>,
 ): RecentCalls {
-  const { node, generation, config, access, catalog, cluster, operations, peers, reloader, servers, clock, log } = parts
+  const { node, generation, config, access, cluster, operations, peers, reloader, servers, clock, log } = parts
+  const { listings } = parts.storedCredentials
   const workflows = cluster.module(workflowState)
   // Below level 3, a run does not record whether it has secret inputs.
   const hasRunSecrets = ({ context }: Call): boolean =>
@@ -28,7 +28,7 @@ export function startRecentCalls(
     // A guard receives other calls' arguments and results before they are redacted.
     if (isGuardCall(call.context)) return "a policy's check"
     if (hasRunSecrets(call)) return 'the run may have secret inputs'
-    const definition = tool === null ? undefined : catalog.current().servers.get(call.server)?.tools.find(tool)
+    const definition = tool === null ? undefined : listings.catalogOf(call.context).servers.get(call.server)?.tools.find(tool)
     return /"writeOnly"\s*:\s*true/.test(definition?.text ?? '') ? 'the tool has a writeOnly argument' : null
   }
   const payloads = new PayloadCapture({

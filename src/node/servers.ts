@@ -34,6 +34,7 @@ export function startServers(
     | 'servers'
     | 'peers'
     | 'calls'
+    | 'trust'
   >,
 ): void {
   const { node, generation, consensus, cluster, draining, reloader, stops } = parts
@@ -155,6 +156,7 @@ function serveOperations(
     | 'servers'
     | 'peers'
     | 'calls'
+    | 'trust'
   >,
 ): void {
   const { generation, operations, peers, sessions, events, reloader, clock } = parts
@@ -177,7 +179,7 @@ function serveOperations(
     processes: () => parts.servers.upstreams.processes(),
   })
   handleServers(operations, queries)
-  handleServerChanges(operations, { changes: new RegistryChanges(registry, views.replicas), queries, views, clock })
+  handleServerChanges(operations, { changes: new RegistryChanges(registry, views.replicas, parts.trust), queries, views, clock })
   operations.register(serverHeadroom, () => headroomView(registry, nodes(), placements.entries()))
   reportServers({
     registry,

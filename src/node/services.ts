@@ -31,6 +31,7 @@ import { startTracing } from './tracing.ts'
 import type { NodeOptions, RunningNode } from './node.ts'
 import { WaitingCalls } from '../mcp/calls/waiting-calls.ts'
 import { wireBuiltinServer } from './builtin-server.ts'
+import { wireTrust } from './trust.ts'
 import { wireVolumes } from './volumes.ts'
 import { wirePolicies } from './policies.ts'
 import { declarePipelines } from './call-pipeline.ts'
@@ -152,7 +153,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     awaitsSessions: () => draining.acceptsCalls && !draining.isStopping,
     publishEvent: (kind, data) => events.publish(kind, data),
     sealer: consensus.sealer,
-    credentials: base.storedCredentials.forRegistry,
+    credentials: base.storedCredentials.named,
     publisher: () => publisher,
     clock,
     random,
@@ -193,6 +194,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const policies = wirePolicies({ ...network, calls, listingLoader }, audit)
   const parts: NodeParts = {
     policies,
+    trust: wireTrust({ ...network, policies }),
     ...network,
     ...membership,
     calls,

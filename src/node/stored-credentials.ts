@@ -19,8 +19,6 @@ import { PersonalCredentials } from '../features/security/credentials/personal/p
 import { PersonalListings } from '../features/security/credentials/personal/personal-listings.ts'
 import { personalCredentialsState } from '../features/security/credentials/personal/state.ts'
 import { credentialsState } from '../features/security/credentials/state.ts'
-import { authorizeExchange } from '../features/security/identity/registration.ts'
-import type { RegistryCredentials } from '../features/servers/registry/credentials-port.ts'
 import { replicaIndex, type ReplicaIndex } from '../features/servers/registry/replica-index.ts'
 import { instanceOf } from '../mcp/routing/personal-servers.ts'
 import type { Invocation, Invoke } from '../operations/registry.ts'
@@ -32,7 +30,6 @@ export type StoredCredentials = {
   readonly named: NamedCredentials
   readonly personal: PersonalCredentials
   readonly listings: PersonalListings
-  readonly forRegistry: RegistryCredentials
 }
 
 export function makeStoredCredentials(
@@ -50,22 +47,7 @@ export function makeStoredCredentials(
   const runningInstances = instancesIn(replicaIndex(cluster.state))
   const listings = new PersonalListings({ personal, catalog, runningInstances, sealer, log })
   access.useCatalogs((context) => listings.catalogOf(context))
-  const forRegistry: RegistryCredentials = {
-    resolve: (server, written) => named.resolve(server, written),
-    onChanged: (listener) => named.onChanged(listener),
-    async authorize(change, request) {
-      const approvals = [await named.authorize(change, request), personal.authorize(change, request)]
-      const { server, written, stored } = change
-      await authorizeExchange({
-        server,
-        isAdmin: access.allows(request, 'admin'),
-        hasNewRecipient: !stored || named.recipientOf(server.name, stored) !== named.recipientOf(server.name, written),
-        issuer: access.policies.current.jwt?.issuer,
-      })
-      return async () => void (await Promise.all(approvals.map((approve) => approve())))
-    },
-  }
-  return { named, personal, listings, forRegistry }
+  return { named, personal, listings }
 }
 
 export function makeListingLoader(

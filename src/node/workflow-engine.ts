@@ -6,7 +6,9 @@ import { turnMarkFiles } from '../features/workflows/driver/turn-marks.ts'
 import { StepDirectories } from '../features/workflows/files/directory.ts'
 import { startServices, type WorkflowServices } from '../features/workflows/service/index.ts'
 import type { RunAccess } from '../features/workflows/service/runs.ts'
-import type { NodeId } from '../model/ids.ts'
+import { callerKeys } from '../model/caller.ts'
+import type { NodeId, ServerName } from '../model/ids.ts'
+import { hasSandboxPerPrincipal } from '../model/step-directory.ts'
 import type { Parts } from './parts.ts'
 import { exposeWorkflows } from './workflow-tools.ts'
 import { RunSpans } from '../features/observability/tracing/run-spans.ts'
@@ -69,7 +71,10 @@ export function startWorkflowEngine(
     blobs: parts.blobs,
     sealer: consensus.sealer,
     publicUrl: () => config.http.publicUrl?.replace(/\/+$/, '') ?? ownUrl,
-    stepDirectories: new StepDirectories(config.node.dataDir),
+    stepDirectories: new StepDirectories(config.node.dataDir, (name, caller) => {
+      const server = servers.upstreams.definition(name as ServerName)
+      return server !== undefined && hasSandboxPerPrincipal(server) ? callerKeys.stepFiles(caller) : null
+    }),
     turnMarks: turnMarkFiles(config.node.dataDir),
     retention: { ...config.workflows, idempotencyTtlMs: config.orchestration.idempotencyTtlMs },
     contextOf: (spec, task) => spans.contextOf(spec, task),

@@ -3,10 +3,9 @@ import { inProcessServer } from '../features/servers/registry/in-process-server.
 import { ExposedServer } from '../features/workflows/service/exposed-server.ts'
 import type { WorkflowServices } from '../features/workflows/service/index.ts'
 import { inProcessLinks } from '../mcp/upstream/connection/in-process-link.ts'
-import type { ServerName } from '../model/ids.ts'
+import { workflowServerName as name } from '../model/builtin-server.ts'
 import type { Parts } from './parts.ts'
 
-const name = 'workflows' as ServerName
 const callTimeoutMs = 24 * 3_600_000
 
 export type WorkflowTools = { isServer(server: string): boolean; stop(): void }

@@ -92,6 +92,8 @@ export class OperationRegistry {
 export type Owners = {
   /** Undefined if this node knows no such object. */
   isOwnedBy(id: string, principal: Principal): boolean | undefined
+  /** Whether only an admin may see or change the object. */
+  isRestricted?(id: string): boolean
   /** Waits for objects that were created through other nodes. */
   catchUp?(timeoutMs: number): Promise<unknown>
   /** The handlers' error for an unknown id. */

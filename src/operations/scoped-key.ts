@@ -1,7 +1,8 @@
+import { callerKeys } from '../model/caller.ts'
 import type { RequestContext } from '../model/principal.ts'
 import { sha256Hex } from '../std/hash.ts'
 
 /** An idempotency key that no other principal's request can match. Stored keys depend on this form. */
-export function scopedKey({ principal }: RequestContext, key: string): string {
-  return sha256Hex(JSON.stringify([principal?.id, key]))
+export function scopedKey(context: RequestContext, key: string): string {
+  return sha256Hex(JSON.stringify([callerKeys.run(context), key]))
 }

@@ -1,5 +1,6 @@
-/** Opens what an untrusted process may replace with a link at any time. */
+/** Opens and removes what an untrusted process may replace with a link at any time. */
 import fs, { constants } from 'node:fs'
+import { readdir, rmdir, unlink } from 'node:fs/promises'
 
 /** On Linux, a name below `path` is resolved relative to the open directory, which rules out races. */
 export type OpenDirectory = { readonly descriptor: number; readonly path: string }
@@ -14,4 +15,26 @@ const hasDescriptorPaths = process.platform === 'linux' && fs.existsSync('/proc/
 export function openDirectoryNoFollow(at: string | Buffer): OpenDirectory {
   const descriptor = fs.openSync(at, directoryFlags)
   return { descriptor, path: hasDescriptorPaths ? `/proc/self/fd/${descriptor}` : at.toString() }
+}
+
+/** A recursive `rm` could be led out of the directory by a link that appears meanwhile. Names may not be UTF-8. */
+export async function removeNoFollow(at: Buffer): Promise<void> {
+  const stats = fs.lstatSync(at, { throwIfNoEntry: false })
+  if (stats === undefined) return
+  if (!stats.isDirectory()) return unlink(at)
+  await emptyNoFollow(at)
+  await rmdir(at)
+}
+
+export async function emptyNoFollow(at: Buffer): Promise<void> {
+  const directory = openDirectoryNoFollow(at)
+  try {
+    fs.fchmodSync(directory.descriptor, 0o700)
+    const failures: unknown[] = []
+    for (const name of await readdir(directory.path, { encoding: 'buffer' }))
+      await removeNoFollow(Buffer.concat([Buffer.from(`${directory.path}/`), name])).catch((error) => failures.push(error))
+    if (failures.length > 0) throw failures[0]
+  } finally {
+    fs.closeSync(directory.descriptor)
+  }
 }

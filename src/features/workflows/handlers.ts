@@ -6,7 +6,7 @@ import type { Operation, OperationContext, View } from '../../operations/operati
 import { pageOf } from '../../operations/paging.ts'
 import type { OperationRegistry } from '../../operations/registry.ts'
 import * as declared from './operations.ts'
-import { invalidSignalUrl, isRunOf, runNotFound } from './run-owner.ts'
+import { invalidSignalUrl, isRestrictedRun, isRunOf, runNotFound } from './run-owner.ts'
 import type { WorkflowServices } from './service/index.ts'
 import type { WorkflowState } from './state/module.ts'
 
@@ -37,6 +37,7 @@ export function handleWorkflows(
 
   operations.defineOwners('run', {
     isOwnedBy: (id, principal) => isRunOf(state.tables.specs.get(id), principal),
+    isRestricted: (id) => isRestrictedRun(state.tables.specs.get(id)),
     catchUp: (timeoutMs) => state.barrier(timeoutMs),
     notFound: runNotFound,
   })

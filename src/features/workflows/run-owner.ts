@@ -1,10 +1,16 @@
+import { callerKeys } from '../../model/caller.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import type { Principal } from '../../model/principal.ts'
+import { isGuardCall, type Principal } from '../../model/principal.ts'
 import type { RunSpec } from './state/records.ts'
 
 /** A run belongs to the principal that its steps act as. Undefined if there is no such run. */
 export function isRunOf(spec: RunSpec | undefined, principal: Principal): boolean | undefined {
-  return spec && spec.context.principal?.id === principal.id
+  return spec && callerKeys.run(spec.context) === callerKeys.run({ principal })
+}
+
+/** The run of a guard holds other principals' arguments and results, and decides about their calls. */
+export function isRestrictedRun(spec: RunSpec | undefined): boolean {
+  return isGuardCall(spec?.context)
 }
 
 export function runNotFound(id: string): OperatingError {

@@ -1,3 +1,4 @@
+import { callerKeys } from '../../model/caller.ts'
 import type { NodeId, ServerName } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Amounts, RoutingPolicy } from '../../model/routing-policy.ts'
@@ -119,7 +120,7 @@ export class Admission {
       )
       const waiter: QueuedCall = {
         ...claim,
-        client: call.context?.principal?.id ?? call.origin?.session ?? '',
+        client: callerKeys.affinity(call.context) ?? call.origin?.session ?? '',
         settle(outcome) {
           timer.cancel()
           cancelled.removeEventListener('abort', onAbort)

@@ -1,3 +1,4 @@
+import { callerKeys } from '../../model/caller.ts'
 import type { Affinity } from '../routing/choose.ts'
 import type { ServerRoute } from '../routing/router.ts'
 import type { View } from '../routing/view.ts'
@@ -74,7 +75,7 @@ function principalAffinity(
   { server, context }: Pick<Call, 'server' | 'context'>,
   { principals }: Pick<AffinityPorts, 'principals'>,
 ): CallAffinity {
-  const id = context?.principal?.id ?? ''
+  const id = callerKeys.affinity(context) ?? ''
   const pin = principals.pinOf(id, server)
   return { key: id, pin, keepsState: true, isOnConnection: false, session: null, principal: { id, pin } }
 }

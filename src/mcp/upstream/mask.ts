@@ -49,6 +49,20 @@ export function makeMask(
   return Object.assign((text: string) => redactText(inLogs().mask(text)), { inLogs, inMessages })
 }
 
+/** The values of a command that are secret by their name or form. `place` names where each is, as in `env.TOKEN`. */
+export function secretsInCommand(
+  args: readonly string[],
+  env: readonly (readonly [name: string, value: string])[],
+): { place: string; value: string }[] {
+  const inVariable = (name: string, value: string): string[] =>
+    isSecretName(name) ? [value] : value.includes('://') ? urlSecrets(value) : assignedSecrets(value)
+  const inArguments = [...secretArguments(args), ...args.filter((arg) => arg.includes('://')).flatMap(urlSecrets)]
+  return [
+    ...inArguments.map((value) => ({ place: 'args', value })),
+    ...env.flatMap(([name, text]) => inVariable(name, text).map((value) => ({ place: `env.${name}`, value }))),
+  ]
+}
+
 const noTokens: readonly string[] = []
 
 function isLocation(value: string): boolean {

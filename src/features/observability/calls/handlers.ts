@@ -1,4 +1,5 @@
 /** Lists, shows and streams the recent calls of the cluster. */
+import { callerKeys, nameOf } from '../../../model/caller.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/principal.ts'
@@ -85,7 +86,7 @@ export function handleCalls(operations: OperationRegistry, parts: CallsParts): v
 
   operations.register(callWatch, (filter, { request }) => {
     nodesOf(parts, filter)
-    const principal = request.principal?.id ?? null
+    const principal = callerKeys.rateLimit(request)
     const count = (change: number): void => {
       const open = (watches.get(principal) ?? 0) + change
       if (open === 0) watches.delete(principal)
@@ -145,7 +146,7 @@ function inOrder(shares: Shares['shares']): Share['calls'][number]['call'][] {
 
 function readerOf({ allows }: CallsParts, request: RequestContext): Reader {
   const others = allows(request, 'operate') ? 'everything' : allows(request, 'read') ? 'summary' : 'nothing'
-  return { principal: request.principal?.id ?? null, others }
+  return { principal: nameOf(request), owner: callerKeys.recentCall(request), others }
 }
 
 function nodesOf({ members }: CallsParts, { node }: CallFilter): NodeId[] {

@@ -3,6 +3,8 @@ import type { Call, Outcome } from '../../../mcp/calls/call.ts'
 import { outcomeNameOf, type OutcomeName } from '../../../mcp/calls/outcome-name.ts'
 import type { CallEnd } from '../../../mcp/calls/stages.ts'
 import { isWork } from '../../../mcp/routing/demand.ts'
+import { callerKeys } from '../../../model/caller.ts'
+import { isGuardCall } from '../../../model/principal.ts'
 import { traceIdOf } from '../../../model/trace.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { jsonScalarAt } from '../../../std/json-text.ts'
@@ -23,6 +25,8 @@ export type Payloads = Pick<CallDetail, 'arguments' | 'result'>
 export type CallRecord = Omit<CallView, 'node' | 'tool' | 'target' | 'attempts' | 'isRestricted'> & {
   /** Increases with each call that this process records. */
   readonly seq: number
+  /** The caller's key. It is never shown. */
+  readonly owner: string | null
   /** The server's own name of the tool or prompt, or the resource's URI. */
   readonly name: string | null
   /** Null: at most one attempt, which ended as the call did. */
@@ -52,6 +56,7 @@ const groupOf: Readonly<Record<OutcomeName, Group>> = {
 
 const attemptsMax = 10
 const attemptErrorLengthMax = 300
+const guardText = '[withheld: a guard may quote the call that it checks]'
 const runSecretsText = '[withheld: the run may have secret inputs; see "quorate run show"]'
 
 /** The latest tool calls, resource reads and prompt requests that this node received. */
@@ -97,6 +102,7 @@ export class RecentCalls {
       id,
       time: this.#options.clock.now(),
       principal: context?.principal?.id ?? null,
+      owner: callerKeys.recentCall(context),
       server: call.server,
       method: call.method,
       name: tool !== null && tool.length <= nameLengthMax ? tool : nameOf(call),
@@ -144,6 +150,7 @@ export class RecentCalls {
   #errorOf(call: Call, outcome: Outcome, lengthMax: number): string | null {
     const isFromServer =
       outcome.kind === 'result' || outcome.kind === 'error' || ('error' in outcome && outcome.error.said !== undefined)
+    if (isFromServer && isGuardCall(call.context)) return guardText
     if (isFromServer && this.#options.hasRunSecrets(call)) return runSecretsText
     const text = errorTextOf(outcome)
     return text === null ? null : maskedText(text, lengthMax, isFromServer ? argumentSecrets(call.params) : undefined)

@@ -9,6 +9,8 @@ import type { CallRecord, RecentCalls } from './recent-calls.ts'
 
 export type Reader = {
   readonly principal: string | null
+  /** The reader's key. A node of an older release sends none. */
+  readonly owner?: string | null
   /** What it sees of the calls of others. */
   readonly others: 'nothing' | 'summary' | 'everything'
 }
@@ -64,8 +66,8 @@ export function shareOf(recent: RecentCalls, self: { node: NodeId; generation: n
 
 const padded = (value: number): string => String(Math.floor(value)).padStart(15, '0')
 
-const isOwn = ({ principal }: CallRecord, reader: Reader): boolean =>
-  principal !== null && principal === reader.principal
+const isOwn = ({ principal, owner }: CallRecord, reader: Reader): boolean =>
+  principal !== null && principal === reader.principal && owner === (reader.owner ?? owner)
 
 function isVisible(record: CallRecord, reader: Reader): boolean {
   if (reader.others !== 'nothing') return true
@@ -96,7 +98,7 @@ function targetOf({ server, method, name }: CallRecord): string | null {
 }
 
 function viewOf(record: CallRecord, node: NodeId, query: ShareQuery): CallView | CallDetail {
-  const { seq: _, name, payloads, ...fields } = record
+  const { seq: _seq, owner: _owner, name, payloads, ...fields } = record
   const { method, replica, outcome, code, error } = record
   const isRestricted = query.reader.others !== 'everything' && !isOwn(record, query.reader)
   const attempts = record.attempts ?? (replica === null ? [] : [{ replica, outcome, code, error: null }])

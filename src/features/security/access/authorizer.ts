@@ -77,6 +77,14 @@ export class Authorizer implements GatewayAccess {
     return !grants.isEmpty && this.#openOperations.get(operation.name)?.(context, input) === true
   }
 
+  /** Whether `own` allows everything that `other` does. Patterns are compared as text, so it may err towards no. */
+  covers(own: Grants, other: Grants): boolean {
+    const hasPatterns = (list: 'tools' | 'resources' | 'prompts'): boolean =>
+      own.role[list].includes('*') || other.role[list].every((pattern) => own.role[list].includes(pattern))
+    const hasOperations = this.#operations.list().every((each) => own.allowsOperation(each) || !other.allowsOperation(each))
+    return hasOperations && hasPatterns('tools') && hasPatterns('resources') && hasPatterns('prompts')
+  }
+
   maySeeServer(context: RequestContext, server: string): boolean {
     if (this.allows(context, 'read') || this.catalog(context).servers.has(server as ServerName)) return true
     const grants = this.grantsOf(context)

@@ -1,6 +1,7 @@
 /** Applies roles and rate limits at the two points that all work passes: operations and dispatch. */
 import type { CallGuard } from '../../../mcp/calls/stages.ts'
 import { describeRequest } from '../../../mcp/upstream/connection/call-params.ts'
+import { callerKeys } from '../../../model/caller.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import type { RateLimit } from '../../../model/rate-limit.ts'
@@ -81,7 +82,7 @@ export function authorizeCalls(access: Authorizer, limiter: Limiter, policyOf: P
     if (freeMethods.has(method) || server === builtinServerName) return null
     const quotas = call.isMediated ? [] : quotasOf(access, context)
     const limit = policyOf(server)?.rateLimit
-    const user = limit?.per === 'principal' ? `${context?.principal?.id ?? 'anonymous'} on ` : ''
+    const user = limit?.per === 'principal' ? `${callerKeys.rateLimit(context) ?? 'anonymous'} on ` : ''
     if (limit) quotas.push({ scope: 'server', subject: `${user}server ${server}`, limit })
     return quotas.length === 0 ? null : charge(limiter, quotas)
   }
@@ -119,7 +120,8 @@ export async function chargedDenial(
 
 function quotasOf(access: Authorizer, context: RequestContext | undefined): Quota[] {
   const limit = access.grantsOf(context).role.rateLimit
-  return limit !== null && context?.principal ? [{ scope: 'principal', subject: context.principal.id, limit }] : []
+  const subject = callerKeys.rateLimit(context)
+  return limit !== null && subject !== null ? [{ scope: 'principal', subject, limit }] : []
 }
 
 /** Takes a permit from every quota, or from none. */

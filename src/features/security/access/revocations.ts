@@ -1,4 +1,5 @@
 import { credentialIn, isOfApiKey, type RevocationListener, type Revocations } from '../../../model/caller.ts'
+import type { Principal } from '../../../model/principal.ts'
 import { ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
 import type { Policy } from './core/policy.ts'
 import type { PolicyStore } from './policy-store.ts'
@@ -13,14 +14,21 @@ import type { PolicyStore } from './policy-store.ts'
 export class KeyRevocations implements Revocations {
   readonly #ports: Ports
   readonly #listeners = new Set<RevocationListener>()
+  readonly #nameListeners: ((principal: Principal) => void)[] = []
   readonly #loop: ReconcileLoop
-  /** The keys that were active at the last pass. */
-  #active: ReadonlySet<string> = new Set()
+  /** The keys that this node has seen end, until every listener has handled them. */
+  readonly #ended = new Set<string>()
+  #active: ReadonlyMap<string, Principal> = new Map()
 
   constructor(ports: Ports) {
     this.#ports = ports
     this.#loop = new ReconcileLoop(() => this.#pass(), ports)
-    ports.policies.onChanged(() => this.#loop.trigger())
+    // A pass may be waiting for a quorum, and the name of a key may be reused at once.
+    ports.policies.onChanged(() => {
+      if (!ports.policies.current.isEnabled) return
+      if (ports.isCaughtUp()) this.#noteEnded()
+      this.#loop.trigger()
+    })
   }
 
   onRevoked(listener: RevocationListener): () => void {
@@ -29,22 +37,39 @@ export class KeyRevocations implements Revocations {
     return () => void this.#listeners.delete(listener)
   }
 
+  onNameEnded(listener: (principal: Principal) => void): void {
+    this.#nameListeners.push(listener)
+  }
+
   stop(): void {
     this.#loop.stop()
   }
 
   async #pass(): Promise<void> {
     const { policies, isCaughtUp, clock } = this.#ports
-    const { isEnabled, activeKeys, validUntil } = policies.current
+    const { isEnabled, validUntil } = policies.current
+    const hasEnded = (key: string): boolean => isOfApiKey(key) && !policies.current.activeKeys.has(credentialIn(key))
     if (!isEnabled) return
     if (!isCaughtUp()) return this.#loop.trigger(catchUpPollMs)
     // The expiry of a key changes no state.
     if (validUntil !== Infinity) this.#loop.trigger(Math.min(Math.max(1, validUntil - clock.now()), waitMaxMs))
-    const ended = new Set([...this.#active].filter((key) => !activeKeys.has(key)))
-    if (ended.size > 0) await this.#notify((key) => ended.has(credentialIn(key)))
-    this.#active = new Set(activeKeys.keys())
+    this.#noteEnded()
+    const { size } = this.#ended
+    if (size > 0) await this.#notify((key) => this.#ended.has(credentialIn(key)) && hasEnded(key))
+    if (this.#ended.size === size) this.#ended.clear()
     await policies.state.barrier()
-    await this.#notify((key) => isOfApiKey(key) && !policies.current.activeKeys.has(credentialIn(key)))
+    await this.#notify(hasEnded)
+  }
+
+  #noteEnded(): void {
+    const [before, now] = [this.#active, this.#ports.policies.current.activeKeys]
+    this.#active = now
+    const continuing = new Set([...before].flatMap(([key, { id }]) => (now.has(key) ? [id] : [])))
+    for (const [key, principal] of before) {
+      if (now.has(key)) continue
+      this.#ended.add(key)
+      if (!continuing.has(principal.id)) for (const listener of this.#nameListeners) listener(principal)
+    }
   }
 
   /** A listener that fails does not keep the others from running. */

@@ -1,6 +1,7 @@
 import type { Outcome } from '../../../mcp/calls/call.ts'
 import { rpcCodes, rpcError } from '../../../mcp/protocol/json-rpc.ts'
 import { withTasks } from '../../../mcp/upstream/connection/task-list.ts'
+import { callerKeys } from '../../../model/caller.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { isUnambiguous, jsonScalarAt } from '../../../std/json-text.ts'
 import type { Stage } from '../../../std/stage.ts'
@@ -14,11 +15,10 @@ export function checkTaskOwnership(): Stage<Execute> {
   const owned = new Set<string>()
   return (next) => (call, listener, cancelled) => {
     const { server, method, params, origin, context } = call
-    const owner = context?.principal?.id
     const isAboutTask = method.startsWith('tasks/')
-    if (owner === undefined || origin === null || !(isAboutTask || params.includes('"task"')))
+    if (!context?.principal || origin === null || !(isAboutTask || params.includes('"task"')))
       return next(call, listener, cancelled)
-    const keyOf = (taskId: unknown): string => sha256Hex(JSON.stringify([owner, server, taskId]))
+    const keyOf = (taskId: unknown): string => sha256Hex(JSON.stringify([callerKeys.task(context), server, taskId]))
     const isOwned = (taskId: unknown): boolean => owned.has(keyOf(taskId))
     const isList = method === 'tasks/list'
     if (isAboutTask && !isList && !(isUnambiguous(params, ['taskId']) && isOwned(jsonScalarAt(params, 'taskId'))))

@@ -5,7 +5,7 @@ import { emptyObject, objectAt, objectText, textAt } from '../../../mcp/protocol
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import { builtinServerName } from '../../../model/builtin-server.ts'
 import type { CallId } from '../../../model/ids.ts'
-import type { Principal, RequestContext } from '../../../model/principal.ts'
+import { guardPrincipal } from '../../../model/principal.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { isJson } from '../../../std/json-syntax.ts'
 import { asJsonText, jsonElements, jsonScalarAt, sliceJson, toJsonText, type JsonText } from '../../../std/json-text.ts'
@@ -30,17 +30,9 @@ export type GuardsOptions = {
   readonly log: Log
 }
 
-const guardRole = 'policy-check'
-/** No credential maps to this id. A workflow that serves as a guard passes it on to its steps. */
-const guardPrincipal: Principal = { id: 'system', roles: ['admin', guardRole] }
 /** Per mode. It also ends the recursion of a guard that calls the cluster as a client. */
 const checksMax = 1024
 const reasonLengthMax = 1000
-
-/** Policies do not apply to such calls, so guards cannot trigger each other. */
-export function isGuardCall(context: RequestContext | undefined): boolean {
-  return context?.principal?.id === guardPrincipal.id && context.principal.roles.includes(guardRole)
-}
 
 /** Asks guard tools. Anything but a clear answer in time is a denial. */
 export class Guards {
@@ -97,7 +89,7 @@ export function findTool(catalog: Catalog, name: string): ReturnType<Catalog['al
   return catalog.all.tools.find(name)
 }
 
-/** A built-in tool would act with the rights of the system. */
+/** A built-in tool would act on what the checked call says. */
 function findGuard(catalog: Catalog, name: string): ReturnType<typeof findTool> {
   const entry = findTool(catalog, name)
   return entry?.server === builtinServerName ? undefined : entry
@@ -117,6 +109,8 @@ function requestOf(policy: string, on: string, { call, tool, result }: Checked):
 
 function verdictOf(outcome: Outcome, on: string, failed: (problem: string) => GuardVerdict): GuardVerdict {
   if (outcome.kind === 'error') return failed('returned an error')
+  if (outcome.kind === 'rejected' && outcome.error.code === 'denied')
+    return failed(`was not called: ${outcome.error.message}`)
   if (outcome.kind !== 'result')
     return failed(`is not available (${'error' in outcome ? outcome.error.code : 'stopped'})`)
   if (jsonScalarAt(outcome.result, 'isError') === true) return failed('returned an error')

@@ -7,20 +7,23 @@ import { isObject } from '../../../std/is-object.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { quoted } from '../../../operations/validation.ts'
 import { isActive, type Rollout } from '../rollout/core/model.ts'
-import type { CredentialChange } from './credentials-port.ts'
+import type { ChangeAuthority } from './credentials-port.ts'
 import { redirectedCredentials } from './core/redirected-credentials.ts'
 import { checkEntry, openEntry, toRegistration } from './registration.ts'
 import type { Registry, RegistryEntry } from './registry.ts'
 import type { ReplicaIndex } from './replica-index.ts'
 import { registrationsMax, type Registration } from './state/registry.ts'
 import { historyOf, type Version } from './state/versions.ts'
+import { homeWarnings } from './trust-domain.ts'
 
 /** The changes that the API can make to the registry. Each is validated first, and is a single log entry. */
 export class RegistryChanges {
   readonly #registry: Registry
   readonly #replicas: ReplicaIndex
+  readonly #authority: ChangeAuthority | undefined
 
-  constructor(registry: Registry, replicas: ReplicaIndex = () => new Map()) {
+  constructor(registry: Registry, replicas: ReplicaIndex = () => new Map(), authority?: ChangeAuthority) {
+    this.#authority = authority
     this.#replicas = replicas
     this.#registry = registry
   }
@@ -29,7 +32,7 @@ export class RegistryChanges {
   async add(name: string, entry: Entry, { timeoutMs, idempotencyKey, request }: Write): Promise<readonly string[]> {
     checkInput(entry)
     const { warnings, registration, disabled, server, written } = await this.#prepare(name, entry)
-    const approve = await this.#authorize({ server, written }, request)
+    const approve = await this.#authority?.authorize({ server, written }, request)
     if (!this.#registry.entries.has(name)) await approve?.()
     const { state } = this.#registry
     const [input, options] = [
@@ -41,8 +44,7 @@ export class RegistryChanges {
         ? state.propose('register', { ...input, by: request.principal?.id ?? null }, options)
         : state.propose('add', input, options)
     const result = this.#registry.own(name) === undefined ? await propose() : 'taken'
-    if (result === 'taken')
-      throw new OperatingError('conflict', `server "${name}" already exists; update it or choose another name`)
+    if (result === 'taken') throw alreadyExists(name)
     if (result === 'full')
       throw new OperatingError('conflict', `the registry is limited to ${registrationsMax} servers`)
     return warnings
@@ -73,7 +75,7 @@ export class RegistryChanges {
     checkInput(patch)
     await this.#registry.state.barrier(timeoutMs)
     const revision = await this.#patched(name, patch, { disabled, force, ifRevision })
-    await this.#authorize(revision, request)
+    await this.#authority?.authorize(revision, request)
     return revision
   }
 
@@ -106,10 +108,12 @@ export class RegistryChanges {
     await state.requireLevel(3, 'server rollback')
     await state.barrier(write.timeoutMs)
     const entry = this.registered(name, target.ifRevision)
-    const version = updateToEnd(entry, target.version)?.previous ?? target.version
+    const update = updateToEnd(entry, target.version)
+    const version = update?.previous ?? target.version
     const earlier = rollbackTarget(entry, historyOf(state.tables, name), version)
     const revision = await this.#revise(entry, () => openEntry(name, earlier.registration, registry), {})
-    await this.#authorize(revision, write.request)
+    // The end of an update leaves running what runs already.
+    if (update === undefined) await this.#authority?.authorize(revision, write.request)
     return { ...revision, restored: earlier.version }
   }
 
@@ -148,7 +152,7 @@ export class RegistryChanges {
     const entry = this.registered(name, flags.ifRevision)
     const revision = await this.#revise(entry, (stored) => patchWithinLimit(stored, patch), flags)
     const redirected = redirectedCredentials(revision.stored, revision.written, patch)
-    if (redirected.length === 0) return revision
+    if (redirected.length === 0) return { ...revision, patch }
     throw new OperatingError(
       'bad-request',
       `${redirected.join(', ')}: stored credentials are not sent to a new origin or issuer; repeat each value in this update, or set it to null`,
@@ -164,7 +168,8 @@ export class RegistryChanges {
     const prepared = await this.#prepare(name, edit(stored))
     const isDisabled = disabled ?? entry.disabled
     const isGated = state.supports('change') && force !== true && !isDisabled && this.#hasFallback(entry)
-    return { ...prepared, entry, stored, disabled: disabled ?? null, isDisabled, isGated }
+    const warnings = [...prepared.warnings, ...homeWarnings({ ...current.policy, written: stored }, { ...prepared.server, written: prepared.written })]
+    return { ...prepared, warnings, entry, stored, disabled: disabled ?? null, isDisabled, isGated }
   }
 
   /** Whether there is a working version to protect. The repair of a broken or disabled server takes effect at once. */
@@ -177,16 +182,11 @@ export class RegistryChanges {
     return wasHealthy || replicas.some(({ offer }) => offer !== null)
   }
 
-  /** Throws unless the caller may send the definition's credentials there. The result records that approval. */
-  async #authorize(change: CredentialChange, request: Write['request']): Promise<(() => Promise<void>) | undefined> {
-    return change.server.credentials && this.#registry.credentials?.authorize(change, request)
-  }
-
   /** Null if another change got in between. */
   async #commit(revision: Revision, { timeoutMs, request }: Write): Promise<Changed | null> {
     const { state } = this.#registry
     const { entry, registration, disabled, isGated, warnings } = revision
-    const approve = await this.#authorize(revision, request)
+    const approve = await this.#authority?.authorize(revision, request)
     await approve?.()
     const update = { name: entry.name, registration, disabled, revision: entry.revision }
     const isServing = [...(this.#replicas().get(entry.name)?.values() ?? [])].some(({ status }) => status === 'ready')
@@ -224,6 +224,7 @@ type Changed = { readonly warnings: readonly string[]; readonly rolloutId: numbe
 export type Revision = Omit<Prepared, 'disabled'> & {
   readonly entry: RegistryEntry
   readonly stored: Entry
+  readonly patch?: Entry
   /** Null leaves the server as it is. */
   readonly disabled: boolean | null
   readonly isDisabled: boolean
@@ -243,6 +244,10 @@ const entryBytesMax = 512 * 1024
 
 export function notFound(name: string): OperatingError {
   return new OperatingError('not-found', `server ${quoted(name)} not found`)
+}
+
+export function alreadyExists(name: string): OperatingError {
+  return new OperatingError('conflict', `server "${name}" already exists; update it or choose another name`)
 }
 
 function notRegistered(name: string): OperatingError {

@@ -1,6 +1,6 @@
 import type { Clock } from '../../../std/clock.ts'
 import type { Random } from '../../../std/random.ts'
-import type { ServerName } from '../../../model/ids.ts'
+import type { ServerName, SessionId } from '../../../model/ids.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { PolicyLookup } from '../../../model/server-policy.ts'
 import type { LinkSource } from '../../../mcp/upstream/connection/link.ts'
@@ -59,6 +59,8 @@ export type LocalServers = {
   readonly suspended: SuspendedCalls
   readonly resumableCalls: ResumableCalls
   readonly notificationQueues: NotificationQueues
+  /** Ends the calls and connections of these sessions on this node, and discards their answers and notifications. */
+  releaseSessions(ids: readonly SessionId[]): void
   /** Calls from other nodes. */
   readonly serve: ServeCalls
   /** The number of forwarded calls that are running here. */
@@ -166,11 +168,12 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     unattended: traffic,
   })
   const resumableCalls = new ResumableCalls({ node, upstreams: executor, clock, log, unattended: traffic })
-  sessions.onEnded((ids) => {
+  const releaseSessions = (ids: readonly SessionId[]): void => {
     resumableCalls.sessionsEnded(ids)
     notificationQueues.sessionsEnded(ids)
     upstreams.sessionsEnded(ids)
-  })
+  }
+  sessions.onEnded(releaseSessions)
   cluster.watch(({ sessionsPinned }) => sessionsPinned.forEach((pin) => upstreams.pinned(pin)))
   const serve = new Serve({ here: resumableCalls, runs: (server) => upstreams.has(server), takes: acceptsCalls })
   return {
@@ -190,6 +193,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     suspended,
     resumableCalls,
     notificationQueues,
+    releaseSessions,
     serve: {
       call: (call, caller) => traffic.during(() => serve.call(call, caller)),
       resume: (ref, caller) => traffic.during(() => serve.resume(ref, caller)),

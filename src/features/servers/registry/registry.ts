@@ -15,6 +15,7 @@ import type { RegistryCredentials } from './credentials-port.ts'
 import { checkEntry, guardsOf, openEntry, type RegistrationContext } from './registration.ts'
 import type { Declaration, Registration, registryState, Variant } from './state/registry.ts'
 import { versionKey, type Registered } from './state/versions.ts'
+import { trustDomainOf } from './trust-domain.ts'
 
 /**
  * Every server that this node knows: from its own file and program, from other nodes' declarations, and from the API. A
@@ -257,7 +258,10 @@ export class Registry implements RegistrationContext {
   #open(registration: Registration): Runnable {
     const { name } = registration.policy
     const written = openEntry(name, registration, this)
-    return { server: this.#withSecrets(checkEntry(name, written, this).server, written) }
+    const server = this.#withSecrets(checkEntry(name, written, this).server, written)
+    if (!server.sandbox) return { server }
+    const grants = (server.credentials && this.credentials?.grantsOf(server, written)) ?? []
+    return { server: { ...server, trustDomain: trustDomainOf(written, grants) } }
   }
 
   #withSecrets(server: ConfiguredServer, written?: Readonly<Record<string, unknown>>): ConfiguredServer {

@@ -155,9 +155,9 @@ export class Executor {
           this.#blobs,
         )
       }
-      const { files, isPolled } = call
+      const { files, isPolled, context: caller } = call
       if (files === undefined) return await send(text)
-      return await this.workspaces.execute({ run, task, index, files, isPolled, cancelled, argumentsText: text }, send)
+      return await this.workspaces.execute({ run, task, index, caller, files, isPolled, cancelled, argumentsText: text }, send)
     } catch (error) {
       return { kind: 'unknown', error: failure('outcome-unknown', describeError(error)), ms: 0 }
     }

@@ -1,12 +1,13 @@
 /** The directories of attempts on this node. A running server may put a link in place of anything, so none is followed. */
 import { randomUUID } from 'node:crypto'
 import fs, { type BigIntStats } from 'node:fs'
-import { mkdir, open, readdir, rmdir, unlink, type FileHandle } from 'node:fs/promises'
+import { mkdir, open, readdir, type FileHandle } from 'node:fs/promises'
 import path from 'node:path'
 import { partBytes } from '../../../blobs/files.ts'
 import type { Parts } from '../../../blobs/keys.ts'
+import type { Caller } from '../../../model/caller.ts'
 import { stepsDirectory } from '../../../model/step-directory.ts'
-import { noFollowReadFlags, openDirectoryNoFollow, type OpenDirectory } from '../../../std/no-follow.ts'
+import { emptyNoFollow, noFollowReadFlags, openDirectoryNoFollow, removeNoFollow } from '../../../std/no-follow.ts'
 import { fileLimits, quotedName } from './core/names.ts'
 
 /** A file that cannot be stored. `code` becomes the step's error code. */
@@ -19,19 +20,24 @@ export class FileError extends Error {
   }
 }
 
+/** The account whose own sandbox serves the caller, or null if callers share the server's files. */
+type AccountOf = (server: string, caller: Caller | undefined) => string | null
+
 export class StepDirectories {
   readonly #dataDir: string
+  readonly #accountOf: AccountOf
   readonly #leftoversRemoved: Promise<void>
 
   /** Deletes what an earlier process left behind. */
-  constructor(dataDir: string) {
+  constructor(dataDir: string, accountOf: AccountOf = () => null) {
+    this.#accountOf = accountOf
     this.#dataDir = path.resolve(dataDir)
     this.#leftoversRemoved = this.#removeLeftovers()
   }
 
-  async create(server: string): Promise<StepDirectory> {
+  async create(server: string, caller?: Caller): Promise<StepDirectory> {
     await this.#leftoversRemoved
-    const directory = path.join(stepsDirectory(this.#dataDir, server), randomUUID())
+    const directory = path.join(stepsDirectory(this.#dataDir, server, this.#accountOf(server, caller)), randomUUID())
     await mkdir(directory, { recursive: true, mode: 0o700 })
     return new StepDirectory(directory)
   }
@@ -40,7 +46,7 @@ export class StepDirectories {
   async #removeLeftovers(): Promise<void> {
     const root = stepsDirectory(this.#dataDir, '')
     for (const server of await readdir(root).catch(() => []))
-      await empty(Buffer.from(root + server)).catch(() => undefined)
+      await emptyNoFollow(Buffer.from(root + server)).catch(() => undefined)
   }
 }
 
@@ -106,7 +112,7 @@ export class StepDirectory {
   }
 
   remove(): Promise<void> {
-    return removeEntry(Buffer.from(this.path))
+    return removeNoFollow(Buffer.from(this.path))
   }
 
   async #within<Result>(act: (directory: string) => Promise<Result>): Promise<Result> {
@@ -120,25 +126,3 @@ export class StepDirectory {
 }
 
 const stampOf = ({ size, mtimeNs }: BigIntStats): string => `${size}:${mtimeNs}`
-
-/** A recursive `rm` could be led out of the directory by a link that appears meanwhile. Names may not be UTF-8. */
-async function removeEntry(at: Buffer): Promise<void> {
-  const stats = fs.lstatSync(at, { throwIfNoEntry: false })
-  if (stats === undefined) return
-  if (!stats.isDirectory()) return unlink(at)
-  await empty(at)
-  await rmdir(at)
-}
-
-async function empty(at: Buffer): Promise<void> {
-  const directory: OpenDirectory = openDirectoryNoFollow(at)
-  try {
-    fs.fchmodSync(directory.descriptor, 0o700)
-    const failures: unknown[] = []
-    for (const name of await readdir(directory.path, { encoding: 'buffer' }))
-      await removeEntry(Buffer.concat([Buffer.from(`${directory.path}/`), name])).catch((error) => failures.push(error))
-    if (failures.length > 0) throw failures[0]
-  } finally {
-    fs.closeSync(directory.descriptor)
-  }
-}

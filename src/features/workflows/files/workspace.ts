@@ -1,6 +1,7 @@
 /** The files of one attempt on its executing node: a directory, a URL or both. The polls of a step share one workspace. */
 import { randomUUID } from 'node:crypto'
 import { groupOf, type Parts, type StoredBlob } from '../../../blobs/keys.ts'
+import type { Caller } from '../../../model/caller.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { pause } from '../../../std/pause.ts'
@@ -13,7 +14,7 @@ import { FileError, type StepDirectory } from './directory.ts'
 import { filePrefix } from './file-blobs.ts'
 import { invalidStepUrl, stepUrl, type FileAccess, type FileAnswer } from './step-url.ts'
 
-export type WorkspaceSetup = FileRequest & { readonly run: string; readonly task: string; readonly server: string }
+export type WorkspaceSetup = FileRequest & { readonly run: string; readonly task: string; readonly server: string; readonly caller: Caller }
 
 const replicationRetryMs = 1000
 
@@ -137,7 +138,7 @@ export class Workspace {
       this.#inputs.set(name, blob)
     }
     if (needsUrl) this.#url = await stepUrl(this.#options, this.id)
-    if (needsDirectory) this.#directory = await stepDirectories.create(this.#setup.server)
+    if (needsDirectory) this.#directory = await stepDirectories.create(this.#setup.server, this.#setup.caller)
     for (const [name, blob] of this.#inputs)
       await (this.#directory?.write(name, this.#whileOpen(blobs.stream(blob))) ?? blobs.fetch(blob))
   }

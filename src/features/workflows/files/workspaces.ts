@@ -1,4 +1,5 @@
 /** Surrounds the calls of this node's attempts with their files. */
+import type { Caller } from '../../../model/caller.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import type { Signal } from '../../../std/signal.ts'
@@ -13,6 +14,7 @@ export type FileAttempt = {
   readonly task: string
   /** A log index at which this was the task's current attempt. */
   readonly index: number
+  readonly caller: Caller
   readonly files: CallFiles
   readonly isPolled: boolean
   readonly argumentsText: string
@@ -33,12 +35,12 @@ export class Workspaces {
     attempt: FileAttempt,
     call: (argumentsText: string) => Promise<AttemptOutcome>,
   ): Promise<AttemptOutcome> {
-    const { run, task, files, isPolled, cancelled } = attempt
+    const { run, task, caller, files, isPolled, cancelled } = attempt
     const key = `${run}/${task}`
     const kept = isPolled ? this.#polled.get(key)?.workspace : undefined
     if (cancelled.aborted || (files.isCollecting && kept === undefined))
       return notSent({ code: 'not-here', message: `node ${this.#options.self.node} does not have the step's files` })
-    const workspace = kept ?? new Workspace(this.#options, { ...files, run, task })
+    const workspace = kept ?? new Workspace(this.#options, { ...files, run, task, caller })
     const close = (): void => this.#close(key, workspace)
     this.#open.set(workspace.id, workspace)
     if (isPolled) this.#polled.set(key, { workspace, index: attempt.index })

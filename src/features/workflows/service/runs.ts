@@ -1,5 +1,6 @@
 /** Starts runs, waits for them and shows them. */
 import { canonicalize } from 'json-canonicalize'
+import { callerKeys } from '../../../model/caller.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Principal, RequestContext } from '../../../model/principal.ts'
 import { refusingOverBudget } from '../../../model/over-budget.ts'
@@ -12,7 +13,7 @@ import { checkNesting } from '../core/nesting.ts'
 import type { WorkflowRuntime } from '../driver/runtime.ts'
 import { collectProgress } from '../driver/tool-progress.ts'
 import { limits } from '../limits.ts'
-import { isRunOf, runNotFound } from '../run-owner.ts'
+import { isRestrictedRun, isRunOf, runNotFound } from '../run-owner.ts'
 import type { ReportView, RunSummary, RunView, TaskView } from '../schemas.ts'
 import { isFinished, tasksOf, type Run, type RunSpec, type RunStatus } from '../state/records.ts'
 import { parseTaskKey } from '../state/task-key.ts'
@@ -169,7 +170,8 @@ export class RunService {
   /** For MCP tasks, which are not operations and so do not pass `checkOwnership`. */
   authorize(id: string, { principal }: RequestContext, permission: 'read' | 'operate'): void {
     const { spec } = this.find(id)
-    if (principal !== null && !isRunOf(spec, principal) && !this.#access(principal, permission)) throw runNotFound(id)
+    const needed = isRestrictedRun(spec) ? 'admin' : permission
+    if (principal !== null && !isRunOf(spec, principal) && !this.#access(principal, needed)) throw runNotFound(id)
   }
 
   /** Steps act as the principal that started the run, so nobody else may choose new steps for it, except an admin. */
@@ -266,8 +268,8 @@ export class RunService {
   }
 }
 
-const runKey = ({ principal }: RequestContext, workflow: string, key: string): string =>
-  hashOf(JSON.stringify([principal?.id, workflow, key]))
+const runKey = (context: RequestContext, workflow: string, key: string): string =>
+  hashOf(JSON.stringify([callerKeys.run(context), workflow, key]))
 
 /** While access control is on, a key is scoped to its principal before it arrives here. */
 function wasStartedWith(spec: RunSpec | undefined, key: string): boolean {

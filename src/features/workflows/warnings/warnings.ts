@@ -9,6 +9,7 @@ import type { CompiledWorkflow } from '../definition/compile.ts'
 import { lineOf } from '../definition/parse.ts'
 import { suggest, type Path, type Problem } from '../definition/problems.ts'
 import type { Definition, StepDefinition } from '../definition/schema.ts'
+import { usesOf, type Use } from '../definition/uses.ts'
 import { limits } from '../limits.ts'
 import { checkReferences, schemaOfExpression, type Sources } from './references.ts'
 import { checkShape, objectWith, type Schema, type ShapeContext } from './shape.ts'
@@ -26,7 +27,6 @@ export type Surroundings = {
 }
 
 type Written = Pick<ParsedDocument, 'lines' | 'spellings' | 'warnings'>
-type Use = { readonly path: Path; readonly call: StepDefinition }
 
 const warningsMax = 50
 /** A file in `step.dir`. The directory itself may be meant as scratch space. */
@@ -87,15 +87,6 @@ function isDataPlace(path: Path): boolean {
   if (section === 'inputs') return path.some((key) => key === 'default' || key === 'enum' || key === 'const')
   if (section !== 'steps' && section !== 'finally') return section === 'outputs' || section === 'schedule'
   return ['arguments', 'inputs', 'forEach', 'value'].includes(String(field === 'compensate' ? inner : field))
-}
-
-export function usesOf(definition: Definition): Use[] {
-  return (['steps', 'finally'] as const).flatMap((section) =>
-    Object.entries(definition[section] ?? {}).flatMap(([name, step]) => [
-      { path: [section, name], call: step },
-      ...(step.compensate === undefined ? [] : [{ path: [section, name, 'compensate'], call: step.compensate }]),
-    ]),
-  )
 }
 
 function* checkUse(

@@ -1,3 +1,4 @@
+import type { RequestContext } from '../../../model/principal.ts'
 import { ignoreRefusal } from '../../calls/ignore-refusal.ts'
 import { emptyScope } from '../../routing/catalog.ts'
 import type { CatalogScope } from '../../routing/catalog.ts'
@@ -89,7 +90,7 @@ export class LegacyRequests {
     }
     const target = findTarget(request, endpoint)
     if (target !== undefined) return this.#route(asked, at, target, isCaughtUp)
-    const fanOut = this.#fanOut(session, request, shown)
+    const fanOut = this.#fanOut(session, request, endpoint)
     if (fanOut !== undefined) return this.calls.gather(at, fanOut)
     return finish(errorMessage(id, rpcError(rpcCodes.methodNotFound, 'Method not found')))
   }
@@ -104,14 +105,14 @@ export class LegacyRequests {
   }
 
   #route(asked: RequestInSession, at: ClientRequest, target: Target, isCaughtUp: boolean): Promise<void> {
-    const { session, context, id, reply } = at
+    const { context, id, reply } = at
     const { request } = asked
     const { method, params } = request
     if (target.kind === 'call') return this.#call(at, request, target)
     if (target.kind === 'search') {
       const [first, ...others] = target.calls
       const wantsEvents = hasProgressToken(params)
-      const callOf = (each: TargetCall): ClientCall => this.#callOf(session, request, each, wantsEvents)
+      const callOf = (each: TargetCall): ClientCall => this.#callOf(at, request, each, wantsEvents)
       return this.calls.search(at, { calls: [callOf(first), ...others.map(callOf)], notFound: target.notFound })
     }
     if (target.kind === 'unknown' && !isCaughtUp) return this.#answerAfterCatchUp(asked, target.missing)
@@ -160,18 +161,18 @@ export class LegacyRequests {
   }
 
   #call(at: ClientRequest, request: Request, target: TargetCall): Promise<void> {
-    const call = this.#callOf(at.session, request, target, hasProgressToken(request.params))
+    const call = this.#callOf(at, request, target, hasProgressToken(request.params))
     return call.before === null ? this.calls.perform(at, call) : this.#performAfter(call.before, at, call)
   }
 
   #callOf(
-    session: LocalSession,
+    { session, context }: Pick<ClientRequest, 'session' | 'context'>,
     { method }: Request,
     { server, params, result }: TargetCall,
     wantsEvents: boolean,
   ): ClientCall & Setting {
     const { before, confirm } = settingOf(this.#options.sessions, session, { method, params }, server)
-    const first = (): ServerCall | null => this.#levelFirst(session, server)
+    const first = (): ServerCall | null => this.#levelFirst(session, server, context)
     return { server, method, params, result, wantsEvents, before, first, confirm }
   }
 
@@ -183,9 +184,9 @@ export class LegacyRequests {
   }
 
   /** On an endpoint with several servers, the `logging/setLevel` call that this server has not received yet. */
-  #levelFirst({ scope, levels }: LocalSession, server: ServerName): ServerCall | null {
+  #levelFirst({ scope, levels }: LocalSession, server: ServerName, context: RequestContext): ServerCall | null {
     const level = scope.server === null ? levels.call(server) : null
-    const own = level === null ? undefined : this.#options.catalog().servers.get(server)
+    const own = level === null ? undefined : this.#options.access.catalog(context).servers.get(server)
     if (level === null || own === undefined || !canLog(own)) return null
     return { server, method: 'logging/setLevel', params: level }
   }
@@ -194,14 +195,14 @@ export class LegacyRequests {
   #fanOut(
     session: LocalSession,
     request: Request,
-    lists: CatalogScope,
+    { catalog, lists }: TargetContext,
   ): ((callServer: CallServer) => Promise<JsonText>) | undefined {
     const { sessions } = this.#options
     const record = sessions.find(session.id)
     if (request.method === 'logging/setLevel' && canLog(lists) && record !== undefined)
-      return (callServer) => setLevelOfAll(this.#options, { session, record, request, lists, callServer })
+      return (callServer) => setLevelOfAll(this.#options, { session, record, request, catalog, lists, callServer })
     if (request.method !== 'tasks/list') return undefined
-    const servers = serversWithTasks(this.#options.catalog(), lists)
+    const servers = serversWithTasks(catalog, lists)
     return servers.length === 0 ? undefined : (callServer) => listTasks(request, servers, callServer)
   }
 }

@@ -1,4 +1,4 @@
-import type { CatalogScope } from '../../routing/catalog.ts'
+import type { Catalog, CatalogScope } from '../../routing/catalog.ts'
 import type { SessionRecord } from '../../../model/client-session.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { asJsonText, jsonScalarAt, toJsonText } from '../../../std/json-text.ts'
@@ -51,8 +51,8 @@ const noSetting: Setting = { before: null, confirm: null }
  * are called now. The others get the level from the record or before the session's next call. Failed calls are ignored.
  */
 export async function setLevelOfAll(
-  { sessions, catalog, nextCallId }: Pick<EraOptions, 'sessions' | 'catalog' | 'nextCallId'>,
-  { session, record, request, lists, callServer }: LevelForAll,
+  { sessions, nextCallId }: Pick<EraOptions, 'sessions' | 'nextCallId'>,
+  { session, record, request, catalog, lists, callServer }: LevelForAll,
 ): Promise<JsonText> {
   const { id, method, params } = request
   const level = jsonScalarAt(params, 'level')
@@ -63,7 +63,7 @@ export async function setLevelOfAll(
   // Retained for the whole session, so keep only the level and not the other params.
   session.levels.want(toJsonText({ level }))
   const servers = [...new Set([...record.pins.keys(), ...session.levels.called])].filter((server) => {
-    const own = catalog().servers.get(server)
+    const own = catalog.servers.get(server)
     return lists.servers.has(server) && own !== undefined && canLog(own)
   })
   await Promise.all(servers.map((server) => callServer({ server, method, params })))
@@ -74,6 +74,7 @@ export type LevelForAll = {
   readonly session: LocalSession
   readonly record: SessionRecord
   readonly request: Request
+  readonly catalog: Pick<Catalog, 'servers'>
   readonly lists: CatalogScope
   readonly callServer: CallServer
 }

@@ -25,7 +25,7 @@ import { resultToClient } from '../shared/translation.ts'
  * Combines the tasks of several servers into one list. Each server's pages are returned in turn, in order of server
  * name. A cursor holds the server and that server's cursor. A server that does not respond is skipped.
  */
-export function serversWithTasks({ servers }: Catalog, scope: CatalogScope): readonly ServerName[] {
+export function serversWithTasks({ servers }: Pick<Catalog, 'servers'>, scope: CatalogScope): readonly ServerName[] {
   return [...scope.servers].filter((name) => {
     const tasks = servers.get(name)?.capabilities['tasks']
     return isObject(tasks) && isObject(tasks['list'])

@@ -1,3 +1,4 @@
+import { callerKeys } from '../../../model/caller.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { normalizedJson } from '../../../std/json-normalize.ts'
@@ -52,9 +53,9 @@ type Holder = Pick<Exchange, 'request' | 'scope' | 'context'>
 
 function stateContext({ request: { method, name, params }, scope, context }: Holder): string {
   const args = normalizedJson(textAt(params, 'arguments') ?? '{}')
-  return JSON.stringify(['requestState', context.principal?.id, scope.path, method, name, args])
+  return JSON.stringify(['requestState', callerKeys.session(context), scope.path, method, name, args])
 }
 
 function taskContext({ context }: Holder): string {
-  return JSON.stringify(['taskId', context.principal?.id])
+  return JSON.stringify(['taskId', callerKeys.session(context)])
 }

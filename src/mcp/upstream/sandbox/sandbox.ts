@@ -18,6 +18,7 @@ import { denialIn } from './denials.ts'
 import { EgressProxy } from './egress-proxy.ts'
 import type { EgressPolicy } from './egress-rules.ts'
 import { fileViewOf } from './file-view.ts'
+import { homeOf } from './homes.ts'
 import { SandboxRefusal, type SandboxHost } from './host.ts'
 import { launcherNeeds, type LauncherNeeds } from './launchers.ts'
 import { MemoryLimit } from './memory-limit.ts'
@@ -92,11 +93,7 @@ export class Sandbox implements Confinement {
     const program = findOnPath(link.command, link.env['PATH'] ?? process.env['PATH'] ?? '', cwd)
     if (program === null) throw Object.assign(new Error('command not found'), { code: 'ENOENT' })
     const launcher = launcherNeeds(link, program, process.env, this.#settings.write)
-    const home = path.resolve(
-      this.#host.dataDir,
-      'sandboxes',
-      server.account ? `${server.name}@${server.account}` : server.name,
-    )
+    const home = homeOf(this.#host.dataDir, server)
     const mounts = this.#planMounts(home, launcher)
     const line = commandLine({
       bubblewrap,
@@ -137,7 +134,7 @@ export class Sandbox implements Confinement {
       bounds: link.sandboxBounds,
       searchPath: link.env['PATH'] ?? nodeSearchPath,
       nodeSearchPath,
-      ownDirectories: [home, stepsDirectory(dataDir, server.name), ...(volume === undefined ? [] : [volume])],
+      ownDirectories: [home, stepsDirectory(dataDir, server.name, server.account), ...(volume === undefined ? [] : [volume])],
       privatePaths: [dataDir, ...this.#host.privatePaths()],
       helpers: [process.execPath, ...launcher.commands.flatMap((name) => findOnPath(name, nodeSearchPath, '/') ?? [])],
       helperFiles: [...launcher.files, ...certificateVariables.flatMap((name) => process.env[name] || [])],

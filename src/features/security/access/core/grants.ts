@@ -148,3 +148,9 @@ function inItsGroup(held: Role): Role {
 
 export const noGrants = new Grants([])
 export const allGrants = new Grants([{ ...everything, operations: ['*'] }])
+
+/**
+ * A guard may call the tools that it names, and use the key-value store. It has no operation that takes the name of a tool or
+ * a workflow, so it reaches nothing that its definition does not show.
+ */
+export const guardGrants = new Grants([{ ...everything, resources: [], prompts: [], operations: ['read', 'kv.*'] }])

@@ -1,11 +1,11 @@
 import type { JwtConfig } from '../../../../config/sections/auth.ts'
-import { credentialKey } from '../../../../model/caller.ts'
-import { systemContext, type Principal } from '../../../../model/principal.ts'
+import { credentialKey, credentialKeyOf } from '../../../../model/caller.ts'
+import { isGuardCall, systemContext, type Principal } from '../../../../model/principal.ts'
 import type { ReadonlyTables } from '../../../../state/machine/module.ts'
 import { sha256Hex } from '../../../../std/hash.ts'
 import { sameValue } from '../../../../std/same-value.ts'
 import type { accessState, CreatedKey, Declaration, FileKey } from '../state.ts'
-import { allGrants, Grants, noGrants, resolveRoles, type Role } from './grants.ts'
+import { allGrants, Grants, guardGrants, noGrants, resolveRoles, type Role } from './grants.ts'
 
 /**
  * The access rules in force on one node at one moment. The keys of all nodes' files add up. For a role or the issuer, the
@@ -65,21 +65,23 @@ export class Policy {
   }
 
   /**
-   * A stored principal as it is now. It has only the roles that the keys of its name still hold, so a run or a schedule
-   * survives the rotation of its key, but not its revocation. A token's roles cannot be looked up again, and stay.
+   * A stored principal as it is now. It has the roles of its key. Once that has ended, it keeps those that other keys of its name
+   * hold, so a run or a schedule survives the rotation of its key, but not its revocation. A token's roles cannot be looked up again, and stay.
    */
   refresh(principal: Principal): Principal {
     const { id, roles, issuer } = principal
     if (id.startsWith('jwt:') && issuer === undefined && this.jwt) return { ...principal, issuer: this.jwt.issuer }
     if (!id.startsWith('key:')) return principal
-    const held = roles.filter((role) => this.#keyRoles.get(id)?.includes(role))
-    return held.length === roles.length ? principal : { ...principal, roles: held }
+    const own = this.activeKeys.get(credentialKeyOf({ principal }) ?? '')
+    const held = own?.roles ?? roles.filter((role) => this.#keyRoles.get(id)?.includes(role))
+    return sameValue(held, roles) ? principal : { ...principal, roles: held }
   }
 
   /** With authentication on, a missing principal has no rights. */
   grantsOf(principal: Principal | null | undefined): Grants {
-    if (!this.isEnabled || principal?.id === systemContext.principal?.id) return allGrants
+    if (!this.isEnabled) return allGrants
     if (principal === null || principal === undefined) return noGrants
+    if (principal.id === systemContext.principal?.id) return isGuardCall({ principal }) ? guardGrants : allGrants
     let grants = this.#grantsByPrincipal.get(principal)
     if (grants === undefined) this.#grantsByPrincipal.set(principal, (grants = this.#resolve(principal)))
     return grants

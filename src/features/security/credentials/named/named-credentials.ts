@@ -6,8 +6,8 @@ import type { ModuleHandle } from '../../../../state/module-handle.ts'
 import { firstBatch } from '../../../../state/reconcile-loop.ts'
 import type { Sealer } from '../../../../state/sealer.ts'
 import { jsonIdentity } from '../../../../std/json-identity.ts'
-import type { CredentialChange, RegistryCredentials } from '../../../servers/registry/credentials-port.ts'
-import { approvalKey, type namedCredentialsState, type NewApproval } from './state.ts'
+import type { RegistryCredentials } from '../../../servers/registry/credentials-port.ts'
+import { approvalKey, type namedCredentialsState } from './state.ts'
 
 /**
  * Decides which definitions receive a named credential. A definition in a node's file always does, because its author can
@@ -39,23 +39,21 @@ export class NamedCredentials implements RegistryCredentials {
     return resolved
   }
 
-  async authorize({ server, written }: CredentialChange, request: RequestContext): Promise<() => Promise<void>> {
+  grantsOf({ name: server, credentials }: ConfiguredServer, written: Entry): string[] {
+    const recipient = this.recipientOf(server, written)
+    return (['credential', 'personal'] as const).flatMap((kind) =>
+      (credentials?.[kind] ?? []).map((name) => {
+        const isAdmins = this.isApproved(approvalKey(server, kind, name), recipient, null)
+        const owner = kind === 'credential' ? this.state.tables.credentials.get(name)?.setBy : 'users'
+        return JSON.stringify([kind, name, isAdmins ? null : owner])
+      }),
+    )
+  }
+
+  /** Resolves when this node can compute recipients, and knows every approval. */
+  async prepare(): Promise<void> {
     await this.#ports.sealer.prepare()
     await this.state.barrier()
-    const recipient = this.recipientOf(server.name, written)
-    const by = this.approverOf(request)
-    const approvals = (server.credentials?.credential ?? []).flatMap((name): NewApproval[] => {
-      const key = approvalKey(server.name, 'credential', name)
-      const { setBy } = this.state.tables.credentials.get(name) ?? missing(name)
-      if (this.isApproved(key, recipient, setBy)) return []
-      if (by === null || by === setBy) return [{ key, recipient, by }]
-      throw new OperatingError(
-        'denied',
-        `server "${server.name}" would receive credential "${name}" under a new command, environment, URL or headers; only an admin or the principal that set the credential can make this change`,
-      )
-    })
-    this.resolve(server)
-    return async () => void (approvals.length > 0 && (await this.state.propose('approve', approvals)))
   }
 
   onChanged(listener: (names: ReadonlySet<string>) => void): void {
@@ -122,6 +120,11 @@ const recipientKeys = ['command', 'args', 'env', 'cwd', 'sandbox', 'volume', 'ur
 
 /** These decide in whose name a value is used. They count only if set, so other digests do not depend on them. */
 const callerKeys = ['forwardHeaders', 'identityHeaders']
+
+/** Whether the digest of a recipient covers this key of an entry. Stored approvals depend on the list. */
+export function isBoundKey(key: string): boolean {
+  return recipientKeys.includes(key) || callerKeys.includes(key)
+}
 
 const registrationGraceMs = 60_000
 

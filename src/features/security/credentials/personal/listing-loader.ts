@@ -41,20 +41,24 @@ export class ListingLoader {
     const { personal, runningInstances, mayUse } = this.#ports
     const account = this.servers.length === 0 ? null : personal.owners.accountOf(context.principal)
     if (account === null) return
-    const { offers, credentials, logins } = personal.state.tables
-    const attempts = this.servers.flatMap(({ name, credentials: use }) => {
+    const { offers } = personal.state.tables
+    const attempts = this.servers.flatMap((server) => {
+      const { name } = server
       const instances = runningInstances(name)
       if (instances.length === 0 || instances.includes(offers.get(`${account}/${name}`)?.instance ?? '')) return []
-      if (use?.hasTokenExchange && !hasSubjectToken(context)) return []
-      const needed = [
-        ...(use?.personal ?? []).map((each) => credentials.get(`${account}/${each}`)),
-        ...(use?.hasPersonalLogin ? [logins.get(`${account}/${name}`)] : []),
-      ]
-      if (needed.includes(undefined) || !mayUse(context, name)) return []
-      const versions = needed.map((each) => (typeof each === 'object' ? [each.version, each.recipients] : each))
+      const versions = this.#credentialVersions(server, account, context)
+      if (versions === null || !mayUse(context, name)) return []
       return [this.#attempt(JSON.stringify([account, instances, versions]), name, context)]
     })
     await Promise.all(attempts)
+  }
+
+  /** Whether the caller has connected to this personal server, but this node does not know what it lists. */
+  isUnlisted(server: ServerName, context: RequestContext): boolean {
+    const policy = this.servers.find(({ name }) => name === server)
+    const account = policy && this.#ports.personal.owners.accountOf(context.principal)
+    if (!policy || !account || this.#credentialVersions(policy, account, context) === null) return false
+    return this.lacks({ server, context, timeoutMs: null })
   }
 
   /** Whether the server is personal, and this node lacks the caller's listings or has them only from an earlier start. */
@@ -78,6 +82,18 @@ export class ListingLoader {
     const message = `policies need your tool list of server ${call.server}, which has not reached this node; the call did not run, so try again`
     const error = new OperatingError('server-unavailable', message, { retry: 'after', retryAfterMs: catchUpMs })
     return { kind: 'rejected', error }
+  }
+
+  /** Null if the caller lacks a credential that the server needs. */
+  #credentialVersions({ name, credentials: use }: ServerPolicy, account: string, context: RequestContext): unknown[] | null {
+    const { credentials, logins } = this.#ports.personal.state.tables
+    if (use?.hasTokenExchange && !hasSubjectToken(context)) return null
+    const needed = [
+      ...(use?.personal ?? []).map((each) => credentials.get(`${account}/${each}`)),
+      ...(use?.hasPersonalLogin ? [logins.get(`${account}/${name}`)] : []),
+    ]
+    if (needed.includes(undefined)) return null
+    return needed.map((each) => (typeof each === 'object' ? [each.version, each.recipients] : each))
   }
 
   #attempt(key: string, server: ServerName, context: RequestContext): Promise<unknown> {

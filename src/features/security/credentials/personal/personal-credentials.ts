@@ -1,11 +1,9 @@
 import { setCommand } from '../../../../model/credential-references.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
-import type { RequestContext } from '../../../../model/principal.ts'
 import type { ModuleHandle } from '../../../../state/module-handle.ts'
 import type { Sealer } from '../../../../state/sealer.ts'
-import type { CredentialChange } from '../../../servers/registry/credentials-port.ts'
 import type { NamedCredentials } from '../named/named-credentials.ts'
-import { approvalKey, type NewApproval } from '../named/state.ts'
+import { approvalKey } from '../named/state.ts'
 import type { Owners } from './owners.ts'
 import type { PersonalCredential, personalCredentialsState } from './state.ts'
 
@@ -50,39 +48,17 @@ export class PersonalCredentials {
     }
   }
 
-  /** An admin's change keeps the stored values working. Any other change that would cut them off is refused. */
-  authorize({ server, written, stored }: CredentialChange, request: RequestContext): () => Promise<void> {
-    const named = this.#named
-    const isAdmin = named.approverOf(request) === null
-    const to = named.recipientOf(server.name, written)
-    const from = stored && named.recipientOf(server.name, stored)
-    const approvals: NewApproval[] = []
-    let isTransfer = false
-    for (const name of from === to ? [] : (server.credentials?.personal ?? [])) {
-      const after = { name, server: server.name, recipient: to }
-      const before = JSON.stringify(stored ?? null).includes(`\${personal:${name}}`) && { ...after, recipient: from }
-      if (!isAdmin && before && this.#cutsOff(before, after))
-        throw new OperatingError(
-          'denied',
-          `server "${server.name}" would receive its users' credential "${name}" under a new command, environment, URL or headers; only an admin can make this change`,
-        )
-      // An admin who edits an operator's server does not thereby give it the values that were set for other servers.
-      if (isAdmin && before && !this.isOpenTo(before)) isTransfer = true
-      else if (isAdmin) approvals.push({ key: approvalKey(server.name, 'personal', name), recipient: to, by: null })
-    }
-    return async () => {
-      if (approvals.length > 0) await named.state.propose('approve', approvals)
-      if (isTransfer && from !== undefined) await this.state.propose('transfer', { from, to })
-    }
+  /** Whether the definition receives any stored value. */
+  reaches(use: Use): boolean {
+    return this.#valuesOf(use).some((each) => this.#mayReceive(use, each))
   }
 
-  #cutsOff(before: Use, after: Use): boolean {
-    return this.state.tables.credentials
-      .entries()
-      .some(
-        ([key, each]) =>
-          key.endsWith(`/${after.name}`) && this.#mayReceive(before, each) && !this.#mayReceive(after, each),
-      )
+  cutsOff(before: Use, after: Use): boolean {
+    return this.#valuesOf(after).some((each) => this.#mayReceive(before, each) && !this.#mayReceive(after, each))
+  }
+
+  #valuesOf({ name }: Use): PersonalCredential[] {
+    return this.state.tables.credentials.entries().flatMap(([key, each]) => (key.endsWith(`/${name}`) ? [each] : []))
   }
 
   #mayReceive(use: Use, { recipients }: PersonalCredential): boolean {

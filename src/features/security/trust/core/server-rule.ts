@@ -1,0 +1,80 @@
+/** The trust rule for a change of a registered server. It decides from facts that the caller of these functions has gathered. */
+import { sameValue } from '../../../../std/same-value.ts'
+
+export type Entry = Readonly<Record<string, unknown>>
+
+/** Something that a server's code can see, and that the principal who asks for a change could not use directly. */
+export type Secret = {
+  readonly kind: 'credential' | 'personal' | 'exchange' | 'forwarded' | 'login' | 'written' | 'checked' | 'volume'
+  readonly name: string
+}
+
+/** One definition, with the secrets that it sees and the principal could not use. */
+export type Exposure = { readonly entry: Entry; readonly secrets: readonly Secret[] }
+
+export type ServerFacts = {
+  readonly next: Exposure
+  /** Absent for a new server. */
+  readonly current: Exposure | undefined
+  /** Every version. `isRestorable`: credentials are bound to all of its code, or an admin wrote it. */
+  readonly history: readonly (Exposure & { readonly isRestorable: boolean })[]
+}
+
+/** The secret that forbids the change, or undefined. */
+export function forbiddingSecret({ next, current, history }: ServerFacts): Secret | undefined {
+  if (current !== undefined && hasSameCode(current.entry, next.entry)) return undefined
+  // Homes are kept apart by what their processes see, but all versions share one volume.
+  const onVolume = next.entry['volume'] ? history.filter(({ entry }) => entry['volume']).flatMap(secretsOf) : []
+  if (history.some(({ entry, isRestorable }) => isRestorable && hasSameCode(entry, next.entry))) {
+    // An earlier version gets back only what it was given then.
+    const isSeenAnyway = (secret: Secret): boolean => next.secrets.some((each) => sameValue(each, secret))
+    return next.secrets.find(({ kind }) => !restorable.has(kind)) ?? onVolume.find((each) => !isSeenAnyway(each))
+  }
+  // A value in the entry itself may be dropped or replaced, because only a stored credential is meant to outlast an update.
+  return next.secrets[0] ?? current?.secrets.find(({ kind }) => kind !== 'written') ?? onVolume[0]
+}
+
+/** The parts of an entry that decide what runs, or where a request goes. A key that is not known to be a setting counts. */
+export function codeOf(entry: Entry): Entry {
+  const path = (entry['healthCheck'] as { readonly path?: unknown } | null | undefined)?.path
+  const parts = Object.entries({ ...entry, 'healthCheck.path': path })
+  return Object.fromEntries(parts.filter(([key, value]) => !settings.has(key) && (value ?? false) !== false))
+}
+
+export function hasSameCode(a: Entry, b: Entry): boolean {
+  return sameValue(codeOf(a), codeOf(b))
+}
+
+/** The principals that first wrote each distinct code in a history, which is oldest first. */
+export function authorsOf<By>(history: readonly { readonly entry: Entry; readonly by: By }[]): By[] {
+  return history.flatMap(({ entry, by }, at) =>
+    history.slice(0, at).some((earlier) => hasSameCode(earlier.entry, entry)) ? [] : [by],
+  )
+}
+
+export function describeRefusal(server: string, { kind, name }: Secret): string {
+  const anew = 'under a new command, environment, URL, headers or health check path'
+  const reasons: Record<Secret['kind'], string> = {
+    credential: `has or would receive credential "${name}" ${anew}; only an admin or the principal that set the credential can make this change`,
+    personal: `has or would receive its users' credential "${name}" ${anew}; only an admin can make this change`,
+    exchange: `would receive tokens in its callers' names; only an admin can set up token exchange, or change its URL, headers or oauth`,
+    forwarded: `has or would receive its callers' header "${name}", which may hold a credential; only an admin can make this change`,
+    login: `would send the token of a stored login to a new health check path; log out first, or ask an admin`,
+    written: `holds a secret in ${name} that new code could read; repeat the value in this update, remove it, or ask an admin`,
+    checked: `sees the calls that policy "${name}" checks; only an admin can add it or change what it runs`,
+    volume: `would take over the stored volume of an earlier server of that name; ask an admin to make this change or to delete the volume, or choose another name`,
+  }
+  return `server "${server}" ${reasons[kind]}`
+}
+
+const secretsOf = ({ secrets }: Exposure): readonly Secret[] => secrets
+
+/** These are bound to a definition, so an earlier one cannot get more than it had. */
+const restorable: ReadonlySet<Secret['kind']> = new Set(['credential', 'personal', 'written'])
+
+const settings: ReadonlySet<string> = new Set([
+  ...['type', 'protocol', 'disabled', 'priority', 'isolation', 'isolatedMax', 'affinity', 'placement', 'rollout'],
+  ...['timeoutMs', 'timeoutMaxMs', 'startTimeoutMs', 'concurrencyMax', 'queueMax', 'messageBytesMax', 'rateLimit'],
+  ...['pinning', 'allow', 'deny', 'groups', 'whenUnavailable', 'domains', 'capabilities', 'metadata', 'tools'],
+  ...['loadBalancing', 'healthCheck', 'circuitBreaker', 'retry'],
+])

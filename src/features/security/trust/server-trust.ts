@@ -1,0 +1,166 @@
+/** Gathers what the versions of a registered server can see, and applies the trust rule to a change. */
+import { nameOf } from '../../../model/caller.ts'
+import type { CredentialKind } from '../../../model/credential-references.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { systemContext, type RequestContext } from '../../../model/principal.ts'
+import { isSecretName } from '../../../model/secrets.ts'
+import { isObject } from '../../../std/is-object.ts'
+import type { ChangeAuthority, ServerChange } from '../../servers/registry/credentials-port.ts'
+import { alreadyExists } from '../../servers/registry/changes.ts'
+import { openEntry } from '../../servers/registry/registration.ts'
+import type { Registry } from '../../servers/registry/registry.ts'
+import { historyOf } from '../../servers/registry/state/versions.ts'
+import { writtenSecrets } from '../../servers/registry/trust-domain.ts'
+import type { Authorizer } from '../access/authorizer.ts'
+import { isBoundKey, type NamedCredentials } from '../credentials/named/named-credentials.ts'
+import type { PersonalCredentials } from '../credentials/personal/personal-credentials.ts'
+import { checkExchange } from '../identity/registration.ts'
+import { authorsOf, codeOf, describeRefusal, forbiddingSecret, hasSameCode } from './core/server-rule.ts'
+import type { Entry, Exposure, Secret } from './core/server-rule.ts'
+import { grantCredentials } from './credential-grants.ts'
+import type { GuardReach } from './guard-reach.ts'
+
+export type ServerTrustPorts = {
+  readonly access: Pick<Authorizer, 'allows' | 'policies'>
+  readonly registry: Registry
+  readonly named: NamedCredentials
+  readonly personal: PersonalCredentials
+  readonly guards: Pick<GuardReach, 'ofServer'>
+  /** Whether the cluster or any user has logged in to the server. */
+  readonly hasLogin: (server: string) => boolean
+  readonly hasStoredVolume: (server: string) => boolean
+}
+
+/** One version, as far as the rule concerns it. */
+type Definition = { readonly entry: Entry; readonly credentials: ServerChange['server']['credentials'] }
+type PastDefinition = Definition & { readonly by: string | null; readonly version: number }
+
+export class ServerTrust implements ChangeAuthority {
+  readonly #ports: ServerTrustPorts
+
+  constructor(ports: ServerTrustPorts) {
+    this.#ports = ports
+  }
+
+  async authorize(change: ServerChange, request: RequestContext): Promise<() => Promise<void>> {
+    const { access, named } = this.#ports
+    const { server, written, stored } = change
+    const isAdmin = access.allows(request, 'admin')
+    if (isAdmin && server.credentials === undefined) return () => Promise.resolve()
+    await named.prepare()
+    await checkExchange(server, access.policies.current.jwt?.issuer)
+    const history = stored === undefined ? [] : this.#historyOf(server.name)
+    const secret = isAdmin ? undefined : this.#forbiddingSecret(change, history, nameOf(request))
+    if (secret?.kind === 'volume' && stored === undefined && this.#ports.registry.entries.has(server.name))
+      throw alreadyExists(server.name)
+    if (secret !== undefined) throw new OperatingError('denied', describeRefusal(server.name, secret))
+    const isOwnOrAdmins = (by: string | null): boolean => by === nameOf(request) || this.#isAdmin(by)
+    const earlier = history.find(({ entry }) => hasSameCode(entry, written))
+    return grantCredentials(this.#ports, change, {
+      by: named.approverOf(request),
+      isOthersCode: earlier !== undefined && earlier.by !== nameOf(request),
+      isAdminsServer: authorsOf(history).every(isOwnOrAdmins),
+    })
+  }
+
+  /** Throws unless the caller may read or replace the volume of the server, which its code reads and writes. */
+  authorizeVolume(server: string, request: RequestContext): void {
+    const { access, registry, guards } = this.#ports
+    if (access.allows(request, 'admin')) return
+    const history = this.#historyOf(server)
+    const caller = nameOf(request)
+    const isRegistered = registry.entries.get(server)?.source === 'api'
+    const seesSecrets = history.some((each) => this.#secretsOf(server, each, { caller, history }).length > 0)
+    if (isRegistered && !seesSecrets && guards.ofServer(server) === undefined) return
+    throw new OperatingError('denied', `the volume of server "${server}" may hold secrets; only an admin can use it`)
+  }
+
+  /** Whether only admins have written what the server runs. */
+  isAdminsServer(server: string): boolean {
+    return authorsOf(this.#historyOf(server)).every((by) => this.#isAdmin(by))
+  }
+
+  #forbiddingSecret(change: ServerChange, history: readonly PastDefinition[], caller: string | null): Secret | undefined {
+    const { registry, guards, hasLogin, hasStoredVolume } = this.#ports
+    const { server, written, stored, patch } = change
+    const { name } = server
+    const reader = { caller, history, patch }
+    const exposure = (each: Definition): Exposure => ({ entry: each.entry, secrets: this.#secretsOf(name, each, reader) })
+    const own = this.#secretsOf(name, { entry: written, credentials: server.credentials }, reader)
+    // Personal values are bound to a definition, so a new one gets none unless it differs only in what the binding omits.
+    const secrets = own.filter(({ kind }) => kind !== 'personal' || !isBound(written) || stored !== undefined)
+    const policy = guards.ofServer(name)
+    if (policy !== undefined) secrets.push({ kind: 'checked', name: policy })
+    const [path, storedPath] = [written, stored ?? {}].map((entry) => codeOf(entry)['healthCheck.path'])
+    if (path !== undefined && path !== storedPath && hasLogin(name)) secrets.push({ kind: 'login', name })
+    if (server.volume && hasStoredVolume(name) && !history.some(({ entry }) => entry['volume']))
+      secrets.push({ kind: 'volume', name })
+    const credentials = registry.state.tables.registered.get(name)?.policy.credentials
+    return forbiddingSecret({
+      next: { entry: written, secrets },
+      current: stored && exposure({ entry: stored, credentials }),
+      history: history.map((each) => ({ ...exposure(each), isRestorable: isBound(each.entry) || this.#isAdmin(each.by) })),
+    })
+  }
+
+  /** What the definition can see and the caller could not use directly. */
+  #secretsOf(server: string, { entry, credentials }: Definition, reader: Reader): Secret[] {
+    const { named, personal } = this.#ports
+    const { caller, history, patch } = reader
+    const of = (kind: Secret['kind'], names: readonly string[]): Secret[] => names.map((name) => ({ kind, name }))
+    const namesOf = (kind: CredentialKind): readonly string[] => credentials?.[kind] ?? []
+    const isOthers = (name: string): boolean => {
+      const credential = named.state.tables.credentials.get(name)
+      return credential !== undefined && credential.setBy !== caller
+    }
+    const getsValues = (name: string): boolean => {
+      const use = { name, server, recipient: named.recipientOf(server, entry) }
+      return personal.reaches(use) || (!isBound(entry) && personal.isOpenTo(use))
+    }
+    const isKnown = (value: string): boolean => {
+      if (JSON.stringify(patch ?? null).includes(JSON.stringify(value).slice(1, -1))) return true
+      const first = history.find((each) => writtenSecrets(each.entry).some((secret) => secret.value === value))
+      // Who first wrote a value is certain only while the history is complete.
+      return first === undefined || (history[0]?.version === 1 && first.by === caller)
+    }
+    const forwarded = entry['forwardHeaders'] ?? []
+    const headers = (isObject(forwarded) ? Object.entries(forwarded) : [forwarded]).flat() as string[]
+    return [
+      ...of('credential', namesOf('credential').filter(isOthers)),
+      ...of('personal', namesOf('personal').filter(getsValues)),
+      ...of('exchange', credentials?.hasTokenExchange ? [server] : []),
+      ...of('forwarded', headers.filter(isSecretName)),
+      ...of('written', writtenSecrets(entry).flatMap(({ place, value }) => (isKnown(value) ? [] : [place]))),
+    ]
+  }
+
+  #historyOf(server: string): PastDefinition[] {
+    const { registry } = this.#ports
+    return historyOf(registry.state.tables, server).flatMap(({ registration, by, version }) => {
+      try {
+        return [{ entry: openEntry(server, registration, registry), credentials: registration.policy.credentials, by, version }]
+      } catch (error) {
+        // After a restore that discarded the secrets, such a version can never run again.
+        if (error instanceof OperatingError) return []
+        throw error
+      }
+    })
+  }
+
+  /** Null stands for a change without authentication. A token's roles are not known after its request. */
+  #isAdmin(name: string | null): boolean {
+    if (name === null || name === nameOf(systemContext)) return true
+    const { access } = this.#ports
+    const keys = [...access.policies.current.activeKeys.values()]
+    return keys.some((principal) => principal.id === name && access.allows({ principal }, 'admin'))
+  }
+}
+
+const isBound = (entry: Entry): boolean => Object.keys(codeOf(entry)).every(isBoundKey)
+
+type Reader = {
+  readonly caller: string | null
+  readonly history: readonly PastDefinition[]
+  /** The caller knows what it has just sent. */
+  readonly patch?: Entry | undefined
+}

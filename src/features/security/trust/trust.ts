@@ -1,0 +1,85 @@
+/**
+ * The trust rule: whatever can see a credential, or acts with a principal's rights, may be changed only by a principal who could
+ * have used that credential or those rights directly. Roles say who may change servers and workflows at all; this rule keeps such
+ * a right from growing into another's.
+ *
+ * For a server, it covers everything that decides what runs or where a request goes, both before and after the change, and what
+ * versions leave to each other in a volume (core/server-rule.ts). Sandbox homes need no check, because only definitions that see the
+ * same secrets share one (registry/trust-domain.ts). Bringing back an old version grants nothing new (credential-grants.ts).
+ *
+ * For a workflow, it covers those that run without their principal choosing them: a policy's guard, and whatever a guard, a
+ * schedule or an unfinished run starts by name. Policies live in nodes' files, so only an admin stands for them.
+ */
+import type { Call } from '../../../mcp/calls/call.ts'
+import { callerKeys, nameOf } from '../../../model/caller.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { RequestContext } from '../../../model/principal.ts'
+import type { Invocation } from '../../../operations/registry.ts'
+import type { RegistryEntry } from '../../servers/registry/registry.ts'
+import type { Authorizer } from '../access/authorizer.ts'
+import { reachOf, type Uses } from './core/reach.ts'
+import { GuardReach, type GuardReachPorts } from './guard-reach.ts'
+import { ServerTrust, type ServerTrustPorts } from './server-trust.ts'
+
+export type TrustPorts = Omit<ServerTrustPorts, 'guards' | 'access'> &
+  GuardReachPorts & {
+    readonly access: Authorizer
+    /** Schedules and unfinished runs. */
+    readonly standingWork: () => Iterable<StandingWork>
+    readonly barrier: (timeoutMs: number) => Promise<void>
+  }
+
+/** Work that will start further workflows with the rights of `context`. */
+export type StandingWork = { readonly subject: string; readonly context: RequestContext; readonly uses: Uses | undefined }
+
+export class Trust {
+  readonly servers: ServerTrust
+  readonly #ports: TrustPorts
+  readonly #guards: GuardReach
+  readonly #isAdmins = new WeakMap<RegistryEntry, boolean>()
+
+  constructor(ports: TrustPorts) {
+    this.#ports = ports
+    this.#guards = new GuardReach(ports)
+    this.servers = new ServerTrust({ ...ports, guards: this.#guards })
+  }
+
+  /** Throws unless the caller may change the named workflow, or use the named volume. */
+  async authorize(kind: 'workflow' | 'volume', { input, context }: Invocation): Promise<void> {
+    const name = String(input?.['name'])
+    await this.#ports.barrier(context.timeoutMs)
+    if (kind === 'volume') this.servers.authorizeVolume(name, context.request)
+    else this.#authorizeWorkflow(name, context.request)
+  }
+
+  /** An operator's server can take over a tool name that has no server in it. A guard's call must not follow it there. */
+  refuseGuardCall({ server }: Call): OperatingError | null {
+    const entry = this.#ports.registry.entries.get(server)
+    if (entry?.source !== 'api' || this.#guards.naming(server) !== undefined) return null
+    if (!this.#isAdmins.has(entry)) this.#isAdmins.set(entry, this.servers.isAdminsServer(server))
+    if (this.#isAdmins.get(entry) === true) return null
+    const message = `a guard does not call server ${server}, which an operator may have written, unless the tool is named as ${server}__TOOL`
+    return new OperatingError('denied', message)
+  }
+
+  #authorizeWorkflow(name: string, request: RequestContext): void {
+    const { access, standingWork, usesOf } = this.#ports
+    const policy = this.#guards.ofWorkflow(name)
+    if (policy !== undefined)
+      throw new OperatingError(
+        'denied',
+        `workflow "${name}" sees the calls that policy "${policy}" checks; only an admin can change it`,
+      )
+    const own = access.grantsOf(request)
+    const isHarmless = new Set<Uses>()
+    for (const { subject, context, uses } of standingWork()) {
+      if (uses === undefined || isHarmless.has(uses) || callerKeys.run(context) === callerKeys.run(request)) continue
+      if (!reachOf(uses, usesOf).workflows.has(name)) isHarmless.add(uses)
+      else if (!access.covers(own, access.grantsOf(context)))
+        throw new OperatingError(
+          'denied',
+          `${subject} starts workflow "${name}" as ${nameOf(context)}, whose rights exceed yours; only that principal or an admin can change it meanwhile`,
+        )
+    }
+  }
+}

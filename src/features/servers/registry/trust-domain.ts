@@ -1,0 +1,32 @@
+/** Which registered definitions may share a sandbox home: those that can see the same secrets. */
+import { secretsInCommand } from '../../../mcp/upstream/mask.ts'
+import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import { sha256Hex } from '../../../std/hash.ts'
+import { isObject } from '../../../std/is-object.ts'
+
+type Entry = Readonly<Record<string, unknown>>
+type Version = Pick<ConfiguredServer, 'sandbox' | 'credentials'> & { readonly written: Entry }
+
+/** `grants` identifies the stored credentials that the definition receives, and on whose word. Their values may change. */
+export function trustDomainOf(written: Entry, grants: readonly string[]): string {
+  const values = new Set(writtenSecrets(written).map(({ value }) => value))
+  return grants.length + values.size === 0 ? 'open' : sha256Hex(JSON.stringify([grants, [...values].sort()]))
+}
+
+/** Tells whoever changes a sandboxed server that its files will not follow. */
+export function homeWarnings(before: Version, after: Version): string[] {
+  const domainOf = ({ written, credentials }: Version): string =>
+    trustDomainOf(written, [...(credentials?.credential ?? []), ...(credentials?.personal ?? [])])
+  if (!before.sandbox || !after.sandbox || domainOf(before) === domainOf(after)) return []
+  return ['this version sees other secrets than the one that it replaces, so it does not share that sandbox home']
+}
+
+/** The secrets that a command's entry spells out. A reference to a variable or a stored credential is none. */
+export function writtenSecrets({ args, env }: Entry): { readonly place: string; readonly value: string }[] {
+  const variables = Object.entries(isObject(env) ? env : {}).map(([name, value]) => [name, String(value)] as const)
+  return secretsInCommand(Array.isArray(args) ? args.map(String) : [], variables).filter(
+    ({ value }) => value.length >= secretLengthMin && !value.includes('${'),
+  )
+}
+
+const secretLengthMin = 8
