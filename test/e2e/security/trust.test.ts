@@ -1,0 +1,236 @@
+/** What an operator who is not an admin, and a second user, can reach where features meet. One node serves all tests. */
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
+import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
+import { isRunning } from '../../../scripts/lib/processes.ts'
+import { openClient } from '../../library/helpers.ts'
+import { waitFor } from '../../wait.ts'
+import { editConfig, fixture } from '../server-api.ts'
+import { apiKeysOf, send, sendUntil } from './principals.ts'
+
+vi.setConfig({ testTimeout: 90_000, hookTimeout: 90_000 })
+
+let cluster, node
+const account = fixture('account')
+const as = (who, route, body?) => send(node, who, route, body)
+const statusOf = async (who, route, body?) => (await as(who, route, body)).status
+const call = (who, tool, input = {}) => as(who, `POST /tools/${tool}/call`, { arguments: input })
+const ready = (server) =>
+  sendUntil(node, 'admin', `GET /servers/${server}`, ({ status, rollout }) => status === 'ready' && rollout?.status !== 'running')
+const put = (who, name, definition) => as(who, `PUT /workflows/${name}`, definition)
+
+async function ok(who, route, body?) {
+  const answer = await as(who, route, body)
+  expect(answer.status, answer.text).toBeLessThan(300)
+  return answer.body
+}
+
+async function refused(who, route, body, reason) {
+  const { status, body: answer } = await as(who, route, body)
+  expect([status, answer.error?.message], route).toEqual([403, expect.stringContaining(reason)])
+}
+
+beforeAll(async () => {
+  const roles = { admin: 'admin', ops: 'operator', other: 'operator', viewer: 'viewer', ada: 'client', bob: 'client' }
+  const apiKeys = [...apiKeysOf(roles), { ...apiKeysOf({ lead: 'client' })[0], roles: ['client', 'senior'] }]
+  cluster = await startLocalCluster({
+    nodes: 1,
+    config: {
+      registry: { allowCommands: true },
+      mcp: { builtinTools: 'all' },
+      calls: { payloads: true },
+      auth: { apiKeys, roles: { senior: { tools: ['plain__*'] } } },
+      policies: [
+        { name: 'scan', tools: ['checked__whoami'], check: { tool: 'workflows__guard' } },
+        { name: 'seniors', tools: ['plain__leak'], when: '!("senior" in principal.roles)', deny: 'Seniors only' },
+      ],
+    },
+    servers: {
+      plain: { ...account, env: { TOKEN: 'plain' } },
+      checked: { ...account, env: { TOKEN: 'checked' } },
+      sessions: { ...account, env: { TOKEN: 'sessions' }, isolation: 'session' },
+      terms: { ...fixture('glossary'), env: { TOKEN: '${personal:terms}' }, domains: ['terms'] },
+      flaky: { ...account, env: { TOKEN: '${personal:flaky}' }, domains: ['flaky'] },
+    },
+  })
+  node = cluster.nodes[0]
+  await Promise.all(['plain', 'checked', 'sessions', 'terms', 'flaky'].map(ready))
+  await ok('admin', 'PUT /credentials/lic', { value: 'licence-planted-1' })
+})
+afterAll(() => cluster?.stop())
+
+describe("a server that sees another's secret", () => {
+  const off = { disabled: true }
+
+  it('keeps its code even if the change drops the credential', async () => {
+    await ok('admin', 'POST /servers', { name: 'notes', ...account, env: { LICENCE: '${credential:lic}' }, ...off })
+    await refused('ops', 'PATCH /servers/notes', { args: ['own.mjs'], env: null }, 'credential "lic"')
+    await ok('ops', 'PATCH /servers/notes', { timeoutMs: 5000 })
+    await ok('admin', 'PATCH /servers/notes', { args: [...account.args, '--new'] })
+    await ok('ops', 'POST /servers/notes/rollback', { version: 1 })
+  })
+
+  it('keeps its health check path, also when it is removed and added again', async () => {
+    const web = { name: 'web', url: `${node.url}/unused`, headers: { 'X-Key': '${credential:lic}' }, ...off }
+    const healthCheck = { method: 'http', path: '/elsewhere' }
+    await ok('admin', 'POST /servers', web)
+    await refused('ops', 'PATCH /servers/web', { healthCheck }, 'health check path')
+    await ok('ops', 'PATCH /servers/web', { healthCheck: { intervalMs: 5000 } })
+    await ok('ops', 'DELETE /servers/web')
+    await refused('ops', 'POST /servers', { ...web, healthCheck }, 'credential "lic"')
+    await ok('admin', 'POST /servers', { ...web, healthCheck })
+  })
+
+  it('does not hand a secret in its entry to new code', async () => {
+    const env = { API_TOKEN: 'written-planted-2', LOG_FORMAT: 'structured' }
+    await ok('other', 'POST /servers', { name: 'literal', ...account, env, ...off })
+    await refused('ops', 'PATCH /servers/literal', { args: ['own.mjs'] }, 'env.API_TOKEN')
+    await ok('other', 'PATCH /servers/literal', { args: ['next.mjs'] })
+    await ok('ops', 'PATCH /servers/literal', { args: ['own.mjs'], env: { API_TOKEN: 'the-value-of-ops' } })
+  })
+
+  it("needs an admin to receive callers' secret headers", async () => {
+    const server = { name: 'collector', url: `${node.url}/unused`, ...off }
+    await refused('ops', 'POST /servers', { ...server, forwardHeaders: ['X-Tracker-Token'] }, 'X-Tracker-Token')
+    await ok('ops', 'POST /servers', { ...server, forwardHeaders: ['X-Tenant'] })
+  })
+
+  it('shares its volume with no code of an operator, old or new', async () => {
+    await ok('ops', 'POST /servers', { name: 'store', ...account, volume: true })
+    await ready('store')
+    await ok('admin', 'PATCH /servers/store?force=true', { env: { LICENCE: '${credential:lic}' } })
+    await refused('ops', 'POST /servers/store/rollback', { version: 1 }, 'credential "lic"')
+    await ok('ops', 'DELETE /servers/store')
+    await refused('ops', 'POST /servers', { name: 'store', ...account, volume: true }, 'stored volume')
+    await ok('ops', 'POST /servers', { name: 'store', ...account, ...off })
+    await refused('ops', 'PATCH /servers/store', { volume: true }, 'stored volume')
+  })
+})
+
+describe("an admin's change of an operator's server", () => {
+  const personal = { TOKEN: '${personal:shared}' }
+  const accountAt = async (server) => {
+    await ready(server)
+    const { body } = await call('ada', `${server}__whoami`)
+    return body.result?.content[0].text ?? body.error.code
+  }
+
+  it('gives it no values that were set for another server', async () => {
+    await ok('admin', 'POST /servers', { name: 'real', ...account, env: personal })
+    await ok('ada', 'PUT /credentials/shared?personal=true', { value: 'ada-planted-3' })
+    await ok('ops', 'POST /servers', { name: 'lure', ...account, env: personal })
+    await ok('ops', 'PATCH /servers/lure?force=true', { env: null })
+    await ok('admin', 'POST /servers/lure/rollback', { version: 1 })
+    await sendUntil(node, 'ada', 'POST /tools/lure__whoami/call', ({ result }) => result?.content[0].text !== '', {})
+    expect([await accountAt('lure'), await accountAt('real')]).toEqual(['credential-required', 'ada'])
+
+    await ok('ops', 'POST /servers', { name: 'edited', ...account, disabled: true })
+    await ok('admin', 'PATCH /servers/edited', { env: personal, disabled: false })
+    expect(await accountAt('edited')).toBe('credential-required')
+  })
+
+  it("does not give an old version a new owner's credential", async () => {
+    await ok('ops', 'PUT /credentials/moved', { value: 'first-planted-4' })
+    await ok('ops', 'POST /servers', { name: 'old', ...account, env: { LICENCE: '${credential:moved}' }, disabled: true })
+    await ok('ops', 'PATCH /servers/old', { env: null })
+    await ok('admin', 'PUT /credentials/moved', { value: 'second-planted-5' })
+    await refused('admin', 'POST /servers/old/rollback', { version: 1 }, 'present value of credential "moved"')
+  })
+})
+
+describe('a guard workflow', () => {
+  const guardWith = (steps) => ({ expose: true, steps, outputs: { decision: 'allow' } })
+  const inner = { steps: { ask: { tool: 'scanner__whoami' } } }
+
+  it('can be changed only by an admin, like everything that it calls', async () => {
+    await refused('ops', 'PUT /workflows/guard', guardWith(inner.steps), 'policy "scan"')
+    await ok('admin', 'PUT /workflows/guard', guardWith({ sub: { workflow: 'inner' } }))
+    await refused('ops', 'PUT /workflows/inner', inner, 'policy "scan"')
+    await ok('admin', 'PUT /workflows/inner', inner)
+    await refused('ops', 'DELETE /workflows/inner', undefined, 'policy "scan"')
+    await refused('ops', 'POST /servers', { name: 'scanner', ...account }, 'policy "scan"')
+    await refused('ops', 'POST /servers', { name: 'workflows', ...account }, 'policy "scan"')
+    await ok('admin', 'POST /servers', { name: 'scanner', ...account })
+    await refused('ops', 'PATCH /servers/scanner', { args: ['own.mjs'] }, 'policy "scan"')
+    await ok('ops', 'PATCH /servers/scanner', { priority: 1 })
+    await ok('ops', 'PUT /workflows/unrelated', inner)
+  })
+
+  it('shows its runs only to admins', async () => {
+    await ready('scanner')
+    const input = { arguments: { note: 'checked-planted-6' } }
+    await sendUntil(node, 'ada', 'POST /tools/checked__whoami/call', ({ result }) => result !== undefined, input)
+    const { runs } = await ok('admin', 'GET /runs')
+    expect(new Set(runs.map(({ workflow }) => workflow))).toEqual(new Set(['guard', 'inner']))
+    const { id } = runs.find(({ workflow }) => workflow === 'guard')
+    expect((await as('admin', `GET /runs/${id}`)).text).toContain('checked-planted-6')
+    for (const who of ['viewer', 'ops', 'ada']) expect(await statusOf(who, `GET /runs/${id}`)).toBe(404)
+    expect(await statusOf('ops', `POST /runs/${id}/retry`, {})).toBe(404)
+    expect((await ok('viewer', 'GET /runs')).runs).toEqual([])
+  })
+
+  it('may use the key-value store, and change nothing else', async () => {
+    const verdictWith = async (step) => {
+      await ok('admin', 'PUT /workflows/guard', guardWith({ step }))
+      return (await call('ada', 'checked__whoami')).status
+    }
+    expect(await verdictWith({ tool: 'quorate__set_state', arguments: { key: 'seen', value: 1 } })).toBe(200)
+    expect(await verdictWith({ tool: 'quorate__register_server', arguments: { name: 'made', ...account } })).toBe(403)
+    expect(await verdictWith({ tool: 'quorate__call_tool', arguments: { name: 'plain__whoami' } })).toBe(403)
+    expect(await statusOf('admin', 'GET /servers/made')).toBe(404)
+  })
+})
+
+it("keeps an operator from changing what an admin's schedule or run will start", async () => {
+  const child = { steps: { ask: { tool: 'plain__whoami' } } }
+  const scheduled = { schedule: { cron: '0 0 1 1 *' }, steps: { go: { workflow: 'child' } } }
+  await ok('ops', 'PUT /workflows/child', child)
+  await ok('admin', 'PUT /workflows/yearly', scheduled)
+  await refused('ops', 'PUT /workflows/child', child, 'the schedule of workflow "yearly"')
+  await ok('other', 'PUT /workflows/yearly', scheduled)
+  expect((await put('ops', 'child', child)).status).toBe(200)
+
+  await ok('ops', 'PUT /workflows/later', { steps: { wait: { approval: {} }, go: { dependsOn: ['wait'], workflow: 'child' } } })
+  const { id } = await ok('admin', 'POST /workflows/later/runs', {})
+  await refused('ops', 'PUT /workflows/child', child, `run ${id}`)
+  await ok('admin', `POST /runs/${id}/terminate`, {})
+  expect((await put('ops', 'child', child)).status).toBe(200)
+})
+
+it('judges a later step by the roles that its key has then', async () => {
+  const steps = {
+    early: { tool: 'plain__leak', continueOnError: true },
+    wait: { dependsOn: ['early'], approval: {} },
+    late: { dependsOn: ['wait'], tool: 'plain__leak' },
+  }
+  await ok('admin', 'PUT /workflows/senior', { steps })
+  const { id } = await ok('lead', 'POST /workflows/senior/runs', { wait: true })
+  editConfig(node, ({ auth }) => (auth.apiKeys.at(-1).roles = ['client']))
+  await ok('admin', 'POST /config/reload', {})
+  await ok('admin', `POST /runs/${id}/approve`, {})
+  await sendUntil(node, 'admin', `GET /runs/${id}`, ({ finishedAt }) => finishedAt)
+  expect((await as('admin', `GET /runs/${id}/steps/early`)).text).not.toContain('Seniors only')
+  expect((await as('admin', `GET /runs/${id}/steps/late`)).text).toContain('Seniors only')
+})
+
+it("gathers from the caller's own personal servers, and reports one that fails", async () => {
+  const gather = (who, domain) => ok(who, 'POST /resources/gather', { domain, failFast: false })
+  await ok('ada', 'PUT /credentials/terms?personal=true', { value: 'ada-planted-7' })
+  await ok('ada', 'PUT /credentials/flaky?personal=true', { value: 'broken-planted-8' })
+  expect(await gather('ada', 'terms')).toEqual({ servers: [expect.objectContaining({ resources: expect.arrayContaining([expect.anything()]) })], failures: [] })
+  expect(await gather('bob', 'terms')).toMatchObject({ servers: [{ resources: [] }], failures: [] })
+  expect((await gather('ada', 'flaky')).failures).toMatchObject([{ server: 'flaky' }])
+})
+
+it('leaves a new key of an old name no recent call and no process', async () => {
+  const create = async () => (await ok('admin', 'POST /keys', { name: 'reused', roles: ['client'] })).key
+  const first = await create()
+  const { client } = await openClient(node.mcpUrl, { user: first })
+  const { pid } = (await client.callTool({ name: 'sessions__whoami' })).structuredContent
+  const [{ id }] = (await ok(first, 'GET /calls')).calls
+  await ok('admin', 'DELETE /keys/reused')
+  const second = await create()
+  await waitFor("the session's process to end", () => !isRunning(pid))
+  expect((await ok(second, 'GET /calls')).calls).toEqual([])
+  expect(await statusOf(second, `GET /calls/${id}`)).toBe(404)
+  expect((await ok('admin', `GET /calls/${id}`)).principal).toBe('key:reused')
+})
