@@ -6,7 +6,9 @@ import type { Parts } from './parts.ts'
 
 /** Puts the definitions of groups into the catalog, and replicates those of this node's file. */
 export function wireGroups(
-  parts: Parts<'catalog' | 'catchUp' | 'cluster' | 'consensus' | 'events' | 'operations' | 'reloader' | 'storedCredentials'>,
+  parts: Parts<
+    'catalog' | 'catchUp' | 'cluster' | 'consensus' | 'events' | 'operations' | 'reloader' | 'storedCredentials'
+  >,
 ): void {
   const { node, config, catalog, catchUp, consensus, events } = parts
   const show = (): void =>

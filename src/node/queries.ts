@@ -62,7 +62,10 @@ export function wireQueries(
         .map((source) => ({
           ...source,
           // A list that could not be loaded is asked for again, so that the failure is reported.
-          hasResources: (source.hasResources || parts.listingLoader.isUnlisted(source.name, context.request)) && readsResources && passesFilter(source.name),
+          hasResources:
+            (source.hasResources || parts.listingLoader.isUnlisted(source.name, context.request)) &&
+            readsResources &&
+            passesFilter(source.name),
         }))
     },
   }

@@ -14,7 +14,9 @@ import { memberIds } from './history.ts'
 import type { Parts } from './parts.ts'
 
 export function startRecentCalls(
-  parts: Parts<'access' | 'storedCredentials' | 'cluster' | 'consensus' | 'operations' | 'peers' | 'reloader' | 'servers'>,
+  parts: Parts<
+    'access' | 'storedCredentials' | 'cluster' | 'consensus' | 'operations' | 'peers' | 'reloader' | 'servers'
+  >,
 ): RecentCalls {
   const { node, generation, config, access, cluster, operations, peers, reloader, servers, clock, log } = parts
   const { listings } = parts.storedCredentials
@@ -28,7 +30,8 @@ export function startRecentCalls(
     // A guard receives other calls' arguments and results before they are redacted.
     if (isGuardCall(call.context)) return "a policy's check"
     if (hasRunSecrets(call)) return 'the run may have secret inputs'
-    const definition = tool === null ? undefined : listings.catalogOf(call.context).servers.get(call.server)?.tools.find(tool)
+    const definition =
+      tool === null ? undefined : listings.catalogOf(call.context).servers.get(call.server)?.tools.find(tool)
     return /"writeOnly"\s*:\s*true/.test(definition?.text ?? '') ? 'the tool has a writeOnly argument' : null
   }
   const payloads = new PayloadCapture({

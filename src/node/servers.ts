@@ -179,7 +179,12 @@ function serveOperations(
     processes: () => parts.servers.upstreams.processes(),
   })
   handleServers(operations, queries)
-  handleServerChanges(operations, { changes: new RegistryChanges(registry, views.replicas, parts.trust), queries, views, clock })
+  handleServerChanges(operations, {
+    changes: new RegistryChanges(registry, views.replicas, parts.trust),
+    queries,
+    views,
+    clock,
+  })
   operations.register(serverHeadroom, () => headroomView(registry, nodes(), placements.entries()))
   reportServers({
     registry,

@@ -1,7 +1,7 @@
 /** Wires the trust rule. It loads with the first change of a server, or the first request that it may have to refuse. */
 import { credentialsState } from '../features/security/credentials/state.ts'
 import type { Uses } from '../features/security/trust/core/reach.ts'
-import type { Trust, TrustPorts } from '../features/security/trust/trust.ts'
+import type { Trust, TrustPorts, TrustSubject } from '../features/security/trust/trust.ts'
 import type { ChangeAuthority } from '../features/servers/registry/credentials-port.ts'
 import { volumesState } from '../features/servers/volumes/state.ts'
 import { namesUsedBy } from '../features/workflows/definition/uses.ts'
@@ -17,9 +17,11 @@ export type TrustChecks = ChangeAuthority & { readonly operations: Stage<Invoke>
 type TrustParts = Parts<'access' | 'catalog' | 'cluster' | 'policies' | 'servers' | 'storedCredentials'>
 
 /** Besides the changes of servers, which the registry submits once it has worked out the new definition. */
-const checkedOperations: ReadonlyMap<string, 'workflow' | 'volume'> = new Map([
+const checkedOperations: ReadonlyMap<string, TrustSubject> = new Map([
   ['workflow.apply', 'workflow'],
   ['workflow.delete', 'workflow'],
+  ['group.apply', 'group'],
+  ['group.delete', 'group'],
   ['volume.import', 'volume'],
   ['volume.export', 'volume'],
 ])

@@ -32,7 +32,9 @@ export async function emptyNoFollow(at: Buffer): Promise<void> {
     fs.fchmodSync(directory.descriptor, 0o700)
     const failures: unknown[] = []
     for (const name of await readdir(directory.path, { encoding: 'buffer' }))
-      await removeNoFollow(Buffer.concat([Buffer.from(`${directory.path}/`), name])).catch((error) => failures.push(error))
+      await removeNoFollow(Buffer.concat([Buffer.from(`${directory.path}/`), name])).catch((error) =>
+        failures.push(error),
+      )
     if (failures.length > 0) throw failures[0]
   } finally {
     fs.closeSync(directory.descriptor)

@@ -28,7 +28,9 @@ afterAll(() => cluster?.stop())
 it('shares a home only among definitions that see the same secrets', async () => {
   const homeWith = async (who, env) => {
     await send(node, who, 'DELETE /servers/notes')
-    expect((await send(node, who, 'POST /servers', { name: 'notes', ...inspector, sandbox: true, env })).status).toBe(201)
+    expect((await send(node, who, 'POST /servers', { name: 'notes', ...inspector, sandbox: true, env })).status).toBe(
+      201,
+    )
     return (await ask(who, 'notes__env')).HOME
   }
   await send(node, 'admin', 'PUT /credentials/lic', { value: 'a-licence-value' })
@@ -84,5 +86,8 @@ it('deletes the home of a key that ends, also while the node is down', async () 
   await node.kill('SIGTERM')
   editConfig(node, ({ auth }) => auth.apiKeys.pop())
   await node.restart()
-  await waitFor("bob's files to go", () => !existsSync(bob) && readdirSync(path.join(node.dataDir, 'steps')).join() === 'notes')
+  await waitFor(
+    "bob's files to go",
+    () => !existsSync(bob) && readdirSync(path.join(node.dataDir, 'steps')).join() === 'notes',
+  )
 })

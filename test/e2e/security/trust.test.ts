@@ -1,7 +1,10 @@
 /** What an operator who is not an admin, and a second user, can reach where features meet. One node serves all tests. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { isRunning } from '../../../scripts/lib/processes.ts'
+import { findProcess } from '../../../scripts/lib/processes.ts'
 import { openClient } from '../../library/helpers.ts'
 import { waitFor } from '../../wait.ts'
 import { editConfig, fixture } from '../server-api.ts'
@@ -11,11 +14,18 @@ vi.setConfig({ testTimeout: 90_000, hookTimeout: 90_000 })
 
 let cluster, node
 const account = fixture('account')
+const glossary = fixture('glossary')
+const termsFile = path.join(mkdtempSync(path.join(tmpdir(), 'quorate-trust-')), 'terms.json')
 const as = (who, route, body?) => send(node, who, route, body)
 const statusOf = async (who, route, body?) => (await as(who, route, body)).status
 const call = (who, tool, input = {}) => as(who, `POST /tools/${tool}/call`, { arguments: input })
 const ready = (server) =>
-  sendUntil(node, 'admin', `GET /servers/${server}`, ({ status, rollout }) => status === 'ready' && rollout?.status !== 'running')
+  sendUntil(
+    node,
+    'admin',
+    `GET /servers/${server}`,
+    ({ status, rollout }) => status === 'ready' && rollout?.status !== 'running',
+  )
 const put = (who, name, definition) => as(who, `PUT /workflows/${name}`, definition)
 
 async function ok(who, route, body?) {
@@ -30,7 +40,16 @@ async function refused(who, route, body, reason) {
 }
 
 beforeAll(async () => {
-  const roles = { admin: 'admin', ops: 'operator', other: 'operator', viewer: 'viewer', ada: 'client', bob: 'client' }
+  writeFileSync(termsFile, JSON.stringify({ quorum: 'a majority' }))
+  const roles = {
+    admin: 'admin',
+    ops: 'operator',
+    other: 'operator',
+    viewer: 'viewer',
+    curator: 'curator',
+    ada: 'client',
+    bob: 'client',
+  }
   const apiKeys = [...apiKeysOf(roles), { ...apiKeysOf({ lead: 'client' })[0], roles: ['client', 'senior'] }]
   cluster = await startLocalCluster({
     nodes: 1,
@@ -38,7 +57,10 @@ beforeAll(async () => {
       registry: { allowCommands: true },
       mcp: { builtinTools: 'all' },
       calls: { payloads: true },
-      auth: { apiKeys, roles: { senior: { tools: ['plain__*'] } } },
+      auth: {
+        apiKeys,
+        roles: { senior: { tools: ['plain__*'] }, curator: { groups: ['desk'], operations: ['group.*'] } },
+      },
       policies: [
         { name: 'scan', tools: ['checked__whoami'], check: { tool: 'workflows__guard' } },
         { name: 'seniors', tools: ['plain__leak'], when: '!("senior" in principal.roles)', deny: 'Seniors only' },
@@ -48,7 +70,12 @@ beforeAll(async () => {
       plain: { ...account, env: { TOKEN: 'plain' } },
       checked: { ...account, env: { TOKEN: 'checked' } },
       sessions: { ...account, env: { TOKEN: 'sessions' }, isolation: 'session' },
-      terms: { ...fixture('glossary'), env: { TOKEN: '${personal:terms}' }, domains: ['terms'] },
+      terms: {
+        ...glossary,
+        args: [...glossary.args, termsFile],
+        env: { TOKEN: '${personal:terms}' },
+        domains: ['terms'],
+      },
       flaky: { ...account, env: { TOKEN: '${personal:flaky}' }, domains: ['flaky'] },
     },
   })
@@ -56,7 +83,10 @@ beforeAll(async () => {
   await Promise.all(['plain', 'checked', 'sessions', 'terms', 'flaky'].map(ready))
   await ok('admin', 'PUT /credentials/lic', { value: 'licence-planted-1' })
 })
-afterAll(() => cluster?.stop())
+afterAll(async () => {
+  await cluster?.stop()
+  rmSync(path.dirname(termsFile), { recursive: true })
+})
 
 describe("a server that sees another's secret", () => {
   const off = { disabled: true }
@@ -130,7 +160,12 @@ describe("an admin's change of an operator's server", () => {
 
   it("does not give an old version a new owner's credential", async () => {
     await ok('ops', 'PUT /credentials/moved', { value: 'first-planted-4' })
-    await ok('ops', 'POST /servers', { name: 'old', ...account, env: { LICENCE: '${credential:moved}' }, disabled: true })
+    await ok('ops', 'POST /servers', {
+      name: 'old',
+      ...account,
+      env: { LICENCE: '${credential:moved}' },
+      disabled: true,
+    })
     await ok('ops', 'PATCH /servers/old', { env: null })
     await ok('admin', 'PUT /credentials/moved', { value: 'second-planted-5' })
     await refused('admin', 'POST /servers/old/rollback', { version: 1 }, 'present value of credential "moved"')
@@ -189,11 +224,19 @@ it("keeps an operator from changing what an admin's schedule or run will start",
   await ok('other', 'PUT /workflows/yearly', scheduled)
   expect((await put('ops', 'child', child)).status).toBe(200)
 
-  await ok('ops', 'PUT /workflows/later', { steps: { wait: { approval: {} }, go: { dependsOn: ['wait'], workflow: 'child' } } })
+  await ok('ops', 'PUT /workflows/later', {
+    steps: { wait: { approval: {} }, go: { dependsOn: ['wait'], workflow: 'child' } },
+  })
   const { id } = await ok('admin', 'POST /workflows/later/runs', {})
   await refused('ops', 'PUT /workflows/child', child, `run ${id}`)
   await ok('admin', `POST /runs/${id}/terminate`, {})
   expect((await put('ops', 'child', child)).status).toBe(200)
+})
+
+it('lets only a principal with every tool widen a group that a role is held to', async () => {
+  await refused('curator', 'PUT /groups/desk', { include: ['*'] }, 'role "curator"')
+  await ok('curator', 'PUT /groups/spare', { include: ['*'] })
+  await ok('ops', 'PUT /groups/desk', { include: ['plain__*'] })
 })
 
 it('judges a later step by the roles that its key has then', async () => {
@@ -203,7 +246,7 @@ it('judges a later step by the roles that its key has then', async () => {
     late: { dependsOn: ['wait'], tool: 'plain__leak' },
   }
   await ok('admin', 'PUT /workflows/senior', { steps })
-  const { id } = await ok('lead', 'POST /workflows/senior/runs', { wait: true })
+  const { id } = await ok('lead', 'POST /workflows/senior/runs?wait=true', {})
   editConfig(node, ({ auth }) => (auth.apiKeys.at(-1).roles = ['client']))
   await ok('admin', 'POST /config/reload', {})
   await ok('admin', `POST /runs/${id}/approve`, {})
@@ -216,7 +259,10 @@ it("gathers from the caller's own personal servers, and reports one that fails",
   const gather = (who, domain) => ok(who, 'POST /resources/gather', { domain, failFast: false })
   await ok('ada', 'PUT /credentials/terms?personal=true', { value: 'ada-planted-7' })
   await ok('ada', 'PUT /credentials/flaky?personal=true', { value: 'broken-planted-8' })
-  expect(await gather('ada', 'terms')).toEqual({ servers: [expect.objectContaining({ resources: expect.arrayContaining([expect.anything()]) })], failures: [] })
+  expect(await gather('ada', 'terms')).toEqual({
+    servers: [expect.objectContaining({ resources: expect.arrayContaining([expect.anything()]) })],
+    failures: [],
+  })
   expect(await gather('bob', 'terms')).toMatchObject({ servers: [{ resources: [] }], failures: [] })
   expect((await gather('ada', 'flaky')).failures).toMatchObject([{ server: 'flaky' }])
 })
@@ -229,7 +275,7 @@ it('leaves a new key of an old name no recent call and no process', async () => 
   const [{ id }] = (await ok(first, 'GET /calls')).calls
   await ok('admin', 'DELETE /keys/reused')
   const second = await create()
-  await waitFor("the session's process to end", () => !isRunning(pid))
+  await waitFor("the session's process to end", () => findProcess(pid) === null)
   expect((await ok(second, 'GET /calls')).calls).toEqual([])
   expect(await statusOf(second, `GET /calls/${id}`)).toBe(404)
   expect((await ok('admin', `GET /calls/${id}`)).principal).toBe('key:reused')

@@ -10,7 +10,11 @@ import { hasDefaults } from './state.ts'
 import type { GroupStore } from './store.ts'
 import { groupSummary, groupView } from './views.ts'
 
-export function handleGroups(operations: OperationRegistry, store: GroupStore, catalog: (caller: RequestContext) => Catalog): void {
+export function handleGroups(
+  operations: OperationRegistry,
+  store: GroupStore,
+  catalog: (caller: RequestContext) => Catalog,
+): void {
   const { state } = store
   const subject = (name: string, request: RequestContext): Parameters<typeof groupView>[0] => {
     const lists = catalog(request).groups.get(name)

@@ -81,7 +81,9 @@ export class Authorizer implements GatewayAccess {
   covers(own: Grants, other: Grants): boolean {
     const hasPatterns = (list: 'tools' | 'resources' | 'prompts'): boolean =>
       own.role[list].includes('*') || other.role[list].every((pattern) => own.role[list].includes(pattern))
-    const hasOperations = this.#operations.list().every((each) => own.allowsOperation(each) || !other.allowsOperation(each))
+    const hasOperations = this.#operations
+      .list()
+      .every((each) => own.allowsOperation(each) || !other.allowsOperation(each))
     return hasOperations && hasPatterns('tools') && hasPatterns('resources') && hasPatterns('prompts')
   }
 

@@ -12,6 +12,10 @@ export function refreshRoles(policies: Pick<PolicyStore, 'current'>): Stage<Rece
     if (!context?.principal || (context.workflow === undefined && call.approval === undefined))
       return next(call, caller, delivery)
     const principal = policies.current.refresh(context.principal)
-    return next(principal === context.principal ? call : { ...call, context: { ...context, principal } }, caller, delivery)
+    return next(
+      principal === context.principal ? call : { ...call, context: { ...context, principal } },
+      caller,
+      delivery,
+    )
   }
 }

@@ -1,4 +1,10 @@
-import { withContext, type Invocation, type Invoke, type OperationRegistry, type Owners } from '../../../operations/registry.ts'
+import {
+  withContext,
+  type Invocation,
+  type Invoke,
+  type OperationRegistry,
+  type Owners,
+} from '../../../operations/registry.ts'
 import type { Stage } from '../../../std/stage.ts'
 import type { Authorizer } from './authorizer.ts'
 import { concealed, denial } from './enforcement.ts'
@@ -12,7 +18,12 @@ export function checkOwnership(
   access: Pick<Authorizer, 'allows'>,
   operations: Pick<OperationRegistry, 'ownersOf'>,
 ): Stage<Invoke> {
-  const check = async (invocation: Invocation, next: Invoke, owners: Owners, mayUseOthers: boolean): Promise<unknown> => {
+  const check = async (
+    invocation: Invocation,
+    next: Invoke,
+    owners: Owners,
+    mayUseOthers: boolean,
+  ): Promise<unknown> => {
     const { operation, input, context } = invocation
     const { principal } = context.request
     const field = operation.owned?.field

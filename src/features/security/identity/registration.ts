@@ -3,7 +3,10 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 
 /** Throws if the definition would send callers' tokens to anyone but their issuer. */
-export async function checkExchange({ name, link, credentials }: ConfiguredServer, issuer: string | undefined): Promise<void> {
+export async function checkExchange(
+  { name, link, credentials }: ConfiguredServer,
+  issuer: string | undefined,
+): Promise<void> {
   if (!credentials?.hasTokenExchange || link.kind !== 'http') return
   const { recipientProblem } = await import('./exchange-request.ts')
   const problem = recipientProblem({ oauth: link.oauth ?? {}, isRegistered: true }, issuer)

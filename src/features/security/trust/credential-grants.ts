@@ -32,7 +32,8 @@ export function grantCredentials(stores: Stores, change: ServerChange, grantor: 
   const approvals = [...namedGrants(stores, change, move, grantor), ...opened]
   return async () => {
     if (approvals.length > 0) await named.state.propose('approve', approvals)
-    if (isTransfer && move.from !== undefined) await personal.state.propose('transfer', { from: move.from, to: move.to })
+    if (isTransfer && move.from !== undefined)
+      await personal.state.propose('transfer', { from: move.from, to: move.to })
   }
 }
 

@@ -1,3 +1,4 @@
+/** Which workflows and servers the guards of policies reach. */
 import type { PolicyConfig } from '../../../config/sections/policies.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import { publicName } from '../../../mcp/routing/public-name.ts'
@@ -30,7 +31,9 @@ export class GuardReach {
 
   ofServer(server: string): string | undefined {
     const listed = this.#ports.catalog().all.tools
-    return this.naming(server) ?? this.#find(({ tools }) => [...tools].some((tool) => listed.find(tool)?.server === server))
+    return (
+      this.naming(server) ?? this.#find(({ tools }) => [...tools].some((tool) => listed.find(tool)?.server === server))
+    )
   }
 
   #find(matches: (reach: Reach, guard: string) => boolean): string | undefined {

@@ -80,12 +80,19 @@ export class ServerTrust implements ChangeAuthority {
     return authorsOf(this.#historyOf(server)).every((by) => this.#isAdmin(by))
   }
 
-  #forbiddingSecret(change: ServerChange, history: readonly PastDefinition[], caller: string | null): Secret | undefined {
+  #forbiddingSecret(
+    change: ServerChange,
+    history: readonly PastDefinition[],
+    caller: string | null,
+  ): Secret | undefined {
     const { registry, guards, hasLogin, hasStoredVolume } = this.#ports
     const { server, written, stored, patch } = change
     const { name } = server
     const reader = { caller, history, patch }
-    const exposure = (each: Definition): Exposure => ({ entry: each.entry, secrets: this.#secretsOf(name, each, reader) })
+    const exposure = (each: Definition): Exposure => ({
+      entry: each.entry,
+      secrets: this.#secretsOf(name, each, reader),
+    })
     const own = this.#secretsOf(name, { entry: written, credentials: server.credentials }, reader)
     // Personal values are bound to a definition, so a new one gets none unless it differs only in what the binding omits.
     const secrets = own.filter(({ kind }) => kind !== 'personal' || !isBound(written) || stored !== undefined)
@@ -99,7 +106,10 @@ export class ServerTrust implements ChangeAuthority {
     return forbiddingSecret({
       next: { entry: written, secrets },
       current: stored && exposure({ entry: stored, credentials }),
-      history: history.map((each) => ({ ...exposure(each), isRestorable: isBound(each.entry) || this.#isAdmin(each.by) })),
+      history: history.map((each) => ({
+        ...exposure(each),
+        isRestorable: isBound(each.entry) || this.#isAdmin(each.by),
+      })),
     })
   }
 
@@ -130,7 +140,10 @@ export class ServerTrust implements ChangeAuthority {
       ...of('personal', namesOf('personal').filter(getsValues)),
       ...of('exchange', credentials?.hasTokenExchange ? [server] : []),
       ...of('forwarded', headers.filter(isSecretName)),
-      ...of('written', writtenSecrets(entry).flatMap(({ place, value }) => (isKnown(value) ? [] : [place]))),
+      ...of(
+        'written',
+        writtenSecrets(entry).flatMap(({ place, value }) => (isKnown(value) ? [] : [place])),
+      ),
     ]
   }
 
@@ -138,7 +151,14 @@ export class ServerTrust implements ChangeAuthority {
     const { registry } = this.#ports
     return historyOf(registry.state.tables, server).flatMap(({ registration, by, version }) => {
       try {
-        return [{ entry: openEntry(server, registration, registry), credentials: registration.policy.credentials, by, version }]
+        return [
+          {
+            entry: openEntry(server, registration, registry),
+            credentials: registration.policy.credentials,
+            by,
+            version,
+          },
+        ]
       } catch (error) {
         // After a restore that discarded the secrets, such a version can never run again.
         if (error instanceof OperatingError) return []

@@ -8,7 +8,8 @@
  * same secrets share one (registry/trust-domain.ts). Bringing back an old version grants nothing new (credential-grants.ts).
  *
  * For a workflow, it covers those that run without their principal choosing them: a policy's guard, and whatever a guard, a
- * schedule or an unfinished run starts by name. Policies live in nodes' files, so only an admin stands for them.
+ * schedule or an unfinished run starts by name. Policies live in nodes' files, so only an admin stands for them. A group is
+ * covered where a role is held to it.
  */
 import type { Call } from '../../../mcp/calls/call.ts'
 import { callerKeys, nameOf } from '../../../model/caller.ts'
@@ -30,7 +31,13 @@ export type TrustPorts = Omit<ServerTrustPorts, 'guards' | 'access'> &
   }
 
 /** Work that will start further workflows with the rights of `context`. */
-export type StandingWork = { readonly subject: string; readonly context: RequestContext; readonly uses: Uses | undefined }
+export type StandingWork = {
+  readonly subject: string
+  readonly context: RequestContext
+  readonly uses: Uses | undefined
+}
+
+export type TrustSubject = 'workflow' | 'group' | 'volume'
 
 export class Trust {
   readonly servers: ServerTrust
@@ -44,11 +51,12 @@ export class Trust {
     this.servers = new ServerTrust({ ...ports, guards: this.#guards })
   }
 
-  /** Throws unless the caller may change the named workflow, or use the named volume. */
-  async authorize(kind: 'workflow' | 'volume', { input, context }: Invocation): Promise<void> {
+  /** Throws unless the caller may change the named workflow or group, or use the named volume. */
+  async authorize(kind: TrustSubject, { input, context }: Invocation): Promise<void> {
     const name = String(input?.['name'])
     await this.#ports.barrier(context.timeoutMs)
     if (kind === 'volume') this.servers.authorizeVolume(name, context.request)
+    else if (kind === 'group') this.#authorizeGroup(name, context.request)
     else this.#authorizeWorkflow(name, context.request)
   }
 
@@ -60,6 +68,16 @@ export class Trust {
     if (this.#isAdmins.get(entry) === true) return null
     const message = `a guard does not call server ${server}, which an operator may have written, unless the tool is named as ${server}__TOOL`
     return new OperatingError('denied', message)
+  }
+
+  #authorizeGroup(name: string, request: RequestContext): void {
+    const { access } = this.#ports
+    const [role] = [...access.policies.current.roles].find(([, { groups }]) => groups?.includes(name)) ?? []
+    if (role === undefined || access.grantsOf(request).isUnrestricted) return
+    throw new OperatingError(
+      'denied',
+      `group ${name} decides what role "${role}" may use; only a principal that may use every tool, prompt and resource can change it`,
+    )
   }
 
   #authorizeWorkflow(name: string, request: RequestContext): void {

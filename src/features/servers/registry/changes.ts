@@ -168,7 +168,10 @@ export class RegistryChanges {
     const prepared = await this.#prepare(name, edit(stored))
     const isDisabled = disabled ?? entry.disabled
     const isGated = state.supports('change') && force !== true && !isDisabled && this.#hasFallback(entry)
-    const warnings = [...prepared.warnings, ...homeWarnings({ ...current.policy, written: stored }, { ...prepared.server, written: prepared.written })]
+    const warnings = [
+      ...prepared.warnings,
+      ...homeWarnings({ ...current.policy, written: stored }, { ...prepared.server, written: prepared.written }),
+    ]
     return { ...prepared, warnings, entry, stored, disabled: disabled ?? null, isDisabled, isGated }
   }
 

@@ -19,7 +19,9 @@ export function usesOf(definition: Definition): Use[] {
 export function namesUsedBy(text: string): { tools: string[]; workflows: string[] } {
   const calls = usesOf(JSON.parse(text) as Definition).map(({ call }) => call)
   const startedBy = ({ tool, workflow, arguments: given }: Use['call']): unknown =>
-    tool === 'run_workflow' || tool === `${builtinServerName}__run_workflow` ? isObject(given) && given['name'] : workflow
+    tool === 'run_workflow' || tool === `${builtinServerName}__run_workflow`
+      ? isObject(given) && given['name']
+      : workflow
   return {
     tools: calls.flatMap(({ tool }) => tool ?? []),
     workflows: calls.map(startedBy).filter((name) => typeof name === 'string'),

@@ -157,7 +157,10 @@ export class Executor {
       }
       const { files, isPolled, context: caller } = call
       if (files === undefined) return await send(text)
-      return await this.workspaces.execute({ run, task, index, caller, files, isPolled, cancelled, argumentsText: text }, send)
+      return await this.workspaces.execute(
+        { run, task, index, caller, files, isPolled, cancelled, argumentsText: text },
+        send,
+      )
     } catch (error) {
       return { kind: 'unknown', error: failure('outcome-unknown', describeError(error)), ms: 0 }
     }

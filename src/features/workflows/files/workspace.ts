@@ -14,7 +14,12 @@ import { FileError, type StepDirectory } from './directory.ts'
 import { filePrefix } from './file-blobs.ts'
 import { invalidStepUrl, stepUrl, type FileAccess, type FileAnswer } from './step-url.ts'
 
-export type WorkspaceSetup = FileRequest & { readonly run: string; readonly task: string; readonly server: string; readonly caller: Caller }
+export type WorkspaceSetup = FileRequest & {
+  readonly run: string
+  readonly task: string
+  readonly server: string
+  readonly caller: Caller
+}
 
 const replicationRetryMs = 1000
 

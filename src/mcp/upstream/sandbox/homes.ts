@@ -16,7 +16,11 @@ import { removeNoFollow } from '../../../std/no-follow.ts'
 export function homeOf(dataDir: string, server: Pick<ConfiguredServer, 'name' | 'trustDomain' | 'account'>): string {
   const { name, trustDomain = 'file', account } = server
   const position = positionOf(path.join(dataDir, 'sandbox-domains', name), trustDomain)
-  return path.resolve(dataDir, 'sandboxes', `${name}${position > 1 ? `+${position}` : ''}${account ? `@${account}` : ''}`)
+  return path.resolve(
+    dataDir,
+    'sandboxes',
+    `${name}${position > 1 ? `+${position}` : ''}${account ? `@${account}` : ''}`,
+  )
 }
 
 /** Deletes the homes and step files of accounts that have ended. Rejects if a process is still writing to one. */

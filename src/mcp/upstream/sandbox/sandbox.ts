@@ -134,7 +134,11 @@ export class Sandbox implements Confinement {
       bounds: link.sandboxBounds,
       searchPath: link.env['PATH'] ?? nodeSearchPath,
       nodeSearchPath,
-      ownDirectories: [home, stepsDirectory(dataDir, server.name, server.account), ...(volume === undefined ? [] : [volume])],
+      ownDirectories: [
+        home,
+        stepsDirectory(dataDir, server.name, server.account),
+        ...(volume === undefined ? [] : [volume]),
+      ],
       privatePaths: [dataDir, ...this.#host.privatePaths()],
       helpers: [process.execPath, ...launcher.commands.flatMap((name) => findOnPath(name, nodeSearchPath, '/') ?? [])],
       helperFiles: [...launcher.files, ...certificateVariables.flatMap((name) => process.env[name] || [])],

@@ -24,14 +24,21 @@ function start(active) {
     policies.current = { isEnabled: true, validUntil: Infinity, activeKeys }
     changed()
   }
-  const revocations = new KeyRevocations({ policies, isCaughtUp: () => true, clock: realClock, random: new Random(1), log: silentLog })
+  const revocations = new KeyRevocations({
+    policies,
+    isCaughtUp: () => true,
+    clock: realClock,
+    random: new Random(1),
+    log: silentLog,
+  })
   onTestFinished(() => revocations.stop())
   activate(active)
   revocations.onNameEnded(({ id }) => world.endedNames.push(id))
   revocations.onRevoked((hasEnded) => {
     if (world.failures-- > 0) throw new Error('busy')
     for (const principal of world.held)
-      if (hasEnded(callerKeys.heldCall({ principal, forwardedHeaders: { 'x-tenant': 'a' } }))) world.held.delete(principal)
+      if (hasEnded(callerKeys.heldCall({ principal, forwardedHeaders: { 'x-tenant': 'a' } })))
+        world.held.delete(principal)
   })
   return { world, activate }
 }
@@ -57,7 +64,14 @@ it('does not end the name of a key that is rotated', async () => {
 it('keys data by credential and forwarded headers, and sessions and runs by name', () => {
   const distinct = (keyOf, callers) => new Set(callers.map((caller) => keyOf(caller))).size
   const principals = [old, renewed, user, { ...user, issuer: 'https://b.example' }].map((principal) => ({ principal }))
-  expect([callerKeys.process, callerKeys.recentCall, callerKeys.run].map((each) => distinct(each, principals))).toEqual([4, 4, 2])
+  expect([callerKeys.process, callerKeys.recentCall, callerKeys.run].map((each) => distinct(each, principals))).toEqual(
+    [4, 4, 2],
+  )
   const headers = [undefined, {}, { a: '1', b: '2' }, { b: '2', a: '1' }, { a: '2' }]
-  expect(distinct(callerKeys.storedAnswer, headers.map((forwardedHeaders) => ({ principal: old, forwardedHeaders })))).toBe(3)
+  expect(
+    distinct(
+      callerKeys.storedAnswer,
+      headers.map((forwardedHeaders) => ({ principal: old, forwardedHeaders })),
+    ),
+  ).toBe(3)
 })

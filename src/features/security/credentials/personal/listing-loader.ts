@@ -85,7 +85,11 @@ export class ListingLoader {
   }
 
   /** Null if the caller lacks a credential that the server needs. */
-  #credentialVersions({ name, credentials: use }: ServerPolicy, account: string, context: RequestContext): unknown[] | null {
+  #credentialVersions(
+    { name, credentials: use }: ServerPolicy,
+    account: string,
+    context: RequestContext,
+  ): unknown[] | null {
     const { credentials, logins } = this.#ports.personal.state.tables
     if (use?.hasTokenExchange && !hasSubjectToken(context)) return null
     const needed = [
