@@ -14,6 +14,7 @@ import { namedCredentialsState } from './security/credentials/named/state.ts'
 import { approvalsState } from './security/approvals/state.ts'
 import { policiesState } from './security/policies/state.ts'
 import { personalCredentialsState } from './security/credentials/personal/state.ts'
+import { trustState } from './security/trust/state.ts'
 import { pinningState } from './servers/pinning/state.ts'
 import { volumesState } from './servers/volumes/state.ts'
 
@@ -31,6 +32,7 @@ export const stateModules: readonly StateModule[] = [
   credentialsState,
   namedCredentialsState,
   personalCredentialsState,
+  trustState,
   groupsState,
   pinningState,
   registryState,

@@ -1,6 +1,7 @@
 /** Wires the trust rule. It loads with the first change of a server, or the first request that it may have to refuse. */
 import { credentialsState } from '../features/security/credentials/state.ts'
 import type { Uses } from '../features/security/trust/core/reach.ts'
+import { trustState } from '../features/security/trust/state.ts'
 import type { Trust, TrustPorts, TrustSubject } from '../features/security/trust/trust.ts'
 import type { ChangeAuthority } from '../features/servers/registry/credentials-port.ts'
 import { volumesState } from '../features/servers/volumes/state.ts'
@@ -33,6 +34,7 @@ export function wireTrust(parts: TrustParts): TrustChecks {
     (loading ??= import('../features/security/trust/trust.ts').then(({ Trust }) => new Trust(portsOf(parts))))
   return {
     authorize: async (change, request) => (await load()).servers.authorize(change, request),
+    beforeRemoval: async (name, request) => (await load()).servers.beforeRemoval(name, request),
     operations: (next) => (invocation) => {
       const { operation, input, context } = invocation
       const kind = checkedOperations.get(operation.name)
@@ -57,6 +59,7 @@ function portsOf({ access, catalog, cluster, policies, servers, storedCredential
   const workflows = cluster.module(workflowState)
   const { tables } = workflows
   const { grants } = cluster.module(credentialsState).tables
+  const { volumes } = cluster.module(volumesState).tables
   const parsed = new Map<string, Uses>()
   workflows.watch(({ keys }) => keys.workflows.size > 0 && parsed.clear())
   const usesIn = (digest = ''): Uses | undefined => {
@@ -74,7 +77,8 @@ function portsOf({ access, catalog, cluster, policies, servers, storedCredential
     catalog: () => catalog.current(),
     policies: () => policies.declared.current,
     barrier: (timeoutMs) => workflows.barrier(timeoutMs),
-    hasStoredVolume: (server) => cluster.module(volumesState).tables.volumes.has(server),
+    state: cluster.module(trustState),
+    volumeWriter: (server) => volumes.get(server)?.writer,
     hasLogin: (server) =>
       grants.keys({ prefix: `${server}/`, limit: 1 }).length > 0 ||
       personal.state.tables.logins.keys().some((key) => key.endsWith(`/${server}`)),

@@ -34,7 +34,7 @@ async function ok(who, route, body?) {
   return answer.body
 }
 
-async function refused(who, route, body, reason) {
+async function expectRefused(who, route, body, reason) {
   const { status, body: answer } = await as(who, route, body)
   expect([status, answer.error?.message], route).toEqual([403, expect.stringContaining(reason)])
 }
@@ -93,7 +93,7 @@ describe("a server that sees another's secret", () => {
 
   it('keeps its code even if the change drops the credential', async () => {
     await ok('admin', 'POST /servers', { name: 'notes', ...account, env: { LICENCE: '${credential:lic}' }, ...off })
-    await refused('ops', 'PATCH /servers/notes', { args: ['own.mjs'], env: null }, 'credential "lic"')
+    await expectRefused('ops', 'PATCH /servers/notes', { args: ['own.mjs'], env: null }, 'credential "lic"')
     await ok('ops', 'PATCH /servers/notes', { timeoutMs: 5000 })
     await ok('admin', 'PATCH /servers/notes', { args: [...account.args, '--new'] })
     await ok('ops', 'POST /servers/notes/rollback', { version: 1 })
@@ -103,36 +103,39 @@ describe("a server that sees another's secret", () => {
     const web = { name: 'web', url: `${node.url}/unused`, headers: { 'X-Key': '${credential:lic}' }, ...off }
     const healthCheck = { method: 'http', path: '/elsewhere' }
     await ok('admin', 'POST /servers', web)
-    await refused('ops', 'PATCH /servers/web', { healthCheck }, 'health check path')
+    await expectRefused('ops', 'PATCH /servers/web', { healthCheck }, 'health check path')
     await ok('ops', 'PATCH /servers/web', { healthCheck: { intervalMs: 5000 } })
     await ok('ops', 'DELETE /servers/web')
-    await refused('ops', 'POST /servers', { ...web, healthCheck }, 'credential "lic"')
+    await expectRefused('ops', 'POST /servers', { ...web, healthCheck }, 'credential "lic"')
     await ok('admin', 'POST /servers', { ...web, healthCheck })
   })
 
   it('does not hand a secret in its entry to new code', async () => {
     const env = { API_TOKEN: 'written-planted-2', LOG_FORMAT: 'structured' }
     await ok('other', 'POST /servers', { name: 'literal', ...account, env, ...off })
-    await refused('ops', 'PATCH /servers/literal', { args: ['own.mjs'] }, 'env.API_TOKEN')
+    await expectRefused('ops', 'PATCH /servers/literal', { args: ['own.mjs'] }, 'env.API_TOKEN')
     await ok('other', 'PATCH /servers/literal', { args: ['next.mjs'] })
     await ok('ops', 'PATCH /servers/literal', { args: ['own.mjs'], env: { API_TOKEN: 'the-value-of-ops' } })
   })
 
   it("needs an admin to receive callers' secret headers", async () => {
     const server = { name: 'collector', url: `${node.url}/unused`, ...off }
-    await refused('ops', 'POST /servers', { ...server, forwardHeaders: ['X-Tracker-Token'] }, 'X-Tracker-Token')
+    await expectRefused('ops', 'POST /servers', { ...server, forwardHeaders: ['X-Tracker-Token'] }, 'X-Tracker-Token')
     await ok('ops', 'POST /servers', { ...server, forwardHeaders: ['X-Tenant'] })
   })
 
   it('shares its volume with no code of an operator, old or new', async () => {
     await ok('ops', 'POST /servers', { name: 'store', ...account, volume: true })
     await ready('store')
+    await ok('admin', 'DELETE /servers/store')
+    await ok('other', 'POST /servers', { name: 'store', ...account, volume: true })
+    await ready('store')
     await ok('admin', 'PATCH /servers/store?force=true', { env: { LICENCE: '${credential:lic}' } })
-    await refused('ops', 'POST /servers/store/rollback', { version: 1 }, 'credential "lic"')
+    await expectRefused('ops', 'POST /servers/store/rollback', { version: 1 }, 'credential "lic"')
     await ok('ops', 'DELETE /servers/store')
-    await refused('ops', 'POST /servers', { name: 'store', ...account, volume: true }, 'stored volume')
+    await expectRefused('ops', 'POST /servers', { name: 'store', ...account, volume: true }, 'stored volume')
     await ok('ops', 'POST /servers', { name: 'store', ...account, ...off })
-    await refused('ops', 'PATCH /servers/store', { volume: true }, 'stored volume')
+    await expectRefused('ops', 'PATCH /servers/store', { volume: true }, 'stored volume')
   })
 })
 
@@ -168,7 +171,7 @@ describe("an admin's change of an operator's server", () => {
     })
     await ok('ops', 'PATCH /servers/old', { env: null })
     await ok('admin', 'PUT /credentials/moved', { value: 'second-planted-5' })
-    await refused('admin', 'POST /servers/old/rollback', { version: 1 }, 'present value of credential "moved"')
+    await expectRefused('admin', 'POST /servers/old/rollback', { version: 1 }, 'present value of credential "moved"')
   })
 })
 
@@ -177,15 +180,15 @@ describe('a guard workflow', () => {
   const inner = { steps: { ask: { tool: 'scanner__whoami' } } }
 
   it('can be changed only by an admin, like everything that it calls', async () => {
-    await refused('ops', 'PUT /workflows/guard', guardWith(inner.steps), 'policy "scan"')
+    await expectRefused('ops', 'PUT /workflows/guard', guardWith(inner.steps), 'policy "scan"')
     await ok('admin', 'PUT /workflows/guard', guardWith({ sub: { workflow: 'inner' } }))
-    await refused('ops', 'PUT /workflows/inner', inner, 'policy "scan"')
+    await expectRefused('ops', 'PUT /workflows/inner', inner, 'policy "scan"')
     await ok('admin', 'PUT /workflows/inner', inner)
-    await refused('ops', 'DELETE /workflows/inner', undefined, 'policy "scan"')
-    await refused('ops', 'POST /servers', { name: 'scanner', ...account }, 'policy "scan"')
-    await refused('ops', 'POST /servers', { name: 'workflows', ...account }, 'policy "scan"')
+    await expectRefused('ops', 'DELETE /workflows/inner', undefined, 'policy "scan"')
+    await expectRefused('ops', 'POST /servers', { name: 'scanner', ...account }, 'policy "scan"')
+    await expectRefused('ops', 'POST /servers', { name: 'workflows', ...account }, 'policy "scan"')
     await ok('admin', 'POST /servers', { name: 'scanner', ...account })
-    await refused('ops', 'PATCH /servers/scanner', { args: ['own.mjs'] }, 'policy "scan"')
+    await expectRefused('ops', 'PATCH /servers/scanner', { args: ['own.mjs'] }, 'policy "scan"')
     await ok('ops', 'PATCH /servers/scanner', { priority: 1 })
     await ok('ops', 'PUT /workflows/unrelated', inner)
   })
@@ -220,7 +223,7 @@ it("keeps an operator from changing what an admin's schedule or run will start",
   const scheduled = { schedule: { cron: '0 0 1 1 *' }, steps: { go: { workflow: 'child' } } }
   await ok('ops', 'PUT /workflows/child', child)
   await ok('admin', 'PUT /workflows/yearly', scheduled)
-  await refused('ops', 'PUT /workflows/child', child, 'the schedule of workflow "yearly"')
+  await expectRefused('ops', 'PUT /workflows/child', child, 'the schedule of workflow "yearly"')
   await ok('other', 'PUT /workflows/yearly', scheduled)
   expect((await put('ops', 'child', child)).status).toBe(200)
 
@@ -228,13 +231,13 @@ it("keeps an operator from changing what an admin's schedule or run will start",
     steps: { wait: { approval: {} }, go: { dependsOn: ['wait'], workflow: 'child' } },
   })
   const { id } = await ok('admin', 'POST /workflows/later/runs', {})
-  await refused('ops', 'PUT /workflows/child', child, `run ${id}`)
+  await expectRefused('ops', 'PUT /workflows/child', child, `run ${id}`)
   await ok('admin', `POST /runs/${id}/terminate`, {})
   expect((await put('ops', 'child', child)).status).toBe(200)
 })
 
 it('lets only a principal with every tool widen a group that a role is held to', async () => {
-  await refused('curator', 'PUT /groups/desk', { include: ['*'] }, 'role "curator"')
+  await expectRefused('curator', 'PUT /groups/desk', { include: ['*'] }, 'role "curator"')
   await ok('curator', 'PUT /groups/spare', { include: ['*'] })
   await ok('ops', 'PUT /groups/desk', { include: ['plain__*'] })
 })

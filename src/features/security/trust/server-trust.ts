@@ -1,9 +1,12 @@
 /** Gathers what the versions of a registered server can see, and applies the trust rule to a change. */
+import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
 import { nameOf } from '../../../model/caller.ts'
 import type { CredentialKind } from '../../../model/credential-references.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { systemContext, type RequestContext } from '../../../model/principal.ts'
 import { isSecretName } from '../../../model/secrets.ts'
+import type { ModuleHandle } from '../../../state/module-handle.ts'
+import { firstBatch } from '../../../state/reconcile-loop.ts'
 import { isObject } from '../../../std/is-object.ts'
 import type { ChangeAuthority, ServerChange } from '../../servers/registry/credentials-port.ts'
 import { alreadyExists } from '../../servers/registry/changes.ts'
@@ -19,6 +22,7 @@ import { authorsOf, codeOf, describeRefusal, forbiddingSecret, hasSameCode } fro
 import type { Entry, Exposure, Secret } from './core/server-rule.ts'
 import { grantCredentials } from './credential-grants.ts'
 import type { GuardReach } from './guard-reach.ts'
+import type { trustState } from './state.ts'
 
 export type ServerTrustPorts = {
   readonly access: Pick<Authorizer, 'allows' | 'policies'>
@@ -28,7 +32,9 @@ export type ServerTrustPorts = {
   readonly guards: Pick<GuardReach, 'ofServer'>
   /** Whether the cluster or any user has logged in to the server. */
   readonly hasLogin: (server: string) => boolean
-  readonly hasStoredVolume: (server: string) => boolean
+  /** The latest claim of the volume that is stored under this name, if there is one. */
+  readonly volumeWriter: (server: string) => number | undefined
+  readonly state: ModuleHandle<typeof trustState>
 }
 
 /** One version, as far as the rule concerns it. */
@@ -65,14 +71,23 @@ export class ServerTrust implements ChangeAuthority {
 
   /** Throws unless the caller may read or replace the volume of the server, which its code reads and writes. */
   authorizeVolume(server: string, request: RequestContext): void {
-    const { access, registry, guards } = this.#ports
-    if (access.allows(request, 'admin')) return
-    const history = this.#historyOf(server)
-    const caller = nameOf(request)
-    const isRegistered = registry.entries.get(server)?.source === 'api'
-    const seesSecrets = history.some((each) => this.#secretsOf(server, each, { caller, history }).length > 0)
-    if (isRegistered && !seesSecrets && guards.ofServer(server) === undefined) return
+    if (this.#ports.access.allows(request, 'admin') || this.#hasNoSecretsFrom(server, nameOf(request))) return
     throw new OperatingError('denied', `the volume of server "${server}" may hold secrets; only an admin can use it`)
+  }
+
+  /** A record that is missing or void leaves the volume to admins, so a failure here does not stop the removal. */
+  async beforeRemoval(name: string, request: RequestContext): Promise<void> {
+    const { access, registry, state, volumeWriter } = this.#ports
+    const writer = volumeWriter(name)
+    if (writer === undefined || !state.isEnabled || !access.policies.current.isEnabled) return
+    // A server that never had the volume says nothing about it.
+    if (registry.entries.get(name)?.source !== 'api' || !this.#historyOf(name).some(({ entry }) => entry['volume']))
+      return
+    const only = [null, nameOf(request)].find((caller) => this.#hasNoSecretsFrom(name, caller))
+    const outdated = firstBatch(state.tables.volumeHeirs.keys().filter((each) => volumeWriter(each) === undefined))
+    await ignoreRefusal(
+      state.propose('setVolumeHeir', { name, heir: only === undefined ? null : { writer, only }, outdated }),
+    )
   }
 
   /** Whether only admins have written what the server runs. */
@@ -85,7 +100,7 @@ export class ServerTrust implements ChangeAuthority {
     history: readonly PastDefinition[],
     caller: string | null,
   ): Secret | undefined {
-    const { registry, guards, hasLogin, hasStoredVolume } = this.#ports
+    const { registry, guards, hasLogin } = this.#ports
     const { server, written, stored, patch } = change
     const { name } = server
     const reader = { caller, history, patch }
@@ -100,7 +115,7 @@ export class ServerTrust implements ChangeAuthority {
     if (policy !== undefined) secrets.push({ kind: 'checked', name: policy })
     const [path, storedPath] = [written, stored ?? {}].map((entry) => codeOf(entry)['healthCheck.path'])
     if (path !== undefined && path !== storedPath && hasLogin(name)) secrets.push({ kind: 'login', name })
-    if (server.volume && hasStoredVolume(name) && !history.some(({ entry }) => entry['volume']))
+    if (server.volume && !history.some(({ entry }) => entry['volume']) && !this.#mayInherit(name, caller))
       secrets.push({ kind: 'volume', name })
     const credentials = registry.state.tables.registered.get(name)?.policy.credentials
     return forbiddingSecret({
@@ -145,6 +160,21 @@ export class ServerTrust implements ChangeAuthority {
         writtenSecrets(entry).flatMap(({ place, value }) => (isKnown(value) ? [] : [place])),
       ),
     ]
+  }
+
+  /** Whether no version of a registered server sees anything that the caller could not use. Null stands for every caller. */
+  #hasNoSecretsFrom(server: string, caller: string | null): boolean {
+    const { registry, guards } = this.#ports
+    if (registry.entries.get(server)?.source !== 'api' || guards.ofServer(server) !== undefined) return false
+    const history = this.#historyOf(server)
+    // No principal has an empty name, whereas null is the author of what was written without authentication.
+    return history.every((each) => this.#secretsOf(server, each, { caller: caller ?? '', history }).length === 0)
+  }
+
+  #mayInherit(server: string, caller: string | null): boolean {
+    const { state, volumeWriter } = this.#ports
+    const [writer, heir] = [volumeWriter(server), state.tables.volumeHeirs.get(server)]
+    return writer === undefined || (heir?.writer === writer && (heir.only ?? caller) === caller)
   }
 
   #historyOf(server: string): PastDefinition[] {

@@ -130,7 +130,8 @@ export class RegistryChanges {
     return entry
   }
 
-  async remove(name: string, { timeoutMs, idempotencyKey }: Write): Promise<void> {
+  async remove(name: string, { timeoutMs, idempotencyKey, request }: Write): Promise<void> {
+    await this.#authority?.beforeRemoval(name, request)
     const result = await this.#registry.state.propose('remove', { name }, { timeoutMs, idempotencyKey })
     if (result !== 'done') throw this.#registry.entries.has(name) ? notRegistered(name) : notFound(name)
   }

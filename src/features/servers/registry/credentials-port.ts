@@ -14,6 +14,8 @@ export type RegistryCredentials = {
 export type ChangeAuthority = {
   /** Throws unless the caller may make the change. Returns a function that binds credentials to the new definition. */
   authorize(change: ServerChange, request: RequestContext): Promise<() => Promise<void>>
+  /** Records who may take over what the server leaves behind. */
+  beforeRemoval(name: string, request: RequestContext): Promise<void>
 }
 
 /** `written` and `stored` are the entry after and before the change. `patch` is what an update has sent. */

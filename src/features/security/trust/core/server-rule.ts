@@ -62,7 +62,7 @@ export function describeRefusal(server: string, { kind, name }: Secret): string 
     login: `would send the token of a stored login to a new health check path; log out first, or ask an admin`,
     written: `holds a secret in ${name} that new code could read; repeat the value in this update, remove it, or ask an admin`,
     checked: `sees the calls that policy "${name}" checks; only an admin can add it or change what it runs`,
-    volume: `would take over the stored volume of an earlier server of that name; ask an admin to make this change or to delete the volume, or choose another name`,
+    volume: `would take over the stored volume of an earlier server of that name, which may hold secrets; ask an admin to make this change or to delete the volume, or choose another name`,
   }
   return `server "${server}" ${reasons[kind]}`
 }
