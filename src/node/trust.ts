@@ -7,9 +7,10 @@ import type { ChangeAuthority } from '../features/servers/registry/credentials-p
 import { volumesState } from '../features/servers/volumes/state.ts'
 import { namesUsedBy } from '../features/workflows/definition/uses.ts'
 import { workflowState } from '../features/workflows/state/module.ts'
+import type { Outcome } from '../mcp/calls/call.ts'
 import type { Receive } from '../mcp/calls/stages.ts'
 import { isGuardCall } from '../model/principal.ts'
-import type { Invoke } from '../operations/registry.ts'
+import type { Invocation, Invoke } from '../operations/registry.ts'
 import type { Stage } from '../std/stage.ts'
 import type { Parts } from './parts.ts'
 
@@ -32,6 +33,14 @@ export function wireTrust(parts: TrustParts): TrustChecks {
   let loading: Promise<Trust> | undefined
   const load = (): Promise<Trust> =>
     (loading ??= import('../features/security/trust/trust.ts').then(({ Trust }) => new Trust(portsOf(parts))))
+  const invokeIfTrusted = async (kind: TrustSubject, invocation: Invocation, next: Invoke): Promise<unknown> => {
+    await (await load()).authorize(kind, invocation)
+    return next(invocation)
+  }
+  const callIfTrusted = async (next: Receive, ...received: Parameters<Receive>): Promise<Outcome> => {
+    const error = access.isEnabled ? (await load()).refuseGuardCall(received[0]) : null
+    return error === null ? next(...received) : { kind: 'rejected', error }
+  }
   return {
     authorize: async (change, request) => (await load()).servers.authorize(change, request),
     beforeRemoval: async (name, request) => (await load()).servers.beforeRemoval(name, request),
@@ -39,17 +48,12 @@ export function wireTrust(parts: TrustParts): TrustChecks {
       const { operation, input, context } = invocation
       const kind = checkedOperations.get(operation.name)
       if (kind === undefined || input === null || access.allows(context.request, 'admin')) return next(invocation)
-      return load()
-        .then((trust) => trust.authorize(kind, invocation))
-        .then(() => next(invocation))
+      return invokeIfTrusted(kind, invocation, next)
     },
     guardCalls: (next) => (call, caller, delivery) => {
       if (!isGuardCall(call.context) || servers.registry.entries.get(call.server)?.source !== 'api')
         return next(call, caller, delivery)
-      return load().then((trust) => {
-        const error = access.isEnabled ? trust.refuseGuardCall(call) : null
-        return error === null ? next(call, caller, delivery) : { kind: 'rejected', error }
-      })
+      return callIfTrusted(next, call, caller, delivery)
     },
   }
 }

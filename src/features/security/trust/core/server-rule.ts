@@ -72,9 +72,11 @@ const secretsOf = ({ secrets }: Exposure): readonly Secret[] => secrets
 /** These are bound to a definition, so an earlier one cannot get more than it had. */
 const restorable: ReadonlySet<Secret['kind']> = new Set(['credential', 'personal', 'written'])
 
-const settings: ReadonlySet<string> = new Set([
-  ...['type', 'protocol', 'disabled', 'priority', 'isolation', 'isolatedMax', 'affinity', 'placement', 'rollout'],
-  ...['timeoutMs', 'timeoutMaxMs', 'startTimeoutMs', 'concurrencyMax', 'queueMax', 'messageBytesMax', 'rateLimit'],
-  ...['pinning', 'allow', 'deny', 'groups', 'whenUnavailable', 'domains', 'capabilities', 'metadata', 'tools'],
-  ...['loadBalancing', 'healthCheck', 'circuitBreaker', 'retry'],
-])
+const settings: ReadonlySet<string> = new Set(
+  [
+    ['type', 'protocol', 'disabled', 'priority', 'isolation', 'isolatedMax', 'affinity', 'placement', 'rollout'],
+    ['timeoutMs', 'timeoutMaxMs', 'startTimeoutMs', 'concurrencyMax', 'queueMax', 'messageBytesMax', 'rateLimit'],
+    ['pinning', 'allow', 'deny', 'groups', 'whenUnavailable', 'domains', 'capabilities', 'metadata', 'tools'],
+    ['loadBalancing', 'healthCheck', 'circuitBreaker', 'retry'],
+  ].flat(),
+)
