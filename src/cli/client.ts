@@ -10,14 +10,14 @@ import { readCertificates } from '../config/certificates.ts'
 export const defaultUrl = 'http://127.0.0.1:6270'
 
 /** `urls` is a comma-separated list. QUORATE_API_KEY takes precedence over a saved login. */
-export function makeClient(terminal: Terminal, urls?: string): ApiClient {
+export function makeClient(terminal: Terminal, urls?: string, signal = terminal.interrupted): ApiClient {
   const logins = loginTokens(terminal)
   return new ApiClient({
     ...connectionOf(terminal),
     urls: urlsOf(terminal, urls),
     apiKey: terminal.env['QUORATE_API_KEY']?.trim(),
     tokenFor: logins && ((url) => logins.current(url)),
-    signal: terminal.interrupted,
+    signal,
   })
 }
 

@@ -10,22 +10,17 @@ import {
 import type { ApiClient } from '../../api/client/client.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Result } from '../../operations/operation.ts'
-import { normalizedJson } from '../../std/json-normalize.ts'
-import { asJsonText } from '../../std/json-text.ts'
 import { parseExact, stringifyExact } from '../../std/exact-json.ts'
 import { isJson } from '../../std/json-syntax.ts'
 import { argumentText, onward, talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
 import type { ExitCode } from '../exit-codes.ts'
 import { withExamples } from '../help/examples.ts'
 import { printPairs, printJson, printRows, timeText } from '../printers/printers.ts'
-import { say, type Terminal } from '../printers/terminal.ts'
+import { say } from '../printers/terminal.ts'
 
-type Approval = Result<typeof approvalShow.output>
+export type Approval = Result<typeof approvalShow.output>
 type ListOptions = NodeOptions & { readonly status: ApprovalStatus | 'all' }
 type DecideOptions = NodeOptions & { readonly comment?: string; readonly data?: string }
-
-const announceAfterMs = 3000
-const withdrawalMs = 5000
 
 export function addApproval(program: Command, context: CommandContext): void {
   const approval = program.command('approval').description('decide held calls and waiting workflow steps')
@@ -50,58 +45,7 @@ export function addApproval(program: Command, context: CommandContext): void {
     .action((id: string, options: DecideOptions) => context.run(() => decide(context, 'reject', id, options)))
 }
 
-/** Says so if a call that takes long turns out to be held. Returns the function to call when the call ends. */
-export function announceIfHeld(client: ApiClient, terminal: Terminal, tool: string): () => void {
-  const ended = new AbortController()
-  const announce = async (): Promise<void> => {
-    const { approvals } = await client.call(approvalList, { status: 'pending', limit: 20 }, { signal: ended.signal })
-    const held = approvals.find((each) => isOfTool(each, tool))
-    if (held !== undefined) say(terminal, `${tool} waits for approval; see: ${terminal.self} approval list`)
-  }
-  const timer = setTimeout(() => void announce().catch(() => undefined), announceAfterMs)
-  return () => {
-    clearTimeout(timer)
-    ended.abort()
-  }
-}
-
-/** Withdraws the held call that the user has interrupted, and says what became of it. */
-export async function withdrawIfHeld(
-  context: CommandContext,
-  options: NodeOptions,
-  tool: string,
-  given: string,
-): Promise<void> {
-  const { terminal } = context
-  const normalized = (text: string): string => normalizedJson(asJsonText(text))
-  const isCandidate = (each: Approval): boolean =>
-    isOfTool(each, tool) && (each.isOwn || each.principal === null) && !each.run
-  const deadline = AbortSignal.any([terminal.insisted, AbortSignal.timeout(withdrawalMs)])
-  const uninterrupted = {
-    ...context,
-    terminal: Object.create(terminal, { interrupted: { value: deadline } }) as Terminal,
-  }
-  await withClient(uninterrupted, options, async (client) => {
-    const candidates = (await approvalsWith(client, 'pending')).filter((each) => isCandidate(each))
-    const same = candidates.filter((each) => normalized(stringifyExact(each.arguments)) === normalized(given))
-    const [held] = same
-    if (held !== undefined && same.length === 1) {
-      await client.call(approvalReject, { id: held.id, comment: 'the command was interrupted' })
-      say(terminal, `withdrew approval ${held.id}; the call will not run`)
-    } else if (candidates.length > 0)
-      say(terminal, `the call may still wait for approval; see: ${onward(terminal, options, 'approval list')}`)
-  }).catch(() =>
-    say(
-      terminal,
-      `if the call waits for approval, it may still run; see: ${onward(terminal, options, 'approval list')}`,
-    ),
-  )
-}
-
-const isOfTool = (approval: Approval, tool: string): boolean =>
-  approval.tool === tool || approval.tool?.endsWith(`__${tool}`) === true
-
-async function approvalsWith(client: ApiClient, status: ListOptions['status']): Promise<Approval[]> {
+export async function approvalsWith(client: ApiClient, status: ListOptions['status']): Promise<Approval[]> {
   const approvals: Approval[] = []
   let after: string | undefined
   do {

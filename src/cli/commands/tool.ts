@@ -12,7 +12,7 @@ import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { printJson, printJsonText, printRows } from '../printers/printers.ts'
 import { harmless, say, type Terminal } from '../printers/terminal.ts'
 import { ofServer } from './server-filter.ts'
-import { announceIfHeld, withdrawIfHeld } from './approval.ts'
+import { whileHeld } from './held-call.ts'
 import { addToolDiscovery } from './tool-discovery.ts'
 
 type ListOptions = NodeOptions & { readonly server?: string }
@@ -62,13 +62,8 @@ async function call(context: CommandContext, name: string, options: CallOptions)
   let failed = false
   const exit = await withClient(context, options, async (client) => {
     const input = { name, arguments: new RawJson(asJsonText(args)), timeoutMs, idempotencyKey: options.idempotencyKey }
-    const { body, text } = await client
-      .callWithText(toolCall, input, { waitMs: 0 })
-      .finally(announceIfHeld(client, terminal, name))
-      .catch(async (error: unknown) => {
-        if (terminal.interrupted.aborted) await withdrawIfHeld(context, options, name, args)
-        throw error
-      })
+    const answer = client.callWithText(toolCall, input, { waitMs: 0 })
+    const { body, text } = await whileHeld(client, { terminal, options, tool: name, argumentsText: args }, answer)
     const result = objectOf(body.result)
     failed = result['isError'] === true
     if (options.json === true) printJsonText(terminal, text.trim())
