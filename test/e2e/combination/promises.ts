@@ -1,0 +1,47 @@
+/**
+ * Three of the four promises, as functions of what the callers saw. A call has the `person` and `client` that made it, its
+ * `tool` and `word`, its `text` or `error`, and the ticks of one counter at which it `began` and `ended`.
+ */
+
+/** The caller has not been told that the call had no effect. */
+const openCodes = new Set(['outcome-unknown', 'approval-pending', 'connection-lost', 'abandoned', 'internal', 'tool-error'])
+
+export const isLossNotice = ({ error }) => /lost (?:\S+ ){1,3}state/.test(error?.message ?? '')
+
+/** An acknowledged effect happened once, and a refused one never. */
+export function wrongEffects(calls, effects: string[]): string[] {
+  return calls
+    .filter(({ tool }) => tool === 'put')
+    .flatMap(({ word, error }) => {
+      const count = effects.filter((effect) => effect === word).length
+      const allowed = error === undefined ? [1] : openCodes.has(error.code) ? [0, 1] : [0]
+      return allowed.includes(count) ? [] : [`${word} happened ${count} times, and its caller got ${JSON.stringify(error ?? 'a result')}`]
+    })
+}
+
+/** A client reads its own writes, or is told that they are gone. */
+export function lostWrites(calls): string[] {
+  const reads = calls.filter(({ tool, error, client }) => tool === 'get' && !error && client.state !== 'shared')
+  return reads.flatMap(({ client, text, began }) => {
+    // One notice covers all clients of a principal's process. A client that stopped waiting may have missed it.
+    const notices = calls.filter(
+      (call) =>
+        (isLossNotice(call) || call.error?.code === 'abandoned') &&
+        client.state !== 'durable' &&
+        (client.state === 'principal' ? call.client.person === client.person : call.client === client),
+    )
+    return calls
+      .filter((call) => call.client === client && call.tool === 'put' && !call.error && call.ended < began)
+      .filter((write) => !text.split(' ').includes(write.word) && !notices.some(({ ended }) => ended > write.began))
+      .slice(0, 1)
+      .map(({ word }) => `a ${client.kind} client with ${client.state} state lost ${word} and was not told`)
+  })
+}
+
+/** Nothing that is marked with one person's name reaches another. */
+export function leaks(sights: { mark: string; text: string }[]): string[] {
+  return sights.flatMap(({ mark, text }) => {
+    const foreign = text.match(/~[a-z]+\d*~/g)?.find((found) => found !== mark)
+    return foreign === undefined ? [] : [`${mark} saw ${foreign} in ${text.slice(0, 300)}`]
+  })
+}

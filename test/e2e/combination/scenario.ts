@@ -1,0 +1,45 @@
+/** What one seed chooses: a server's options, its callers and a series of events. A new feature adds its values here. */
+import { Random } from '../../../src/std/random.ts'
+
+const optionValues = {
+  transport: ['stdio', 'stdio', 'stdio', 'http'],
+  isolation: ['auto', 'auto', 'shared', 'session', 'principal'],
+  volume: [false, false, true],
+  sandbox: [false, true],
+  sleep: [false, false, true],
+  credential: ['none', 'none', 'named', 'personal'],
+  group: [false, true],
+  policy: ['none', 'none', 'deny', 'approval'],
+  // `one-machine`: only the first node that ran the server has its program.
+  start: ['quick', 'quick', 'slow', 'one-machine'],
+}
+/** An editor is a session that accepts requests from the server. */
+const callerKinds = ['session', 'editor', 'stateless', 'http', 'workflow']
+const eventNames = ['update', 'bad-update', 'rollback', 'drain', 'drain', 'kill', 'revoke', 'policy-change', 'operator', 'idle']
+
+export function scenarioOf(seed: number) {
+  const random = new Random(seed)
+  const pick = (values) => values[random.below(values.length)]
+  const options = Object.fromEntries(Object.entries(optionValues).map(([name, values]) => [name, pick(values)]))
+  // The product refuses these combinations.
+  if (options.transport === 'http')
+    Object.assign(options, { isolation: 'auto', volume: false, sandbox: false, start: 'quick' })
+  if (options.volume) options.isolation = 'auto'
+  if (options.volume && options.credential === 'personal') options.credential = 'named'
+  return {
+    options,
+    callers: ['ann', 'ann', 'bob', 'bob'].map((user) => ({ user, kind: pick(callerKinds) })),
+    events: Array.from({ length: 4 }, () => pick(eventNames)),
+  }
+}
+
+/**
+ * What the manual promises a caller about the server's state. It is `durable`, or lives in a process of the `principal` or of
+ * this one `client`, or is `shared` by everybody and may be lost without notice.
+ */
+export function stateOf({ transport, volume, isolation, credential }, kind: string) {
+  if (transport === 'http' || volume) return 'durable'
+  if (isolation === 'principal' || credential === 'personal') return 'principal'
+  if (isolation === 'session' && kind !== 'http' && kind !== 'workflow') return 'client'
+  return isolation === 'auto' && kind === 'editor' ? 'client' : 'shared'
+}
