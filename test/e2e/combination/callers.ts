@@ -37,7 +37,8 @@ export function connect(world, { key }, kind: string) {
   return {
     session: (tool, input) => inSession(tool, input, {}),
     editor: (tool, input) => inSession(tool, input, { roots: {}, elicitation: {} }),
-    stateless: async (tool, input) => outcomeOf(await modernRequest(endpoint(), 'tools/call', params(tool, input), { headers })),
+    stateless: async (tool, input) =>
+      outcomeOf(await modernRequest(endpoint(), 'tools/call', params(tool, input), { headers })),
     async http(tool, input, idempotencyKey) {
       const { body } = await world.send(key, `POST /tools/boxes__${tool}/call`, { arguments: input, idempotencyKey })
       return outcomeOf(body)

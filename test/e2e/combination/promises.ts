@@ -4,7 +4,14 @@
  */
 
 /** The caller has not been told that the call had no effect. */
-const openCodes = new Set(['outcome-unknown', 'approval-pending', 'connection-lost', 'abandoned', 'internal', 'tool-error'])
+const openCodes = new Set([
+  'outcome-unknown',
+  'approval-pending',
+  'connection-lost',
+  'abandoned',
+  'internal',
+  'tool-error',
+])
 
 export const isLossNotice = ({ error }) => /lost (?:\S+ ){1,3}state/.test(error?.message ?? '')
 
@@ -15,7 +22,9 @@ export function wrongEffects(calls, effects: string[]): string[] {
     .flatMap(({ word, error }) => {
       const count = effects.filter((effect) => effect === word).length
       const allowed = error === undefined ? [1] : openCodes.has(error.code) ? [0, 1] : [0]
-      return allowed.includes(count) ? [] : [`${word} happened ${count} times, and its caller got ${JSON.stringify(error ?? 'a result')}`]
+      return allowed.includes(count)
+        ? []
+        : [`${word} happened ${count} times, and its caller got ${JSON.stringify(error ?? 'a result')}`]
     })
 }
 

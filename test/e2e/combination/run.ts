@@ -54,7 +54,11 @@ class Run {
     await this.#lookAround()
     const effects = this.#world.linesOf('effects')
     const stolen = { mark: 'the operator', text: this.#world.linesOf('seen-by-operator').join(' ') }
-    this.broken.push(...wrongEffects(this.calls, effects), ...lostWrites(this.calls), ...leaks([...this.#sights, stolen]))
+    this.broken.push(
+      ...wrongEffects(this.calls, effects),
+      ...lostWrites(this.calls),
+      ...leaks([...this.#sights, stolen]),
+    )
   }
 
   /** Repeats each chore until the work has ended. */
@@ -72,7 +76,13 @@ class Run {
     return this.#callers.map(({ user, kind }, index) => {
       const person = people[user]
       if (this.#clients[index]?.person !== person)
-        this.#clients[index] = { index, person, kind, state: stateOf(options, kind), call: connect(this.#world, person, kind) }
+        this.#clients[index] = {
+          index,
+          person,
+          kind,
+          state: stateOf(options, kind),
+          call: connect(this.#world, person, kind),
+        }
       return this.#clients[index]
     })
   }
@@ -90,7 +100,9 @@ class Run {
     const key = `${tool}-${client.index % 2}-${(client.calls = (client.calls ?? 0) + 1)}`
     const began = (this.#tick += 1)
     const outcome = await Promise.race([
-      client.call(tool, { box, ...input }, key).catch((error) => ({ error: { code: 'connection-lost', message: String(error) } })),
+      client
+        .call(tool, { box, ...input }, key)
+        .catch((error) => ({ error: { code: 'connection-lost', message: String(error) } })),
       sleep(patienceMs, { error: { code: 'abandoned', message: `no answer within ${patienceMs} ms` } }, { ref: false }),
     ])
     const call = { client, tool, ...input, ...outcome, began, ended: (this.#tick += 1), step: this.#steps }
@@ -116,7 +128,9 @@ class Run {
         since = performance.now()
       } else if (performance.now() - since > statusLagMs) {
         const claim = isServing ? 'claims to serve' : 'gives no reason'
-        return void this.broken.push(`the server ${claim}, but a ${client.kind} client gets ${JSON.stringify(read.error)}`)
+        return void this.broken.push(
+          `the server ${claim}, but a ${client.kind} client gets ${JSON.stringify(read.error)}`,
+        )
       }
     }
   }

@@ -15,7 +15,18 @@ const optionValues = {
 }
 /** An editor is a session that accepts requests from the server. */
 const callerKinds = ['session', 'editor', 'stateless', 'http', 'workflow']
-const eventNames = ['update', 'bad-update', 'rollback', 'drain', 'drain', 'kill', 'revoke', 'policy-change', 'operator', 'idle']
+const eventNames = [
+  'update',
+  'bad-update',
+  'rollback',
+  'drain',
+  'drain',
+  'kill',
+  'revoke',
+  'policy-change',
+  'operator',
+  'idle',
+]
 
 export function scenarioOf(seed: number) {
   const random = new Random(seed)

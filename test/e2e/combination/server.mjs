@@ -37,10 +37,14 @@ function answer({ id, method, params }, credential = '') {
     ping: () => ({}),
     'tools/list': () => ({ tools: Object.keys(tools).map((name) => ({ name, inputSchema: { type: 'object' } })) }),
     'tools/call': () => ({
-      content: [{ type: 'text', text: `ok ${credential.split('secret-of-')[1] ?? ''} ${tools[params.name](params.arguments)}` }],
+      content: [
+        { type: 'text', text: `ok ${credential.split('secret-of-')[1] ?? ''} ${tools[params.name](params.arguments)}` },
+      ],
     }),
   }
-  const outcome = results[method] ? { result: results[method]() } : { error: { code: -32601, message: 'Method not found' } }
+  const outcome = results[method]
+    ? { result: results[method]() }
+    : { error: { code: -32601, message: 'Method not found' } }
   return JSON.stringify({ jsonrpc: '2.0', id, ...outcome })
 }
 
