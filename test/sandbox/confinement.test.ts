@@ -289,7 +289,16 @@ describe('a server of several files', () => {
     await addToFile('flat', { args: [at('project/main.js')], sandbox: true })
     const server = await serverWhen(node, 'flat', ({ warnings }) => warnings.length > 0)
     expect(server.warnings).toEqual([expect.stringContaining('add it to sandbox.read')])
-    expect(server.replicas[0].reason).toContain('exited with code 1 in its sandbox')
+    expect(server.replicas[0].reason).toMatch(/exited with code 1 in its sandbox: .*\(the sandbox hides /)
+  })
+
+  it('is not told so when it exits for a reason of its own', async () => {
+    await addToFile('keyless', { args: ['-e', 'throw new Error("no key")'], sandbox: true })
+    const server = await serverWhen(node, 'keyless', ({ status }) => status === 'failed')
+    expect([server.replicas[0].reason, server.warnings]).toEqual([
+      'server keyless exited with code 1: Error: no key',
+      [],
+    ])
   })
 })
 

@@ -55,6 +55,22 @@ describe('the last words', () => {
     expect((await failure()).reason).toBe(`server s ${reason}`)
   })
 
+  it('tell a principal that its personal key is wrong', async () => {
+    const t = await startUpstreams([])
+    onTestFinished(() => t.stop())
+    const { link, ...settings } = stdioServer('s')
+    const args = ['-e', 'console.error("401: bad key", process.env.KEY); process.exit(1)']
+    const server = { ...settings, credentials: { named: [], personal: ['key'] }, link: { ...link, args } }
+    const filled = { ...server, link: { ...server.link, env: { KEY: 'the-key-of-alice' } } }
+    const open = () => ({ server: filled, secrets: ['the-key-of-alice'] })
+    const account = { id: 'a', principal: { id: 'key:alice' }, version: '1', open }
+    t.upstreams.provide({ accounts: { find: () => account, onChanged: () => () => undefined } })
+    t.run(server)
+    expect(messageOf(await t.call('s', 'pid'))).toBe(
+      'cannot connect as key:alice: server s exited with code 1: 401: bad key [redacted]',
+    )
+  })
+
   it('explain a start that hangs', async () => {
     const script = 'console.error("open the browser to sign in"); process.stdin.resume()'
     const { t } = await start(script, { startTimeoutMs: 1500 })
