@@ -485,6 +485,9 @@ auth:
   jwt: null # default: none
   # The client with which the dashboard and "quorate login" sign in at that issuer: {clientId, clientSecret}
   login: null # default: none
+  # Issue tokens to MCP clients, whose users sign in with a key or at that issuer: true, or
+  # {accessTokenMs, refreshTokenMs, allowRedirects}
+  authorizationServer: null # default: none
   # Roles besides admin, operator, viewer and client: {NAME: {tools, resources, prompts, groups, operations, rateLimit}}
   roles: {} # default: {}
   # A node that has not reached a quorum for this long refuses requests, because it may have missed a revocation. 0: no limit.

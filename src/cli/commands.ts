@@ -8,6 +8,7 @@ import { addClusterViews } from './commands/cluster-views.ts'
 import { addConfig } from './commands/config.ts'
 import { addCredential } from './commands/credential.ts'
 import { addDev } from './commands/dev.ts'
+import { addGrant } from './commands/grant.ts'
 import { addGroup } from './commands/group.ts'
 import { addHistory } from './commands/history.ts'
 import { addInit } from './commands/init.ts'
@@ -48,6 +49,7 @@ export function addCommands(program: Command, context: CommandContext, startNode
   addToken(program, context)
   addLogin(program, context)
   addKey(program, context)
+  addGrant(program, context)
   addCredential(program, context)
   addPolicy(program, context)
   addApproval(program, context)

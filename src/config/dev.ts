@@ -142,7 +142,11 @@ export function devAdminKey(dataDir: string, isWanted: boolean): string | undefi
 
 function withAdminKey(auth: { readonly apiKeys?: unknown }, key: string): object {
   const others: readonly unknown[] = Array.isArray(auth.apiKeys) ? auth.apiKeys : []
-  return { ...auth, apiKeys: [...others, { name: 'dev-admin', sha256: sha256Hex(key), roles: ['admin'] }] }
+  return {
+    authorizationServer: true,
+    ...auth,
+    apiKeys: [...others, { name: 'dev-admin', sha256: sha256Hex(key), roles: ['admin'] }],
+  }
 }
 
 function ensureSecret(dataDir: string, name: string): string {

@@ -9,6 +9,7 @@ import { workflowState } from './workflows/state/module.ts'
 import { accessState } from './security/access/state.ts'
 import { sessionSettingsState } from './clients/sessions/state/settings.ts'
 import { auditState } from './security/audit/state.ts'
+import { authorizationState } from './security/authorization-server/state.ts'
 import { credentialsState } from './security/credentials/state.ts'
 import { namedCredentialsState } from './security/credentials/named/state.ts'
 import { approvalsState } from './security/approvals/state.ts'
@@ -28,6 +29,7 @@ export const stateModules: readonly StateModule[] = [
   approvalsState,
   policiesState,
   auditState,
+  authorizationState,
   callKeysState,
   credentialsState,
   namedCredentialsState,

@@ -14,7 +14,9 @@ import { StartGate } from '../features/security/access/start-gate.ts'
 import { accessState } from '../features/security/access/state.ts'
 import { handleSignIn } from '../features/security/sign-in/handlers.ts'
 import type { NodeId } from '../model/ids.ts'
+import type { Principal } from '../model/principal.ts'
 import { ReconcileLoop } from '../state/reconcile-loop.ts'
+import { wireAuthorizationServer } from './authorization-server.ts'
 import type { NodeBase, Parts } from './parts.ts'
 import type { AuditRecorder } from '../features/security/audit/recorder.ts'
 
@@ -58,6 +60,8 @@ export function startAccess(
     | 'peers'
     | 'policies'
     | 'gateway'
+    | 'revocations'
+    | 'servers'
   >,
   audit: AuditRecorder,
   hook: Authenticate | undefined,
@@ -78,9 +82,11 @@ export function startAccess(
   const responses = new OpenResponses(policies, staleness, clock)
   stops.add('open-responses', () => responses.stop())
   const { publicUrl } = parts.config.http
-  const authenticator = new Authenticator({ policies, publicUrl, hook, clock, log })
+  const verify = (token: string): Promise<Principal> => authenticator.verifyToken(token)
+  const { holders: issued, oauth } = wireAuthorizationServer(parts, audit, verify)
+  const authenticator = new Authenticator({ policies, publicUrl, issued, hook, clock, log })
   const { sealer } = parts.consensus
-  handleSignIn(operations, policies, { sealer, clock, verify: (token) => authenticator.verifyToken(token) })
+  handleSignIn(operations, policies, { sealer, clock, verify })
   const authentication: AuthenticationOptions = {
     access,
     tracer: parts.tracer,
@@ -88,6 +94,7 @@ export function startAccess(
     publicUrl,
     startGate: { wait: () => startGate.wait()?.then(() => staleness.wait() ?? undefined) ?? staleness.wait() },
     responses,
+    oauth,
     gateway,
     onRefused: (context, ...denial) => audit.denied(context, 'authenticate', ...denial),
     log,

@@ -13,7 +13,7 @@ beforeAll(async () => {
     '--disable-background-networking',
     '--disable-component-update',
     '--disable-sync',
-    '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1',
+    '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost',
   ]
   browser = await chromium.launch({
     executablePath: findChromium(),
@@ -83,7 +83,8 @@ export async function expectAccessible(page: Page, name: string) {
   if (!(await page.evaluate('"axe" in window'))) await page.evaluate(axe.source)
   for (const colorScheme of ['dark', 'light'] as const) {
     await page.emulateMedia({ colorScheme })
-    await page.locator(`[data-theme=${colorScheme}]`).waitFor()
+    // A page without a script follows the scheme at once.
+    if ((await page.locator('script').count()) > 0) await page.locator(`[data-theme=${colorScheme}]`).waitFor()
     const options = {
       resultTypes: ['violations'],
       ...(colorScheme === 'dark' && { runOnly: ['color-contrast', 'link-in-text-block'] }),

@@ -3,7 +3,9 @@
  * development dependencies, so nothing is downloaded.
  */
 import { spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { mkdtemp, readFile, readdir, rm } from 'node:fs/promises'
+import { createServer, type AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 
@@ -52,10 +54,35 @@ export const modernSuite: OfficialSuite = {
   scenarios: 50,
 }
 
-export async function runOfficialSuite(suite: OfficialSuite, url: string): Promise<SuiteFindings> {
+export function runOfficialSuite(suite: OfficialSuite, url: string): Promise<SuiteFindings> {
+  return collect([suite.program, 'server', '--url', url, ...suite.args])
+}
+
+/** Only the newer suite has scenarios for an authorization server. `visit` plays the user in a browser. */
+export async function runAuthorizationSuite(options: {
+  readonly issuer: string
+  readonly clientId: string
+  readonly visit: (url: string) => Promise<unknown>
+}): Promise<SuiteFindings> {
+  const { issuer, clientId, visit } = options
+  const probe = createServer().listen(0, '127.0.0.1')
+  await once(probe, 'listening')
+  const { port } = probe.address() as AddressInfo
+  await once(probe.close(), 'close')
+  const args = ['--url', issuer, '--client-id', clientId, '--resource', `${issuer}/mcp`, '--port', String(port)]
+  let visited: Promise<unknown> | undefined
+  const findings = await collect([modernSuite.program, 'authorization', ...args], (output) => {
+    const url = /^(http\S+code_challenge\S+)\n/m.exec(output)?.[1]
+    if (url !== undefined) visited ??= visit(url)
+  })
+  await visited
+  return findings
+}
+
+async function collect(args: readonly string[], onOutput?: (output: string) => void): Promise<SuiteFindings> {
   const dir = await mkdtemp(path.join(tmpdir(), 'quorate-conformance-'))
   try {
-    const output = await run([suite.program, 'server', '--url', url, ...suite.args, '--output-dir', dir])
+    const output = await run([...args, '--output-dir', dir], onOutput)
     const findings = await findingsIn(dir)
     if (findings.scenarios.length === 0) throw new Error(`the suite ran nothing; it said:\n${output}`)
     return findings
@@ -65,10 +92,11 @@ export async function runOfficialSuite(suite: OfficialSuite, url: string): Promi
 }
 
 /** Returns the suite's output. The exit code adds nothing to the findings. */
-function run(args: readonly string[]): Promise<string> {
+function run(args: readonly string[], onOutput?: (output: string) => void): Promise<string> {
   const child = spawn(process.execPath, ['--import', shim, ...args], { stdio: ['ignore', 'pipe', 'pipe'] })
   let output = ''
   child.stdout.on('data', (chunk: Buffer) => (output += chunk.toString()))
+  child.stdout.on('data', () => onOutput?.(output))
   child.stderr.on('data', (chunk: Buffer) => (output += chunk.toString()))
   return new Promise((resolve, reject) => {
     const limit = setTimeout(() => {

@@ -4,7 +4,6 @@ import type { Authenticator, Identity } from '../../features/security/access/aut
 import type { Authorizer } from '../../features/security/access/authorizer.ts'
 import { denial } from '../../features/security/access/enforcement.ts'
 import type { OpenResponses } from '../../features/security/access/open-responses.ts'
-import type { ResourceSettings } from '../../features/security/access/resource-url.ts'
 import type { StartGate } from '../../features/security/access/start-gate.ts'
 import { inboundKey, type InboundContext } from '../../features/security/identity/inbound.ts'
 import { OperatingError } from '../../model/operating-error.ts'
@@ -12,7 +11,9 @@ import { anonymousContext, type RequestContext } from '../../model/principal.ts'
 import type { Log } from '../../std/log/log.ts'
 import { answerError } from './error-response.ts'
 import { rawPath } from './request-input.ts'
-import { challengeOf, metadataPath, sendMetadata } from './resource-metadata.ts'
+import { challengeOf, metadataPath, sendMetadata, type ResourceSettings } from './resource-metadata.ts'
+import type { ServeOAuth } from '../oauth/endpoints.ts'
+import { servesOAuth } from '../oauth/paths.ts'
 import { parseTraceparent, parseTracestate, traceIdOf } from '../../model/trace.ts'
 import type { Tracer } from '../../features/observability/tracing/tracer.ts'
 
@@ -44,6 +45,7 @@ export function authenticated(next: RequestListener, options: AuthenticationOpti
     const path = rawPath(req)
     const isMcp = gateway.serves(path)
     if (!isMcp && !path.startsWith('/v1/') && path !== '/metrics') {
+      if (servesOAuth(req, res, options)) return
       const settings = `${path}/`.startsWith(`${metadataPath}/`) ? resourceSettingsOf(options) : null
       return settings === null ? next(req, res) : sendMetadata(res, path, settings)
     }
@@ -69,6 +71,8 @@ export type AuthenticationOptions = {
   readonly authenticator: Authenticator
   readonly startGate: Pick<StartGate, 'wait'>
   readonly responses: OpenResponses
+  /** Loads the endpoints of the authorization server. */
+  readonly oauth: () => Promise<ServeOAuth>
   readonly gateway: { serves(path: string): boolean; refuse(res: ServerResponse, refusal: McpRefusal): void }
   readonly onRefused: (context: RequestContext, request: string, code: string, traceId: string) => void
   readonly publicUrl: string | null
@@ -80,8 +84,8 @@ const signedPath = /^\/v1\/(?:signals|step-files)\//
 const signInPath = /^\/v1\/login(?:\/|$)/
 
 function resourceSettingsOf({ access, publicUrl }: AuthenticationOptions): ResourceSettings | null {
-  const { jwt } = access.policies.current
-  return jwt && { jwt, publicUrl }
+  const { jwt, authorizationServer } = access.policies.current
+  return (jwt ?? authorizationServer) && { jwt, publicUrl, isIssuing: authorizationServer !== null }
 }
 
 type McpRefusal = { readonly status: number; readonly message: string; readonly data: Record<string, unknown> }
@@ -90,11 +94,11 @@ type Admitted = IncomingMessage & { [contextKey]?: RequestContext }
 
 function makeContext(
   { headers, socket }: IncomingMessage,
-  { principal, issuer }: Identity,
+  { principal, issuer, subjectToken }: Identity,
   isMcp: boolean,
   tracer: Tracer,
 ): InboundContext {
-  const inbound = { headers, issuer }
+  const inbound = { headers, issuer, subjectToken }
   const context =
     principal === null
       ? { principal, [inboundKey]: inbound }

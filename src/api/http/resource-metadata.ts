@@ -1,13 +1,17 @@
 /** OAuth protected resource metadata (RFC 9728), and the challenge that points clients to it. */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { credentialOf } from '../../features/security/access/authenticator.ts'
-import { baseUrlOf, type ResourceSettings } from '../../features/security/access/resource-url.ts'
+import { baseUrlOf, type BaseSettings } from '../../features/security/access/resource-url.ts'
 import { prefixOf } from './public-url.ts'
+
+/** With `isIssuing`, clients are sent to the cluster's own authorization server, which has no scopes. */
+export type ResourceSettings = BaseSettings & { readonly isIssuing: boolean }
 
 export const metadataPath = '/.well-known/oauth-protected-resource'
 
 export function sendMetadata(res: ServerResponse, path: string, settings: ResourceSettings): void {
-  const { jwt } = settings
+  const { jwt, isIssuing } = settings
+  const scopes = scopesOf(settings)
   const base = baseUrlOf(res.req, settings)
   const [prefix, rest] = [prefixOf(base), path.slice(metadataPath.length)]
   // The challenge names a URL below the prefix. A client that has seen none asks at the root, with the prefix in the path.
@@ -22,9 +26,9 @@ export function sendMetadata(res: ServerResponse, path: string, settings: Resour
     JSON.stringify({
       resource: base + (isPrefixed ? rest.slice(prefix.length) : rest),
       resource_name: 'Quorate',
-      authorization_servers: [jwt.issuer],
+      authorization_servers: [isIssuing ? base : jwt?.issuer],
       bearer_methods_supported: ['header'],
-      ...(jwt.scopes.length > 0 && { scopes_supported: jwt.scopes }),
+      ...(scopes.length > 0 && { scopes_supported: scopes }),
     }),
   )
 }
@@ -40,7 +44,11 @@ export function challengeOf(
   if (credentialOf(req) !== '') fields.push(`error="${status === 403 ? 'insufficient_scope' : 'invalid_token'}"`)
   if (settings !== null)
     fields.push(`resource_metadata="${baseUrlOf(req, settings)}${metadataPath}${encodeURI(resourcePath)}"`)
-  const scopes = settings?.jwt.scopes ?? []
+  const scopes = scopesOf(settings)
   if (scopes.length > 0) fields.push(`scope="${scopes.map(encodeURI).join(' ')}"`)
   return `Bearer ${fields.join(', ')}`
+}
+
+function scopesOf(settings: ResourceSettings | null): readonly string[] {
+  return settings?.isIssuing ? [] : (settings?.jwt?.scopes ?? [])
 }

@@ -66,6 +66,8 @@ token revoke TOKEN_ID
 key create ada --role operator --expires 30d
 key list
 key revoke ada
+grant list --principal key:ada
+grant revoke 5f1c0a7e9b3d4c2a8e6f7b10
 whoami
 audit list --principal ada --since 1h
 audit list --outcome denied

@@ -5,6 +5,7 @@ import { groupNamePattern } from '../../model/group.ts'
 import { accessNamePattern, builtinRoleNames } from '../../model/principal.ts'
 import { filled, optionalText, optionalWholeNumber, requiredText, structure, text, textList } from '../keys.ts'
 import type { Source } from '../source.ts'
+import { authorizationServerKey, checkAuthorizationServer } from './authorization-server.ts'
 import { authorizationParametersKey, clientAuthMethodKey, redirectUriKey, resourceKey } from './oauth.ts'
 import { rateLimitKey } from './rate-limit.ts'
 
@@ -87,6 +88,7 @@ export const authSection = z.strictObject({
     about: 'the client with which the dashboard and the CLI sign in',
     expected: 'a map {clientId, clientSecret}',
   }),
+  authorizationServer: authorizationServerKey,
   roles: structure(z.record(z.string(), role).default({}), {
     about: 'custom roles',
     expected: 'a map of role names to {tools, resources, prompts, groups, operations, rateLimit}',
@@ -123,6 +125,7 @@ export function checkAuth(auth: AuthConfig, source: Pick<Source, 'reject' | 'war
   }
   if (auth.staleMaxMs !== null && auth.staleMaxMs > 0 && auth.staleMaxMs < 1000)
     source.reject(['auth', 'staleMaxMs'], 'expected at least 1000 milliseconds, or 0 for no limit')
+  checkAuthorizationServer(auth, source)
   const secrets = new Set<string | null>()
   for (const [index, { key, sha256, roles }] of auth.apiKeys.entries()) {
     const path = ['auth', 'apiKeys', index]

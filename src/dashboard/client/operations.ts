@@ -19,6 +19,7 @@ import type * as membership from '../../features/cluster/membership/operations.t
 import type * as monitoring from '../../features/observability/status/operations.ts'
 import type { Result } from '../../operations/operation.ts'
 import type * as logins from '../../features/security/credentials/operations.ts'
+import type * as grants from '../../features/security/authorization-server/operations.ts'
 import type * as personal from '../../features/security/credentials/personal/operations.ts'
 import type * as placement from '../../features/servers/placement/operations.ts'
 import type * as resources from '../../features/clients/resources/operations.ts'
@@ -71,6 +72,8 @@ export const operations = {
   'credential.delete': route<typeof credentials.credentialDelete>('DELETE', '/v1/credentials/{name}'),
   'credential.list': route<typeof credentials.credentialList>('GET', '/v1/credentials'),
   'credential.set': route<typeof credentials.credentialSet>('PUT', '/v1/credentials/{name}'),
+  'grant.list': route<typeof grants.grantList>('GET', '/v1/grants'),
+  'grant.revoke': route<typeof grants.grantRevoke>('DELETE', '/v1/grants/{id}'),
   'group.apply': route<typeof groups.groupApply>('PUT', '/v1/groups/{name}', { text: 'definition' }),
   'group.delete': route<typeof groups.groupDelete>('DELETE', '/v1/groups/{name}'),
   'group.list': route<typeof groups.groupList>('GET', '/v1/groups'),

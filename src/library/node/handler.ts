@@ -1,4 +1,5 @@
 import { IncomingMessage } from 'node:http'
+import { stringify, type ParsedUrlQueryInput } from 'node:querystring'
 import type { QuorateNode } from './types.ts'
 
 /** Adapts the node's request listener to a host application. */
@@ -48,10 +49,12 @@ function replay(request: IncomingMessage & { body?: unknown }): IncomingMessage 
   return copy
 }
 
-function bodyOf({ body, headers }: IncomingMessage & { body?: unknown }): Buffer {
+function bodyOf({ body, headers, url = '' }: IncomingMessage & { body?: unknown }): Buffer {
   if (Buffer.isBuffer(body)) return body
-  // A form cannot be turned back into the text that was sent, so the node refuses it as empty.
   const type = headers['content-type'] ?? ''
+  // The forms of OAuth are flat. Any other cannot be turned back into the text that was sent, so the node refuses it as empty.
+  if (type.includes('urlencoded') && /\/(?:authorize|token|revoke)$/.test(url) && !url.includes('/v1/'))
+    return Buffer.from(typeof body === 'string' ? body : stringify(body as ParsedUrlQueryInput))
   if (body === undefined || headers['content-length'] === '0' || type.includes('form')) return Buffer.alloc(0)
   return Buffer.from(typeof body === 'string' && !type.includes('json') ? body : JSON.stringify(body))
 }

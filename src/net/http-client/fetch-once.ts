@@ -5,8 +5,8 @@ import { openPool } from './http-pool.ts'
 /** Sends one small request on a connection of its own. It follows no redirect, and fails with `connection-failed`. */
 export async function fetchOnce(url: string | URL, request: SingleRequest): Promise<Response> {
   const { origin, pathname, search } = new URL(url)
-  const { purpose, body, headers, skipsBody, timeoutMs, signal, lookup } = request
-  const options = { maxResponseSize: responseBytesMax, ...(lookup && { connect: { lookup } }) }
+  const { purpose, body, headers, skipsBody, timeoutMs, signal, lookup, bytesMax = responseBytesMax } = request
+  const options = { maxResponseSize: bytesMax, ...(lookup && { connect: { lookup } }) }
   const pool = openPool(origin, options, process.env, lookup)
   const abort = (): void => void pool.destroy()
   const timeout = AbortSignal.timeout(timeoutMs)
@@ -43,6 +43,8 @@ export type SingleRequest = {
   readonly body?: string | URLSearchParams | undefined
   readonly headers?: Readonly<Record<string, string>> | undefined
   readonly skipsBody?: boolean | undefined
+  /** The limit on the response's body. Default: 256 KiB. */
+  readonly bytesMax?: number
   readonly signal?: AbortSignal
   /** A DNS lookup that may refuse a host, also behind a proxy. */
   readonly lookup?: LookupFunction

@@ -1,4 +1,4 @@
-/** The signed-in user's own accounts at servers: connect and disconnect. */
+/** The signed-in user's own accounts at servers, and the clients that act for the user. */
 import type { VNode } from 'preact'
 import { useEffect } from 'preact/hooks'
 import { call } from '../../client/api.ts'
@@ -11,6 +11,7 @@ import { ActionButton, Dialog, DialogButton, Field, toast } from '../../componen
 import { Card, Page } from '../../components/layout.tsx'
 import { Badge, Empty, ErrorNotice, Loaded, Notice } from '../../components/status.tsx'
 import { formatDate } from '../../core/format.ts'
+import { Grants } from './grants.tsx'
 
 type Connection = Output<'connection.list'>['connections'][number]
 
@@ -32,6 +33,7 @@ export function ConnectionsPage(): VNode {
       ) : (
         <Empty title="Authentication is off">Personal accounts need it, to tell users apart.</Empty>
       )}
+      {authentication && !id && <Grants />}
     </Page>
   )
 }

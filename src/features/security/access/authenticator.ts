@@ -11,7 +11,7 @@ import { JwtVerifier, notJwt, type VerifiedToken } from './jwt.ts'
 import type { PolicyStore } from './policy-store.ts'
 import { isIssuedFor } from './resource-url.ts'
 
-/** Finds the principal of an HTTP request. It tries API keys, then the token issuer, then the embedding program's hook. */
+/** Finds the principal of an HTTP request. It tries API keys, the cluster's tokens, the issuer, and the embedding program's hook. */
 export class Authenticator {
   readonly #options: AuthenticatorOptions
   #verifier: JwtVerifier | null = null
@@ -24,9 +24,12 @@ export class Authenticator {
 
   /** Synchronous for known keys and recently verified tokens. A refusal is always a rejected promise. */
   identify(request: IncomingMessage): Identity | Promise<Identity> {
-    if (!this.#options.policies.current.isEnabled) return nobody
+    const { policies, issued } = this.#options
+    if (!policies.current.isEnabled) return nobody
     const credential = credentialOf(request)
     const hash = credential === '' ? '' : sha256Hex(credential)
+    if (issued && credential.startsWith(issued.prefix))
+      return this.#key(hash) ?? issued.identify(request, credential, hash)
     return this.#key(hash) ?? this.#cachedToken(request, hash) ?? this.#verify(request, credential, hash)
   }
 
@@ -89,6 +92,7 @@ export class Authenticator {
 export type AuthenticatorOptions = {
   readonly policies: PolicyStore
   readonly publicUrl: string | null
+  readonly issued?: IssuedTokens
   readonly hook: Authenticate | undefined
   readonly clock: Clock
   readonly log: Log
@@ -99,6 +103,16 @@ export type Identity = {
   readonly principal: Principal | null
   readonly keyHash?: string
   readonly issuer?: string
+  /** Set for a token of the cluster. `current` returns undefined once its grant or its key is revoked. */
+  readonly issued?: { readonly expiresAt: number; current(): Principal | null | undefined }
+  /** The issuer's JWT behind a token of the cluster. */
+  readonly subjectToken?: string
+}
+
+/** Checks the tokens of the cluster's own authorization server. */
+export type IssuedTokens = {
+  readonly prefix: string
+  identify(request: IncomingMessage, token: string, hash: string): Identity | Promise<Identity>
 }
 
 export const createdKeyPrefix = 'qk1.'

@@ -70,12 +70,16 @@ export function handleAccess(operations: OperationRegistry, { access, members, r
     // The name is not echoed, in case the user passed the secret.
     if (!(await state.propose('revokeKey', name, { timeoutMs })))
       throw new OperatingError('not-found', 'no key has this name; see "quorate key list"')
-    const nodes = members()
-    const answers = await Promise.allSettled(
-      nodes.map((node) => rpc.request(node, catchUp, null, { timeoutMs: catchUpMs })),
-    )
-    return { name, revoked: true as const, unconfirmed: nodes.filter((_, at) => answers[at]?.status === 'rejected') }
+    return { name, revoked: true as const, unconfirmed: await confirmOnAllNodes(rpc, members()) }
   })
+}
+
+/** Has the nodes apply everything that is committed, such as a revocation. Returns those that did not confirm it. */
+export async function confirmOnAllNodes(rpc: Rpc, nodes: readonly NodeId[]): Promise<NodeId[]> {
+  const answers = await Promise.allSettled(
+    nodes.map((node) => rpc.request(node, catchUp, null, { timeoutMs: catchUpMs })),
+  )
+  return nodes.filter((_, at) => answers[at]?.status === 'rejected')
 }
 
 function checkGrantable(access: Authorizer, roles: readonly string[]): void {

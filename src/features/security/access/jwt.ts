@@ -32,9 +32,7 @@ export class JwtVerifier {
     const subject = claims.sub ?? claims['client_id']
     if (typeof subject !== 'string' || subject === '') throw invalid('it has no "sub" or "client_id" claim')
     if (claims['cnf'] !== undefined) throw invalid('sender-constrained tokens are not supported')
-    const roles = [...new Set([...rolesIn(claims, this.config.rolesClaim), ...this.config.defaultRoles])]
-    const chosen = this.config.claims && { claims: chosenClaims(claims, this.config.claims) }
-    const principal = { id: `jwt:${subject}`, issuer: this.config.issuer, roles, expiresAt, ...chosen }
+    const principal = principalOfClaims(claims, this.config)
     const named = [claims[this.config.audienceClaim ?? 'aud']].flat().filter((each) => typeof each === 'string')
     const isConfigured = [this.config.audience].flat().some((each) => named.includes(each))
     const token = { principal, issuer: this.config.issuer, ...(!isConfigured && { otherAudiences: named }) }
@@ -106,6 +104,14 @@ export type VerifiedToken = {
   readonly issuer: string
   /** Set if the token names no configured audience. It is then valid at most for a URL that it names. */
   readonly otherAudiences?: readonly string[]
+}
+
+/** The claims must be those of a token that was verified. */
+export function principalOfClaims(claims: JWTPayload, config: JwtConfig): Principal {
+  const id = `jwt:${String(claims.sub ?? claims['client_id'])}`
+  const roles = [...new Set([...rolesIn(claims, config.rolesClaim), ...config.defaultRoles])]
+  const chosen = config.claims && { claims: chosenClaims(claims, config.claims) }
+  return { id, issuer: config.issuer, roles, expiresAt: (claims.exp ?? 0) * 1000, ...chosen }
 }
 
 export const notJwt = 'it is not a signed JWT; have the issuer sign tokens for auth.jwt.audience'

@@ -61,15 +61,15 @@ export class OpenResponses {
 
   #isStale({ response: { req }, identity, signature }: Open): boolean {
     const policy = this.#policies.current
-    const { principal, keyHash, issuer } = identity
+    const { principal, keyHash, issuer, issued } = identity
     if (principal === null && policy.isEnabled) return true
     // A file key can gain roles while its stream is open.
-    const current = keyHash === undefined ? principal : policy.principalOfKey(keyHash)
+    const current = issued ? issued.current() : keyHash === undefined ? principal : policy.principalOfKey(keyHash)
     if (current === undefined) return true
     if (issuer !== undefined && issuer !== policy.jwt?.issuer) return true
     if (req.method !== 'GET' && req.headers['mcp-method'] !== 'subscriptions/listen') return false
     if (this.#staleness.isClosed) return true
-    const expiresAt = principal?.expiresAt ?? Infinity
+    const expiresAt = issued?.expiresAt ?? principal?.expiresAt ?? Infinity
     return expiresAt <= this.#clock.now() || policy.grantsOf(current).signature !== signature
   }
 }

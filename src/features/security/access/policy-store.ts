@@ -25,7 +25,10 @@ export class PolicyStore {
     const declaration = declarationOf(auth, hasHook)
     // A start without the section, as after a restore, must not lock everybody out.
     const isEmpty =
-      !declaration.enablesAuthentication && Object.keys(auth.roles).length === 0 && auth.staleMaxMs === null
+      !declaration.enablesAuthentication &&
+      Object.keys(auth.roles).length === 0 &&
+      auth.staleMaxMs === null &&
+      !auth.authorizationServer
     this.#own = { node, declaration: isEmpty ? null : declaration }
     state.watch(() => this.#changed())
   }
@@ -158,7 +161,7 @@ function declarationOf(auth: AuthConfig, hasHook: boolean): Declaration {
     hash: key === null ? (sha256 ?? '').toLowerCase() : sha256Hex(key.trim()),
     roles,
   }))
-  const { jwt, roles, staleMaxMs } = auth
+  const { jwt, roles, staleMaxMs, authorizationServer } = auth
   return {
     enablesAuthentication: hasHook || hasAuthentication(auth),
     keys,
@@ -166,5 +169,6 @@ function declarationOf(auth: AuthConfig, hasHook: boolean): Declaration {
     jwt: jwt === null || (jwt.audienceClaim ?? 'aud') !== 'aud' ? jwt : withoutAudienceClaim(jwt),
     roles,
     ...(staleMaxMs !== null && { staleMaxMs }),
+    ...(authorizationServer && { authorizationServer }),
   }
 }

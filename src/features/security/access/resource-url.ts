@@ -2,17 +2,17 @@
 import type { IncomingMessage } from 'node:http'
 import type { JwtConfig } from '../../../config/sections/auth.ts'
 
-export type ResourceSettings = { readonly jwt: JwtConfig; readonly publicUrl: string | null }
+export type BaseSettings = { readonly jwt: JwtConfig | null; readonly publicUrl: string | null }
 
 /**
  * Has no trailing slash. A reverse proxy may rewrite Host and strip a prefix, so `http.publicUrl` comes first, then a URL
  * in `audience`, and only then the request.
  */
-export function baseUrlOf({ headers, socket }: IncomingMessage, { jwt, publicUrl }: ResourceSettings): string {
+export function baseUrlOf({ headers, socket }: IncomingMessage, { jwt, publicUrl }: BaseSettings): string {
   if (publicUrl !== null) return withoutSlash(new URL(publicUrl).href)
   const host = (headers.host ?? 'localhost').replaceAll(/[^\w.:[\]-]/g, '')
   const scheme = 'encrypted' in socket || headers['x-forwarded-proto'] === 'https' ? 'https' : 'http'
-  const urls = audienceUrls(jwt)
+  const urls = jwt === null ? [] : audienceUrls(jwt)
   const named =
     urls.find(({ origin }) => origin === `${scheme}://${host}`) ?? urls.find((url) => url.host === host) ?? urls[0]
   if (named === undefined) return `${scheme}://${host}`
@@ -23,7 +23,7 @@ export function baseUrlOf({ headers, socket }: IncomingMessage, { jwt, publicUrl
 export function isIssuedFor(
   request: IncomingMessage,
   audiences: readonly string[],
-  settings: ResourceSettings,
+  settings: BaseSettings & { readonly jwt: JwtConfig },
 ): boolean {
   const base = baseUrlOf(request, settings)
   const requested = withoutSlash(request.url?.split('?')[0] ?? '')

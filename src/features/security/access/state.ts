@@ -1,5 +1,6 @@
 /** Replicated access settings: what each node's file declares, keys created at run time, and revocations. */
 import type { JwtConfig } from '../../../config/sections/auth.ts'
+import type { AuthorizationServerConfig } from '../../../config/sections/authorization-server.ts'
 import { defineModule, table, type Table } from '../../../state/machine/module.ts'
 import type { Role } from './core/grants.ts'
 
@@ -20,6 +21,8 @@ export type Declaration = {
   readonly staleMaxMs?: number
   /** The sealed `auth.login` of `jwt.issuer`. From feature level 3, like `jwt.audienceClaim`. */
   readonly login?: string
+  /** From feature level 4. */
+  readonly authorizationServer?: AuthorizationServerConfig
 }
 
 export const createdKeysMax = 10_000

@@ -22,7 +22,7 @@ export class AuditRecorder {
   readonly #options: AuditRecorderOptions
   /** Dispatch has recorded these, and the operation that made the call need not repeat them. */
   readonly #recordedErrors = new WeakSet<OperatingError>()
-  /** Denials of the current minute that cost the client nothing, by error code. */
+  /** Denials of the current minute that cost the client nothing, by error code. Registrations have an empty one. */
   readonly #cheapDenials = new Map<string, number>()
   #minute: Timer | null = null
 
@@ -30,7 +30,10 @@ export class AuditRecorder {
     this.#options = options
   }
 
-  readonly refuseIfUnrecordable: CallGuard = () => {
+  readonly refuseIfUnrecordable: CallGuard = () => this.blockage()
+
+  /** The error with which to refuse work that could not be recorded, or null. */
+  blockage(): OperatingError | null | Promise<OperatingError | null> {
     const { auditLog } = this.#options
     if (!this.#blocksOnFailure()) return null
     return auditLog.isChecked || auditLog.isFailing ? this.#blockage() : auditLog.check().then(() => this.#blockage())
@@ -86,7 +89,8 @@ export class AuditRecorder {
     const { auditLog, isEnabled, onDenial, clock } = this.#options
     const { kind, code = '' } = fields
     if (kind === 'denial') onDenial(code)
-    const isCheap = kind === 'denial' && (code !== 'denied' || fields.action === 'authenticate')
+    const isCheap =
+      kind === 'denial' ? code !== 'denied' || fields.action === 'authenticate' : fields.action === 'client.register'
     // Without these records, a policy in report mode would do nothing on a cluster without authentication.
     const isWanted = isEnabled() || (fields.policy !== undefined && this.#options.config().enabled !== false)
     if (!isWanted || (isCheap && this.#isFlood(code))) return
@@ -117,7 +121,8 @@ export class AuditRecorder {
   summarize(): void {
     this.#minute?.cancel()
     this.#minute = null
-    for (const [code, seen] of this.#cheapDenials) {
+    for (const [key, seen] of this.#cheapDenials) {
+      const code = key || undefined
       const count = seen - cheapDenialsPerMinute
       if (count > 0)
         this.record(undefined, { kind: 'gap', action: 'audit.suppress', outcome: outcomeNameOfCode(code), code, count })

@@ -7,6 +7,8 @@ export type Inbound = {
   readonly headers: IncomingHttpHeaders
   /** Set if the request's credential is a verified JWT. */
   readonly issuer: string | undefined
+  /** That JWT, if the request carries a token of the cluster in its place. */
+  readonly subjectToken?: string | undefined
 }
 
 /** A copy of the context keeps a symbol key, but JSON drops it. So no run, approval, log entry or peer gets this member. */

@@ -14,7 +14,7 @@ export function hasSubjectToken(context: RequestContext | undefined): boolean {
 export function sealSubjectToken(sealer: SubjectSealer, call: Call): string | undefined {
   const inbound = inboundOf(call.context)
   if (inbound?.issuer === undefined) return undefined
-  return sealer.sealTransient(credentialOf(inbound), bindingOf(call, inbound.issuer))
+  return sealer.sealTransient(inbound.subjectToken ?? credentialOf(inbound), bindingOf(call, inbound.issuer))
 }
 
 /** Null unless it was sealed for this server and principal, and comes from this issuer. */

@@ -7,9 +7,24 @@ import { loginBegin, loginEnd, loginFinish, loginRefresh, loginShow } from './op
 import type { SignIn, SignInPorts } from './sign-in.ts'
 
 export function handleSignIn(operations: OperationRegistry, policies: PolicyStore, ports: SignInPorts): void {
+  const run = signInRunner(policies, ports)
+  operations.register(loginShow, () => {
+    const settings = policies.loginSettings()
+    return { issuer: settings?.jwt.issuer ?? null, redirectUri: settings?.login.redirectUri ?? null }
+  })
+  operations.register(loginBegin, ({ redirectUri }) => run((signIn) => signIn.begin(redirectUri)))
+  operations.register(loginFinish, ({ ticket, callbackUrl }) => run((signIn) => signIn.finish(ticket, callbackUrl)))
+  operations.register(loginRefresh, ({ session }) => run((signIn) => signIn.refresh(session)))
+  operations.register(loginEnd, ({ session }) => run((signIn) => signIn.end(session)))
+}
+
+/** Runs one step with the client for the current settings. */
+export type SignInRunner = <Result>(step: (signIn: SignIn) => Promise<Result>) => Promise<Result>
+
+export function signInRunner(policies: Pick<PolicyStore, 'loginSettings'>, ports: SignInPorts): SignInRunner {
   let cached: SignIn | undefined
   let inFlight = 0
-  const run = async <Result>(step: (signIn: SignIn) => Promise<Result>): Promise<Result> => {
+  return async (step) => {
     const settings = policies.loginSettings()
     if (settings === null)
       throw new OperatingError(
@@ -22,14 +37,6 @@ export function handleSignIn(operations: OperationRegistry, policies: PolicyStor
     inFlight += 1
     return step(cached).finally(() => (inFlight -= 1))
   }
-  operations.register(loginShow, () => {
-    const settings = policies.loginSettings()
-    return { issuer: settings?.jwt.issuer ?? null, redirectUri: settings?.login.redirectUri ?? null }
-  })
-  operations.register(loginBegin, ({ redirectUri }) => run((signIn) => signIn.begin(redirectUri)))
-  operations.register(loginFinish, ({ ticket, callbackUrl }) => run((signIn) => signIn.finish(ticket, callbackUrl)))
-  operations.register(loginRefresh, ({ session }) => run((signIn) => signIn.refresh(session)))
-  operations.register(loginEnd, ({ session }) => run((signIn) => signIn.end(session)))
 }
 
 /** Anyone can start these requests, and each holds a connection to the issuer. */

@@ -32,11 +32,11 @@ export class SignIn {
     this.#ports = ports
   }
 
-  async begin(redirectUri: string): Promise<View<typeof loginBegin.output>> {
+  async begin(redirectUri: string, state = oauth.generateRandomState()): Promise<View<typeof loginBegin.output>> {
     const { jwt, login } = this.settings
     const metadata = await this.#metadata()
     const offline = metadata.scopes_supported?.includes('offline_access') ? 'offline_access' : ''
-    const [state, verifier] = [oauth.generateRandomState(), oauth.generateRandomCodeVerifier()]
+    const verifier = oauth.generateRandomCodeVerifier()
     const page = endpoint(metadata.authorization_endpoint, 'authorizationUrl')
     const pending: Pending = { state, verifier, redirectUri, expiresAt: this.#ports.clock.now() + ticketLifeMs }
     return {
@@ -162,7 +162,7 @@ export class SignIn {
 }
 
 export type SignInPorts = {
-  readonly sealer: Sealer
+  readonly sealer: Pick<Sealer, 'sealTransient' | 'openTransient'>
   readonly clock: Clock
   /** Throws `unauthenticated` unless the whole API accepts the token. */
   readonly verify: (token: string) => Promise<Principal>

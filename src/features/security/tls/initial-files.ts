@@ -56,7 +56,7 @@ export async function initialFiles(
         http: { allowedHosts: aliases.map((each) => (each.includes(':') ? `[${each}]` : each)) },
       }),
       tls: { certFile: at('cert.pem'), keyFile: at('key.pem') },
-      auth: { apiKeys: [{ name: 'admin', sha256: sha256Hex(adminKey), roles: ['admin'] }] },
+      auth: { apiKeys: [{ name: 'admin', sha256: sha256Hex(adminKey), roles: ['admin'] }], authorizationServer: true },
       registry: { allowCommands: 'sandboxed' },
       mcpServers: {},
     }

@@ -1,4 +1,5 @@
 import type { JwtConfig } from '../../../../config/sections/auth.ts'
+import type { AuthorizationServerConfig } from '../../../../config/sections/authorization-server.ts'
 import { credentialKey, credentialKeyOf } from '../../../../model/caller.ts'
 import { isGuardCall, systemContext, type Principal } from '../../../../model/principal.ts'
 import type { ReadonlyTables } from '../../../../state/machine/module.ts'
@@ -16,6 +17,8 @@ export class Policy {
   readonly jwt: JwtConfig | null
   /** The sealed sign-in client for this issuer. */
   readonly login: string | undefined
+  /** Null unless the cluster issues its own tokens. */
+  readonly authorizationServer: AuthorizationServerConfig | null
   readonly roles: ReadonlyMap<string, Role>
   readonly keys: readonly KnownKey[]
   /** 0 means no limit. */
@@ -34,6 +37,8 @@ export class Policy {
     this.isEnabled = tables.flags.has('enabled') || own.declaration?.enablesAuthentication === true
     this.jwt = declarations.findLast(({ jwt }) => jwt !== null)?.jwt ?? null
     this.login = declarations.findLast(({ jwt, login }) => login && jwt?.issuer === this.jwt?.issuer)?.login
+    const issuing = declarations.findLast(({ authorizationServer }) => this.isEnabled && authorizationServer)
+    this.authorizationServer = issuing?.authorizationServer ?? null
     this.staleMaxMs = declarations.findLast(({ staleMaxMs }) => staleMaxMs !== undefined)?.staleMaxMs ?? 0
     this.roles = resolveRoles(declarations.flatMap(({ roles }) => Object.entries(roles)))
     const keys = new Map<string, KnownKey>()

@@ -1,0 +1,142 @@
+import type { IncomingMessage } from 'node:http'
+import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { ModuleHandle } from '../../../state/module-handle.ts'
+import type { Sealer } from '../../../state/sealer.ts'
+import type { Clock } from '../../../std/clock.ts'
+import type { Identity, IssuedTokens } from '../access/authenticator.ts'
+import type { Policy } from '../access/core/policy.ts'
+import { principalOfClaims } from '../access/jwt.ts'
+import type { PolicyStore } from '../access/policy-store.ts'
+import { endpointOfPath } from './core/endpoints.ts'
+import type { authorizationState, StoredGrant } from './state.ts'
+import { grantIdOf, readToken, signerOf, tokenPrefixes, type Token } from './tokens.ts'
+
+/**
+ * Says who is behind a grant or an access token, from this node's copy of the state alone. A token names only its grant, so a
+ * revoked grant or key stops working as soon as the node applies the revocation, and roles are always the current ones.
+ */
+export class GrantHolders implements IssuedTokens {
+  readonly prefix = tokenPrefixes.access
+  readonly #ports: GrantPorts
+  /** Tokens with a valid signature, by hash. */
+  readonly #tokens = new Map<string, KnownToken>()
+  readonly #users = new WeakMap<Policy, WeakMap<object, Identity | null>>()
+  #signer = ''
+
+  constructor(ports: GrantPorts) {
+    this.#ports = ports
+  }
+
+  identify(request: IncomingMessage, text: string, hash: string): Identity | Promise<Identity> {
+    const found = this.#check(request, text, hash)
+    return typeof found === 'string' ? this.#checkAgain(request, text, hash) : found
+  }
+
+  /** Null if the key has ended, or the cluster no longer trusts the grant's issuer. */
+  holderOf(id: string, { owner, login }: Pick<StoredGrant, 'owner' | 'login'>): Identity | null {
+    const policy = this.#ports.policies.current
+    if (login === undefined) {
+      const principal = policy.activeKeys.get(owner)
+      return principal === undefined ? null : { principal }
+    }
+    const users = this.#users.get(policy) ?? new WeakMap<object, Identity | null>()
+    if (!users.has(login)) this.#users.set(policy, users.set(login, this.#userOf(id, login.sealed, policy)))
+    return users.get(login) ?? null
+  }
+
+  /** Whether the grant can still yield tokens. */
+  isLive(id: string, grant: StoredGrant): boolean {
+    return grant.expiresAt > this.#ports.clock.now() && !this.hasEnded(id, grant)
+  }
+
+  /** Whether its credential or its data key is gone. */
+  hasEnded(id: string, grant: StoredGrant): boolean {
+    this.#signer ||= signerOf(this.#ports.sealer)
+    return grant.signer !== this.#signer || this.holderOf(id, grant) === null
+  }
+
+  sealLogin(id: string, login: IssuerLogin): string {
+    return this.#ports.sealer.sealSync(JSON.stringify(login), loginContext(id))
+  }
+
+  openLogin(id: string, sealed: string): IssuerLogin {
+    return JSON.parse(this.#ports.sealer.open(sealed, loginContext(id))) as IssuerLogin
+  }
+
+  /** The issuer's token was verified before it was stored, so only the current settings are applied to it here. */
+  #userOf(id: string, sealed: string, { jwt }: Policy): Identity | null {
+    const { issuer, token } = this.openLogin(id, sealed)
+    if (jwt?.issuer !== issuer) return null
+    const claims = JSON.parse(Buffer.from(token.split('.')[1] ?? '', 'base64url').toString()) as Record<string, unknown>
+    return { principal: principalOfClaims(claims, jwt), issuer, subjectToken: token }
+  }
+
+  /** Returns the reason for a refusal as text. */
+  #check(request: IncomingMessage, text: string, hash: string): Identity | string {
+    const { policies, state, clock } = this.#ports
+    if (policies.current.authorizationServer === null) return 'auth.authorizationServer is off'
+    const token = this.#tokens.get(hash) ?? this.#read(text, hash)
+    if (token === null) return 'this cluster did not issue it'
+    if (token.expiresAt <= clock.now()) return 'it has expired'
+    const grant = state.tables.grants.get(token.id)
+    const holder = this.#holderOfToken(token)
+    if (grant === undefined || holder === null) return 'its grant has ended; connect the client again'
+    if (endpointOfPath(request.url?.split('?', 1)[0] ?? '')?.path !== grant.endpoint)
+      return `it is valid only at ${grant.resource}`
+    return { ...holder, issued: token.status }
+  }
+
+  /** Only a node that is behind the token's issuer waits for the log. */
+  async #checkAgain(request: IncomingMessage, text: string, hash: string): Promise<Identity> {
+    const { state, sealer } = this.#ports
+    if (!sealer.hasKey) await ignoreRefusal(state.barrier(catchUpMs))
+    const token = this.#tokens.get(hash) ?? this.#read(text, hash)
+    if (token !== null && state.appliedIndex < token.index) await state.barrier(catchUpMs).catch(refuseAsBehind)
+    const found = this.#check(request, text, hash)
+    if (typeof found === 'string') throw new OperatingError('unauthenticated', `invalid access token: ${found}`)
+    return found
+  }
+
+  #holderOfToken({ id, serial }: Pick<KnownToken, 'id' | 'serial'>): Identity | null {
+    const grant = this.#ports.state.tables.grants.get(id)
+    return grant === undefined || serial < grant.validFrom ? null : this.holderOf(id, grant)
+  }
+
+  #read(text: string, hash: string): KnownToken | null {
+    const { sealer, policies } = this.#ports
+    const token = sealer.isLocked ? null : readToken(sealer, 'access', text)
+    if (token === null) return null
+    const current = (): Identity['principal'] | undefined =>
+      policies.current.authorizationServer === null ? undefined : this.#holderOfToken(known)?.principal
+    const known = { ...token, id: grantIdOf(token.handle), status: { expiresAt: token.expiresAt, current } }
+    if (this.#tokens.size >= cachedTokensMax) this.#tokens.clear()
+    this.#tokens.set(hash, known)
+    return known
+  }
+}
+
+export type GrantPorts = {
+  readonly state: ModuleHandle<typeof authorizationState>
+  readonly policies: Pick<PolicyStore, 'current' | 'loginSettings'>
+  readonly sealer: Sealer
+  readonly clock: Clock
+}
+
+/** `token` is the user's JWT. `session` renews it, if the issuer sent a refresh token. */
+export type IssuerLogin = { readonly issuer: string; readonly token: string; readonly session: string | null }
+
+type KnownToken = Token & { readonly id: string; readonly status: NonNullable<Identity['issued']> }
+
+const cachedTokensMax = 10_000
+const catchUpMs = 2000
+
+function loginContext(id: string): string {
+  return `authorization-server/login/${id}`
+}
+
+/** A 401 would make the client discard a token that other nodes accept. */
+function refuseAsBehind(cause: unknown): never {
+  const message = 'this node has not caught up with the grant of this access token; use another node'
+  throw new OperatingError('no-leader', message, { retry: 'elsewhere', cause })
+}

@@ -1,0 +1,129 @@
+/**
+ * The grants of the cluster's authorization server. A grant lets one client act as one principal at one endpoint.
+ *
+ * The state holds no token. The secrets of a grant are numbered instead: the code is serial 0, and each use of a code or a
+ * refresh token yields the tokens of a higher serial. The log orders all uses, so every node reaches the same verdict.
+ *
+ * A client that has lost a response still holds the parent of the current serial, so the parent stays valid until its successor
+ * is used. A prompt repeat gets the same serial, because parallel requests of one client may store either response. A later
+ * one gets a new serial and retires the unused one, so two holders cannot both go on. Any other old serial ends the grant.
+ */
+import { defineModule, table, type Tables } from '../../../state/machine/module.ts'
+
+export type NewGrant = {
+  /** The credential key of the API key or the issuer's user. */
+  readonly owner: string
+  readonly principal: string
+  /** Identifies the data key that signs the tokens. */
+  readonly signer: string
+  readonly client: GrantClient
+  readonly redirectUri: string
+  /** The URL that was asked for, and its path on a node. */
+  readonly resource: string
+  readonly endpoint: string
+  /** The PKCE challenge. */
+  readonly challenge: string
+}
+
+/** `key` is the hash of the client ID. */
+export type GrantClient = { readonly key: string; readonly name: string; readonly documentUrl: string | null }
+
+export type StoredGrant = NewGrant & {
+  readonly createdAt: number
+  readonly refreshedAt: number
+  readonly expiresAt: number
+  /** 0 until the code is redeemed. */
+  readonly serial: number
+  readonly parent: number
+  /** Access tokens of lower serials are refused. */
+  readonly validFrom: number
+  /** The log index at which `serial` was issued. */
+  readonly index: number
+  /** The sealed tokens of the user's issuer, and the log index of their last write. */
+  readonly login?: { readonly sealed: string; readonly version: number }
+}
+
+export type Use = { readonly id: string; readonly serial: number; readonly lifeMs: number }
+export type Verdict = { readonly serial: number } | 'unknown' | 'reused'
+/** `version` is that of the login being renewed. */
+export type Claim = { readonly id: string; readonly version: number; readonly holder: string }
+
+export const codeLifeMs = 300_000
+export const promptRepeatMs = 60_000
+export const renewalLeaseMs = 30_000
+export const grantsPerOwnerMax = 200
+export const grantsMax = 20_000
+
+const tables = {
+  grants: table<StoredGrant>({ expiresAt: ({ expiresAt }) => expiresAt }),
+  /** An issuer may end a login whose refresh token is used twice, so one request at a time renews it. */
+  leases: table<{ readonly holder: string; readonly until: number }>({ expiresAt: ({ until }) => until }),
+}
+
+export const authorizationState = defineModule({
+  name: 'authorization',
+  level: 4,
+  tables,
+  commands: {
+    /** At its owner's limit, the grant replaces the one that was refreshed longest ago. */
+    create({ tables, index, time }, input: { id: string; grant: NewGrant; login?: string | undefined }) {
+      const { id, grant, login } = input
+      if (tables.grants.has(id)) return { evicted: null }
+      const evicted = oldestAtLimit(tables, grant.owner)
+      if (evicted !== null) tables.grants.delete(evicted)
+      if (tables.grants.size >= grantsMax) return 'full'
+      const times = { createdAt: time, refreshedAt: time, expiresAt: time + codeLifeMs }
+      const serials = { serial: 0, parent: 0, validFrom: 1, index }
+      tables.grants.set(id, {
+        ...grant,
+        ...times,
+        ...serials,
+        ...(login && { login: { sealed: login, version: index } }),
+      })
+      return { evicted }
+    },
+    /** Judges a code or a refresh token. `lifeMs` is how long the grant then lasts without another use. */
+    use({ tables, index, time }, { id, serial, lifeMs }: Use): Verdict {
+      const grant = tables.grants.get(id)
+      if (grant === undefined) return 'unknown'
+      const isRepeat = serial !== 0 && serial === grant.parent
+      // A serial is above the stored one after a restore from an older backup.
+      if (serial < grant.serial && !isRepeat) {
+        tables.grants.delete(id)
+        return 'reused'
+      }
+      if (isRepeat && time - grant.refreshedAt < promptRepeatMs) return { serial: grant.serial }
+      const next = Math.max(serial, grant.serial) + 1
+      const serials = { serial: next, parent: serial, validFrom: isRepeat ? next : grant.validFrom, index }
+      tables.grants.set(id, { ...grant, ...serials, refreshedAt: time, expiresAt: time + lifeMs })
+      return { serial: next }
+    },
+    /** Returns the ids that existed. */
+    end: ({ tables }, ids: readonly string[]) => ids.filter((id) => tables.grants.delete(id)),
+    claim({ tables, time }, { id, version, holder }: Claim) {
+      if (tables.grants.get(id)?.login?.version !== version) return 'stale'
+      if ((tables.leases.get(id)?.holder ?? holder) !== holder) return 'busy'
+      tables.leases.set(id, { holder, until: time + renewalLeaseMs })
+      return 'granted'
+    },
+    /** Accepts new tokens even after the lease has expired: a rotated refresh token exists nowhere else. */
+    settle({ tables, index }, { id, version, holder, sealed }: Claim & { readonly sealed?: string | undefined }) {
+      const grant = tables.grants.get(id)
+      if (tables.leases.get(id)?.holder === holder) tables.leases.delete(id)
+      if (sealed !== undefined && grant?.login?.version === version)
+        tables.grants.set(id, { ...grant, login: { sealed, version: index } })
+      return null
+    },
+  },
+  onRestore({ tables }) {
+    tables.leases.clear()
+    // The old cluster may have redeemed these codes.
+    for (const [id, { serial }] of tables.grants.entries()) if (serial === 0) tables.grants.delete(id)
+  },
+})
+
+function oldestAtLimit({ grants }: Tables<typeof tables>, owner: string): string | null {
+  const owned = grants.entries().filter(([, grant]) => grant.owner === owner)
+  if (owned.length < grantsPerOwnerMax) return null
+  return owned.reduce((oldest, each) => (each[1].index < oldest[1].index ? each : oldest))[0]
+}
