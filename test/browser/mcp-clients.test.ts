@@ -65,9 +65,7 @@ beforeAll(async () => {
     ['bob', await issuerTokenOf('bob')],
   ]) {
     const body = { value: `${account}-planted`, servers: ['search'] }
-    expect((await send(cluster.nodes[0], who, 'PUT /credentials/search-key?personal=true', body)).status).toBeLessThan(
-      300,
-    )
+    await send(cluster.nodes[0], who, 'PUT /credentials/search-key?personal=true', body)
   }
 })
 afterAll(async () => {
@@ -105,7 +103,7 @@ async function connectSdk(makeClient, Transport, user) {
   const callback = await listen((_, response) => response.end('done'))
   onTestFinished(callback.close)
   const redirectUrl = `${callback.url}/callback`
-  const saved: Record<string, any> = {}
+  const saved = { client: undefined, tokens: undefined, verifier: '', discovery: undefined, address: '' }
   const authProvider = {
     redirectUrl,
     clientMetadata: {

@@ -91,6 +91,7 @@ export class GrantHolders implements IssuedTokens {
   async #checkAgain(request: IncomingMessage, text: string, hash: string): Promise<Identity> {
     const { state, sealer } = this.#ports
     if (!sealer.hasKey) await ignoreRefusal(state.barrier(catchUpMs))
+    if (sealer.isLocked) throw sealer.lockedError()
     const token = this.#tokens.get(hash) ?? this.#read(text, hash)
     if (token !== null && state.appliedIndex < token.index) await state.barrier(catchUpMs).catch(refuseAsBehind)
     const found = this.#check(request, text, hash)

@@ -34,9 +34,10 @@ export class TokenRequests {
     const name = isCode ? 'code' : 'refresh token'
     const text = required(form, isCode ? 'code' : 'refresh_token')
     const client = await clients.authenticate(credentials)
-    await log.catchUp()
+    if (!sealer.hasKey) await log.catchUp()
     const token = readToken(sealer, isCode ? 'code' : 'refresh', text)
     if (token === null) throw new InvalidGrantError(`this cluster did not issue the ${name}`)
+    await log.catchUp()
     const id = grantIdOf(token.handle)
     const grant = state.tables.grants.get(id)
     if (grant === undefined || !holders.isLive(id, grant)) throw ended(`the ${name} has expired or was revoked`)

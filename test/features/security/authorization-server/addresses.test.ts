@@ -24,7 +24,7 @@ it.each([
   ['https://app.example.org/\r\nx', 'is not an absolute URI'],
   ['/callback', 'is not an absolute URI'],
 ])('judges the redirect URI %j', (uri, problem) => {
-  expect(redirectProblem(uri, [])).toEqual(problem && expect.stringContaining(problem))
+  expect(redirectProblem(uri, []) ?? 'is allowed').toContain(problem ?? 'is allowed')
 })
 
 it.each([

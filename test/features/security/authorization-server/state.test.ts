@@ -135,7 +135,7 @@ describe.each(Array.from({ length: 40 }, (_, seed) => seed))('seed %i', (seed) =
     for (let step = 0; step < 100; step += 1) {
       const result = refresh(world, random, held)
       expect(result.verdicts.filter((verdict) => typeof verdict === 'string')).toEqual([])
-      if (result.held !== held) expect(result.held).toBeGreaterThanOrEqual(world.grant().validFrom)
+      expect(result.held === held || result.held >= world.grant().validFrom).toBe(true)
       held = result.held
     }
     expect(held).toBeGreaterThan(20)
