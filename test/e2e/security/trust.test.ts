@@ -1,8 +1,8 @@
-/** What an operator who is not an admin, and a second user, can reach where features meet. One node serves all tests. */
+/** What an operator who is not an admin, and a second user, can reach where features meet. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { findProcess } from '../../../scripts/lib/processes.ts'
 import { openClient } from '../../library/helpers.ts'
@@ -282,4 +282,28 @@ it('leaves a new key of an old name no recent call and no process', async () => 
   expect((await ok(second, 'GET /calls')).calls).toEqual([])
   expect(await statusOf(second, `GET /calls/${id}`)).toBe(404)
   expect((await ok('admin', `GET /calls/${id}`)).principal).toBe('key:reused')
+})
+
+it("does not follow a guard's bare tool name to an operator's server", async () => {
+  const bare = await startLocalCluster({
+    nodes: 1,
+    config: {
+      registry: { allowCommands: true },
+      mcp: { naming: 'conditional' },
+      auth: { apiKeys: apiKeysOf({ admin: 'admin', ops: 'operator' }) },
+      policies: [{ name: 'scan', tools: ['only_checked'], check: { tool: 'only_scan' } }],
+    },
+    servers: { checked: { ...account, env: { TOKEN: 'checked' } } },
+  })
+  onTestFinished(async () => void (await bare.stop()))
+  const [own] = bare.nodes
+  const refusalWith = async (who, text) => {
+    await send(own, 'admin', 'DELETE /servers/scanner')
+    expect(
+      (await send(own, who, 'POST /servers', { name: 'scanner', ...account, env: { TOKEN: 'scan' } })).status,
+    ).toBe(201)
+    return sendUntil(own, 'admin', 'POST /tools/only_checked/call', ({ error }) => error?.message.includes(text), {})
+  }
+  expect((await refusalWith('ops', 'named as scanner__TOOL')).error.code).toBe('denied')
+  expect((await refusalWith('admin', 'did not answer with the decision')).error.code).toBe('denied')
 })
