@@ -1,6 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { SessionRecord } from '../../model/client-session.ts'
 import { OperatingError } from '../../model/operating-error.ts'
+import { TimeSlice } from '../../std/time-slice.ts'
 import { batchRevision } from '../protocol/revisions.ts'
 import { rpcCodes } from '../protocol/json-rpc.ts'
 import { BatchReply } from './legacy/batch-reply.ts'
@@ -130,7 +131,17 @@ export class StreamableHttp {
     }
     const { clock, limits } = this.#options
     const batch = new BatchReply({ res, requests: requests.length, clock, limits })
-    await Promise.all(requests.map((request) => this.#era.answer({ session, context, request, reply: batch.reply() })))
+    const slice = new TimeSlice(clock)
+    const answers: Promise<void>[] = []
+    // Each request has budgets of its own, so together they could hold the thread for seconds.
+    for (const request of requests) {
+      const answer = this.#era.answer({ session, context, request, reply: batch.reply() })
+      // `Promise.all` reports a failure, but only after the loop.
+      answer.catch(() => undefined)
+      answers.push(answer)
+      await slice.yieldIfDue()
+    }
+    await Promise.all(answers)
   }
 
   async #initialize(client: Client, { id, params }: Request, res: ServerResponse): Promise<void> {

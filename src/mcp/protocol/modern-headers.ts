@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer'
 import { isObject } from '../../std/is-object.ts'
-import { jsonScalarAt, type JsonText } from '../../std/json-text.ts'
+import { jsonMembers, jsonScalar, jsonScalarAt, type JsonRange, type JsonText } from '../../std/json-text.ts'
 import { parseObject } from './json-rpc.ts'
 import { taskMethods } from './modern.ts'
 import { modernRevision } from './revisions.ts'
@@ -93,9 +93,10 @@ function collect(schema: unknown, path: readonly string[]): HeaderParam[] {
 }
 
 export function paramHeaders(declared: readonly HeaderParam[], params: JsonText): MirrorHeaders {
+  const values = mirroredValues(declared, params)
   return Object.fromEntries(
-    declared.flatMap(({ header, path }) => {
-      const value = mirroredValue(params, path)
+    declared.flatMap(({ header }, at) => {
+      const value = values[at]
       return value === undefined ? [] : [[header, encodeHeader(String(value))]]
     }),
   )
@@ -107,15 +108,29 @@ export function mismatchedParam(
   params: JsonText,
   headers: Readonly<Record<string, unknown>>,
 ): HeaderParam | undefined {
-  return declared.find(({ header, path }) => {
-    const value = mirroredValue(params, path)
+  const values = mirroredValues(declared, params)
+  return declared.find(({ header }, at) => {
+    const value = values[at]
     if (value === undefined) return headers[header] !== undefined
     const sent = decodeHeader(headers[header])
     return sent !== String(value) && !(/^-?\d+\.\d+$/.test(sent ?? '') && Number(sent) === value)
   })
 }
 
-function mirroredValue(params: JsonText, path: readonly string[]): string | number | boolean | undefined {
-  const value = jsonScalarAt(params, 'arguments', ...path) ?? undefined
-  return typeof value === 'number' && Math.abs(value) > Number.MAX_SAFE_INTEGER ? undefined : value
+/** Scans each object once, however many of its members are mirrored. */
+function mirroredValues(declared: readonly HeaderParam[], params: JsonText): (string | number | boolean | undefined)[] {
+  if (declared.length === 0) return []
+  const names = new Set(['arguments', ...declared.flatMap(({ path }) => path)])
+  const objects = new Map<number, Map<string, JsonRange>>()
+  const membersAt = (start: number): Map<string, JsonRange> => {
+    const members = objects.get(start) ?? jsonMembers(params, names, start)
+    objects.set(start, members)
+    return members
+  }
+  return declared.map(({ path }) => {
+    let range = membersAt(0).get('arguments')
+    for (const name of path) range = range && membersAt(range.start).get(name)
+    const value = jsonScalar(params, range) ?? undefined
+    return typeof value === 'number' && Math.abs(value) > Number.MAX_SAFE_INTEGER ? undefined : value
+  })
 }

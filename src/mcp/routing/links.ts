@@ -9,8 +9,16 @@ import { viewUrisOf } from '../protocol/apps.ts'
 import type { Catalog, CatalogScope } from './catalog.ts'
 import { Listing, type ListingEntry } from './listing.ts'
 import { findResource, serversWithResources } from './resource-owners.ts'
+import type { MatchBudget } from './resource-template.ts'
 
-export type Endpoint = { readonly catalog: Pick<Catalog, 'servers'>; readonly lists: CatalogScope }
+export type Endpoint = {
+  readonly catalog: Pick<Catalog, 'servers'>
+  readonly lists: CatalogScope
+  /** Once it is used up, a URI is qualified without looking for its owner, which is always correct. */
+  readonly budget?: MatchBudget
+}
+
+const stepsPerServer = 100
 
 export function qualifiedUri(server: ServerName, uri: string): string {
   // The round trip replaces lone surrogates, which cannot be encoded.
@@ -29,21 +37,22 @@ export function splitQualifiedUri(uri: string): { readonly server: ServerName; r
 }
 
 /** The URI under which the endpoint reads this resource of the server. */
-export function linkTo({ catalog, lists }: Endpoint, server: ServerName, uri: string): string {
+export function linkTo({ catalog, lists, budget }: Endpoint, server: ServerName, uri: string): string {
   // A server without resources can only mean somebody else's.
   if (!isObject(catalog.servers.get(server)?.capabilities['resources'])) return uri
   // The server may be another cluster.
   if (splitQualifiedUri(uri) !== undefined) return qualifiedUri(server, uri)
-  const owner = findResource(lists, uri)
+  const owner = findResource(lists, uri, budget)
   // Clients fetch web links themselves.
   if (owner === undefined && /^https?:/i.test(uri)) return uri
+  if (budget?.spend(owner === undefined ? stepsPerServer * lists.servers.size : 0) === false) return qualifiedUri(server, uri)
   const first = owner ?? serversWithResources(catalog, lists, { subscribes: false })[0]
   return first === server ? uri : qualifiedUri(server, uri)
 }
 
 /** Like `linkTo`, for a URI that merely labels something. It changes only if the lists give it to another server. */
-export function labelFor({ lists }: Endpoint, server: ServerName, uri: string): string {
-  return (findResource(lists, uri) ?? server) === server ? uri : qualifiedUri(server, uri)
+export function labelFor({ lists, budget }: Endpoint, server: ServerName, uri: string): string {
+  return (findResource(lists, uri, budget) ?? server) === server && !budget?.isExhausted ? uri : qualifiedUri(server, uri)
 }
 
 /** Rewrites the view that a tool or its result names. */

@@ -4,16 +4,17 @@ import { isObject } from '../../std/is-object.ts'
 import type { Catalog, CatalogScope } from './catalog.ts'
 import type { ListingEntry } from './listing.ts'
 import { comparePriority } from './public-lists.ts'
-import { TemplateMatcher } from './resource-template.ts'
+import { TemplateMatcher, type MatchBudget } from './resource-template.ts'
 
 /**
  * The server that lists the URI, or else the first with a matching template, by priority and then name. Returns
  * undefined if there is none.
  */
-export function findResource(scope: CatalogScope, uri: string): ServerName | undefined {
+export function findResource(scope: CatalogScope, uri: string, budget?: MatchBudget): ServerName | undefined {
   const listed = scope.resources.find(uri)
   if (listed !== undefined) return listed.server
-  const matcher = new TemplateMatcher(uri)
+  if (budget?.isExhausted) return undefined
+  const matcher = new TemplateMatcher(uri, budget)
   let best: ListingEntry | undefined
   for (const entry of scope.resourceTemplates.entries)
     if ((best === undefined || comparePriority(entry, best) < 0) && matcher.matches(entry.name)) best = entry

@@ -6,19 +6,23 @@ import { UriTemplate } from '@modelcontextprotocol/sdk/shared/uriTemplate.js'
  */
 export class TemplateMatcher {
   readonly #uri: string
+  readonly #shared: MatchBudget | undefined
   #stepsLeft = matchStepsMax
 
-  constructor(uri: string) {
+  constructor(uri: string, shared?: MatchBudget) {
     this.#uri = uri
+    this.#shared = shared
   }
 
   matches(template: string): boolean {
     const uri = this.#uri
+    if (this.#shared?.spend(stepsPerLook) === false) return false
     const literal = template.indexOf('{')
     if (literal === -1) return template === uri
     if (!uri.startsWith(template.slice(0, literal))) return false
     const steps = stepsAtMost(template, uri.length - literal)
-    if (steps > this.#stepsLeft) return false
+    const isAffordable = steps <= this.#stepsLeft
+    if (this.#shared?.spend(stepsPerCompilation + (isAffordable ? steps : 0)) === false || !isAffordable) return false
     this.#stepsLeft -= steps
     try {
       return new UriTemplate(template).match(uri) !== null
@@ -27,6 +31,23 @@ export class TemplateMatcher {
     }
   }
 }
+
+/** The work that all URIs of one message may take together. */
+export class MatchBudget {
+  #stepsLeft = 5 * matchStepsMax
+
+  get isExhausted(): boolean {
+    return this.#stepsLeft < 0
+  }
+
+  /** False once the budget is used up. */
+  spend(steps: number): boolean {
+    return (this.#stepsLeft -= steps) >= 0
+  }
+}
+
+const stepsPerLook = 10
+const stepsPerCompilation = 1000
 
 /** The budget for matching one URI against all templates. */
 const matchStepsMax = 10_000_000

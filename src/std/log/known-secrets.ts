@@ -1,62 +1,88 @@
 import { redacted } from '../../model/secrets.ts'
-
-/** A part of a text: [start, end). */
-export type Span = { readonly start: number; readonly end: number }
+import { TextSearch, type Span } from '../text-search.ts'
 
 /**
  * Finds known secret values in text, however a program has encoded them.
  *
  * Encodings of the whole value (base64, hex) are searched for as further values. Escapes of single characters are undone
  * layer by layer, in the text and in the values alike, which also covers nested and partial escaping.
+ *
+ * Callers choose both the values and the text, so the work is bounded by their sum and not by their product. Wherever a bound
+ * is reached, more of the text counts as secret.
  */
 export class KnownSecrets {
-  /** The forms to search for: as they are, then after each layer. */
-  readonly #forms: readonly (readonly string[])[]
+  readonly isEmpty: boolean
+  readonly #values: readonly string[]
+  #searches: Searches | undefined
 
   /** Short values are ignored: hiding `1` would hide everything. */
   constructor(values: readonly string[]) {
-    const forms = [[...new Set(values.filter((value) => value.length >= secretLengthMin).flatMap(encodings))]]
-    for (const layer of layers) {
-      // The earlier forms stay: the text may have hidden a value's own `%41` from an earlier layer.
-      const both = (forms.at(-1) ?? []).flatMap((form) => [form, decode(form, layer)])
-      forms.push([...new Set(both)].filter((form) => form.length >= decodedLengthMin))
-    }
-    this.#forms = forms
+    this.#values = [...new Set(values.filter((value) => value.length >= secretLengthMin))]
+    this.isEmpty = this.#values.length === 0
   }
 
-  get isEmpty(): boolean {
-    return this.#forms[0]?.length === 0
-  }
-
-  mask(text: string): string {
-    return redactSpans(text, this.find(text))
+  mask(text: string, { undoesEscapes = true } = {}): string {
+    const spans = this.find(text, { undoesEscapes })
+    return spans.length === 0 ? text : redactSpans(text, spans)
   }
 
   /** Sorted, without overlaps. */
-  find(text: string): Span[] {
-    if (this.isEmpty) return []
-    const views = viewsOf(text)
-    const spans = views.flatMap((view, depth) => {
-      const forms = this.#forms[depth] ?? []
-      const found = forms.flatMap((form) => occurrences(view, form))
-      return inSource(merged(found), views, depth)
-    })
-    return merged(spans)
+  find(text: string, { undoesEscapes = true } = {}): Span[] {
+    if (this.isEmpty || text.length < decodedLengthMin) return []
+    if (this.#values.length > valuesMax) return [{ start: 0, end: text.length }]
+    const { whole, heads } = (this.#searches ??= searchesFor(this.#values))
+    const views = undoesEscapes ? viewsOf(text) : [text]
+    const spans: Span[] = []
+    for (const [depth, view] of views.entries()) {
+      if (view === views[depth - 1]) continue
+      const found = whole.find(view)
+      const [head] = heads.find(view)
+      if (head !== undefined) found.push({ start: head.start, end: view.length })
+      if (found.length > 0) for (const span of inSource(merged(found), views, depth)) spans.push(span)
+    }
+    return spans.length === 0 ? spans : merged(spans)
   }
 
   /** Where the text ends with the first `lengthMin` or more characters of a secret whose rest may follow, or null. */
   findUnfinished(text: string, lengthMin = 1): number | null {
-    if (this.isEmpty) return null
+    if (this.isEmpty || this.#values.length > valuesMax) return null
+    const { whole, heads } = (this.#searches ??= searchesFor(this.#values))
     // The text may end inside an escape.
     const open = /(?:%[\da-f]{0,3}|\\+(?:[ux][\da-f]{0,3})?|&#?\w{0,6})$/i.exec(text.slice(-16))?.[0].length ?? 0
     const starts = [...new Set([text.length, text.length - open])].flatMap((end) => {
       const views = viewsOf(text.slice(0, end))
       return views.flatMap((view, depth) => {
-        const start = Math.min(...(this.#forms[depth] ?? []).map((form) => unfinishedStart(view, form)))
+        if (view === views[depth - 1]) return []
+        const start = Math.min(whole.unfinishedStart(view), heads.unfinishedStart(view))
         return view.length - start < lengthMin ? [] : inSource([{ start, end: view.length }], views, depth)
       })
     })
     return starts.length === 0 ? null : Math.min(...starts.map(({ start }) => start))
+  }
+}
+
+/** `heads` finds the starts of the values that are too long to search for. The rest of the text then counts as secret. */
+type Searches = { readonly whole: TextSearch; readonly heads: TextSearch }
+
+function searchesFor(values: readonly string[]): Searches {
+  const [whole, heads] = [new Set<string>(), new Set<string>()]
+  let characters = 0
+  for (const value of values.toSorted((a, b) => a.length - b.length)) {
+    characters += value.length
+    if (characters <= wholeCharactersMax || value.length <= headLength) addForms(whole, value)
+    else addForms(heads, value.slice(0, headLength).replace(/[\uD800-\uDBFF]$/, ''))
+  }
+  return { whole: new TextSearch(whole), heads: new TextSearch(heads) }
+}
+
+function addForms(all: Set<string>, value: string): void {
+  for (const encoded of new Set(encodings(value))) {
+    all.add(encoded)
+    if (!mayHaveEscapes.test(encoded)) continue
+    // The earlier forms stay: the text may have hidden a value's own `%41` from an earlier layer.
+    let forms = [encoded]
+    for (const layer of layers) forms = [...new Set([...forms, ...forms.map((form) => decode(form, layer))])]
+    for (const form of forms) if (form.length >= decodedLengthMin) all.add(form)
   }
 }
 
@@ -74,8 +100,11 @@ export function redactSpans(text: string, spans: readonly Span[]): string {
 
 export const secretLengthMin = 8
 const decodedLengthMin = 6
-/** After this many occurrences of one secret, the rest of the text counts as secret. */
-const occurrencesMax = 10_000
+/** With more values, every text counts as secret. */
+const valuesMax = 4096
+/** Of all values together. The shortest ones come first, and of the others only the first `headLength` characters count. */
+const wholeCharactersMax = 128 * 1024
+const headLength = 48
 /** Undoing escapes costs time per escape. A longer text is searched only for the forms in `encodings`. */
 const decodedCharactersMax = 256 * 1024
 
@@ -104,6 +133,9 @@ type Layer = { readonly pattern: RegExp; readonly decode: (escape: string) => st
 
 const entities: Readonly<Record<string, string>> = { amp: '&', lt: '<', gt: '>', quot: '"', apos: "'" }
 const controls: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', b: '\b', f: '\f' }
+
+/** A text without these is the same after every layer. */
+const mayHaveEscapes = /[%\\&\s+'"\p{Cc}]/u
 
 const layers: readonly Layer[] = [
   // URLs, also when encoded repeatedly.
@@ -139,7 +171,7 @@ function decode(text: string, layer: Layer): string {
 /** The text as it is, then after each layer. */
 function viewsOf(text: string): string[] {
   const views = [text]
-  if (text.length <= decodedCharactersMax) for (const layer of layers) views.push(decode(views.at(-1) ?? '', layer))
+  if (text.length <= decodedCharactersMax && mayHaveEscapes.test(text)) for (const layer of layers) views.push(decode(views.at(-1) ?? '', layer))
   return views
 }
 
@@ -161,23 +193,6 @@ function inSource(spans: readonly Span[], views: readonly string[], depth: numbe
   }
   const mapped = spans.map(({ start, end }) => ({ start: origin(start).start, end: origin(end - 1).end }))
   return inSource(mapped, views, depth - 1)
-}
-
-function occurrences(text: string, form: string): Span[] {
-  const spans: Span[] = []
-  for (let start = text.indexOf(form); start !== -1; start = text.indexOf(form, start + form.length)) {
-    if (spans.length === occurrencesMax) return [...spans, { start, end: text.length }]
-    spans.push({ start, end: start + form.length })
-  }
-  return spans
-}
-
-/** The start of the longest end of the text that is a proper prefix of `form`, or the text's length. */
-function unfinishedStart(text: string, form: string): number {
-  const first = form.charAt(0)
-  for (let at = text.indexOf(first, text.length - form.length + 1); at !== -1; at = text.indexOf(first, at + 1))
-    if (form.startsWith(text.slice(at))) return at
-  return text.length
 }
 
 function merged(spans: readonly Span[]): Span[] {

@@ -101,3 +101,22 @@ it('releases a held line unchanged when no secret follows', () => {
   wait()
   expect(lines).toEqual(['uses S3', 'still S3'])
 })
+
+it('finds one of thousands of values in a long text', () => {
+  const secrets = new KnownSecrets(Array.from({ length: 3640 }, (_, at) => `line${String(at).padStart(4, '0')}`))
+  const filler = 'x'.repeat(4_000_000)
+  expect(secrets.find(`${filler}line1234 line9999`)).toEqual([{ start: 4_000_000, end: 4_000_008 }])
+})
+
+it('hides the rest of a text from the start of a value that is too long to search for', () => {
+  const long = `K7${'0123456789'.repeat(2_900_000)}`
+  const secrets = new KnownSecrets([long, 'correct-horse'])
+  expect(secrets.mask('a correct-horse b')).toBe('a [redacted] b')
+  for (const text of [long, Buffer.from(long.slice(0, 999)).toString('base64')])
+    expect(secrets.mask(`a ${text} b`)).toBe('a [redacted]')
+})
+
+it('hides every text if there are too many values', () => {
+  const secrets = new KnownSecrets(Array.from({ length: 4097 }, (_, at) => `secret-${at}0`))
+  expect(secrets.mask('any other text')).toBe('[redacted]')
+})

@@ -13,7 +13,7 @@ import type { Operation, Permission } from '../../../operations/operation.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { filteredCatalog, passesFilter, type CallerFilter, type Restriction } from './core/caller-filter.ts'
 import { CatalogView } from './core/catalog-view.ts'
-import { allGrants, type Grants } from './core/grants.ts'
+import { allGrants, matchedLengthMax, type Grants } from './core/grants.ts'
 import { GroupView } from './core/group-view.ts'
 import { authWhoami } from './operations.ts'
 import type { PolicyStore } from './policy-store.ts'
@@ -138,7 +138,8 @@ export class Authorizer implements GatewayAccess {
   /** Whether a public name is outside the caller's roles. The answer does not reveal whether the name exists. */
   isForbiddenName(context: RequestContext, list: 'tools' | 'prompts' | 'resources', name: string): boolean {
     if (list === 'resources') return !this.grantsOf(context).allowsUri(splitQualifiedUri(name)?.own ?? name)
-    if (this.grantsOf(context).role[list].some((pattern) => matchesWildcard(pattern, name))) return false
+    const start = name.slice(0, matchedLengthMax)
+    if (this.grantsOf(context).role[list].some((pattern) => matchesWildcard(pattern, start))) return false
     return this.catalog(context).all[list].find(name) === undefined
   }
 

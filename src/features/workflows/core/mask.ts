@@ -1,33 +1,40 @@
 /** Hides the secret inputs of a run in its texts and values. */
 import { redacted } from '../../../model/secrets.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { stringifyJson } from '../../../std/json-budget.ts'
-import { KnownSecrets, secretLengthMin } from '../../../std/log/known-secrets.ts'
+import { stringifyExact } from '../../../std/exact-json.ts'
+import { KnownSecrets, redactSpans, secretLengthMin } from '../../../std/log/known-secrets.ts'
+import { TextSearch } from '../../../std/text-search.ts'
 import type { Failure, RunUpdate } from '../state/records.ts'
 
 /** A shorter secret is hidden only where it is a whole value. */
 const inTextLengthMin = 4
-/** Each secret costs a search of every text. A run with more has all its texts hidden. */
+/** A run with more has all its texts and numbers hidden. */
 const secretsMax = 256
+/** Undoing escapes is slow. In the values of one mask, later texts are searched only for encodings of a whole secret. */
+const unescapedCharactersMax = 1024 * 1024
+const charactersPerText = 32
 
 export class Mask {
-  readonly #whole: ReadonlySet<string>
-  readonly #short: readonly string[]
+  readonly #whole = new Set<string>()
+  readonly #short: TextSearch
   readonly #known: KnownSecrets
   readonly #pattern: RegExp | undefined
+  #unescapedCharacters = 0
 
   /** Hides the strings and numbers inside `secrets`, and whatever `pattern` matches. */
   constructor(secrets: readonly unknown[], pattern?: RegExp) {
-    this.#whole = new Set(secrets.flatMap(leavesOf))
+    addLeaves(this.#whole, secrets)
     const searched = [...this.#whole].slice(0, secretsMax)
-    this.#short = searched.filter(({ length }) => length >= inTextLengthMin && length < secretLengthMin)
+    this.#short = new TextSearch(new Set(searched.filter(({ length }) => length >= inTextLengthMin && length < secretLengthMin)))
     this.#known = new KnownSecrets(searched)
     this.#pattern = pattern
   }
 
-  text(text: string): string {
+  text(text: string, { undoesEscapes = true } = {}): string {
     if (this.#whole.has(text) || this.#whole.size > secretsMax) return redacted
-    const masked = this.#short.reduce((rest, secret) => rest.replaceAll(secret, redacted), this.#known.mask(text))
+    const rest = this.#known.mask(text, { undoesEscapes })
+    const short = this.#short.find(rest)
+    const masked = short.length === 0 ? rest : redactSpans(rest, short)
     return this.#pattern === undefined ? masked : masked.replaceAll(this.#pattern, redacted)
   }
 
@@ -39,11 +46,12 @@ export class Mask {
   }
 
   value(value: unknown): unknown {
-    if (typeof value === 'string') return this.text(value)
+    if (typeof value === 'string') return this.text(value, this.#searchOf(value))
     if (Array.isArray(value)) return value.map((item) => this.value(item))
     if (isObject(value))
       return Object.fromEntries(Object.entries(value).map(([key, member]) => [this.#key(key), this.value(member)]))
-    return leavesOf(value).some((digits) => this.#whole.has(digits)) ? redacted : value
+    const digits = textOf(value)
+    return digits !== '' && (this.#whole.has(digits) || this.#whole.size > secretsMax) ? redacted : value
   }
 
   failure<Kind extends Failure>(error: Kind | undefined): Kind | undefined {
@@ -60,12 +68,25 @@ export class Mask {
   }
 
   #key(key: string): string {
-    return key.length < secretLengthMin ? key : this.#known.mask(key)
+    return key.length < secretLengthMin ? key : this.#known.mask(key, this.#searchOf(key))
+  }
+
+  #searchOf(text: string): { undoesEscapes: boolean } {
+    const isAffordable = this.#unescapedCharacters + text.length <= unescapedCharactersMax
+    if (isAffordable) this.#unescapedCharacters += text.length + charactersPerText
+    return { undoesEscapes: isAffordable }
   }
 }
 
-function leavesOf(value: unknown): string[] {
-  if (Array.isArray(value) || isObject(value)) return Object.values(value).flatMap(leavesOf)
-  if (value === null || value === undefined || value === '' || typeof value === 'boolean') return []
-  return [typeof value === 'string' ? value : stringifyJson(value)]
+/** Stops once there are too many. */
+function addLeaves(leaves: Set<string>, value: unknown): void {
+  if (leaves.size > secretsMax) return
+  if (Array.isArray(value) || isObject(value)) for (const member of Object.values(value)) addLeaves(leaves, member)
+  else if (textOf(value) !== '') leaves.add(textOf(value))
+}
+
+/** Empty for a value that is never secret. */
+function textOf(leaf: unknown): string {
+  if (leaf === null || leaf === undefined || typeof leaf === 'boolean') return ''
+  return typeof leaf === 'string' || typeof leaf === 'number' ? String(leaf) : stringifyExact(leaf)
 }

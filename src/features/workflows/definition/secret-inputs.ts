@@ -19,32 +19,57 @@ export function splitSecrets(
   inputs: unknown,
 ): { shown: unknown; secrets: unknown[] } {
   const secrets: unknown[] = []
-  function visit(value: unknown, candidates: readonly unknown[]): unknown {
-    const schemas = withBranches(root, candidates)
-    if (schemas.length === 0) return value
-    if (schemas.some(({ writeOnly }) => writeOnly === true)) {
+  function visit(value: unknown, place: Place): unknown {
+    if (place.isEmpty) return value
+    if (place.isSecret) {
       secrets.push(value)
       return redacted
     }
-    if (Array.isArray(value))
-      return value.map((item, at) =>
-        visit(
-          item,
-          schemas.flatMap((each) => ofItem(each, at)),
-        ),
-      )
+    if (Array.isArray(value)) return value.map((item, at) => visit(item, place.item(at)))
     if (!isObject(value)) return value
-    return Object.fromEntries(
-      Object.entries(value).map(([key, member]) => [
-        key,
-        visit(
-          member,
-          schemas.flatMap((each) => ofMember(each, key)),
-        ),
-      ]),
-    )
+    return Object.fromEntries(Object.entries(value).map(([key, member]) => [key, visit(member, place.member(key))]))
   }
-  return { shown: visit(inputs, [root]), secrets }
+  return { shown: visit(inputs, placesIn(root)([root])), secrets }
+}
+
+/** The schemas that could apply to a value. Values with the same schemas share one, so a large input does not multiply the work. */
+type Place = {
+  readonly isEmpty: boolean
+  readonly isSecret: boolean
+  item(at: number): Place
+  member(key: string): Place
+}
+
+function placesIn(root: Schema): (candidates: readonly unknown[]) => Place {
+  const ids = new Map<unknown, number>()
+  const places = new Map<string, Place>()
+  const idOf = (schema: unknown): number => ids.get(schema) ?? ids.set(schema, ids.size).size - 1
+
+  function placeOf(candidates: readonly unknown[]): Place {
+    const signature = [...new Set(candidates.filter(isObject).map(idOf))].join()
+    const place = places.get(signature) ?? build(withBranches(root, candidates))
+    places.set(signature, place)
+    return place
+  }
+
+  function build(schemas: readonly Schema[]): Place {
+    const named = new Set(schemas.flatMap(({ properties }) => (isObject(properties) ? Object.keys(properties) : [])))
+    const tupleLength = Math.max(0, ...schemas.map((schema) => tupleOf(schema)?.length ?? 0))
+    /** By index or name. Later items share the entry of `tupleLength`, and unnamed members that of null. */
+    const children = new Map<number | string | null, Place>()
+    const child = (step: number | string | null, candidatesOf: (schema: Schema) => unknown[]): Place => {
+      const place = children.get(step) ?? placeOf(schemas.flatMap(candidatesOf))
+      children.set(step, place)
+      return place
+    }
+    return {
+      isEmpty: schemas.length === 0,
+      isSecret: schemas.some(({ writeOnly }) => writeOnly === true),
+      item: (at) => child(Math.min(at, tupleLength), (schema) => ofItem(schema, at)),
+      member: (key) => child(named.has(key) ? key : null, (schema) => ofMember(schema, key)),
+    }
+  }
+  return placeOf
 }
 
 function withBranches(root: Schema, candidates: readonly unknown[]): Schema[] {
@@ -75,8 +100,13 @@ function referenced(root: Schema, reference: unknown): unknown[] {
   return [keys.reduce<unknown>((part, key) => (part as Schema | undefined)?.[key], root)]
 }
 
-function ofItem({ prefixItems, items, additionalItems, unevaluatedItems }: Schema, at: number): unknown[] {
-  const tuple = [prefixItems, items].find(Array.isArray) as unknown[] | undefined
+function tupleOf({ prefixItems, items }: Schema): unknown[] | undefined {
+  return [prefixItems, items].find(Array.isArray) as unknown[] | undefined
+}
+
+function ofItem(schema: Schema, at: number): unknown[] {
+  const { items, additionalItems, unevaluatedItems } = schema
+  const tuple = tupleOf(schema)
   return tuple !== undefined && at < tuple.length ? [tuple[at]] : [items, additionalItems, unevaluatedItems]
 }
 

@@ -12,6 +12,7 @@ import {
   type JsonText,
 } from '../../../std/json-text.ts'
 import { LightSignal } from '../../../std/signal.ts'
+import { TimeSlice } from '../../../std/time-slice.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
 import { subscriptionLeaseMs } from '../../calls/stateless.ts'
 import { notificationText } from '../../protocol/json-rpc.ts'
@@ -51,9 +52,12 @@ export class ListenStream {
     const { lists, uris } = this.#filter
     const known = this.#digests()
     this.#exchange.cancelled.addEventListener('abort', () => this.#isRenewing || this.#release())
-    this.#leases = uris.flatMap((uri) =>
-      this.#targetsOf(uri).map(({ server, params }) => ({ uri, server, params, node: undefined })),
-    )
+    const slice = new TimeSlice(this.#options.clock)
+    // Each URI is matched against every template.
+    for (const uri of uris) {
+      for (const { server, params } of this.#targetsOf(uri)) this.#leases.push({ uri, server, params, node: undefined })
+      await slice.yieldIfDue()
+    }
     await this.#renew()
     const accepted = [...new Set(this.#leases.map(({ uri }) => uri))]
     const notifications = {

@@ -3,11 +3,12 @@ import type { ServerName } from '../../../model/ids.ts'
 import { editJson, jsonAt, jsonElements, jsonScalar, jsonScalarAt, toJsonText } from '../../../std/json-text.ts'
 import type { JsonEdit, JsonRange, JsonText } from '../../../std/json-text.ts'
 import { labelFor, linkTo, qualifiedUri, withViewLinks, type Endpoint } from '../../routing/links.ts'
+import { MatchBudget } from '../../routing/resource-template.ts'
 
 /** Takes the result of a tool, a prompt or a task. `endpointOf` is called only if the result may hold a URI. */
 export function withLinks(server: ServerName, result: JsonText, endpointOf: () => Endpoint): JsonText {
   if (!/"uri"|resourceUri|outputTemplate/.test(result)) return result
-  const endpoint = endpointOf()
+  const endpoint = { ...endpointOf(), budget: new MatchBudget() }
   const blocks = [
     ...elementsAt(result, ['content']),
     ...elementsAt(result, ['result', 'content']),

@@ -43,7 +43,7 @@ export function maskFailure(failure: LinkFailure, secrets: KnownSecrets | undefi
 }
 
 const spansMax = 1000
-const withheld = `the server's error is withheld, because it quotes a configured secret more than ${spansMax} times`
+const withheld = `the server's error is withheld, because it quotes a configured secret more than ${spansMax} times, or exceeds the limits of the search for secrets`
 const withheldError = rpcError(rpcCodes.internalError, withheld)
 const withheldResult = toJsonText({ content: [{ type: 'text', text: withheld }], isError: true })
 

@@ -1,5 +1,6 @@
 import type { Clock, Timer } from '../../../std/clock.ts'
-import { redactSpans, secretLengthMin, type KnownSecrets, type Span } from '../../../std/log/known-secrets.ts'
+import { redactSpans, secretLengthMin, type KnownSecrets } from '../../../std/log/known-secrets.ts'
+import type { Span } from '../../../std/text-search.ts'
 
 /**
  * Masks the lines of a stream together, because a secret may be wrapped over several. A line that ends with the start

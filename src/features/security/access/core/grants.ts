@@ -16,6 +16,9 @@ export type Role = Readonly<Record<PatternList, readonly string[]>> & {
 
 type PatternList = 'tools' | 'resources' | 'prompts' | 'operations'
 
+/** Every pattern is tried on a name or URI, so a longer one is allowed only by a pattern that allows all. */
+export const matchedLengthMax = 16_000
+
 const everything = { tools: ['*'], resources: ['*'], prompts: ['*'], rateLimit: null }
 
 const builtinRoles: Readonly<Record<string, Role>> = {
@@ -117,15 +120,18 @@ export class Grants {
 
   /** `isUnprefixed`: `/mcp` lists the entry under its own name, so a pattern without a server may match that name. */
   allowsName(list: 'tools' | 'prompts', server: ServerName, own: string, isUnprefixed: boolean): boolean {
+    if (own.length > matchedLengthMax) return this.allowsWholeList(server, list)
+    const shown = publicName(server, own)
     return this.role[list].some((pattern) => {
       const hasServer = pattern.includes('__')
       if (hasServer && !namesServer(pattern, server)) return false
       if (!hasServer && isUnprefixed && matchesWildcard(pattern, own)) return true
-      return matchesWildcard(pattern, `${server}__${own}`) || pattern === publicName(server, own)
+      return matchesWildcard(pattern, `${server}__${own}`) || pattern === shown
     })
   }
 
   allowsUri(uri: string): boolean {
+    if (uri.length > matchedLengthMax) return this.role.resources.includes('*')
     return this.role.resources.some((pattern) => matchesUri(pattern, uri))
   }
 
