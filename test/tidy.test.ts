@@ -93,7 +93,7 @@ const featureImports: Record<string, readonly string[]> = {
   // Backups cover the files that other features keep beside the log.
   cluster: ['clients/idempotency', 'security/tls'],
   servers: ['cluster', 'clients/sessions'],
-  security: ['clients/idempotency', 'clients/run-once', 'cluster/reload', 'servers/registry'],
+  security: ['clients/groups', 'clients/idempotency', 'clients/run-once', 'cluster/reload', 'servers/registry'],
   workflows: ['observability/tracing'],
   observability: ['cluster', 'clients', 'servers', 'workflows/state'],
   'cluster-state': ['kv', 'cluster/membership', 'clients/sessions', 'servers/registry', 'state-modules.ts'],

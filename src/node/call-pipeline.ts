@@ -98,6 +98,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     // After roles, so that no guard or approver sees a forbidden call. Before deduplication, so that a held call claims no key
     // and a replayed answer is checked too.
     parts.policies.enforce,
+    // The start of a workflow comes this way only to pass the policies. A run has its own idempotency.
+    parts.policies.serveRunStarts,
     // Before routing, so that all attempts share one claim of the idempotency key.
     keyed.deduplicate,
     // The node's own tools have no replicas. Each invokes an operation.

@@ -26,9 +26,8 @@ const features: readonly ((parts: NodeParts) => unknown)[] = [
   startReload,
   startUpgrades,
   startSecretRotation,
-  wireOperations,
+  (parts) => wireOperations(parts, wireGroups(parts)),
   (parts) => wireInbox(parts, wireWorkflows(parts)),
-  wireGroups,
   wireModernMcp,
   wireQueries,
 ]

@@ -4,12 +4,12 @@ import { GroupStore } from '../features/clients/groups/store.ts'
 import { ReconcileLoop } from '../state/reconcile-loop.ts'
 import type { Parts } from './parts.ts'
 
-/** Puts the definitions of groups into the catalog, and replicates those of this node's file. */
+/** Puts the definitions of groups into the catalog, and replicates those of this node's file. Returns the source of its warnings. */
 export function wireGroups(
   parts: Parts<
     'catalog' | 'catchUp' | 'cluster' | 'consensus' | 'events' | 'operations' | 'reloader' | 'storedCredentials'
   >,
-): void {
+): () => string[] {
   const { node, config, catalog, catchUp, consensus, events } = parts
   const show = (): void =>
     catalog.setGroups(new Map([...store.current].map(([name, { definition }]) => [name, definition])))
@@ -30,4 +30,5 @@ export function wireGroups(
   handleGroups(parts.operations, store, (caller) => parts.storedCredentials.listings.catalogOf(caller))
   show()
   loop.trigger()
+  return () => store.warnings()
 }

@@ -29,7 +29,10 @@ export async function maskArguments(
   given: unknown,
 ): Promise<MaskedArguments> {
   const { server, params, inputSchema, context } = call
-  const ofTool = await maskedForTool(sources, { server, own: String(jsonScalarAt(params, 'name')), inputSchema }, given)
+  const own = String(jsonScalarAt(params, 'name'))
+  const ofTool = await (call.startsRun
+    ? maskedInputs(sources, own, given)
+    : maskedForTool(sources, { server, own, inputSchema }, given))
   const run = context?.workflow?.run
   if (run === undefined || context?.hasRunSecrets !== true) return ofTool
   return unlessGone(ofTool.shown, async () => {
@@ -64,9 +67,13 @@ async function maskedForBuiltin(sources: SecretSources, own: string, given: unkn
     return within('arguments', await maskedForTool(sources, { server: tool.server, own: tool.own }, given['arguments']))
   }
   if (own !== workflowRun.tool?.name || !('inputs' in given)) return { shown: given, isComplete: true }
-  return unlessGone(given, async () => {
-    const { definition } = (await sources.loadWorkflows()).runtime.definitions.current(name).compiled
-    return within('inputs', { shown: splitSecrets(definition, given['inputs']).shown, isComplete: true })
+  return within('inputs', await maskedInputs(sources, name, given['inputs']))
+}
+
+function maskedInputs(sources: SecretSources, workflow: string, inputs: unknown): Promise<MaskedArguments> {
+  return unlessGone(inputs, async () => {
+    const { definition } = (await sources.loadWorkflows()).runtime.definitions.current(workflow).compiled
+    return { shown: splitSecrets(definition, inputs).shown, isComplete: true }
   })
 }
 

@@ -1,5 +1,4 @@
 import { tokenSecret } from './secret-rotation.ts'
-import type { Alerts } from '../features/observability/alerts/alerts.ts'
 import { handleKv } from '../features/kv/handlers.ts'
 import { KvStore } from '../features/kv/store.ts'
 import { handleMembership } from '../features/cluster/membership/handlers.ts'
@@ -50,10 +49,11 @@ export function wireOperations(
     | 'history'
     | 'policies'
   >,
+  groupWarnings: () => string[],
 ): void {
   const { operations, node, consensus, cluster, access, toolCalls, events, metrics, clock, log } = parts
   const alerts = startAlerts(parts)
-  const views = nodeStatus(parts, alerts)
+  const views = nodeStatus(parts, () => [...alerts.warnings, ...groupWarnings()])
   const tokens = new OperatorTokens({
     cluster,
     get secret() {
@@ -94,7 +94,7 @@ function nodeStatus(
     | 'autopilot'
     | 'drains'
   >,
-  alerts: Alerts,
+  featureWarnings: () => string[],
 ): NodeStatus {
   const { consensus, peers, namings, catchUp, publisher, stops } = parts
   const settings = new SettingDifferences(parts.node, peers.gossip)
@@ -112,7 +112,7 @@ function nodeStatus(
       ...settings.warnings(),
       ...outdatedSecretWarnings(members(), stateOf),
       ...stateWarnings(consensus),
-      ...alerts.warnings,
+      ...featureWarnings(),
       ...auditWarnings(members(), stateOf),
       ...parts.access.policies.warnings(),
       ...parts.policies.warnings(),

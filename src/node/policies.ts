@@ -6,16 +6,23 @@ import { OpenApprovals } from '../features/security/approvals/open-approvals.ts'
 import { DeclaredPolicies } from '../features/security/policies/declared-policies.ts'
 import { policiesState } from '../features/security/policies/state.ts'
 import { policyList, policyTest } from '../features/security/policies/operations.ts'
+import type { Call, Outcome } from '../mcp/calls/call.ts'
 import type { Receive } from '../mcp/calls/stages.ts'
 import { ReconcileLoop } from '../state/reconcile-loop.ts'
+import { deferred } from '../std/deferred.ts'
 import type { Stage } from '../std/stage.ts'
 import type { Parts } from './parts.ts'
 import type { PolicyEngine, PolicyEngineParts, PolicyEnginePorts } from './policy-engine.ts'
+import { watchRules } from './rule-warnings.ts'
 
 export type Policies = {
   readonly declared: DeclaredPolicies
   readonly approvals: OpenApprovals
   readonly enforce: Stage<Receive>
+  readonly serveRunStarts: Stage<Receive>
+  /** Says what serves the calls with `startsRun`. */
+  startRunsWith(serve: (call: Call) => Promise<Outcome>): void
+  readonly onDecision: PolicyEnginePorts['onDecision']
   warnings(): string[]
 }
 
@@ -39,8 +46,8 @@ export function wirePolicies(
   )
   const onDecision: PolicyEnginePorts['onDecision'] = ({ call, tool, policy: { name, mode }, decision }) => {
     decisions.inc({ policy: name, mode, decision })
-    // An enforced denial is recorded as the end of its call.
-    if (decision !== 'allow' && (decision !== 'deny' || mode === 'report'))
+    // An enforced denial is recorded as the end of its call, which the start of a run may not have.
+    if (decision !== 'allow' && (decision !== 'deny' || mode === 'report' || call.startsRun))
       audit.policyApplied(call, tool, name, mode === 'report' ? `would-${decision}` : decision)
   }
 
@@ -67,7 +74,8 @@ export function wirePolicies(
   })
   loadIfUsed()
 
-  const warnings = (): string[] => [...policies.warnings(configuredMembers(parts)), ...(engine?.warnings() ?? [])]
+  const ruleWarnings = watchRules(parts, () => engine && { policies: policies.current, find: engine.warnings })
+  const warnings = (): string[] => [...policies.warnings(configuredMembers(parts)), ...ruleWarnings()]
   operations.register(policyList, async () => ({
     policies: policies.current.length === 0 ? [] : (await load()).list(),
     warnings: warnings(),
@@ -81,7 +89,18 @@ export function wirePolicies(
     if (engine !== undefined) return engine.enforcer.receive(next, call, caller, delivery)
     return receiveOnceLoaded(next, call, caller, delivery)
   }
-  return { declared: policies, approvals, enforce, warnings }
+  const runStarter = deferred<(call: Call) => Promise<Outcome>>()
+  const serveRunStarts: Stage<Receive> = (next) => (call, caller, delivery) =>
+    call.startsRun ? runStarter.promise.then((serve) => serve(call)) : next(call, caller, delivery)
+  return {
+    declared: policies,
+    approvals,
+    enforce,
+    serveRunStarts,
+    startRunsWith: runStarter.resolve,
+    onDecision,
+    warnings,
+  }
 }
 
 function replicatePolicies(

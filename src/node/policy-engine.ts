@@ -14,9 +14,11 @@ import { holdsClaim, Sweeper } from '../features/security/approvals/sweeper.ts'
 import { awaitedApprovals, Waiters } from '../features/security/approvals/waiters.ts'
 import { PolicySet } from '../features/security/policies/core/policy-set.ts'
 import { Enforcer, type EnforcerOptions } from '../features/security/policies/enforcer.ts'
-import { explain, policyWarnings, testedPrincipal, toolCounts } from '../features/security/policies/explain.ts'
+import { explain, testedPrincipal, toolCounts } from '../features/security/policies/explain.ts'
 import { Guards } from '../features/security/policies/guards.ts'
 import type { policyList, policyTest } from '../features/security/policies/operations.ts'
+import { policyWarnings } from '../features/security/rules/core/policy-lint.ts'
+import type { Subject } from '../features/security/rules/core/subject.ts'
 import { createdTask, followTask } from '../features/workflows/driver/tool-tasks.ts'
 import { workflowState } from '../features/workflows/state/module.ts'
 import type { Catalog } from '../mcp/routing/catalog.ts'
@@ -58,19 +60,14 @@ export type PolicyEngine = {
   readonly enforcer: Enforcer
   list(): View<typeof policyList.output>['policies']
   test(input: z.output<typeof policyTest.input>, request: RequestContext): View<typeof policyTest.output>
-  warnings(): string[]
+  readonly warnings: (subject: Subject) => Iterable<string>
 }
 
 export function startPolicyEngine(parts: PolicyEngineParts, ports: PolicyEnginePorts): PolicyEngine {
   const { onDecision } = ports
   const { node, access, calls, listingLoader, servers, waiting, nextCallId, clock, log } = parts
   const catalog = (context?: RequestContext): Catalog => parts.storedCredentials.listings.catalogOf(context)
-  let declared = ports.declared.current
-  let compiled = new PolicySet(declared)
-  const policies = (): PolicySet => {
-    if (declared !== ports.declared.current) compiled = new PolicySet((declared = ports.declared.current))
-    return compiled
-  }
+  const policies = (): PolicySet => PolicySet.of(ports.declared.current)
   const guards = new Guards({ calls, catalog, nextCallId, clock, log })
   const held = startApprovals(parts, ports)
   const { resumableCalls } = servers
@@ -88,7 +85,7 @@ export function startPolicyEngine(parts: PolicyEngineParts, ports: PolicyEngineP
     }),
     list() {
       const counts = toolCounts(policies(), catalog())
-      return declared.map((policy) => ({ ...policy, toolCount: counts.get(policy.name) ?? 0 }))
+      return ports.declared.current.map((policy) => ({ ...policy, toolCount: counts.get(policy.name) ?? 0 }))
     },
     test({ principal, ...input }, request) {
       const { keys } = access.policies.current
@@ -99,7 +96,7 @@ export function startPolicyEngine(parts: PolicyEngineParts, ports: PolicyEngineP
         principal ? testedPrincipal(principal, keys) : request.principal,
       )
     },
-    warnings: () => policyWarnings(policies(), catalog()),
+    warnings: (subject) => policyWarnings(policies(), subject),
   }
 }
 

@@ -29,7 +29,7 @@ export function startRecentCalls(
     if (call.server === builtinServerName) return 'a built-in tool'
     // A guard receives other calls' arguments and results before they are redacted.
     if (isGuardCall(call.context)) return "a policy's check"
-    if (hasRunSecrets(call)) return 'the run may have secret inputs'
+    if (hasRunSecrets(call) || call.startsRun) return 'the run may have secret inputs'
     const definition =
       tool === null ? undefined : listings.catalogOf(call.context).servers.get(call.server)?.tools.find(tool)
     return /"writeOnly"\s*:\s*true/.test(definition?.text ?? '') ? 'the tool has a writeOnly argument' : null

@@ -1,5 +1,6 @@
 /** Starts the workflow runtime on a node's parts. */
 import { uuidv7 } from 'uuidv7'
+import { RunStarts } from '../features/security/policies/run-starts.ts'
 import type { RuntimeOptions } from '../features/workflows/driver/options.ts'
 import { makeTools } from '../features/workflows/driver/tools.ts'
 import { turnMarkFiles } from '../features/workflows/driver/turn-marks.ts'
@@ -13,6 +14,12 @@ import type { Parts } from './parts.ts'
 import { exposeWorkflows } from './workflow-tools.ts'
 import { RunSpans } from '../features/observability/tracing/run-spans.ts'
 import { wireInspector } from './workflow-inspector.ts'
+
+export type WorkflowEngine = {
+  readonly services: WorkflowServices
+  readonly starts: RunStarts
+  readonly stop: () => void
+}
 
 export function startWorkflowEngine(
   parts: Parts<
@@ -35,7 +42,7 @@ export function startWorkflowEngine(
     | 'policies'
   >,
   given: Pick<RuntimeOptions, 'state' | 'committed'>,
-): { services: WorkflowServices; stop: () => void } {
+): WorkflowEngine {
   const { node, generation, config, cluster, consensus, peers, servers, calls, nextCallId } = parts
   const { draining, drainingMembers, traffic, isLeader, clock, log } = parts
   const membership = {
@@ -63,6 +70,20 @@ export function startWorkflowEngine(
   const access: RunAccess = (principal, permission) => parts.access.allows({ principal }, permission)
   const ownUrl = `${config.tls.certFile === null ? 'http' : 'https'}://${peers.addresses.http}`
   const spans = new RunSpans(parts)
+  const starts = new RunStarts({
+    declared: parts.policies.declared,
+    catalog: () => parts.catalog.current(),
+    hasUncollected: (tool) => parts.policies.approvals.hasUncollected(tool),
+    async validate(workflow, inputs, { timeoutMs }) {
+      const { pacer, definitions } = services.runtime
+      await given.state.barrier(timeoutMs)
+      await pacer.run(() => definitions.prepareRun(workflow, inputs))
+    },
+    start: (...start) => services.runs.start(...start),
+    onDecision: parts.policies.onDecision,
+    calls,
+    nextCallId,
+  })
   const options: RuntimeOptions = {
     ...given,
     ...membership,
@@ -83,6 +104,7 @@ export function startWorkflowEngine(
       spans.committed(spec, update)
     },
     awaitsApproval: (run, task) => parts.policies.approvals.isStepPending(run, task),
+    admitStart: (...start) => starts.admit(...start),
     newRunId: uuidv7,
     defer: (work) => void setImmediate(work),
     traffic,
@@ -90,7 +112,7 @@ export function startWorkflowEngine(
     clock,
     log,
   }
-  const services = startServices(options, access, wireInspector(parts))
+  const services: WorkflowServices = startServices(options, access, wireInspector(parts))
   const exposed = exposeWorkflows(parts, services)
   let wasLeader = isLeader()
   consensus.onStatus(() => {
@@ -99,6 +121,7 @@ export function startWorkflowEngine(
   })
   return {
     services,
+    starts,
     stop() {
       exposed.stop()
       services.runtime.stop()

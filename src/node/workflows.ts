@@ -9,6 +9,7 @@ import { workflowState } from '../features/workflows/state/module.ts'
 import { publishWorkflowEvents, workflowMetrics } from '../features/workflows/telemetry.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import type { Parts } from './parts.ts'
+import type { WorkflowEngine } from './workflow-engine.ts'
 
 /** Returns the function that loads the engine. */
 export function wireWorkflows(
@@ -37,21 +38,23 @@ export function wireWorkflows(
   const { cluster, operations, peers, metrics, events, stops, clock, log } = parts
   const state = cluster.module(workflowState)
   const committed = workflowMetrics(metrics, state.tables, clock)
-  let loading: Promise<WorkflowServices> | undefined
+  let loading: Promise<WorkflowEngine> | undefined
   let stopEngine: (() => void) | undefined
-  const load = (): Promise<WorkflowServices> =>
+  const loadEngine = (): Promise<WorkflowEngine> =>
     (loading ??= import('./workflow-engine.ts').then(({ startWorkflowEngine }) => {
       if (stops.isRunning) throw new OperatingError('stopped', 'this node is stopping', { retry: 'elsewhere' })
-      const { services, stop } = startWorkflowEngine(parts, { state, committed })
-      stopEngine = stop
-      return services
+      const engine = startWorkflowEngine(parts, { state, committed })
+      stopEngine = engine.stop
+      return engine
     }))
+  const load = async (): Promise<WorkflowServices> => (await loadEngine()).services
   function loadIfUsed(): void {
     if (loading !== undefined || state.tables.definitions.size === 0) return
     load().catch((error: unknown) => stops.isRunning || log.error('workflow-engine-failed', { error }))
   }
 
-  handleWorkflows(operations, state, load)
+  handleWorkflows(operations, state, load, async (...start) => (await loadEngine()).starts.start(...start))
+  parts.policies.startRunsWith(async (call) => (await loadEngine()).starts.serve(call))
   handleWorkflowFiles({ operations, rpc: peers.rpc }, state, load)
   serveWorkflowRpc(peers.rpc, async () => (await load()).runtime)
   stops.add('run-blobs', registerRunBlobs(parts.blobs, state))

@@ -9,10 +9,15 @@ it('finds what a search for each string finds', () => {
       const search = new TextSearch(new Set(given))
       const places = Array.from({ length: text.length }, (_, at) => at)
       const isCovered = (at) =>
-        given.some((each) => places.some((start) => start <= at && at < start + each.length && text.startsWith(each, start)))
+        given.some((each) =>
+          places.some((start) => start <= at && at < start + each.length && text.startsWith(each, start)),
+        )
       const spans = search.find(text)
-      expect(places.filter((at) => spans.some(({ start, end }) => start <= at && at < end))).toEqual(places.filter(isCovered))
-      const isUnfinished = (at) => given.some((each) => each.length > text.length - at && each.startsWith(text.slice(at)))
+      expect(places.filter((at) => spans.some(({ start, end }) => start <= at && at < end))).toEqual(
+        places.filter(isCovered),
+      )
+      const isUnfinished = (at) =>
+        given.some((each) => each.length > text.length - at && each.startsWith(text.slice(at)))
       expect(search.unfinishedStart(text)).toBe(places.find(isUnfinished) ?? text.length)
     }),
     { seed: 1, numRuns: 1000 },

@@ -8,6 +8,7 @@ import { exampleSecret, hasCredentials } from '../../config/check.ts'
 import type { Config } from '../../config/schema.ts'
 import { allServersOf } from '../../config/servers.ts'
 import type { ConfiguredServer } from '../../model/configured-server.ts'
+import type { Offer } from '../../model/offer.ts'
 import { showConfig } from '../../config/show.ts'
 import { silentLog } from '../../std/log/log.ts'
 import { realClock } from '../../std/clock.ts'
@@ -66,8 +67,21 @@ async function validate(context: CommandContext, options: ValidateOptions): Prom
   const servers = allServersOf(config)
   for (const warning of priorityWarnings(servers)) warn(terminal, warning)
   const name = fileOf(options.config) ?? 'the configuration'
+  const { fileWarnings } = await import('../../features/security/rules/file-warnings.ts')
+  const offers = new Map<string, Offer>()
+  const reportRules = (): string[] => {
+    const warnings = fileWarnings(config, offers)
+    for (const warning of warnings) warn(terminal, warning)
+    return warnings
+  }
   if (options.connect !== true) {
-    if (options.json === true) printJson(terminal, { valid: true, servers: servers.map((server) => server.name) })
+    const warnings = reportRules()
+    if (options.json === true)
+      printJson(terminal, {
+        valid: true,
+        servers: servers.map((server) => server.name),
+        ...(warnings.length > 0 && { warnings }),
+      })
     say(
       terminal,
       `${name} is valid, with ${servers.length} ${servers.length === 1 ? 'server' : 'servers'}; add --connect to test the connections`,
@@ -75,8 +89,10 @@ async function validate(context: CommandContext, options: ValidateOptions): Prom
     return exitCodes.done
   }
   const timeoutMs = wholeNumberOption('--timeout', options.timeout, 1)
-  const reports = await reach(context, { config, servers, timeoutMs })
-  if (options.json === true) printJson(terminal, { valid: true, servers: reports })
+  const reports = await reach(context, { config, servers, timeoutMs, offers })
+  const warnings = reportRules()
+  if (options.json === true)
+    printJson(terminal, { valid: true, servers: reports, ...(warnings.length > 0 && { warnings }) })
   else
     printRows(terminal, reports, [
       { title: 'SERVER', text: (row) => row.server },
@@ -99,10 +115,10 @@ type Report = {
   readonly stderr: readonly string[]
 }
 
-/** Starts every server as a node would, in a data directory of its own, and stops them again. */
+/** Starts every server as a node would, in a data directory of its own, and stops them again. Their listings go to `offers`. */
 async function reach(
   { terminal, version }: CommandContext,
-  options: { config: Config; servers: readonly ConfiguredServer[]; timeoutMs: number },
+  options: { config: Config; servers: readonly ConfiguredServer[]; timeoutMs: number; offers: Map<string, Offer> },
 ): Promise<Report[]> {
   const dataDir = mkdtempSync(path.join(tmpdir(), 'quorate-validate-'))
   const seen = new Map<string, ReplicaStatus>()
@@ -129,6 +145,8 @@ async function reach(
       upstreams.of(server.name).command({ kind: 'run', spec: standalone(server), gate: null, idleMs: null })
     if (options.servers.length > 0) await settled
     return options.servers.map(({ name }) => {
+      const offer = seen.get(name)?.offer
+      if (offer) options.offers.set(name, offer)
       const report = reportOf(name, seen.get(name), options.timeoutMs)
       const lines = report.status === 'ready' ? [] : upstreams.stderr(name)
       return { ...report, stderr: stderrExcerpt(lines.map(({ text }) => text)) }

@@ -14,6 +14,8 @@ export function handleWorkflows(
   operations: OperationRegistry,
   state: WorkflowState,
   load: () => Promise<WorkflowServices>,
+  /** Starts a run once the policies allow it. */
+  startRun: WorkflowServices['runs']['start'] = async (...start) => (await load()).runs.start(...start),
 ): void {
   async function catchUp(input: unknown, { timeoutMs }: OperationContext): Promise<void> {
     if ((input as { consistency?: Consistency }).consistency !== 'stale') await state.barrier(timeoutMs)
@@ -59,7 +61,7 @@ export function handleWorkflows(
   )
   operations.register(declared.workflowRun, async ({ name, inputs, wait }, context) => {
     const { runs } = await load()
-    const id = await runs.start(name, inputs ?? {}, context)
+    const id = await startRun(name, inputs ?? {}, context)
     const expired = runs.expired(name, context)
     if (expired !== undefined) return expired
     if (!wait) return runs.summary(id)

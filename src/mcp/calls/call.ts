@@ -41,6 +41,8 @@ export type Call = {
   readonly delegatesKey?: true
   /** The id of the approval that released the call. Such a call is never repeated after an unknown outcome. */
   readonly approval?: string
+  /** It stands for the operation that starts a workflow, so that policies apply. It reaches no server; see `run-starts.ts`. */
+  readonly startsRun?: true
   /** An outer stage owns the outcome, so no node retains it for a client that resumes. */
   readonly isUnresumable?: true
   /** Set by dispatch: refuse instead of queueing, because another replica may have a free slot. */

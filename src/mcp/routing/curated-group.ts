@@ -10,6 +10,7 @@ import { publicName } from './public-name.ts'
 export type Curation = Pick<GroupDefinition, 'instructions' | 'discovery'> & {
   /** The servers that contribute only chosen tools and prompts. */
   readonly partial: ReadonlySet<ServerName>
+  readonly definition: GroupDefinition
 }
 
 export type GroupInput = {
@@ -54,7 +55,7 @@ export function curatedGroup({ path, definition, members, servers }: GroupInput)
     lists: { ...lists, tools: new Listing('tools', [...included, ...renamed]) },
     collisions,
     servers: parts.map(({ server }) => server),
-    curation: { instructions: definition.instructions, discovery: definition.discovery, partial },
+    curation: { instructions: definition.instructions, discovery: definition.discovery, partial, definition },
   }
 }
 

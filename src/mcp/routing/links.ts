@@ -45,14 +45,17 @@ export function linkTo({ catalog, lists, budget }: Endpoint, server: ServerName,
   const owner = findResource(lists, uri, budget)
   // Clients fetch web links themselves.
   if (owner === undefined && /^https?:/i.test(uri)) return uri
-  if (budget?.spend(owner === undefined ? stepsPerServer * lists.servers.size : 0) === false) return qualifiedUri(server, uri)
+  if (budget?.spend(owner === undefined ? stepsPerServer * lists.servers.size : 0) === false)
+    return qualifiedUri(server, uri)
   const first = owner ?? serversWithResources(catalog, lists, { subscribes: false })[0]
   return first === server ? uri : qualifiedUri(server, uri)
 }
 
 /** Like `linkTo`, for a URI that merely labels something. It changes only if the lists give it to another server. */
 export function labelFor({ lists, budget }: Endpoint, server: ServerName, uri: string): string {
-  return (findResource(lists, uri, budget) ?? server) === server && !budget?.isExhausted ? uri : qualifiedUri(server, uri)
+  return (findResource(lists, uri, budget) ?? server) === server && !budget?.isExhausted
+    ? uri
+    : qualifiedUri(server, uri)
 }
 
 /** Rewrites the view that a tool or its result names. */

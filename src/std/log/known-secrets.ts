@@ -171,7 +171,8 @@ function decode(text: string, layer: Layer): string {
 /** The text as it is, then after each layer. */
 function viewsOf(text: string): string[] {
   const views = [text]
-  if (text.length <= decodedCharactersMax && mayHaveEscapes.test(text)) for (const layer of layers) views.push(decode(views.at(-1) ?? '', layer))
+  if (text.length <= decodedCharactersMax && mayHaveEscapes.test(text))
+    for (const layer of layers) views.push(decode(views.at(-1) ?? '', layer))
   return views
 }
 

@@ -1,5 +1,4 @@
 /** Compares a group's definition with what the servers list now. A mismatch is no error, because servers come and go. */
-import { closest, distance } from 'fastest-levenshtein'
 import { isAppOnly, viewUrisOf } from '../../../mcp/protocol/apps.ts'
 import { parseObject } from '../../../mcp/protocol/json-rpc.ts'
 import { entryMatcher, includesServer } from '../../../mcp/routing/group-selection.ts'
@@ -9,6 +8,7 @@ import { placeholdersIn } from '../../../mcp/routing/personal-servers.ts'
 import { publicName } from '../../../mcp/routing/public-name.ts'
 import type { GroupDefinition, GroupTool } from '../../../model/group.ts'
 import { isObject } from '../../../std/is-object.ts'
+import { suggestion } from '../../../std/suggestion.ts'
 import type { DefinedGroup } from './store.ts'
 
 const warningsMax = 50
@@ -24,6 +24,12 @@ export function groupWarnings(defined: DefinedGroup, endpoint: Endpoint): string
   for (const find of [unmatchedPatterns, toolWarnings, literalExpressions, missingViewTools])
     for (const warning of find(definition, endpoint)) if (warnings.push(warning) === warningsMax) return warnings
   return warnings
+}
+
+/** The warnings about an exclusion or a fixed argument that restricts nothing. The others are about something that is missing. */
+export function* restrictionWarnings(definition: GroupDefinition, endpoint: Endpoint): Generator<string> {
+  yield* unmatchedPatterns({ ...definition, include: [] }, endpoint)
+  for (const warning of toolWarnings(definition, endpoint)) if (/^tools\.\S+\.arguments\./.test(warning)) yield warning
 }
 
 function* unmatchedPatterns(definition: GroupDefinition, { catalog }: Endpoint): Generator<string> {
@@ -117,9 +123,4 @@ function nameHint(name: string, { servers }: Endpoint['catalog']): string {
     name,
     owner.tools.entries.map(({ own }) => publicName(owner.server, own)),
   )
-}
-
-function suggestion(name: string, known: readonly string[]): string {
-  const nearest = known.length === 0 ? undefined : closest(name, known)
-  return nearest !== undefined && distance(name, nearest) <= 3 ? `; did you mean ${nearest}?` : ''
 }

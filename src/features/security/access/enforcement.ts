@@ -35,6 +35,8 @@ export const freeMethods: ReadonlySet<string> = new Set([
   'tasks/list',
 ])
 
+const startRun = { name: 'workflow.run', permission: 'use' } as const
+
 export function authorizeOperations(access: Authorizer, limiter: Limiter): Stage<Invoke> {
   const authorize = async (invocation: Invocation, next: Invoke): Promise<unknown> => {
     const { operation, input, context } = invocation
@@ -68,6 +70,9 @@ export function authorizeOperations(access: Authorizer, limiter: Limiter): Stage
 export function authorizeCalls(access: Authorizer, limiter: Limiter, policyOf: PolicyLookup): CallGuard {
   return (call) => {
     const { server, method, params, context } = call
+    // The right to start a run is that of its operation. It is checked again here, because the call may have been held.
+    if (call.startsRun)
+      return context && access.mayInvoke(context, startRun) ? null : denial(context, `invoke ${startRun.name}`)
     if (access.isFilteredOut(call))
       return new OperatingError('denied', `${describeRequest(method, params)} is not available to this caller`)
     if (call.isMediated && method === 'resources/list' && access.grantsOf(context).role.resources.length > 0)

@@ -52,6 +52,10 @@ export class PolicyStore {
     return { node, declaration: withoutExtendedKeys(declaration) }
   }
 
+  get hasHook(): boolean {
+    return this.#options.hasHook
+  }
+
   /** Returns a function that unsubscribes. */
   onChanged(listener: () => void): () => void {
     this.#listeners.add(listener)

@@ -61,13 +61,14 @@ export class AuditRecorder {
       durationMs: Math.round(durationMs),
       traceId: call.id,
       arguments:
-        this.#options.config().arguments && !this.#hidesArguments(server, tool) ? maskedArguments(params) : undefined,
+        this.#options.config().arguments && !this.#hidesArguments(call, tool) ? maskedArguments(params) : undefined,
     })
   }
 
   /** `code` says what the policy did, or with `would-` what it only reported. */
-  policyApplied({ id, server, method, params, context }: Call, tool: string, policy: string, code: string): void {
-    const isShown = this.#options.config().arguments && !this.#hidesArguments(server, tool.slice(server.length + 2))
+  policyApplied(call: Call, tool: string, policy: string, code: string): void {
+    const { id, server, method, params, context } = call
+    const isShown = this.#options.config().arguments && !this.#hidesArguments(call, tool.slice(server.length + 2))
     this.record(context, {
       kind: 'policy',
       action: method.slice(0, textMax),
@@ -179,8 +180,9 @@ export class AuditRecorder {
     }
   }
 
-  #hidesArguments(server: string, tool: string | null): boolean {
-    if (server !== builtinServerName) return false
+  #hidesArguments({ server, startsRun }: Call, tool: string | null): boolean {
+    // The inputs of a run may be secret.
+    if (server !== builtinServerName) return startsRun === true
     return this.#options.operations.list().some((each) => each.tool?.name === tool && each.audit?.hidesArguments)
   }
 

@@ -1,4 +1,5 @@
 /** Applies policies to the calls that a node receives. */
+import { setImmediate as afterIo } from 'node:timers/promises'
 import type { PolicyConfig } from '../../../config/sections/policies.ts'
 import type { Call, Caller, Outcome } from '../../../mcp/calls/call.ts'
 import type { ResumableCalls } from '../../../mcp/calls/resumable-calls.ts'
@@ -14,7 +15,7 @@ import { LightSignal, type Signal } from '../../../std/signal.ts'
 import type { HeldCalls } from '../approvals/held-calls.ts'
 import type { ListingLoader } from '../credentials/personal/listing-loader.ts'
 import { foldCase } from './core/ambiguity.ts'
-import { denialAmong, enforced, judge, type Finding } from './core/judge.ts'
+import { denialAmong, enforced, judge, policyDenial, type Finding } from './core/judge.ts'
 import type { PolicySet, ToolRules } from './core/policy-set.ts'
 import type { Checked, Guards, GuardVerdict } from './guards.ts'
 import { checkOutcome } from './result-checks.ts'
@@ -42,6 +43,8 @@ export type EnforcerOptions = {
 /** A call on its way through the policies of its tool. */
 type Judged = { readonly call: Call; readonly rules: ToolRules; readonly findings: readonly Finding[] }
 
+const allowed: GuardVerdict = { decision: 'allow' }
+const largeLength = 64 * 1024
 const neverCancelled = new LightSignal()
 const isNameMember = (name: string): boolean => name.length === 4 && foldCase(name) === 'name'
 
@@ -98,14 +101,19 @@ export class Enforcer {
   }
 
   /** If the params name several tools, a server may choose any. One that has policies then refuses the repeated key. */
-  #rulesOf({ server, params, context }: Call): ToolRules | OperatingError {
+  #rulesOf({ server, params, context, startsRun }: Call): ToolRules | OperatingError {
     const { policies, catalog } = this.#options
     const listing = catalog(context).servers.get(server)?.tools
     let rules: ToolRules | undefined
-    for (const range of jsonMembersNamed(params, isNameMember)) {
+    const names = jsonMembersNamed(params, isNameMember)
+    if (names.length > namesMax) return nameLimitError
+    for (const range of names) {
       const name = jsonScalar(params, range)
       if (typeof name !== 'string') return nameError
-      rules = policies().forTool(server, name, listing)
+      if (name.length > nameLengthMax) return nameLimitError
+      rules = startsRun
+        ? policies().forStart(name, listing, { canWait: true })
+        : policies().forTool(server, name, listing)
       if (rules.rules.some(({ policy }) => policy.mode === 'enforce')) break
     }
     return rules ?? nameError
@@ -216,7 +224,9 @@ export class Enforcer {
       if (!isEnforced || !signal.aborted) onDecision({ call, tool: tool ?? `${call.server}__*`, policy, decision })
       return verdict
     })
-    return isEnforced ? asked : Promise.resolve({ decision: 'allow' })
+    if (isEnforced) return asked
+    // Each request copies what it checks, so the next one waits for a turn of the event loop if that is large.
+    return call.params.length + (result?.length ?? 0) > largeLength ? afterIo(allowed) : Promise.resolve(allowed)
   }
 
   #report({ call, rules: { tool }, findings }: Judged): void {
@@ -234,6 +244,13 @@ export class Enforcer {
 }
 
 const nameError = new OperatingError('bad-request', 'params.name must be a string')
+/** A name that no server lists is compared with every pattern of every policy. */
+const namesMax = 4
+const nameLengthMax = 1024
+const nameLimitError = new OperatingError(
+  'bad-request',
+  `params.name exceeds the limit of ${nameLengthMax} characters, or is repeated more than ${namesMax} times`,
+)
 
 function judgedCall(call: Call, rules: ToolRules): Judged {
   return { call, rules, findings: rules.rules.length === 0 ? [] : judge(rules, call.params, call.context?.principal) }
@@ -247,7 +264,6 @@ function resultChecks(findings: readonly Finding[]): PolicyConfig[] {
     .filter(({ check }) => check?.on === 'result')
 }
 
-function denied({ name }: PolicyConfig, tool: string, reason: string): Outcome {
-  const message = `policy "${name}" denies this call of ${tool.slice(0, 200)}: ${reason}`
-  return { kind: 'rejected', error: new OperatingError('denied', message, { details: { policy: name } }) }
+function denied(policy: PolicyConfig, tool: string, reason: string): Outcome {
+  return { kind: 'rejected', error: policyDenial(policy, tool, reason) }
 }

@@ -10,7 +10,7 @@ import { quoted } from '../../../operations/validation.ts'
 import { asJsonText } from '../../../std/json-text.ts'
 import type { KnownKey } from '../access/core/policy.ts'
 import { judge, type Finding } from './core/judge.ts'
-import { mayName, type PolicySet } from './core/policy-set.ts'
+import type { PolicySet } from './core/policy-set.ts'
 import { findTool } from './guards.ts'
 import type { policyTest } from './operations.ts'
 
@@ -24,25 +24,6 @@ export function toolCounts(policies: PolicySet, catalog: Catalog): Map<string, n
       for (const { policy } of policies.forTool(server, own, tools).rules)
         counts.set(policy.name, (counts.get(policy.name) ?? 0) + 1)
   return counts
-}
-
-/** A mistyped pattern protects nothing, and a mistyped guard denies everything. */
-export function policyWarnings(policies: PolicySet, catalog: Catalog): string[] {
-  const counts = toolCounts(policies, catalog)
-  const names = (isAffected: (policy: PolicySet['rules'][number]['policy']) => boolean): string =>
-    policies.rules
-      .filter(({ policy }) => isAffected(policy))
-      .slice(0, 10)
-      .map(({ policy }) => `"${policy.name}"`)
-      .join(', ')
-  // A personal server lists its tools only to each user.
-  const personal = placeholdersIn(catalog)
-  const unused = names((policy) => counts.get(policy.name) === 0 && !personal.some((server) => mayName(policy, server)))
-  const unguarded = names(({ check }) => check !== null && findTool(catalog, check.tool) === undefined)
-  return [
-    ...(unused === '' ? [] : [`no listed tool matches the policies ${unused}; check their patterns`]),
-    ...(unguarded === '' ? [] : [`no server lists the guard of the policies ${unguarded}, so their checks deny`]),
-  ]
 }
 
 /** A key's roles are looked up unless they are given. */

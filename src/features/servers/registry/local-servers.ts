@@ -50,6 +50,8 @@ export type LocalServers = {
   readonly runner: Runner
   readonly replicas: ReplicaIndex
   readonly policyOf: PolicyLookup
+  /** By server, the paths that its sandbox on this node could not protect. */
+  readonly missingSandboxPaths: () => ReadonlyMap<string, readonly string[]>
   /** Whether the node's replica only finishes its sessions. */
   readonly isLeaving: (server: string, node: string) => boolean
   /** Adds or replaces a server on this node alone. With `links`, it runs in this process and `server.link` is ignored. */
@@ -183,6 +185,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     runner,
     replicas,
     policyOf: (name) => registry.entries.get(name)?.policy,
+    missingSandboxPaths: () => sandboxHost.missingPaths,
     isLeaving: leavingReplicas({ registry, placement, members: () => cluster.state.members() }),
     mount: (server, links) => registry.mount(server, links),
     unmount(name) {

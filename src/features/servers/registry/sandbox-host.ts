@@ -4,10 +4,13 @@ import { probeSandbox, type SandboxSupport } from '../../../mcp/upstream/sandbox
 import type { Member } from '../../../model/member.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
 import type { Log } from '../../../std/log/log.ts'
+import { sameValue } from '../../../std/same-value.ts'
 import type { Registry } from './registry.ts'
 
 /** This node as its sandboxes know it. While a server waits for support, it probes again, so no restart is needed. */
 export class NodeSandboxHost implements SandboxHost {
+  /** By server, as of its latest start. The map is replaced when it changes. */
+  missingPaths: ReadonlyMap<string, readonly string[]> = new Map()
   readonly #options: Options
   #support: SandboxSupport | undefined
   #timer: Timer | null = null
@@ -35,6 +38,12 @@ export class NodeSandboxHost implements SandboxHost {
   listeners(): string[] {
     const { config, members } = this.#options
     return [config.listen, ...members().map(({ addresses }) => addresses)].flatMap((each) => Object.values(each))
+  }
+
+  reportMissing(server: string, paths: readonly string[]): void {
+    if (sameValue(paths, this.missingPaths.get(server) ?? [])) return
+    this.missingPaths = new Map(this.missingPaths).set(server, paths)
+    if (paths.length > 0) this.#options.log.warn('sandbox-paths-missing', { server, paths })
   }
 
   stop(): void {

@@ -25,7 +25,9 @@ export class Mask {
   constructor(secrets: readonly unknown[], pattern?: RegExp) {
     addLeaves(this.#whole, secrets)
     const searched = [...this.#whole].slice(0, secretsMax)
-    this.#short = new TextSearch(new Set(searched.filter(({ length }) => length >= inTextLengthMin && length < secretLengthMin)))
+    this.#short = new TextSearch(
+      new Set(searched.filter(({ length }) => length >= inTextLengthMin && length < secretLengthMin)),
+    )
     this.#known = new KnownSecrets(searched)
     this.#pattern = pattern
   }

@@ -49,6 +49,8 @@ export type RuntimeOptions = {
   readonly defer: (work: () => void) => void
   /** The context for a task's calls or, without a task, for child runs. Default: the run's own. */
   readonly contextOf?: (spec: RunSpec, task?: string) => RunSpec['context']
+  /** Throws `denied` if a policy forbids a step or a schedule to start the workflow. */
+  readonly admitStart?: (workflow: string, inputs: unknown, context: RunSpec['context']) => void
   /** Called on the owner. */
   readonly committed: (spec: RunSpec, update: RunUpdate) => void
   readonly clock: Clock

@@ -225,6 +225,7 @@ export class OwnedRun {
     try {
       checkNesting(workflow, { parent, context })
       const { spec, inputs } = definitions.prepareRun(workflow, given)
+      options.admitStart?.(workflow, given, context)
       this.#checkRoomFor(spec)
       const isSealed = this.#spec.isSealed ?? (options.sealer.hasKey ? spec.isSealed : undefined)
       return {

@@ -77,10 +77,11 @@ export class Schedules {
     if (this.#skipsOverlap(name, record)) return null
     try {
       const { spec, inputs } = definitions.prepareRun(name, schedule.inputs ?? {})
+      options.admitStart?.(name, schedule.inputs ?? {}, record.context)
       const stored = await blobs.put(spec.id, JSON.stringify(inputs), spec.isSealed)
       return { spec: { ...spec, context: record.context, scheduledAt, inputs: stored }, owner: liveness.nextOwner() }
     } catch (error) {
-      if (!(error instanceof OperatingError) || error.code !== 'bad-request') throw error
+      if (!(error instanceof OperatingError) || !['bad-request', 'denied'].includes(error.code)) throw error
       options.log.warn('schedule-skipped', { workflow: name, error })
       return null
     }

@@ -143,6 +143,11 @@ export class Sandbox implements Confinement {
       helpers: [process.execPath, ...launcher.commands.flatMap((name) => findOnPath(name, nodeSearchPath, '/') ?? [])],
       helperFiles: [...launcher.files, ...certificateVariables.flatMap((name) => process.env[name] || [])],
     })
+    const { denyRead, denyWrite } = this.#settings
+    this.#host.reportMissing?.(
+      server.name,
+      [...denyRead, ...denyWrite].filter((each) => realPath(each).kind === 'missing'),
+    )
     return planMounts(view)
   }
 

@@ -98,3 +98,38 @@ it.each([
 ])('whether the pattern %s names the tool %s is %s', (pattern, own, expected) => {
   expect(new PolicySet([policy({ tools: [pattern] })]).forTool('pay', own, listing).rules.length > 0).toBe(expected)
 })
+
+describe('the work for one call', () => {
+  const judged = (conditions, given) => {
+    const policies = conditions.map((when, at) => policy({ name: `p${at}`, when }))
+    return judge(new PolicySet(policies).forTool('pay', 'refund', listing), JSON.stringify({ arguments: given }), null)
+  }
+
+  it('is shared by all policies, so many of them can read a wide object', () => {
+    const wide = Object.fromEntries(Array.from({ length: 100_000 }, (_, at) => [`k${at}`, 0]))
+    const conditions = Array.from({ length: 100 }, (_, at) => `has(arguments.a${at})`)
+    const findings = judged([...conditions, 'has(arguments.K7)'], wide)
+    expect(findings.map(({ effect }) => effect)).toEqual([...conditions.map(() => 'none'), 'deny'])
+  })
+
+  it('has a limit, which the denial names', () => {
+    const conditions = Array.from({ length: 20 }, (_, at) => `has(arguments.items.a${at})`)
+    const findings = judged(conditions, { items: Array.from({ length: 300_000 }, () => null) })
+    expect(findings.at(-1).reason).toContain('cost limit of 2000000 operations')
+  })
+})
+
+it.each([
+  [{ tools: ['workflows__deploy'] }, 'hidden', []],
+  [{ tools: ['workflows__*'] }, 'hidden', ['No']],
+  [{ tools: ['*'] }, 'deploy', []],
+  [{ tools: ['*'], when: 'tool == "workflows__hidden"' }, 'hidden', ['No']],
+  [{ tools: ['deploy'] }, 'deploy', ['No']],
+  [{ tools: ['hidden'] }, 'hidden', []],
+  [{ tools: ['deploy'], deny: null, approval: {} }, 'deploy', [expect.stringContaining('cannot wait')]],
+  [{ tools: ['deploy'], deny: null, check: { on: 'result' } }, 'deploy', [expect.stringContaining('call its tool')]],
+])('the policy %j applies to a start of %s with %j', (changes, workflow, reasons) => {
+  const exposed = new Listing('tools', [{ server: 'workflows', name: 'deploy', own: 'deploy', text: '{}' }])
+  const rules = new PolicySet([policy(changes)]).forStart(workflow, exposed, { canWait: false })
+  expect(judge(rules, '{}', null).map(({ reason }) => reason)).toEqual(reasons)
+})

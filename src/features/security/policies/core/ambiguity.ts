@@ -1,7 +1,9 @@
 /** Finds JSON that a server could read differently from a policy. Each function returns the reason, or null. */
+import { Budget, costPerCharacter } from '../../../../expressions/budget.ts'
 import { ExactNumber } from '../../../../std/exact-json.ts'
 import { isObject } from '../../../../std/is-object.ts'
 import { closeBrace, closingQuote, openBrace, quote, skipSpace } from '../../../../std/json-syntax.ts'
+import { SchemaShape } from './schema-shape.ts'
 
 const colon = 0x3a
 const shown = (key: string): string => JSON.stringify(key.slice(0, 100))
@@ -42,68 +44,72 @@ export function caseAmbiguity(object: object, expected: readonly string[]): stri
     if (expected.includes(key)) continue
     const folded = foldCase(key)
     const meant = expected.find((name) => foldCase(name) === folded)
-    if (meant !== undefined) return `the key ${shown(key)} differs only in case from ${shown(meant)}`
+    if (meant !== undefined) return differsInCase(key, meant)
   }
   return null
 }
 
 /**
- * Examines the part of the arguments that an expression reads. A server may take `Force` for `force`, or convert `"true"` to
- * `true`, while the expression sees an absent key or an unequal value.
+ * Examines the parts of one call's arguments that expressions read. A server may take `Force` for `force`, or convert `"true"` to
+ * `true`, while the expression sees an absent key or an unequal value. All policies of the call share the work and its budget.
  */
-export function readAmbiguity(value: unknown, path: readonly string[], inputSchema: unknown): string | null {
-  function visit(part: unknown, name: string, rest: readonly string[], schemas: readonly unknown[]): string | null {
-    const branches = schemas.flatMap((schema) => branchesOf(schema, inputSchema, 0))
-    const types = branches.flatMap(({ type }) => (type === 'integer' ? 'number' : (type ?? [])))
-    const type = typeOf(part)
-    const isDeclared = types.includes(type) || (type === 'number' && types.includes('integer'))
-    if (part !== null && types.length > 0 && !isDeclared && branches.every((each) => isTyped(each)))
-      return `${shown(name)} has the type ${type}, but the tool expects ${[...new Set(types)].filter((each) => typeof each === 'string').join(' or ')}`
-    const [next, ...further] = rest
+export class ReadAmbiguities {
+  readonly #arguments: unknown
+  readonly #shape: SchemaShape
+  readonly #budget = new Budget()
+  readonly #byPath = new Map<string, string | null>()
+
+  /** `given` must be free of `textAmbiguity`. */
+  constructor(given: unknown, inputSchema: unknown) {
+    this.#arguments = given
+    this.#shape = new SchemaShape(inputSchema)
+  }
+
+  /** Throws ValueError when the budget is used up. */
+  at(path: readonly string[]): string | null {
+    const key = JSON.stringify(path)
+    if (!this.#byPath.has(key)) this.#byPath.set(key, this.#visit(this.#arguments, 'arguments', path, this.#shape))
+    return this.#byPath.get(key) ?? null
+  }
+
+  #visit(part: unknown, name: string, rest: readonly string[], shape: SchemaShape): string | null {
+    this.#budget.charge(costPerValue)
+    const declared = this.#budget.once(shape, () => this.#byFoldedName(shape.names, costPerSubschema * shape.size))
+    const [type, { types }] = [typeOf(part), shape]
+    if (part !== null && types?.has(type) === false)
+      return `${shown(name)} has the type ${type}, but the tool expects ${[...types].filter((each) => typeof each === 'string').join(' or ')}`
     if (Array.isArray(part)) {
-      const items = branches.flatMap((branch) => branch['items'] ?? [])
-      return items.length === 0 ? null : firstOf(part, (item) => visit(item, name, [], items))
+      const { items } = shape
+      return items && firstOf(part, (item) => this.#visit(item, name, [], items))
     }
     if (type !== 'object' || !isObject(part)) return null
-    const properties = branches.map((branch) => branch['properties']).filter((each) => isObject(each))
-    const names = next === undefined ? properties.flatMap((each) => Object.keys(each)) : [next]
-    const visitMember = (key: string): string | null =>
-      Object.hasOwn(part, key)
-        ? visit(
-            part[key],
-            key,
-            further,
-            properties.flatMap((each) => (Object.hasOwn(each, key) ? [each[key]] : [])),
-          )
-        : null
-    return caseAmbiguity(part, names) ?? firstOf(new Set(names), visitMember)
+    const [next, ...further] = rest
+    if (next !== undefined) {
+      if (Object.hasOwn(part, next)) return this.#visit(part[next], next, further, shape.member(next))
+      const key = this.#budget.once(part, () => this.#byFoldedName(Object.keys(part), 0)).get(foldCase(next))
+      return key === undefined ? null : differsInCase(key, next)
+    }
+    if (declared.size === 0) return null
+    return firstOf(Object.keys(part), (key) => {
+      if (shape.names.has(key)) return this.#visit(part[key], key, [], shape.member(key))
+      this.#budget.charge(1 + key.length * costPerCharacter)
+      const meant = declared.get(foldCase(key))
+      return meant === undefined ? null : differsInCase(key, meant)
+    })
   }
-  return visit(value, 'arguments', path, [inputSchema])
+
+  #byFoldedName(names: Iterable<string>, cost: number): Map<string, string> {
+    const folded = new Map(Array.from(names, (name) => [foldCase(name), name]))
+    this.#budget.charge(cost + folded.size)
+    return folded
+  }
 }
 
-const combinators = ['anyOf', 'oneOf', 'allOf']
-const referenceDepthMax = 3
-const branchesMax = 16
+const costPerValue = 1 / 2
+const costPerSubschema = 50
 
-/** A schema with its alternatives and the definitions that it refers to. */
-function branchesOf(schema: unknown, root: unknown, depth: number): Record<string, unknown>[] {
-  if (!isObject(schema) || depth > referenceDepthMax) return [{}]
-  const { $ref } = schema
-  const nested = combinators.flatMap((key) => schema[key] ?? [])
-  if (typeof $ref === 'string')
-    nested.push(
-      $ref
-        .split('/')
-        .slice(1)
-        .reduce<unknown>((at, key) => (isObject(at) ? at[key] : undefined), root) ?? {},
-    )
-  const below = nested.slice(0, branchesMax).flatMap((each) => branchesOf(each, root, depth + 1))
-  return below.length > branchesMax || nested.length > branchesMax ? [schema, {}] : [schema, ...below]
-}
-
-/** An alternative without a type accepts every value. */
-function isTyped(schema: Record<string, unknown>): boolean {
-  return ['type', '$ref', ...combinators].some((key) => key in schema)
+function differsInCase(key: string, meant: string): string {
+  return `the key ${shown(key)} differs only in case from ${shown(meant)}`
 }
 
 function typeOf(value: unknown): string {

@@ -3,12 +3,13 @@ import type { PolicyConfig } from '../../../../config/sections/policies.ts'
 import { Budget, ValueError } from '../../../../expressions/budget.ts'
 import type { Variables } from '../../../../expressions/expression.ts'
 import { principalVariable } from '../../../../expressions/principal.ts'
+import { OperatingError } from '../../../../model/operating-error.ts'
 import type { Principal } from '../../../../model/principal.ts'
 import { parseExact } from '../../../../std/exact-json.ts'
 import { isObject } from '../../../../std/is-object.ts'
 import { exactNumberLimit, JsonLimitError, measureJson } from '../../../../std/json-budget.ts'
 import type { JsonText } from '../../../../std/json-text.ts'
-import { caseAmbiguity, numberReadings, readAmbiguity, textAmbiguity } from './ambiguity.ts'
+import { caseAmbiguity, numberReadings, ReadAmbiguities, textAmbiguity } from './ambiguity.ts'
 import type { Rule, ToolRules } from './policy-set.ts'
 
 /** What one policy makes of a call. `none`: its condition is false. */
@@ -16,6 +17,9 @@ export type Finding = { readonly policy: PolicyConfig } & (
   | { readonly effect: 'none' | 'approval' | 'check' }
   | { readonly effect: 'deny'; readonly reason: string }
 )
+
+/** What the policies of one mode share while they judge a call. */
+type Work = { readonly budget: Budget; readonly ambiguities: ReadAmbiguities }
 
 /** One finding per policy. A policy that cannot judge the call denies it, whatever its action. */
 export function judge(rules: ToolRules, params: JsonText, principal: Principal | null | undefined): Finding[] {
@@ -26,10 +30,14 @@ export function judge(rules: ToolRules, params: JsonText, principal: Principal |
   const known = { tool: rules.tool, annotations: rules.annotations, principal: principalVariable(principal) }
   const variables = readings.map((each) => ({ ...known, arguments: each }))
   // A policy that only reports must not use up the budget of those that enforce.
-  const budgets = { enforce: new Budget(), report: new Budget() }
+  const works: Partial<Record<PolicyConfig['mode'], Work>> = {}
+  const newWork = (): Work => ({
+    budget: new Budget(),
+    ambiguities: new ReadAmbiguities(readings[0], rules.inputSchema),
+  })
   return rules.rules.map((rule): Finding => {
     const { policy } = rule
-    const holds = conditionHolds(rule, variables, rules, budgets[policy.mode])
+    const holds = conditionHolds(rule, variables, rules, (works[policy.mode] ??= newWork()))
     if (typeof holds === 'string') return { policy, effect: 'deny', reason: holds }
     if (!holds) return { policy, effect: 'none' }
     if (policy.deny !== null) return { policy, effect: 'deny', reason: policy.deny }
@@ -44,6 +52,11 @@ export function enforced(findings: readonly Finding[], effect: Finding['effect']
 
 export function denialAmong(findings: readonly Finding[]): Extract<Finding, { effect: 'deny' }> | undefined {
   return findings.filter((each) => each.effect === 'deny').find(({ policy }) => policy.mode === 'enforce')
+}
+
+export function policyDenial({ name }: PolicyConfig, tool: string, reason: string): OperatingError {
+  const message = `policy "${name}" denies this call of ${tool.slice(0, 200)}: ${reason}`
+  return new OperatingError('denied', message, { details: { policy: name } })
 }
 
 const ambiguous = (why: string): string => `the call could be read in two ways: ${why}`
@@ -75,18 +88,18 @@ function readingsOf(params: JsonText): unknown[] | string {
 function conditionHolds(
   { condition, reads }: Rule,
   readings: readonly Variables[],
-  { annotations, inputSchema }: ToolRules,
-  budget: Budget,
+  { annotations }: ToolRules,
+  { budget, ambiguities }: Work,
 ): boolean | string {
   if (condition === null) return true
   if (condition instanceof ValueError) return condition.message
   if (annotations === null && condition.variables.has('annotations'))
     return 'the server does not list this tool, so its annotations are unknown'
-  for (const path of reads) {
-    const problem = readAmbiguity(readings[0]?.['arguments'], path, inputSchema)
-    if (problem !== null) return ambiguous(problem)
-  }
   try {
+    for (const path of reads) {
+      const problem = ambiguities.at(path)
+      if (problem !== null) return ambiguous(problem)
+    }
     const [value, ...others] = readings.map((variables) => condition.evaluate(variables, budget))
     if (typeof value !== 'boolean') return 'its condition did not return true or false'
     if (others.every((other) => other === value)) return value

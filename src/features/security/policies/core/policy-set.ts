@@ -7,8 +7,9 @@ import type { Listing, ListingEntry } from '../../../../mcp/routing/listing.ts'
 import { connectTool } from '../../../../mcp/routing/personal-servers.ts'
 import { literalName, publicName } from '../../../../mcp/routing/public-name.ts'
 import type { ServerName } from '../../../../model/ids.ts'
+import { workflowServerName } from '../../../../model/builtin-server.ts'
 import { isObject } from '../../../../std/is-object.ts'
-import { wildcardMatcher } from '../../../../std/wildcard.ts'
+import { matchesWildcard, wildcardMatcher } from '../../../../std/wildcard.ts'
 import { namesServer } from '../../access/core/patterns.ts'
 import { foldCase } from './ambiguity.ts'
 
@@ -41,6 +42,30 @@ export class PolicySet {
 
   constructor(policies: readonly PolicyConfig[]) {
     this.rules = policies.map((policy) => compile(policy))
+  }
+
+  /** The same set for the same array. */
+  static of(policies: readonly PolicyConfig[]): PolicySet {
+    const set = compiledSets.get(policies) ?? new PolicySet(policies)
+    compiledSets.set(policies, set)
+    return set
+  }
+
+  /**
+   * The rules for a start of a workflow by another way than its tool. A policy for all tools is left out, because it judges the
+   * run's steps. Where a start cannot do what a policy asks for, the policy denies it.
+   */
+  forStart(workflow: string, listing: Listing | undefined, { canWait }: { readonly canWait: boolean }): ToolRules {
+    const entry = listing?.find(workflow)
+    const { tool, inputSchema, annotations } = this.forTool(workflowServerName, workflow, entry && listing)
+    const names = namesOf(workflowServerName, workflow)
+    const rules = this.#naming(workflowServerName, workflow).filter(({ policy: { tools, when } }) => {
+      if (when?.includes(tool)) return true
+      const isMeant = (pattern: string): boolean =>
+        pattern.startsWith(`${workflowServerName}__`) || (entry !== undefined && /[^*_]/.test(pattern))
+      return tools.some((pattern) => isMeant(pattern) && names.some((name) => matchesWildcard(pattern, name)))
+    })
+    return { tool, inputSchema, annotations: annotations ?? {}, rules: rules.map((rule) => atStart(rule, canWait)) }
   }
 
   /** `listing` holds the server's tools under their own names. */
@@ -84,9 +109,8 @@ export class PolicySet {
     return found
   }
 
-  /** A pattern may match any name under which some endpoint could list the tool. */
   #naming(server: ServerName, own: string): Rule[] {
-    const names = [...new Set([`${server}__${own}`, own, publicName(server, own), literalName(server, own)])]
+    const names = namesOf(server, own)
     return this.rules.filter(({ matches }) => names.some((name) => matches(name)))
   }
 
@@ -101,7 +125,24 @@ export class PolicySet {
   }
 }
 
-export function mayName({ tools }: PolicyConfig, server: ServerName): boolean {
+const compiledSets = new WeakMap<readonly PolicyConfig[], PolicySet>()
+
+/** A pattern may match any name under which some endpoint could list the tool. */
+export function namesOf(server: ServerName, own: string): string[] {
+  return [...new Set([`${server}__${own}`, own, publicName(server, own), literalName(server, own)])]
+}
+
+function atStart(rule: Rule, canWait: boolean): Rule {
+  const { deny, check } = rule.policy
+  if (deny !== null || (canWait && check?.on !== 'result')) return rule
+  const reason =
+    check?.on === 'result'
+      ? 'it checks the result, which only a call of that tool returns; expose the workflow and call its tool'
+      : `it needs ${check === null ? 'an approval' : 'a check'}, which this way of starting a run cannot wait for; use "quorate workflow run" or the built-in tool run_workflow`
+  return { ...rule, policy: { ...rule.policy, deny: reason, approval: null, check: null } }
+}
+
+export function mayName({ tools }: Pick<PolicyConfig, 'tools'>, server: ServerName): boolean {
   return tools.some((pattern) => !pattern.includes('__') || namesServer(pattern, server))
 }
 
