@@ -33,6 +33,7 @@ const units = {
   values: 'values',
   depth: 'levels of nesting',
   name: 'characters in a key',
+  keys: 'keys in one object',
   exactNumbers: 'numbers that a 64-bit float cannot hold',
 }
 

@@ -25,7 +25,7 @@ export class TextSearch {
     this.#strings = strings
     this.#window = window
     this.#longest = longest
-    this.#filter = new Uint8Array(2 ** Math.ceil(Math.log2(32 * strings.size + 1)))
+    this.#filter = new Uint8Array(2 ** Math.ceil(Math.log2(32 * strings.size + 4096)))
     for (const string of strings) {
       const key = keyOf(hashAt(string, 0, window))
       const all = this.#candidates.get(key) ?? []
@@ -38,11 +38,16 @@ export class TextSearch {
     for (const all of this.#candidates.values()) if (all.length > 1) all.sort((a, b) => b.length - a.length)
   }
 
+  get isEmpty(): boolean {
+    return this.#strings.size === 0
+  }
+
   /** Sorted, with overlapping occurrences merged. */
   find(text: string): Span[] {
-    const [window, filter] = [this.#window, this.#filter]
+    const window = this.#window
+    const filter = this.#filter
     const spans: { start: number; end: number }[] = []
-    if (this.#strings.size === 0 || text.length < window) return spans
+    if (this.isEmpty || text.length < window) return spans
     let leaving = 1
     for (let count = 1; count < window; count++) leaving = Math.imul(leaving, base)
     let allowance = allowanceFor(text)

@@ -34,7 +34,7 @@ export class TemplateMatcher {
 
 /** The work that all URIs of one message may take together. */
 export class MatchBudget {
-  #stepsLeft = 5 * matchStepsMax
+  #stepsLeft = 2 * matchStepsMax
 
   get isExhausted(): boolean {
     return this.#stepsLeft < 0

@@ -21,16 +21,17 @@ export class KnownSecrets {
     this.isEmpty = this.#values.length === 0
   }
 
-  mask(text: string, { undoesEscapes = true } = {}): string {
-    const spans = this.find(text, { undoesEscapes })
+  mask(text: string, search = thorough): string {
+    const spans = this.find(text, search)
     return spans.length === 0 ? text : redactSpans(text, spans)
   }
 
   /** Sorted, without overlaps. */
-  find(text: string, { undoesEscapes = true } = {}): Span[] {
+  find(text: string, { undoesEscapes } = thorough): Span[] {
     if (this.isEmpty || text.length < decodedLengthMin) return []
     if (this.#values.length > valuesMax) return [{ start: 0, end: text.length }]
     const { whole, heads } = (this.#searches ??= searchesFor(this.#values))
+    if (heads.isEmpty && !(undoesEscapes && mayHaveEscapes.test(text))) return whole.find(text)
     const views = undoesEscapes ? viewsOf(text) : [text]
     const spans: Span[] = []
     for (const [depth, view] of views.entries()) {
@@ -60,6 +61,8 @@ export class KnownSecrets {
     return starts.length === 0 ? null : Math.min(...starts.map(({ start }) => start))
   }
 }
+
+const thorough = { undoesEscapes: true }
 
 /** `heads` finds the starts of the values that are too long to search for. The rest of the text then counts as secret. */
 type Searches = { readonly whole: TextSearch; readonly heads: TextSearch }

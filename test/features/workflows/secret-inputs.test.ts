@@ -95,3 +95,9 @@ describe('a writeOnly input', () => {
     expect(JSON.stringify(shown)).toBe(JSON.stringify(value).replace('"p"', '"[redacted]"'))
   })
 })
+
+it('finds the secrets of a long list whose schema has many branches', () => {
+  const anyOf = Array.from({ length: 1500 }, (_, at) => ({ properties: { [`p${at}`]: { writeOnly: at === 7 } } }))
+  const rows = Array.from({ length: 100_000 }, (_, at) => (at === 5 ? { p7: 'secret', p8: 'shown' } : { p1: at }))
+  expect(splitSecrets({ inputs: { items: { anyOf } } }, rows).secrets).toEqual(['secret'])
+})

@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest'
+import { withLinks } from '../../../src/mcp/gateway/shared/result-links.ts'
 import { combinedInstructions, instructionWarnings } from '../../../src/mcp/gateway/shared/instructions.ts'
 import { buildCatalog } from '../../../src/mcp/routing/catalog.ts'
 import { withoutServers } from '../../../src/mcp/routing/catalog-subset.ts'
@@ -159,4 +160,13 @@ it('omits the servers for which no useful share is left, and says so', () => {
   const text = combinedInstructions(catalog, catalog.all, 2048)
   expect(text.length).toBeLessThanOrEqual(2048)
   expect(text).toContain('34 more servers are omitted')
+})
+
+it("names the server in the links for which a result's budget of template matches is used up", () => {
+  const templates = Array.from({ length: 2000 }, (_, at) => ({ name: `t${at}`, uriTemplate: `x://{a}/t${at}` }))
+  const lists = offer({ resourceTemplates: JSON.stringify(templates), initialize: '{"capabilities":{"resources":{}}}' })
+  const catalog = buildCatalog([replica({ server: 's', node: 'n1', offer: lists })])
+  const content = Array.from({ length: 100 }, (_, at) => ({ type: 'resource_link', uri: `x://u${at}` }))
+  const links = JSON.parse(withLinks('s', JSON.stringify({ content }), () => ({ catalog, lists: catalog.all }))).content
+  expect([links[0].uri, links[99].uri]).toEqual(['x://u0', 'link://quorate/s/x%3A%2F%2Fu99'])
 })

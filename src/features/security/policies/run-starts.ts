@@ -13,7 +13,7 @@ import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import type { CallId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { refusingOverBudget } from '../../../model/over-budget.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import { isGuardCall, type RequestContext } from '../../../model/principal.ts'
 import { workflowServerName } from '../../../model/builtin-server.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { operationContext } from '../../../operations/registry.ts'
@@ -25,7 +25,6 @@ import { denialAmong, judge, policyDenial } from './core/judge.ts'
 import { PolicySet, type ToolRules } from './core/policy-set.ts'
 import type { DeclaredPolicies } from './declared-policies.ts'
 import type { PolicyDecision } from './enforcer.ts'
-import { isGuardCall } from './guards.ts'
 
 export type RunStartsOptions = {
   readonly declared: Pick<DeclaredPolicies, 'current' | 'state'>

@@ -112,6 +112,11 @@ describe('the work for one call', () => {
     expect(findings.map(({ effect }) => effect)).toEqual([...conditions.map(() => 'none'), 'deny'])
   })
 
+  it('is refused for an object that is too wide', () => {
+    const wide = Object.fromEntries(Array.from({ length: 330_000 }, (_, at) => [`k${at}`, 0]))
+    expect(judged(['false'], wide)[0].reason).toContain('exceeds the limit of 100000 keys in one object')
+  })
+
   it('has a limit, which the denial names', () => {
     const conditions = Array.from({ length: 20 }, (_, at) => `has(arguments.items.a${at})`)
     const findings = judged(conditions, { items: Array.from({ length: 300_000 }, () => null) })

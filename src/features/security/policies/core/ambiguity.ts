@@ -2,6 +2,7 @@
 import { Budget, costPerCharacter } from '../../../../expressions/budget.ts'
 import { ExactNumber } from '../../../../std/exact-json.ts'
 import { isObject } from '../../../../std/is-object.ts'
+import { JsonLimitError } from '../../../../std/json-budget.ts'
 import { closeBrace, closingQuote, openBrace, quote, skipSpace } from '../../../../std/json-syntax.ts'
 import { SchemaShape } from './schema-shape.ts'
 
@@ -11,7 +12,13 @@ const shown = (key: string): string => JSON.stringify(key.slice(0, 100))
 /** Go and .NET match keys regardless of case. The detour through upper case also folds the long s. */
 export const foldCase = (key: string): string => key.toUpperCase().toLowerCase()
 
-/** Repeated keys at any depth, keys that differ only in case, and text that parsers repair in different ways. */
+/** Building and examining a wider object would hold the thread for too long. */
+const keysMax = 100_000
+
+/**
+ * Repeated keys at any depth, keys that differ only in case, and text that parsers repair in different ways. Throws
+ * JsonLimitError.
+ */
 export function textAmbiguity(text: string): string | null {
   const mayHaveSurrogates = /\\ud/i.test(text)
   const open: Map<string, string>[] = []
@@ -33,7 +40,7 @@ export function textAmbiguity(text: string): string | null {
     const earlier = open.at(-1)?.get(folded)
     if (earlier === value) return `the key ${shown(value)} is repeated`
     if (earlier !== undefined) return `the keys ${shown(earlier)} and ${shown(value)} differ only in case`
-    open.at(-1)?.set(folded, value)
+    if ((open.at(-1)?.set(folded, value).size ?? 0) > keysMax) throw new JsonLimitError('keys', keysMax)
   }
   return null
 }
@@ -130,15 +137,27 @@ function firstOf<Item>(items: Iterable<Item>, problemOf: (item: Item) => string 
  * fraction the doubles around it, which enclose its exact value.
  */
 export function numberReadings(value: unknown): unknown[] {
-  const read = (part: unknown, direction: number): unknown => {
-    if (part instanceof ExactNumber) {
-      const nearest = part.approximation
-      if (typeof part.computable === 'bigint') return nearest
-      return nearest + direction * Math.max(Math.abs(nearest) * Number.EPSILON, Number.MIN_VALUE)
-    }
-    if (Array.isArray(part)) return part.map((item) => read(item, direction))
-    if (!isObject(part)) return part
-    return Object.fromEntries(Object.entries(part).map(([key, member]) => [key, read(member, direction)]))
+  return readingsOf(value) ?? []
+}
+
+const directions = [-1, 0, 1]
+
+/** One for each direction, or null if the part has no such number. Only what contains one is copied. */
+function readingsOf(part: unknown): unknown[] | null {
+  if (part instanceof ExactNumber) {
+    const nearest = part.approximation
+    const step =
+      typeof part.computable === 'bigint' ? 0 : Math.max(Math.abs(nearest) * Number.EPSILON, Number.MIN_VALUE)
+    return directions.map((direction) => (step === 0 ? nearest : nearest + direction * step))
   }
-  return [-1, 0, 1].map((direction) => read(value, direction))
+  if (typeof part !== 'object' || part === null) return null
+  const members = part as Record<string | number, unknown>
+  let copies: (typeof members)[] | null = null
+  for (const key of Array.isArray(part) ? part.keys() : Object.keys(part)) {
+    const readings = readingsOf(members[key])
+    if (readings === null) continue
+    copies ??= directions.map(() => (Array.isArray(part) ? part.slice() : { ...part }) as typeof members)
+    for (const [at, copy] of copies.entries()) copy[key] = readings[at]
+  }
+  return copies
 }
