@@ -13,7 +13,7 @@ import { publishDeclarations } from '../../../../src/features/servers/registry/d
 import { Registry } from '../../../../src/features/servers/registry/registry.ts'
 import { registryState } from '../../../../src/features/servers/registry/state/registry.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
-import { acceptsCalls } from '../../../../src/model/replica.ts'
+import { acceptsCalls, isSleeping } from '../../../../src/model/replica.ts'
 import { LocalReplicas } from '../../../../src/replica/local-replicas.ts'
 import { moduleHandle } from '../../../../src/state/module-handle.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'
@@ -101,6 +101,8 @@ export class SimulatedCluster {
       await new Promise((resolve) => setImmediate(resolve))
       for (const id of this.draining) if (this.nodes.get(id)?.drains.holds(id).length === 0) this.closed.add(id)
       if (this.random.below(this.callEvery) === 0) this.pick([...this.nodes.values()]).call()
+      for (const { id, record, processes } of this.accepting)
+        if (processes.alive.size === 0 && !isSleeping(record)) this.errors.push(`${id} accepts calls without a process`)
       if (this.errors.length > 0) throw new Error(`at ${this.clock.now()}: ${JSON.stringify(this.errors[0])}`)
       this.check()
     }
