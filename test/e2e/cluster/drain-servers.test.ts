@@ -9,11 +9,14 @@ import { api, call, fixture, hostsOf, serverWhen } from '../server-api.ts'
 
 vi.setConfig({ testTimeout: 180_000, hookTimeout: 120_000 })
 
+/** One replacement takes half as long to fail as two. */
+const pool = { pool: 'a' }
 const drainTimeoutMs = 1000
 let cluster: LocalCluster
 beforeAll(async () => {
   cluster = await startLocalCluster({
     nodes: 3,
+    labels: { n1: pool, n2: pool },
     config: {
       registry: { allowCommands: true },
       node: { drainTimeoutMs },
@@ -35,7 +38,7 @@ async function add(name: string, entry = {}) {
   const file = path.join(cluster.dir, `${name}.json`)
   const starts = (rules: object) => writeFileSync(file, JSON.stringify(rules))
   starts({})
-  const body = { name, ...fixture('picky'), env: { RULES_FILE: file }, placement: { replicas: 1 }, ...entry }
+  const body = { name, ...fixture('picky'), env: { RULES_FILE: file }, placement: { replicas: 1, where: pool }, ...entry }
   expect((await api(cluster.nodes[0], 'POST /servers', body)).status).toBe(201)
   const [id] = await hostsOf(cluster.nodes[0], name)
   const other = cluster.nodes.find((node) => node.id !== id)
