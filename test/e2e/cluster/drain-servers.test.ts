@@ -38,7 +38,13 @@ async function add(name: string, entry = {}) {
   const file = path.join(cluster.dir, `${name}.json`)
   const starts = (rules: object) => writeFileSync(file, JSON.stringify(rules))
   starts({})
-  const body = { name, ...fixture('picky'), env: { RULES_FILE: file }, placement: { replicas: 1, where: pool }, ...entry }
+  const body = {
+    name,
+    ...fixture('picky'),
+    env: { RULES_FILE: file },
+    placement: { replicas: 1, where: pool },
+    ...entry,
+  }
   expect((await api(cluster.nodes[0], 'POST /servers', body)).status).toBe(201)
   const [id] = await hostsOf(cluster.nodes[0], name)
   const other = cluster.nodes.find((node) => node.id !== id)

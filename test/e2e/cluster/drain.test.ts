@@ -102,7 +102,8 @@ describe('a call that never ends', () => {
     const forwarded = callTool(node('n3').mcpUrl, far.session, 'web__hang')
     await waitFor('both calls', async () => (await metric(node('n1'), 'quorate_in_flight')) >= 2)
     const drainedAt = performance.now()
-    expect(await cli(['node', 'drain', 'n1', '--url', node('n3').url])).toMatchObject({ code: 0 })
+    // It has the last replicas, so only a forced drain ends at the timeout.
+    expect(await cli(['node', 'drain', 'n1', '--force', '--url', node('n3').url])).toMatchObject({ code: 0 })
     const took = performance.now() - drainedAt
     expect(took).toBeGreaterThan(drainTimeoutMs * 0.9)
     recordDuration(took, drainTimeoutMs + 2500)
