@@ -33,7 +33,7 @@ const serverTypes = ['stdio', 'http', 'streamable-http', 'streamableHttp', 'sse'
 export type ServerType = (typeof serverTypes)[number]
 
 const anyText = { test: () => true }
-const configuredIsolations = ['auto', 'shared', 'session'] as const
+const configuredIsolations = ['auto', 'shared', 'session', 'principal'] as const
 const pinningModes = ['off', 'report', 'withhold'] as const
 const whenUnavailable = ['keep', 'hide'] as const
 
@@ -131,7 +131,7 @@ export const serverSchema = z.strictObject({
   }),
   isolation: text<(typeof configuredIsolations)[number]>({
     default: 'auto',
-    about: 'whether client sessions share a connection',
+    about: 'who shares a process or connection: everybody, one session, or one principal',
     ...oneOf(configuredIsolations),
   }),
   affinity: optionalText<Affinity>({

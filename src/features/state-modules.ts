@@ -1,6 +1,7 @@
 import type { StateModule } from '../state/machine/module.ts'
 import { forcedDrainsState } from './cluster/drain/state.ts'
 import { placementState } from './servers/placement/state.ts'
+import { processesState } from './servers/processes/state.ts'
 import { affinityState } from './servers/routing/state.ts'
 import { registryState } from './servers/registry/state/registry.ts'
 import { callKeysState } from './clients/idempotency/state.ts'
@@ -26,6 +27,7 @@ export const stateModules: readonly StateModule[] = [
   volumesState,
   accessState,
   affinityState,
+  processesState,
   approvalsState,
   policiesState,
   auditState,

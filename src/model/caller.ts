@@ -40,6 +40,8 @@ export const callerKeys = {
   listing: credentialKeyOf,
   task: credentialKeyOf,
   recentCall: credentialKeyOf,
+  /** A connection that is opened with the caller's headers. */
+  connection: keyWithHeadersOf,
   heldCall: keyWithHeadersOf,
   storedAnswer: keyWithHeadersOf,
 

@@ -19,7 +19,7 @@ export type ConfiguredServer = {
   /** The limit to which progress notifications can extend `timeoutMs`. */
   readonly timeoutMaxMs: number
   readonly protocol: 'auto' | 'legacy' | 'modern'
-  readonly isolation: 'auto' | 'shared' | 'session'
+  readonly isolation: 'auto' | 'shared' | 'session' | 'principal'
   /** Which calls stay on one replica. Unset means `auto`. */
   readonly affinity?: Affinity | null
   /** The entry sets `loadBalancing` itself, which turns `affinity: auto` off. */

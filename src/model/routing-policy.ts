@@ -1,11 +1,12 @@
 import type { Affinity, ConfiguredServer, ToolPolicy } from './configured-server.ts'
+import { isPersonal } from './credential-references.ts'
 import type { ServerName } from './ids.ts'
 import type { PolicyLookup, ServerPolicy } from './server-policy.ts'
 
 /** The part of a server's policy that every call consults. */
 export type RoutingPolicy = Pick<
   ConfiguredServer,
-  'timeoutMs' | 'loadBalancing' | 'circuitBreaker' | 'retry' | 'concurrencyMax' | 'queueMax'
+  'timeoutMs' | 'loadBalancing' | 'circuitBreaker' | 'retry' | 'concurrencyMax' | 'queueMax' | 'isolation'
 > & {
   /** Keyed by the server's own tool names. */
   readonly tools: ReadonlyMap<string, ToolPolicy>
@@ -41,6 +42,7 @@ export const defaultRoutingPolicy: RoutingPolicy = {
   isRescheduled: false,
   leaseMs: 0,
   affinity: 'none',
+  isolation: 'auto',
 }
 
 export function routingPolicyOf(server: ServerPolicy | ConfiguredServer): RoutingPolicy {
@@ -57,13 +59,18 @@ export function routingPolicyOf(server: ServerPolicy | ConfiguredServer): Routin
     isRescheduled: server.placement.replicas !== null,
     leaseMs: server.placement.exclusive ? server.placement.leaseMs : 0,
     affinity: effectiveAffinity(server),
+    isolation: server.isolation,
   }
 }
 
+/** A principal that has a process of its own stays with it. */
 export function effectiveAffinity(server: ServerPolicy | ConfiguredServer): Affinity {
+  if (server.isolation === 'principal') return 'principal'
   const affinity = server.affinity ?? 'auto'
   const transport = 'link' in server ? server.link.kind : server.transport
-  return affinity !== 'auto' || (transport === 'stdio' && server.hasOwnBalancing !== true) ? affinity : 'none'
+  if (affinity !== 'auto') return affinity
+  if (transport !== 'stdio' || server.hasOwnBalancing === true) return 'none'
+  return isPersonal(server) ? 'principal' : 'auto'
 }
 
 /** Converts each definition once. */

@@ -45,6 +45,7 @@ type PipelineParts = Parts<
   | 'draining'
   | 'history'
   | 'listingLoader'
+  | 'ownListings'
   | 'metrics'
   | 'operations'
   | 'peers'

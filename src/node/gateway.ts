@@ -19,6 +19,7 @@ export function wireGateway(
     | 'traffic'
     | 'access'
     | 'listingLoader'
+    | 'ownListings'
     | 'draining'
     | 'drainingMembers'
     | 'servers'
@@ -42,6 +43,7 @@ export function wireGateway(
       unmounted: (session) => settings.unmounted.get(session),
       catalog: () => catalog.current(),
       loadListings: (context) => parts.listingLoader.load(context),
+      ownListings: parts.ownListings,
       onCatalogChanged: (listener) => catalog.onChanged(listener),
       refreshMissing: missingNameLookup({ ...parts, calls }),
       groups: groupServices(),

@@ -38,6 +38,7 @@ import type { Cluster } from '../features/cluster-state/cluster.ts'
 import type { CatalogSource } from '../features/servers/registry/catalog-source.ts'
 import type { CallId } from '../model/ids.ts'
 import type { Authorizer } from '../features/security/access/authorizer.ts'
+import type { OwnListings } from '../features/security/identity/own-listings.ts'
 import type { ListingLoader } from '../features/security/credentials/personal/listing-loader.ts'
 import type { StoredCredentials } from './stored-credentials.ts'
 import type { SessionSettings } from '../features/clients/sessions/session-settings.ts'
@@ -100,6 +101,7 @@ export type NodeParts = NodeNetwork &
     readonly calls: Dispatch
     readonly toolCalls: ToolCalls
     readonly listingLoader: ListingLoader
+    readonly ownListings: OwnListings
     readonly policies: Policies
     readonly trust: TrustChecks
     readonly history: { readonly recorder: Recorder; readonly processes: ProcessUsage }

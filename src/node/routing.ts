@@ -10,6 +10,7 @@ import { ToolCalls } from '../features/clients/tools/tool-calls.ts'
 import { handleRouting } from '../features/servers/routing/handlers.ts'
 import { healthEvents, type ServerReplicaState } from '../features/servers/routing/health-events.ts'
 import { registerRoutingMetrics } from '../features/servers/routing/metrics.ts'
+import { OwnListings } from '../features/security/identity/own-listings.ts'
 import { PrincipalPins } from '../features/servers/routing/principal-pins.ts'
 import { affinityState } from '../features/servers/routing/state.ts'
 import { wireKeyedCalls } from './keyed-calls.ts'
@@ -20,6 +21,7 @@ import type { KeyedCalls } from '../features/clients/idempotency/keyed-calls.ts'
 /** Builds the path from a call to the replica that serves it. */
 export function wireRouting(
   parts: Parts<
+    | 'access'
     | 'blobs'
     | 'cluster'
     | 'consensus'
@@ -38,7 +40,7 @@ export function wireRouting(
     | 'servers'
     | 'peers'
   >,
-): Pick<NodeParts, 'calls' | 'toolCalls'> & { keyed: KeyedCalls } {
+): Pick<NodeParts, 'calls' | 'toolCalls' | 'ownListings'> & { keyed: KeyedCalls } {
   const { node, cluster, catalog, peers, servers, draining, drainingMembers, sessions } = parts
   const { config, events, random, isLeader, nextCallId, stops, clock, log } = parts
   const view = new View({
@@ -70,6 +72,7 @@ export function wireRouting(
     random,
   })
   const keyed = wireKeyedCalls(parts, router)
+  const principals = new PrincipalPins({ state: cluster.module(affinityState), clock, log })
   const calls = new Dispatch({
     waiting: parts.waiting,
     view,
@@ -79,7 +82,7 @@ export function wireRouting(
     peers: peers.calls,
     linkWaitMs: (other) => peers.linkWaitMs(other),
     sessions,
-    principals: new PrincipalPins({ state: cluster.module(affinityState), clock, log }),
+    principals,
     clock,
     log,
   })
@@ -89,17 +92,31 @@ export function wireRouting(
   stops.add('subscription-pins', () => subscriptionPins.stop())
   subscriptionPins.start()
 
+  const ownListings = new OwnListings({
+    catalog: () => catalog.current(),
+    visible: (context) => parts.access.catalog(context),
+    policyOf: servers.policyOf,
+    sessions,
+    principals,
+    featureLevel: () => cluster.state.featureLevel,
+    rpc: peers.rpc,
+    upstreams: servers.upstreams,
+    calls,
+    nextCallId,
+    clock,
+  })
+  parts.storedCredentials.listings.include(ownListings)
   const lookUp = missingNameLookup({ ...parts, calls })
   const toolCalls = new ToolCalls({
     calls,
     catalog: (context) => parts.storedCredentials.listings.catalogOf(context),
-    async catchUp(name, limits) {
+    async catchUp(name, limits, context) {
       await lookUp({ scope: catalog.current().all, list: 'tools', name }, limits)
-      await sessions.catchUp()
+      await Promise.all([sessions.catchUp(), ownListings.load(context, { list: 'tools' })])
     },
     nextCallId,
   })
-  return { calls, toolCalls, keyed }
+  return { calls, toolCalls, keyed, ownListings }
 }
 
 /** Wires operations, metrics and events. Returns the function to call when a replica's health may have changed. */

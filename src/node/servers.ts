@@ -168,6 +168,7 @@ function serveOperations(
     ...views,
     volumes: parts.cluster.module(volumesState).tables.volumes,
     dataWarning: (server, node) => dataWarning(dataWarningParts(parts), server, node),
+    isShared: (server) => parts.servers.processes.isShared(server),
     catchUp: () => ignoreRefusal(sessions.catchUp()),
     diagnostics: new Diagnostics({ generation, rpc: peers.rpc, reachable, registry, upstreams, reloader }),
     clock,

@@ -154,6 +154,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     publishEvent: (kind, data) => events.publish(kind, data),
     sealer: consensus.sealer,
     credentials: base.storedCredentials.named,
+    revocations: base.revocations,
     publisher: () => publisher,
     clock,
     random,
@@ -176,7 +177,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   stops.add('peers', () => peers.close())
 
   const network: NodeNetwork = { ...base, draining, servers, peers, blobs: startBlobs(base, peers.rpc) }
-  const { calls, toolCalls, keyed } = wireRouting(network)
+  const { calls, toolCalls, keyed, ownListings } = wireRouting(network)
   const audit = startAudit(network)
   const processes = new ProcessUsage(() => upstreams.processes(), clock)
   const membership = wireMembership(network, calls, processes)
@@ -186,8 +187,8 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   stops.add('publisher', () => publisher.stop(hasLeft ? 0 : withdrawMs))
   await upstreams.start()
 
-  const listingLoader = makeListingLoader({ ...network, calls })
-  const gateway = wireGateway({ ...network, listingLoader }, calls)
+  const listingLoader = makeListingLoader({ ...network, calls, ownListings })
+  const gateway = wireGateway({ ...network, listingLoader, ownListings }, calls)
   stops.add('gateway', () => gateway.stop())
   const sessionSettings = wireSessionSettings({ ...network, gateway })
   const history = startHistory(network, processes)
@@ -200,6 +201,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     calls,
     toolCalls,
     listingLoader,
+    ownListings,
     model,
     gateway,
     sessionSettings,

@@ -51,10 +51,11 @@ export function makeStoredCredentials(
 }
 
 export function makeListingLoader(
-  parts: Parts<'storedCredentials' | 'access' | 'servers' | 'calls' | 'nextCallId'>,
+  parts: Parts<'storedCredentials' | 'access' | 'servers' | 'calls' | 'nextCallId' | 'ownListings'>,
 ): ListingLoader {
   const { storedCredentials, access, servers, calls, nextCallId, clock } = parts
   return new ListingLoader({
+    own: parts.ownListings,
     personal: storedCredentials.personal,
     catalogOf: (context) => storedCredentials.listings.catalogOf(context),
     registry: servers.registry,
@@ -121,14 +122,14 @@ export function connectLinkPorts(
   }
 }
 
-/** Lets an operation that reads the caller's catalog see its listings of personal servers. */
-export function loadListingsFirst({ listingLoader }: Parts<'listingLoader'>): Stage<Invoke> {
+/** Lets an operation that reads the caller's catalog see its listings of personal servers, and of its own processes. */
+export function loadListingsFirst({ listingLoader, ownListings }: Parts<'listingLoader' | 'ownListings'>): Stage<Invoke> {
   const load = async (invocation: Invocation, next: Invoke): Promise<unknown> => {
-    await listingLoader.load(invocation.context.request)
+    const { request } = invocation.context
+    await Promise.all([listingLoader.load(request), ownListings.load(request, { list: 'tools' })])
     return next(invocation)
   }
-  return (next) => (invocation) =>
-    invocation.operation.readsCatalog && listingLoader.servers.length > 0 ? load(invocation, next) : next(invocation)
+  return (next) => (invocation) => (invocation.operation.readsCatalog ? load(invocation, next) : next(invocation))
 }
 
 function instancesIn(replicas: ReplicaIndex): (server: string) => string[] {

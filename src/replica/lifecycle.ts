@@ -166,7 +166,9 @@ export class Lifecycle {
     next.retirement = null
     if (previous === null || previous === next) return
     const { server } = next.spec
-    this.#retire(previous, grantsAlike(previous.spec.server, server) ? rolloutSettingsOf(server).drainMs : 0)
+    // A principal has one process, so its sessions cannot stay behind its other clients.
+    const keepsSessions = previous.spec.server.isolation !== 'principal' && grantsAlike(previous.spec.server, server)
+    this.#retire(previous, keepsSessions ? rolloutSettingsOf(server).drainMs : 0)
   }
 
   #remove(lease: Lease | null): void {

@@ -70,10 +70,13 @@ export async function entryFrom(
  * Returns null if the entry needs no default.
  */
 export function withOneReplica(entry: Entry): Entry | null {
-  const { placement = {}, command, transport } = entry
-  const isCommand = (command ?? (isObject(transport) ? transport['command'] : null) ?? null) !== null
-  if (!isCommand || (placement !== null && !isObject(placement)) || placement?.['replicas'] !== undefined) return null
+  const { placement = {} } = entry
+  if (!isCommand(entry) || (placement !== null && !isObject(placement)) || placement?.['replicas'] !== undefined) return null
   return { ...entry, placement: { ...placement, replicas: 1 } }
+}
+
+export function isCommand({ command, transport }: Readonly<Entry>): boolean {
+  return (command ?? (isObject(transport) ? transport['command'] : null) ?? null) !== null
 }
 
 /** Null stands for every eligible node. */

@@ -30,6 +30,7 @@ import {
   type NodeOptions,
 } from '../command.ts'
 import { printJson, printJsonText } from '../printers/printers.ts'
+import { defaultIsolation, isolationWithVolume } from './server-isolation.ts'
 import { entryFrom, takesEntry, withOneReplica, type EntryOptions } from './server-entry.ts'
 import {
   printHeadroom,
@@ -135,7 +136,10 @@ async function add(invocation: Invocation): Promise<void> {
   const { terminal, client, name } = invocation
   const input = await inputOf(invocation)
   const single = withOneReplica(input)
-  const added = await client.call(serverAdd, { ...(single ?? input), name })
+  const isolation = await defaultIsolation(client, input)
+  const added = await client.call(serverAdd, { ...(single ?? input), ...isolation, name })
+  if (isolation.isolation !== undefined)
+    say(terminal, `server ${name} gets one process for each principal; to share one, use --set isolation=shared`)
   if (single !== null) say(terminal, `server ${name} gets one replica; for more, use --replicas N or --replicas all`)
   await awaitStart(invocation, 'registered', added)
 }
@@ -143,7 +147,9 @@ async function add(invocation: Invocation): Promise<void> {
 async function update(invocation: Invocation): Promise<void> {
   const { terminal, client, options, name } = invocation
   const { dryRun, force } = options
-  const changed = await client.call(serverUpdate, { ...(await inputOf(invocation)), dryRun, force })
+  const input = await inputOf(invocation)
+  const isolation = await isolationWithVolume(invocation, input)
+  const changed = await client.call(serverUpdate, { ...isolation, ...input, dryRun, force })
   // An older node's answer has no `rolloutId`.
   const { plan, rolloutId = null, version } = changed
   if (plan === undefined && rolloutId === null) return awaitStart(invocation, 'updated', changed)

@@ -36,7 +36,7 @@ export function checkVolume(path: readonly string[], server: ServerConfig, sourc
   if (command === null) return source.reject([...path, 'volume'], 'needs a server with a command; remove it')
   if ((placement.replicas ?? 1) !== 1)
     source.reject([...path, 'placement', 'replicas'], 'a server with a volume has one replica; remove this key')
-  if (isolation === 'session')
-    source.reject([...path, 'isolation'], 'a server with a volume runs one process for all sessions; remove this key')
+  if (isolation === 'session' || isolation === 'principal')
+    source.reject([...path, 'isolation'], 'a server with a volume runs one process for all sessions and principals; remove this key')
   server.placement = { ...placement, replicas: 1, exclusive: true }
 }

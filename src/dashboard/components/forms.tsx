@@ -106,7 +106,7 @@ export function Segments({
 
 type ActionProps<Name extends OperationName> = {
   operation: Name
-  input: (values: FormValues) => Input<Name>
+  input: (values: FormValues) => Input<Name> | Promise<Input<Name>>
   label: string
   /** What the action applies to; follows the label in the dialog's title. */
   subject?: string
@@ -126,7 +126,7 @@ export function ActionButton<Name extends OperationName>(props: ActionProps<Name
   const { operation, input, label, subject = '', variant, done } = props
   const submit = async (values: FormValues): Promise<void> => {
     const isOnPage = rememberPage()
-    const output = await call(operation, input(values))
+    const output = await call(operation, await input(values))
     toast.value = typeof done === 'string' ? done : done(output)
     if (isOnPage()) props.onDone?.(output)
   }

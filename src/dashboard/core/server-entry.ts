@@ -30,6 +30,16 @@ export function serverEntryOf({
   }
 }
 
+/** What a new command gets on a cluster with authentication. A volume and an exclusive placement both promise a single process. */
+export function defaultIsolation(entry: JsonObject, { featureLevel }: { readonly featureLevel: number }): JsonObject {
+  const { command, isolation, volume, placement } = entry
+  const isSingle = !!volume || (isObject(placement) && placement['exclusive'] === true)
+  const applies = !!command && isolation === undefined && !isSingle && featureLevel >= principalIsolationLevel
+  return applies ? { isolation: 'principal' } : {}
+}
+
+const principalIsolationLevel = 4
+
 export function placementOf(replicas: string): JsonObject | undefined {
   if (replicas.toLowerCase() === 'all') return undefined
   if (!/^[1-9]\d*$/.test(replicas)) throw new Error('Replicas: expected a whole number from 1, or "all".')

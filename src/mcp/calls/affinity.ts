@@ -34,40 +34,59 @@ export type CallSessions = Pins<SessionId> & {
 }
 
 export type AffinityPorts = {
-  readonly view: Pick<View, 'replicasOf'>
+  readonly view: Pick<View, 'replicasOf' | 'canReach' | 'awayOf'>
   readonly sessions: CallSessions
   readonly principals: Pins<string>
 }
 
+/** How a server's calls are kept together: the affinity in force, and the configured isolation. */
+export type Stickiness = Pick<ServerRoute, 'affinity' | 'isolation'>
+
 /** Returns null if any replica will do. */
-export function affinityOf(
-  call: Call,
-  route: Pick<ServerRoute, 'affinity'>,
-  ports: AffinityPorts,
-): CallAffinity | null {
+export function affinityOf(call: Call, route: Stickiness, ports: AffinityPorts): CallAffinity | null {
   const { server, origin } = call
-  const principal = route.affinity === 'principal' ? principalAffinity(call, ports) : null
+  const followsPrincipal = route.affinity === 'principal' || (origin === null && hasOwnConnection(call, route, ports))
+  const principal = followsPrincipal ? principalAffinity(call, ports) : null
   if (origin === null) return principal
-  const isolation = sessionIsolation(server, origin.session, ports)
+  const isolation = isolationFor(server, () => ports.sessions.asks(origin.session), ports)
   const isOnConnection = isolation === 'session' || isBound(call)
   const keepsState = isOnConnection || route.affinity !== 'none'
   if (!keepsState && isolation === null) return null
   const session = { id: origin.session, pin: ports.sessions.pinOf(origin.session, server) }
   // A session follows its principal, unless that would cost it the state of its connection.
-  if (principal === null || (isOnConnection && session.pin !== undefined && session.pin !== principal.pin))
+  const staysApart = isOnConnection && route.isolation !== 'principal' && session.pin !== principal?.pin
+  if (principal === null || (staysApart && isServing(server, session.pin, ports)))
     return { key: session.id, pin: session.pin, keepsState, isOnConnection, session, principal: null }
-  return { ...principal, pin: principal.pin ?? session.pin, isOnConnection, session }
+  const pin = principal.pin ?? (route.isolation === 'principal' ? undefined : session.pin)
+  return { ...principal, pin, isOnConnection, session }
 }
 
 /** The affinity of a call whose node is chosen in advance. `run` names the workflow run that it belongs to. */
 export function plannedAffinity(
   call: Pick<Call, 'server' | 'context'>,
-  { affinity }: Pick<ServerRoute, 'affinity'>,
-  { run, ...ports }: Pick<AffinityPorts, 'principals'> & { readonly run: Affinity | undefined },
+  route: Stickiness,
+  { run, ...ports }: Pick<AffinityPorts, 'principals' | 'view'> & { readonly run: Affinity | undefined },
 ): CallAffinity | null {
-  if (affinity === 'principal') return principalAffinity(call, ports)
-  if (affinity === 'none' || run === undefined) return null
+  if (route.affinity === 'principal' || hasOwnConnection(call, route, ports)) return principalAffinity(call, ports)
+  if (route.affinity === 'none' || run === undefined) return null
   return { ...run, keepsState: true, isOnConnection: false, session: null, principal: null }
+}
+
+/** Whether a call without a session gets a connection of its own, which may hold its state. */
+function hasOwnConnection(
+  { server, client, context }: Pick<Call, 'server' | 'client' | 'context'>,
+  { affinity, isolation }: Stickiness,
+  ports: Pick<AffinityPorts, 'view'>,
+): boolean {
+  if (isolation === 'session') return client !== undefined || !!context?.principal
+  if (affinity !== 'auto' || client === undefined) return false
+  return isolationFor(server, () => /"(?:sampling|elicitation|roots)"/.test(client.capabilities), ports) !== null
+}
+
+function isServing(server: ServerName, node: NodeId | undefined, { view }: AffinityPorts): boolean {
+  if (node === undefined) return false
+  const isReady = view.replicasOf(server).some((replica) => replica.node === node && replica.status === 'ready')
+  return isReady && (view.canReach(node) || view.awayOf(server, node) !== null)
 }
 
 /** Without authentication, all callers are one principal. */
@@ -80,12 +99,12 @@ function principalAffinity(
   return { key: id, pin, keepsState: true, isOnConnection: false, session: null, principal: { id, pin } }
 }
 
-/** The isolation of a server that gives the session its own connection, or null. */
-function sessionIsolation(server: ServerName, session: SessionId, { view, sessions }: AffinityPorts): Isolation | null {
+/** The isolation of a server that gives the client its own connection, or null. */
+function isolationFor(server: ServerName, isAsking: () => boolean, { view }: Pick<AffinityPorts, 'view'>): Isolation | null {
   let asks: boolean | null = null
   for (const { isolation } of view.replicasOf(server)) {
     if (isolation === 'shared') continue
-    asks ??= sessions.asks(session)
+    asks ??= isAsking()
     if (isIsolated(isolation, { asks })) return isolation
   }
   return null

@@ -45,7 +45,7 @@ export type DispatchCounters = {
 /** No further attempt starts with less time left. */
 const attemptLeastMs = 50
 const replicaPollMs = 100
-const noAffinity = { affinity: 'none' } as const
+const noAffinity = { affinity: 'none', isolation: 'auto' } as const
 
 /**
  * The receiving side of a call. After the stages of the pipeline it chooses a replica, runs the call here or on that node, and
@@ -84,7 +84,7 @@ export class Dispatch implements Calls {
     if (call.server === builtinServerName) return view.self
     const route = router.of(call.server)
     const attempts = new Attempts(call, route, null)
-    const affinity = plannedAffinity(call, route, { run, principals })
+    const affinity = plannedAffinity(call, route, { run, principals, view })
     // A job that is being polled stays where it started, even if the pin has moved since.
     attempts.affinity = affinity && { ...affinity, pin: prefer ?? affinity.pin }
     const pin = attempts.affinity?.pin

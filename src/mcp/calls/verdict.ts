@@ -16,7 +16,7 @@ export function verdictOf(call: Call, outcome: Outcome, durationMs: number, conf
     case 'error':
       return jsonScalarAt(outcome.error, 'code') === internalError ? 'provokable' : 'success'
     case 'unknown': {
-      if (isCausedByCaller(outcome)) return 'neutral'
+      if (isCausedByCaller(outcome) || outcome.error.details?.['wasSent'] === false) return 'neutral'
       return outcome.error.details?.['limit'] === 'queue-wait' || isShortenedTimeout(call, durationMs, configuredMs)
         ? 'provokable'
         : 'failure'

@@ -85,7 +85,7 @@ export class StreamableHttp {
     if (body.kind === 'bad')
       return this.#era.refuse(res, { status: 400, message: body.message, code: body.code, id: body.id })
     const era = isModern(body, res.req.headers) ? 'modern' : 'legacy'
-    const excluded = refusalOfEra(this.#options, era)
+    const excluded = refusalOfEra(this.#options, era, res.req.url)
     if (excluded !== undefined)
       return this.#era.refuse(res, { ...excluded, id: body.kind === 'request' ? body.id : null })
     if (era === 'modern') return this.#modern.serve(client, body, res)

@@ -138,6 +138,10 @@ export class ServerRoute {
     return this.#writes.isTrue ? 'auto' : 'none'
   }
 
+  get isolation(): RoutingPolicy['isolation'] {
+    return this.policy.isolation
+  }
+
   /** No replica is ready, but one will be unless its start fails. */
   get isStarting(): boolean {
     return this.#downSinceMs !== null && this.#options.view.isStarting(this.#server)

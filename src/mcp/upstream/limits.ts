@@ -101,6 +101,8 @@ export type UpstreamLimits = {
   readonly healthyAfterMs: number
   /** The same for HTTP servers. It is shorter because reconnecting is cheaper than starting a process. */
   readonly httpHealthyAfterMs: number
+  /** How long after the last process of a client the node's own process returns, if it had stepped aside. */
+  readonly mainReturnMs: number
   /** The delay from closing stdin to SIGTERM. */
   readonly exitGraceMs: number
   /** The delay from SIGTERM to SIGKILL. */
@@ -155,6 +157,7 @@ export const defaultLimits: UpstreamLimits = {
   restartsWindowMs: 600_000,
   healthyAfterMs: 60_000,
   httpHealthyAfterMs: 5_000,
+  mainReturnMs: 8000,
   exitGraceMs: 2000,
   termGraceMs: 3000,
   killWaitMs: 5000,

@@ -4,6 +4,7 @@
  * sleeps or stops is decided above it, by the server's replica.
  */
 import type { LookupFunction } from 'node:net'
+import { forwardedNames } from '../../model/caller-headers.ts'
 import { isPersonal } from '../../model/credential-references.ts'
 import type { NodeId, ServerName, SessionId } from '../../model/ids.ts'
 import { assert } from '../../std/assert.ts'
@@ -21,9 +22,10 @@ import { defaultLimits, type UpstreamLimits } from './limits.ts'
 import type { Accounts, ConnectionCredentials } from './server/accounts.ts'
 import { connectionOptions, type ConnectionHost, type ConnectionOptions } from './server/connection-options.ts'
 import type { Connections } from './server/connections.ts'
-import { EndpointSet } from './server/endpoint-set.ts'
-import { PrincipalUpstreams } from './server/principal-upstreams.ts'
-import { ServerUpstreams, type ServerOptions } from './server/server-upstreams.ts'
+import { connectEndpoints } from './server/endpoint-set.ts'
+import { HeaderConnections } from './server/header-connections.ts'
+import { PersonalConnections } from './server/personal-connections.ts'
+import type { ServerOptions } from './server/server-upstreams.ts'
 import { StartQueue } from './server/start-queue.ts'
 import type { ClientSessions } from './server/upstream.ts'
 import { ChildRecords } from './stdio/child-records.ts'
@@ -52,7 +54,7 @@ export type Launch = ConnectionCredentials &
   }
 
 /** What the connections need from the node's features. */
-export type ConnectionProviders = Pick<ServerOptions, 'pins' | 'notifyStream'> & {
+export type ConnectionProviders = Pick<ServerOptions, 'pins' | 'notifyStream' | 'processes'> & {
   readonly accounts?: Accounts
   readonly rootsOf?: (server: ServerName) => RootsSource | undefined
 }
@@ -95,7 +97,7 @@ export class Upstreams {
   connect(launch: Launch, { stderr, ...owner }: ConnectionOwner, providers: ConnectionProviders): Connections {
     const { node, log, clock, random, version } = this.#options
     const { server, lookup, links, volume, confine } = launch
-    const { accounts, pins, notifyStream, rootsOf } = providers
+    const { accounts, pins, notifyStream, processes, rootsOf } = providers
     const { clients, serverRequests } = this
     const limits = {
       ...this.limits,
@@ -116,12 +118,13 @@ export class Upstreams {
     const host = { ...common, records: this.#records, startQueue: this.#startQueue, stderr, links, volume, confine }
     const connect = (credentials: ConnectionCredentials): ConnectionOptions => connectionOptions(credentials, host)
     const roots = rootsOf?.(server.name)
-    const options = { ...common, ...owner, node, clients, serverRequests, pins, notifyStream, roots }
+    const options = { ...common, ...owner, node, clients, serverRequests, pins, notifyStream, processes, roots, server, connect }
     if (isPersonal(server)) {
       assert(accounts !== undefined, 'a personal server runs only on a node')
-      return new PrincipalUpstreams({ ...options, server, connect, accounts })
+      return new PersonalConnections({ ...options, accounts })
     }
-    return new (server.endpoints.length > 1 ? EndpointSet : ServerUpstreams)({ ...options, ...connect(launch) })
+    if (forwardedNames(server.forwardHeaders).length > 0) return new HeaderConnections(options, launch)
+    return connectEndpoints({ ...options, ...connect(launch) })
   }
 
   /** Takes a client's message if it concerns a server-initiated request. Cancellation reaches a call through its signal. */

@@ -1,8 +1,11 @@
 /** The dialog that registers a server. */
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { ActionButton, Field, Segments } from '../../components/forms.tsx'
-import { serverEntryOf } from '../../core/server-entry.ts'
+import { ActionButton, Field, Segments, type FormValues } from '../../components/forms.tsx'
+import { defaultIsolation, serverEntryOf } from '../../core/server-entry.ts'
+import type { Input } from '../../client/operations.ts'
+import { call } from '../../client/api.ts'
+import { identity } from '../../client/session.ts'
 import { link } from '../../client/router.ts'
 
 const httpReplicasHint = 'A number, or "all" for one on every eligible node.'
@@ -12,6 +15,12 @@ const stdioReplicasHint =
 const volumeHint =
   'Tell the server to keep its files in ${QUORATE_VOLUME}, in an argument or a variable. A server with a volume has one replica.'
 
+async function entryOf({ name = '', ...fields }: FormValues): Promise<Input<'server.add'>> {
+  const entry = serverEntryOf(fields)
+  const isolation = identity.value?.authentication ? defaultIsolation(entry, await call('cluster.status', {})) : {}
+  return { ...entry, ...isolation, name: name.trim() }
+}
+
 export function AddServer(): VNode {
   const [kind, setKind] = useState('HTTP')
   return (
@@ -20,7 +29,7 @@ export function AddServer(): VNode {
       label="Add server"
       variant="primary"
       done="Server added"
-      input={({ name = '', ...fields }) => ({ ...serverEntryOf(fields), name: name.trim() })}
+      input={entryOf}
       onDone={({ name }) => location.assign(link('servers', name))}
     >
       <Field label="Name" hint="Clients see its tools as name__tool.">
@@ -39,7 +48,7 @@ export function AddServer(): VNode {
       )}
       {kind === 'stdio' && (
         <>
-          <Field label="Command" hint="Runs only on nodes that set registry.allowCommands.">
+          <Field label="Command" hint="Runs only on nodes that set registry.allowCommands. With authentication, each principal gets its own process unless the server has a volume.">
             <input name="command" required />
           </Field>
           <Field label="Arguments" note="optional" hint="One per line, without quotes.">

@@ -24,7 +24,7 @@ export class ToolCalls {
     const { name, arguments: given, timeoutMs, signal, context, mcp, idempotencyKey = mcp?.idempotencyKey } = request
     const { catalog, catchUp, nextCallId, calls } = this.#options
     // The server may have a new tool, or another node may be ahead of this one.
-    if (findTool(catalog(context), name) === undefined) await ignoreRefusal(catchUp(name, { timeoutMs, signal }))
+    if (findTool(catalog(context), name) === undefined) await ignoreRefusal(catchUp(name, { timeoutMs, signal }, context))
     const tool = findTool(catalog(context), name)
     if (tool === undefined) {
       const hint = unavailableOwnerHint(catalog(), { scope: catalog().all, list: 'tools', name })
@@ -92,7 +92,7 @@ export type ToolCallsOptions = {
   /** With a context, it also has that caller's listings of personal servers. */
   readonly catalog: (context?: RequestContext) => Catalog
   /** Brings the catalog up to date for a tool that it lacks. Rejects if that takes too long. */
-  readonly catchUp: (name: string, limits: WaitLimits) => Promise<void>
+  readonly catchUp: (name: string, limits: WaitLimits, context: RequestContext) => Promise<void>
   readonly nextCallId: () => Call['id']
 }
 

@@ -1,3 +1,4 @@
+import { effectiveAffinity } from '../../../model/routing-policy.ts'
 import { writingTools } from '../../../mcp/routing/writing-tools.ts'
 import type { Member } from '../../../model/member.ts'
 import { acceptsCalls, type Replica } from '../../../model/replica.ts'
@@ -72,7 +73,7 @@ export function holdsState(
   { policy, placement }: Pick<RegistryEntry, 'policy' | 'placement'>,
   replicas: Iterable<Pick<Replica, 'offer'>>,
 ): boolean {
-  if (policy.transport !== 'stdio' || (placement.replicas !== 1 && policy.affinity !== 'principal')) return false
+  if (policy.transport !== 'stdio' || (placement.replicas !== 1 && effectiveAffinity(policy) !== 'principal')) return false
   return (
     writingTools(replicas, (tool) => (Object.hasOwn(policy.tools, tool) ? policy.tools[tool] : undefined)).length > 0
   )

@@ -37,6 +37,9 @@ import { SuspendedCalls } from '../../../mcp/upstream/eras/suspended-calls.ts'
 import type { Execute } from '../../../mcp/calls/stages.ts'
 import { InvariantError } from '../../../std/assert.ts'
 import { compose, type Stage } from '../../../std/stage.ts'
+import type { Revocations } from '../../../model/caller.ts'
+import { ProcessLedger } from '../processes/process-ledger.ts'
+import { processesState } from '../processes/state.ts'
 import { NodeSandboxHost } from './sandbox-host.ts'
 
 /**
@@ -46,6 +49,7 @@ import { NodeSandboxHost } from './sandbox-host.ts'
 export type LocalServers = {
   readonly upstreams: LocalReplicas
   readonly registry: Registry
+  readonly processes: ProcessLedger
   readonly placement: ModuleHandle<typeof placementState>
   readonly runner: Runner
   readonly replicas: ReplicaIndex
@@ -83,6 +87,7 @@ export type LocalServersOptions = {
   readonly sealer: Sealer
   readonly credentials: RegistryCredentials
   readonly sessions: ClientSessions
+  readonly revocations: Revocations
   readonly traffic: Traffic
   /** Whether this node still accepts forwarded calls. */
   readonly acceptsCalls: () => boolean
@@ -135,7 +140,8 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     clock,
     random,
   })
-  upstreams.provide({ sandboxHost })
+  const processes = new ProcessLedger({ ...options, node, registry, state: cluster.module(processesState) })
+  upstreams.provide({ sandboxHost, processes })
   const runner = new Runner({
     node,
     labels: { ...config.node.labels, node },
@@ -181,6 +187,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
   return {
     upstreams,
     registry,
+    processes,
     placement,
     runner,
     replicas,
@@ -209,6 +216,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     stop() {
       runner.stop()
       sandboxHost.stop()
+      processes.stop()
       suspended.stop()
       resumableCalls.stop()
       notificationQueues.stop()

@@ -14,7 +14,7 @@ import { capabilityMatrix, matchesFilter } from './discovery.ts'
 import { ineligibleNodes } from './eligibility.ts'
 import type { serverList, serverLogs, serverMatrix, serverShow, ServerView } from './operations.ts'
 import { serverView, serverViews, type ServerViewParts } from './views.ts'
-import { refusedProgram, serverWarnings } from './warnings.ts'
+import { refusedProgram, serverWarnings, sharedProcess } from './warnings.ts'
 
 /** Answers questions about servers from this node's state, with diagnostics from the nodes that run them. */
 export class ServerQueries {
@@ -70,7 +70,7 @@ export class ServerQueries {
     const entryProblems = faults.map(({ node, list, reason }) => ({ node, message: `${list}: ${reason}` }))
     const published = [...(replicas().get(name)?.values() ?? [])]
     const warnings =
-      entry === undefined ? [] : [...serverWarnings(entry, published), ...refusedProgram(published, registry.remedyFor)]
+      entry === undefined ? [] : [...serverWarnings(entry, published), ...refusedProgram(published, registry.remedyFor), ...sharedProcess(entry, this.#parts.isShared(name))]
     const [record, settings] = [this.#parts.volumes.get(name), entry?.policy.volume]
     const rollout = withReplacements(entry, replacements)
     const isReplacing = [...replacements.values()].some(({ state }) => state === 'starting')
@@ -153,6 +153,8 @@ export type QueryParts = ServerViewParts & {
   readonly diagnostics: Diagnostics
   readonly volumes: { get(server: string): VolumeRecord | undefined }
   readonly dataWarning: (server: ServerName, node: NodeId) => Promise<string | null>
+  /** Whether a second principal has used the server's shared process. */
+  readonly isShared: (server: string) => boolean
   /** Never rejects. */
   readonly catchUp: () => Promise<unknown>
   readonly clock: Clock

@@ -31,7 +31,7 @@ import { withoutServers } from '../../routing/catalog-subset.ts'
 import { withTraceFromMeta } from '../../protocol/trace-meta.ts'
 import { withObjectSchemasOnly } from '../../protocol/structured-output.ts'
 import { modernRevision } from '../../protocol/revisions.ts'
-import { cursorOf, listMethods } from '../shared/list-requests.ts'
+import { cursorOf, listMethods, listOf } from '../shared/list-requests.ts'
 
 /**
  * Handles the requests of a legacy session, on any transport. Lists come from the catalog's cached text or from the
@@ -53,7 +53,8 @@ export class LegacyRequests {
   answer(asked: RequestInSession, isCaughtUp = false): Promise<void> {
     const { session, request, reply } = asked
     const { id, method, params } = request
-    const context = withTraceFromMeta(asked.context, params)
+    const traced = withTraceFromMeta(asked.context, params)
+    const context = this.#options.ownListings?.viewing(traced, session.id) ?? traced
     const list = Object.hasOwn(listMethods, method) ? listMethods[method] : undefined
     const catalog = withoutServers(this.#options.access.catalog(context), this.#options.unmounted?.(session.id))
     const lists = listsOf(catalog, session.scope)
@@ -130,10 +131,13 @@ export class LegacyRequests {
    * that is not repeated. Without a leader, local state is used.
    */
   async #answerAfterCatchUp(asked: RequestInSession, missing?: UnknownName): Promise<void> {
-    const { sessions, limits, refreshMissing, loadListings } = this.#options
+    const { sessions, limits, refreshMissing, loadListings, ownListings } = this.#options
     const { session, context, request, reply } = asked
-    const catchUp = (): Promise<void> =>
-      ignoreRefusal(sessions.catchUp(limits.catchUpMs)).then(() => loadListings?.(context))
+    const wanted = { client: session.id, list: listOf(request.method), server: session.scope.server }
+    const catchUp = async (): Promise<void> => {
+      await ignoreRefusal(sessions.catchUp(limits.catchUpMs))
+      await Promise.all([loadListings?.(context), ownListings?.load(context, wanted)])
+    }
     const caughtUp = missing && refreshMissing ? refreshMissing(missing).then(catchUp) : catchUp()
     if (await this.calls.isWantedAfter({ session, context, id: request.id, reply }, caughtUp))
       return this.answer(asked, true)

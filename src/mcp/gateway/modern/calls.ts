@@ -31,6 +31,8 @@ import { outcomeError } from '../shared/errors.ts'
 import type { EraOptions } from '../shared/gateway-options.ts'
 import { searchResource, type Candidate } from '../shared/resource-search.ts'
 import { findGroupTarget, isToolSearch } from '../shared/group-calls.ts'
+import { listOf } from '../shared/list-requests.ts'
+import type { RequestContext } from '../../../model/principal.ts'
 import { withLinks, withQualifiedContents } from '../shared/result-links.ts'
 import { endpointOf, listsOf, type Scope } from '../shared/scope.ts'
 import type { Exchange } from './exchange.ts'
@@ -53,7 +55,8 @@ export class ModernCalls {
 
   async call(exchange: Exchange, isCaughtUp = false): Promise<void> {
     const { access, limits, refreshMissing, calls, groups } = this.#options
-    const { request, scope, context } = exchange
+    const { request, scope } = exchange
+    const context = viewOf(this.#options, exchange)
     const catalog = access.catalog(context)
     const lists = listsOf(catalog, scope)
     const mismatch = this.#mismatchedParam(exchange, lists)
@@ -104,9 +107,7 @@ export class ModernCalls {
   }
 
   async #callAfterCatchUp(exchange: Exchange): Promise<void> {
-    const { sessions, limits, loadListings } = this.#options
-    await ignoreRefusal(sessions.catchUp(limits.catchUpMs))
-    await loadListings?.(exchange.context)
+    await catchUpFor(this.#options, exchange)
     return this.call(exchange, true)
   }
 
@@ -167,7 +168,10 @@ export class ModernCalls {
     this.#settle(exchange, chosen, outcome)
   }
 
-  #callOf({ request: { method, client }, scope, context, res }: Exchange, { server, params }: Destination): Call {
+  #callOf(exchange: Exchange, { server, params }: Destination): Call {
+    const { request, scope, res } = exchange
+    const { method, client } = request
+    const context = viewOf(this.#options, exchange)
     // A group may have changed the arguments, and a header must not bring back the client's value.
     const isCurated = scope.group !== null && listsOf(this.#options.catalog(), scope)?.curation !== undefined
     const paramHeaders = isCurated ? undefined : paramHeadersIn(res.req.headers)
@@ -211,6 +215,19 @@ export class ModernCalls {
     if (declared === undefined) this.#headerParams.set(tool, (declared = headerParamsOf(tool.text)))
     return mismatchedParam(declared, request.params, res.req.headers)
   }
+}
+
+/** The request's context, with which the catalog includes what the client's own connections list. */
+export function viewOf({ ownListings }: EraOptions, { context, request }: Exchange): RequestContext {
+  return ownListings?.viewing(context, request.client) ?? context
+}
+
+/** A node that is ahead of this one may have announced a change, and the client's own connections may list more. */
+export async function catchUpFor(options: EraOptions, { context, request, scope }: Exchange): Promise<void> {
+  const { sessions, limits, loadListings, ownListings } = options
+  const wanted = { client: request.client, list: listOf(request.method), server: scope.server }
+  await ignoreRefusal(sessions.catchUp(limits.catchUpMs))
+  await Promise.all([loadListings?.(context), ownListings?.load(context, wanted)])
 }
 
 type Destination = { readonly server: ServerName; readonly params: JsonText }

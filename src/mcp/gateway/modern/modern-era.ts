@@ -22,7 +22,7 @@ import { abandonedError, outcomeError } from '../shared/errors.ts'
 import type { EraOptions } from '../shared/gateway-options.ts'
 import { type Refusal, drainingRefusal } from '../shared/refusal.ts'
 import { listsOf } from '../shared/scope.ts'
-import { methodNotFound, ModernCalls } from './calls.ts'
+import { catchUpFor, methodNotFound, ModernCalls, viewOf } from './calls.ts'
 import { discoveryOf } from './discovery.ts'
 import { Exchange, type Sender } from './exchange.ts'
 import { ListenStream, readFilter } from './listen-stream.ts'
@@ -134,12 +134,9 @@ export class ModernEra {
   }
 
   async #list(exchange: Exchange, list: ListKind): Promise<void> {
-    const { sessions, limits } = this.#options
     const cursor = cursorOf(exchange.request.params)
-    // A node that is ahead of this one may have announced the change.
-    if (cursor === undefined) await ignoreRefusal(sessions.catchUp(limits.catchUpMs))
-    if (cursor === undefined) await this.#options.loadListings?.(exchange.context)
-    const lists = this.#listsOf(exchange) ?? emptyScope
+    if (cursor === undefined) await catchUpFor(this.#options, exchange)
+    const lists = this.#listsOf({ scope: exchange.scope, context: viewOf(this.#options, exchange) }) ?? emptyScope
     const isDeclared = (list === 'resourceTemplates' ? 'resources' : list) in lists.capabilities
     if (!isDeclared && lists[list].entries.length === 0) return exchange.fail(methodNotFound)
     const all = listed(lists, list)

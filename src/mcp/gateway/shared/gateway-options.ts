@@ -5,7 +5,9 @@ import type { RequestContext } from '../../../model/principal.ts'
 import type { Catalog } from '../../routing/catalog.ts'
 import type { UnknownName } from '../../routing/unknown-names.ts'
 import type { Clock } from '../../../std/clock.ts'
-import type { CallId, NodeId } from '../../../model/ids.ts'
+import type { CallId, NodeId, ServerName, SessionId } from '../../../model/ids.ts'
+import type { ClientEnvelope } from '../../protocol/modern.ts'
+import type { ListKind } from '../../routing/listing.ts'
 import type { GatewayLimits } from './limits.ts'
 import type { ClusterSessions } from './sessions-port.ts'
 import type { GroupServices } from './group-calls.ts'
@@ -22,6 +24,7 @@ export type GatewayOptions = {
   catalog(): Catalog
   /** Fetches the caller's listings of personal servers, if this node lacks them. Never rejects. */
   readonly loadListings?: (context: RequestContext) => Promise<void>
+  readonly ownListings?: OwnListingsPort
   /** Default: everything is allowed. */
   readonly access?: GatewayAccess
   /** The servers that a session has unmounted. Undefined if it has never changed its mounts. */
@@ -70,4 +73,18 @@ export type EraOptions = GatewayOptions & { readonly limits: GatewayLimits; read
 export type TransientSealer = {
   sealTransient(text: string, context: string): string
   openTransient(sealed: string, context: string): string | null
+}
+
+/** A session, or a stateless client. */
+export type ListingClient = SessionId | ClientEnvelope
+
+/** What the connections of single clients list. */
+export type OwnListingsPort = {
+  /** The context with which `access.catalog` includes what this node knows of the client's own listings. */
+  viewing(context: RequestContext, client: ListingClient): RequestContext
+  /** Asks the client's own connections, or with `server` only that one, for a list. Never rejects. */
+  load(
+    context: RequestContext,
+    wanted: { readonly client?: ListingClient; readonly list: ListKind; readonly server?: ServerName | null },
+  ): Promise<void>
 }

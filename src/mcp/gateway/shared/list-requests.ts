@@ -14,3 +14,9 @@ export function cursorOf(params: JsonText): unknown {
   const range = jsonAt(params, ['cursor'])
   return range === undefined || sliceJson(params, range) === 'null' ? undefined : jsonScalar(params, range)
 }
+
+/** The list that a request asks for, or in which it names an entry. */
+export function listOf(method: string): ListKind {
+  if (Object.hasOwn(listMethods, method)) return listMethods[method] ?? 'tools'
+  return method.startsWith('resources/') ? 'resources' : method.startsWith('tools/') ? 'tools' : 'prompts'
+}

@@ -7,7 +7,7 @@ import type { ClientSession, ClientSessions } from '../server/upstream.ts'
 /** Looks up client sessions and caches which of them accept server-initiated requests. */
 export class Clients {
   /** Sessions that stand in for stateless clients. They exist only on this node. */
-  readonly pooled = new Map<SessionId, ClientSession>()
+  readonly pooled = new Map<SessionId, PooledClient>()
   readonly #sessions: ClientSessions
   readonly #asks = new Map<JsonText, boolean>()
 
@@ -48,11 +48,6 @@ export class Clients {
       .map(({ id }) => id)
   }
 
-  /** Whether the session sees the listings of its per-session connection. Only sessions at `/mcp/SERVER` do. */
-  seesSessionListings(id: SessionId, server: ServerName): boolean {
-    return this.#sessions.find(id)?.path === `/mcp/${server}`
-  }
-
   asks({ capabilities }: Pick<ClientSession, 'capabilities'>): boolean {
     const known = this.#asks.get(capabilities)
     if (known !== undefined) return known
@@ -61,6 +56,13 @@ export class Clients {
     this.#asks.set(capabilities, asks)
     return asks
   }
+}
+
+export type PooledClient = ClientSession & {
+  /** The key of its connection, if it gets one of its own. */
+  readonly owner: string
+  /** It exists only so that parallel calls can be asked for input, and no client relies on its state. */
+  readonly isSpare: boolean
 }
 
 export function isSubscribed({ subscriptions }: ClientSession, server: ServerName): boolean {

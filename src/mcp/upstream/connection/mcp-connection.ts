@@ -168,6 +168,13 @@ export class McpConnection {
     throw this.#refusal(method, answer.error)
   }
 
+  /** Repeats a setting of a client. A failure is only logged, since that client has had its own response. */
+  async restore(method: string, params: JsonText): Promise<void> {
+    await this.ask(method, params).catch((error: unknown) => {
+      this.#options.log.warn('upstream-restore-failed', { method, error })
+    })
+  }
+
   /** A health check. Never rejects. */
   probe(method: string, timeoutMs: number, cancelled: Signal): Promise<ConnectionOutcome> {
     if (this.#end !== null) return Promise.resolve(notSent(this.#options.server, this.#end.reason))

@@ -39,7 +39,7 @@ export type CallTime = {
 }
 
 /** The caller that waits for a call. */
-export type Party = { readonly origin: CallOrigin | null; readonly listener: CallListener }
+export type Party = Pick<Call, 'origin' | 'method' | 'params'> & { readonly listener: CallListener }
 
 /** `session-lost`: the server rejected the request unprocessed because it no longer knows the session. */
 export type ConnectionOutcome = Outcome | { readonly kind: 'session-lost' }

@@ -168,7 +168,7 @@ export type RequestRoute = {
   readonly on: InFlightCall | null
   readonly session: SessionId
   /** Calls that may be blocked on the response. Their deadlines keep extending until it arrives. */
-  readonly calls: readonly InFlightCall[]
+  readonly calls: readonly Pick<InFlightCall, 'pause' | 'resume'>[]
   /** Delivers the request, and any later cancellation, to the client. */
   deliver(message: JsonText): void
 }

@@ -75,13 +75,7 @@ export class EraBridge implements Upstreams {
     links.refresh(clock.monotonic())
     if (links.probing !== null) return links.probing.then(() => this.call(call, listener, cancelled))
     if ((links.era === 'modern' || links.era === 'both') && call.stream === undefined) {
-      // If the operator has asked for separate processes, principals must not share one.
-      const isPooled = server.isolation === 'session' && server.link.kind === 'stdio'
-      return this.#sendModern(call, client, (modern) =>
-        isPooled
-          ? this.pooled.call(modern, nodeIdentity(this.#options.version), listener, cancelled)
-          : perform(modern, listener, cancelled),
-      )
+      return this.#sendModern(call, client, (modern) => perform(modern, listener, cancelled))
     }
     // An in-process server sees `call.client`, so it can offer tasks without the rest of the modern era.
     if (taskMethods.has(method)) return perform(call, listener, cancelled)

@@ -36,12 +36,22 @@ export class EraLinks implements LinkSource {
   readonly check?: NonNullable<LinkSource['check']>
   /** Links that have completed their handshake, oldest first. */
   readonly established = new Set<{ probe(): void }>()
+  readonly #options: EraOptions
 
   constructor(source: LinkSource, options: EraOptions) {
-    const isPinned = options.server.protocol === 'legacy'
-    this.open = (events) => (isPinned ? source.open(events) : new EraLink(this, source, options, events))
+    this.#options = options
+    this.open = this.over(source).open
     this.close = () => source.close()
     if (source.check !== undefined) this.check = source.check.bind(source)
+  }
+
+  /** Other links to the same server, which share what is known of its era. */
+  over(source: LinkSource): LinkSource {
+    const isPinned = this.#options.server.protocol === 'legacy'
+    return {
+      open: (events) => (isPinned ? source.open(events) : new EraLink(this, source, this.#options, events)),
+      close: () => source.close(),
+    }
   }
 
   /** Starts a background probe if the last verdict has expired. */

@@ -10,14 +10,19 @@ import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import { emptyObject, patched, type ClientEnvelope } from '../../protocol/modern.ts'
 import { latestSessionRevision } from '../../protocol/revisions.ts'
 import { nodeIdentity } from '../connection/mcp-connection.ts'
-import { timeOf } from '../server/supervised-upstream.ts'
-import type { ClientSession } from '../server/upstream.ts'
+import type { PooledClient } from '../connection/clients.ts'
+import { timeOf } from '../server/call-time.ts'
+import { callerKeyOf, statelessKeyOf } from '../server/owners.ts'
 import type { BridgeOptions } from './era-bridge.ts'
 import { unpacedFlow } from './input-rounds.ts'
-import { SessionPool, type PooledSession } from './session-pool.ts'
+import { SessionLeases, type PooledSession } from './session-leases.ts'
 import { StreamSubscriptions } from './stream-subscriptions.ts'
 
-/** Runs stateless clients' calls in legacy sessions that exist only on this node, pooled by principal and envelope. */
+/**
+ * Runs stateless clients' calls in legacy sessions that exist only on this node, one for each caller and envelope. If the operator
+ * has chosen an isolation, all calls use that session, and so reach the same state. Under `auto`, a call that may be asked for
+ * input leases a session for itself.
+ */
 export class PooledCalls {
   readonly #options: PoolOptions
   readonly #profiles = new Map<string, Profile>()
@@ -58,10 +63,6 @@ export class PooledCalls {
     return [...this.#profiles.values()].some(({ subscriptions }) => subscriptions.uris.length > 0)
   }
 
-  has(id: SessionId): boolean {
-    return this.#sessions.has(id)
-  }
-
   stop(): void {
     this.#isStopped = true
     this.#sweeper?.cancel()
@@ -73,24 +74,38 @@ export class PooledCalls {
     const profile = this.#profileOf(call, client)
     if (profile === undefined)
       return overloaded(`server ${server.name} already serves ${profilesMax} kinds of stateless clients`)
-    const { pool, asks } = profile
-    let leased: PooledSession | null = null
+    const { leases, asks } = profile
     profile.calls += 1
     try {
       if (call.stream !== undefined) return await this.#subscribe(profile, call, call.stream)
       const getsSessionMessages = asks || client.logLevel !== undefined || this.#options.outlivesRequest(call)
-      if (getsSessionMessages && isIsolated(isolation(), { asks })) {
-        leased = await pool.lease(listener, timeOf(call, server), cancelled)
-        if (cancelled.aborted) return { kind: 'cancelled' }
-        if (leased === null)
-          return overloaded(`all connections to server ${server.name} are busy; retry later or raise isolatedMax`)
-      }
-      return await perform(inSession(call, leased ?? pool.sessions[0]), listener, cancelled)
+      if (server.isolation === 'auto' && getsSessionMessages && isIsolated(isolation(), { asks }))
+        return await this.#callLeased(call, leases, listener, cancelled)
+      return await perform(inSession(call, leases.sessions[0]), listener, cancelled)
     } finally {
-      if (leased !== null) pool.release(leased)
       profile.calls -= 1
       profile.usedAtMs = clock.monotonic()
     }
+  }
+
+  async #callLeased(call: Call, leases: SessionLeases, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+    const { server, perform } = this.#options
+    const leased = await leases.lease(listener, timeOf(call, server), cancelled)
+    if (leased === null)
+      return cancelled.aborted
+        ? { kind: 'cancelled' }
+        : overloaded(`all connections to server ${server.name} are busy; retry later or raise isolatedMax`)
+    let isUsable = true
+    try {
+      const outcome = await perform(inSession(call, leased), listener, cancelled)
+      // The server may allow only one process. The call can still wait for that one.
+      isUsable = outcome.kind !== 'not-sent' || leased === leases.sessions[0]
+      if (isUsable) return outcome
+    } finally {
+      if (isUsable) leases.release(leased)
+      else leases.retire(leased)
+    }
+    return this.#callLeased(call, leases, listener, cancelled)
   }
 
   async #subscribe(profile: Profile, call: Call, stream: StreamAddress): Promise<Outcome> {
@@ -111,12 +126,12 @@ export class PooledCalls {
   ): Promise<Outcome> {
     const listener = { onEvent: () => undefined, hasCaller: false }
     const run = (): Promise<Outcome> =>
-      change((call) => this.#options.perform(inSession(call, profile.pool.sessions[0]), listener, new LightSignal()))
+      change((call) => this.#options.perform(inSession(call, profile.leases.sessions[0]), listener, new LightSignal()))
     return (profile.turn = profile.turn.then(run, run))
   }
 
   #profileOf({ context }: Call, client: ClientEnvelope): Profile | undefined {
-    const key = `${client.capabilities}${client.clientInfo}${client.logLevel} ${context?.principal?.id ?? ''}`
+    const key = `${client.capabilities}${client.clientInfo}${client.logLevel} ${callerKeyOf(context)}`
     const known = this.#profiles.get(key)
     if (known !== undefined) return known
     if (this.#profiles.size >= profilesMax) {
@@ -127,27 +142,31 @@ export class PooledCalls {
     const { server, clients, clock } = this.#options
     const subscriptions = new StreamSubscriptions()
     let unassigned = subscriptions
-    const pool = new SessionPool({
+    const owner = statelessKeyOf(server, context, client)
+    const leases = new SessionLeases({
       clock,
       sizeMax: server.isolatedMax,
       growthMs: server.link.kind === 'stdio' ? processGrowthMs : 0,
       created: (session) => {
         this.#sessions.set(session.id, { session, subscriptions: unassigned })
-        clients.pooled.set(session.id, this.#record(client, unassigned))
+        const isSpare = unassigned !== subscriptions
+        const connection = { owner: isSpare ? `${owner}+${session.id}` : owner, isSpare }
+        clients.pooled.set(session.id, this.#record(client, unassigned, connection))
         // Only the first session subscribes.
         unassigned = new StreamSubscriptions()
       },
     })
     const asks = clients.asks(client)
-    const profile = { key, pool, subscriptions, asks, calls: 0, usedAtMs: 0, turn: Promise.resolve(done) }
+    const profile = { key, leases, subscriptions, asks, calls: 0, usedAtMs: 0, turn: Promise.resolve(done) }
     this.#profiles.set(key, profile)
     this.#sweeper ??= clock.after(sweepMs, () => this.#sweep())
     return profile
   }
 
-  #record({ capabilities, clientInfo, logLevel }: ClientEnvelope, subscriptions: StreamSubscriptions): ClientSession {
+  #record({ capabilities, clientInfo, logLevel }: ClientEnvelope, subscriptions: StreamSubscriptions, connection: Pick<PooledClient, 'owner' | 'isSpare'>): PooledClient {
     const { server, node, version } = this.#options
     return {
+      ...connection,
       path: '',
       protocolVersion: latestSessionRevision,
       capabilities: patched(capabilities, { tasks: undefined }),
@@ -182,11 +201,11 @@ export class PooledCalls {
     this.#sweeper = this.#profiles.size === 0 ? null : clock.after(sweepMs, () => this.#sweep())
   }
 
-  #end({ key, pool }: Profile): void {
+  #end({ key, leases }: Profile): void {
     const { clients, serverRequests, sessionsEnded } = this.#options
-    const ids = new Set(pool.sessions.map(({ id }) => id))
+    const ids = new Set(leases.sessions.map(({ id }) => id))
     this.#profiles.delete(key)
-    pool.close()
+    leases.close()
     serverRequests.sessionsEnded(ids)
     sessionsEnded(ids)
     for (const id of ids) {
@@ -204,7 +223,7 @@ type PoolOptions = BridgeOptions & {
 /** The clients that have one principal and one envelope. */
 type Profile = {
   readonly key: string
-  readonly pool: SessionPool
+  readonly leases: SessionLeases
   readonly subscriptions: StreamSubscriptions
   readonly asks: boolean
   calls: number

@@ -69,6 +69,12 @@ export function listsChangedBy(method: string): readonly ListKind[] {
 /** A sessionless call with this method and `{ list }` refreshes that list. It is answered locally. */
 export const refreshListMethod = 'quorate/refreshList'
 
+/**
+ * Asks for `{ list }` as the caller's own connection has it. The result holds that list, or nothing if the caller has no such
+ * connection or sees what everybody sees. It opens nothing.
+ */
+export const ownListMethod = 'quorate/ownList'
+
 export type ListReply = { readonly kind: 'result'; readonly text: JsonText } | { readonly kind: 'unsupported' }
 
 export type ListSource = {

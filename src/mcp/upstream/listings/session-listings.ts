@@ -76,6 +76,14 @@ export class SessionListings {
     })
   }
 
+  /** Fetches a connection's list. Resolves with it, filtered, if it differs from the shared one. Rejects with an OperatingError. */
+  async differing(listed: Listed, kind: ListKind): Promise<JsonText | null> {
+    if (!declares(listed.initialize, capabilityOf(kind))) return null
+    const own = this.#options.allowed(kind, (await this.#fetch(listed, [kind]))[kind])
+    const shared = await this.#options.offered()
+    return difference(own, shared?.[kind] ?? asJsonText('[]')) === '' ? null : own
+  }
+
   /** Forgets a session that has ended or moved to another node. */
   forget(session: SessionId): void {
     this.#bySession.get(session)?.timer?.cancel()
@@ -117,24 +125,16 @@ export class SessionListings {
   }
 
   async #check(session: SessionId, known: SeenLists): Promise<void> {
-    const { server, limits, log } = this.#options
+    const { log } = this.#options
     const listed = this.#options.find(session)
     if (listed === undefined) return
     const kinds = [...known.stale]
     known.stale.clear()
     known.isChecking = true
-    const { connection, initialize } = listed
+    const { connection } = listed
     try {
       const shared = await this.#options.offered()
-      const ask = (method: string, params: JsonText): ReturnType<McpConnection['ask']> => connection.ask(method, params)
-      const source = { server, limits, ask, isListed: () => true }
-      const fetched = new Map<ListKind, FetchedList>()
-      for (const kind of kinds.filter((each) => declares(initialize, capabilityOf(each)))) {
-        const list = await fetchList(source, kind)
-        if (list.failure !== null) throw list.failure
-        fetched.set(kind, list)
-      }
-      const { offer } = composeListings(source, initialize, fetched)
+      const offer = await this.#fetch(listed, kinds)
       if (this.#bySession.get(session) === known) this.#notify(session, known, { kinds, offer, shared })
       known.isChecking = false
       this.recheck(session)
@@ -145,6 +145,20 @@ export class SessionListings {
       known.isChecking = false
       if (this.#options.find(session)?.connection !== connection) this.recheck(session)
     }
+  }
+
+  /** Rejects with an OperatingError. */
+  async #fetch({ connection, initialize }: Listed, kinds: readonly ListKind[]): Promise<Offer> {
+    const { server, limits } = this.#options
+    const ask = (method: string, params: JsonText): ReturnType<McpConnection['ask']> => connection.ask(method, params)
+    const source = { server, limits, ask, isListed: () => true }
+    const fetched = new Map<ListKind, FetchedList>()
+    for (const kind of kinds.filter((each) => declares(initialize, capabilityOf(each)))) {
+      const list = await fetchList(source, kind)
+      if (list.failure !== null) throw list.failure
+      fetched.set(kind, list)
+    }
+    return composeListings(source, initialize, fetched).offer
   }
 
   #notify(

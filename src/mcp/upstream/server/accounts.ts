@@ -3,26 +3,31 @@ import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import type { Offer } from '../../../model/offer.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
-import type { Principal, RequestContext } from '../../../model/principal.ts'
+import type { Principal } from '../../../model/principal.ts'
 import type { Call } from '../../calls/call.ts'
 import type { TokenSource } from '../http/token-source.ts'
 
 export type Accounts = {
   /** Runs for every call, and reads only this node's state. The error says what the caller lacks. */
-  find(server: ConfiguredServer, context: RequestContext | undefined): Account | OperatingError
+  find(server: ConfiguredServer, user: AccountUser): Account | OperatingError
   /** Brings this node's state up to date, if it can. Never rejects. */
   catchUp(): Promise<void>
   /** Calls the listener when `find` may answer differently. Returns a function that unsubscribes. */
   onChanged(listener: () => void): () => void
-  /** Stores what the account's connection lists, for the account's catalog on every node. Never rejects. */
-  publish(account: Account, listed: { server: ServerName; instance: string; offer: Offer }): Promise<void>
+  /**
+   * Stores what the account's connection lists, for the account's catalog on every node. Never rejects.
+   * Without it, the listings are the result of the ping that asks for them.
+   */
+  publish?(account: Account, listed: { server: ServerName; instance: string; offer: Offer }): Promise<void>
 }
 
-/** One principal at one server. */
+export type AccountUser = { readonly [Key in 'context' | 'forwardedHeaders']?: Call[Key] | undefined }
+
+/** One caller at one server. */
 export type Account = {
   /** Calls with the same id share a connection. It is safe in a file name. */
   readonly id: string
-  readonly principal: Principal
+  readonly principal: Principal | null
   /** A connection is replaced when this changes. */
   readonly version: string
   /** Set if each call must bring a credential of its own. Resolves with the reason to refuse the call, or null. */

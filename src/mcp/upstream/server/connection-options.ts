@@ -10,7 +10,7 @@ import { withVolume, type ServerVolume } from '../stdio/volume-link.ts'
 import type { ConnectionCredentials } from './accounts.ts'
 import type { ServerOptions } from './server-upstreams.ts'
 
-export type ConnectionOptions = Pick<ServerOptions, 'server' | 'links' | 'mask'> & Pick<ConnectionCredentials, 'tokens'>
+export type ConnectionOptions = Pick<ServerOptions, 'server' | 'links' | 'linksWith' | 'mask'> & Pick<ConnectionCredentials, 'tokens'>
 
 /** What all connections of one server share. */
 export type ConnectionHost = Omit<HttpServerOptions, 'server' | 'link' | 'tokens'> &
@@ -38,5 +38,8 @@ export function connectionOptions(
     links = withVolume(server.name, link, volume, (filled) => stdioLinks({ ...common, link: filled, onStderr }))
   if (link.kind === 'http') links = httpLinks({ ...common, link })
   assert(links !== undefined, 'an in-process server comes with its links')
-  return { server, links, mask, tokens }
+  const own = links
+  const linksWith = (account: string): LinkSource =>
+    link.kind === 'stdio' ? stdioLinks({ ...common, server: { ...server, account }, link, onStderr }) : own
+  return { server, links, linksWith, mask, tokens }
 }

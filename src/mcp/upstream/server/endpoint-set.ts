@@ -1,5 +1,7 @@
 import { endpointTiers, type EndpointTier, type ServerEndpoint } from '../../../model/configured-server.ts'
 import type { CallId, NodeId, SessionId } from '../../../model/ids.ts'
+import { callerKeys } from '../../../model/caller.ts'
+import { effectiveAffinity } from '../../../model/routing-policy.ts'
 import { isIsolated } from '../../../model/isolation.ts'
 import type { Offer } from '../../../model/offer.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -14,13 +16,17 @@ import { breakerOpenError } from '../../routing/choose.ts'
 import { healthOf, healthStates, type Health } from '../../routing/health.ts'
 import { preferredNode } from '../../routing/choose.ts'
 import { Pool, Target } from '../../routing/pool.ts'
-import { refreshListMethod } from '../listings/listings.ts'
+import { ownListMethod, refreshListMethod } from '../listings/listings.ts'
 import { httpLinks } from '../http/http-links.ts'
 import { ServerUpstreams, type ServerOptions } from './server-upstreams.ts'
-import { timeOf } from './supervised-upstream.ts'
+import { timeOf } from './call-time.ts'
 import type { Connections, ConnectionStatus } from './connections.ts'
 import type { Mask } from '../mask.ts'
 import { withContinuationPart, withTaskEndpoint } from '../../calls/stateless.ts'
+
+export function connectEndpoints(options: ServerOptions): ServerUpstreams | EndpointSet {
+  return options.server.endpoints.length > 1 ? new EndpointSet(options) : new ServerUpstreams(options)
+}
 
 /**
  * The `endpoints` of one HTTP server, presented as a single upstream. Each endpoint has its own connection, health checks and
@@ -110,13 +116,18 @@ export class EndpointSet implements Connections {
 
   async call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
     if (call.method === refreshListMethod) return this.#best().upstream.call(call, listener, cancelled)
+    if (call.method === ownListMethod) {
+      const holder = (call.origin && this.#pins.get(call.origin.session)) ?? this.#best()
+      return holder.upstream.call(call, listener, cancelled)
+    }
     const { server, clock } = this.#options
     const startedAt = clock.monotonic()
     const avoided = this.#unanswered.get(call.id) ?? []
     const refused: Endpoint[] = []
     const session = this.#stickySession(call)
     const holder = session === null ? this.#issuerOf(call) : this.#holderOf(session, call)
-    const principal = server.affinity === 'principal' ? (call.context?.principal?.id ?? '') : null
+    const isOfCaller = effectiveAffinity(server) === 'principal' || (server.isolation === 'session' && session === null)
+    const principal = isOfCaller ? (callerKeys.affinity(call.context) ?? '') : null
     let attempt = call
     let outcome: Outcome | undefined
     while (refused.length < server.retry.maxAttempts) {
@@ -247,7 +258,7 @@ export class EndpointSet implements Connections {
 
   /** The call's session, if its calls should stay on one endpoint. */
   #stickySession(call: Call): SessionId | null {
-    if (call.origin === null) return null
+    if (call.origin === null || this.#options.server.isolation === 'principal') return null
     const { clients } = this.#options
     const client = clients.find(call.origin.session)
     const asks = client === undefined || clients.asks(client)

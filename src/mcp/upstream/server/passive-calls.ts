@@ -2,7 +2,7 @@
 import type { Offer } from '../../../model/offer.ts'
 import { asJsonText, jsonMember } from '../../../std/json-text.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
-import { listAskedBy, refreshListMethod } from '../listings/listings.ts'
+import { listAskedBy, ownListMethod, refreshListMethod } from '../listings/listings.ts'
 
 /** A sleeping server has no tasks or subscriptions. It gets a session's log level from the session's record when it wakes. */
 const fixedAnswers: ReadonlyMap<string, string> = new Map([
@@ -11,6 +11,7 @@ const fixedAnswers: ReadonlyMap<string, string> = new Map([
   ['resources/unsubscribe', '{}'],
   ['tasks/list', '{"tasks":[]}'],
   [refreshListMethod, '{}'],
+  [ownListMethod, '{}'],
 ])
 
 /** A cursor is the server's own, so only the server can continue a list. */

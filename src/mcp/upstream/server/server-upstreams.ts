@@ -1,40 +1,71 @@
-import { OperatingError } from '../../../model/operating-error.ts'
+/**
+ * All connections to one server on this node.
+ *
+ * A call passes the listing filter and the era bridge, and then goes to the connection of its owner (`owners.ts`): the main one, or
+ * one from the pool. Each of them is a `ConnectionLoop`. Nothing here decides when the server starts, restarts or sleeps; the replica
+ * does that through the `Connections` port.
+ */
+import { nameOf } from '../../../model/caller.ts'
+import type { NodeId, SessionId } from '../../../model/ids.ts'
 import { isIsolated } from '../../../model/isolation.ts'
-import type { SessionId } from '../../../model/ids.ts'
-import { asJsonText } from '../../../std/json-text.ts'
-import type { JsonText } from '../../../std/json-text.ts'
-import type { Signal } from '../../../std/signal.ts'
 import type { Offer } from '../../../model/offer.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { systemContext } from '../../../model/principal.ts'
+import { effectiveAffinity } from '../../../model/routing-policy.ts'
+import { asJsonText, jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
+import type { Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
-import { notificationText } from '../../protocol/json-rpc.ts'
-import type { EndpointState } from './endpoint-set.ts'
-import type { PendingCall } from './health-monitor.ts'
-import { ListingFilter } from '../listings/listing-filter.ts'
-import { SessionUpstreams, type SessionUpstreamsOptions } from './session-upstreams.ts'
-import { SharedUpstream, type SharedOptions } from './shared-upstream.ts'
-import type { Connections, ConnectionStatus } from './connections.ts'
-import type { Mask } from '../mask.ts'
-import type { ClientSession } from './upstream.ts'
-import { PinFilter, type ToolPins } from '../listings/pin-filter.ts'
 import type { StreamAddress } from '../../calls/stateless.ts'
-import { isPassive, passiveAnswer } from './passive-calls.ts'
+import { notificationText } from '../../protocol/json-rpc.ts'
+import { writingTools } from '../../routing/writing-tools.ts'
+import { isSubscribed, type Clients } from '../connection/clients.ts'
+import type { LinkSource } from '../connection/link.ts'
+import {
+  callerContinuity,
+  clientKeyOf,
+  dependsOnState,
+  sessionKeyOf,
+  type ProcessRecords,
+} from '../connection/lost-state.ts'
+import type { McpConnection } from '../connection/mcp-connection.ts'
+import type { ServerRequests } from '../connection/server-requests.ts'
 import { EraBridge } from '../eras/era-bridge.ts'
 import { EraLinks } from '../eras/era-links.ts'
+import { ListingFilter } from '../listings/listing-filter.ts'
+import { allLists, ownListMethod, refreshListMethod } from '../listings/listings.ts'
+import { PinFilter, type ToolPins } from '../listings/pin-filter.ts'
+import type { Mask } from '../mask.ts'
+import type { LoopSettings, Sending } from './connection-loop.ts'
+import type { Connections, ConnectionStatus } from './connections.ts'
+import type { EndpointState } from './endpoint-set.ts'
+import type { PendingCall } from './health-monitor.ts'
+import { MainConnection } from './main-connection.ts'
+import { OwnConnections } from './own-connections.ts'
+import { callerKeyOf, callerOwner, sessionOwner, statelessKeyOf, statelessOwner, type Owner } from './owners.ts'
+import { isPassive, passiveAnswer } from './passive-calls.ts'
+import type { ClientSession } from './upstream.ts'
 
-/**
- * One server on this node: its shared connection and its per-session connections. The choice between them depends only
- * on the server and the client, so all calls of a session use the same connection.
- */
-export type ServerOptions = Omit<
-  SharedOptions & SessionUpstreamsOptions,
-  'keepsState' | 'listsChanged' | 'offered' | 'allowed' | 'ping'
-> & {
-  /**
-   * Whether this is one of several endpoints. If so, the `EndpointSet` decides which one holds a session's
-   * subscriptions.
-   */
-  readonly isEndpoint?: boolean
+export type ServerOptions = Omit<LoopSettings, 'ping'> & {
+  readonly node: NodeId
+  /** Quorate's version, sent in `initialize`. */
+  readonly version: string
+  readonly clients: Clients
+  readonly serverRequests: ServerRequests
+  /** Without it, only sessions are told of lost state. */
+  readonly processes?: ProcessRecords | undefined
   readonly pins?: ToolPins | undefined
+  /** The links of processes that have this sandbox home. */
+  linksWith(home: string): LinkSource
+  /** No replica stands above it, as for an endpoint or an account, so the main connection reopens by itself. */
+  readonly reconnects?: boolean
+  /** It is one of several endpoints, whose `EndpointSet` decides which holds a session's subscriptions. */
+  readonly isEndpoint?: boolean
+  /** Set if the main connection, too, belongs to one caller. */
+  readonly owner?: string
+  /** Asked before a connection opens, if other connections count against `isolatedMax` too. */
+  readonly hasRoom?: () => boolean
+  onStatus(status: ConnectionStatus): void
+  notifySession(session: SessionId, message: JsonText): void
   /** Sends a resource update to a stateless client's listen stream. */
   readonly notifyStream?: ((stream: StreamAddress, message: JsonText) => void) | undefined
   /** An endpoint's health or breaker has changed. */
@@ -43,115 +74,116 @@ export type ServerOptions = Omit<
 
 export class ServerUpstreams implements Connections {
   readonly #options: ServerOptions
-  readonly #shared: SharedUpstream
-  readonly #perSession: SessionUpstreams
+  readonly #links: EraLinks
+  readonly #main: MainConnection
+  readonly #own: OwnConnections
   readonly #bridge: EraBridge
   readonly #listingFilter: ListingFilter
   readonly #pinFilter: PinFilter | undefined
-  /** The last listings, including withheld tools. */
-  #listed: Offer | null = null
+  /** Calls on other connections to an HTTP server, which can block the health checks of the main one. */
+  readonly #otherCalls = new Set<PendingCall>()
   /** The filtered listings. They are retained while the server is not ready. */
   #offer: Offer | null = null
-  #wasOpened = false
+  #hasWritingTools: boolean | null = null
+  /** Whether the server has been ready since it was opened, which fixes its isolation. */
   #wasReady = false
-  /** Calls on per-session connections to an HTTP server, which can block its health checks. */
-  readonly #sessionCalls = new Set<PendingCall>()
+  #wasOpened = false
+  /** The only principal that has used the shared process. Null once there is no need to watch. */
+  #soleUser: string | null | undefined
 
   constructor(given: ServerOptions) {
+    const { server, pins } = given
     const notifySession: ServerOptions['notifySession'] = (session, message) => {
       if (!this.#bridge.pooled.receive(session, message)) given.notifySession(session, message)
     }
-    const options = { ...given, links: new EraLinks(given.links, given), notifySession }
+    const links = new EraLinks(given.links, given)
+    const options = { ...given, links, notifySession, ping: { isSupported: null } }
+    this.#options = options
+    this.#links = links
+    if (server.link.kind !== 'stdio' || server.isolation !== 'auto' || given.owner !== undefined) this.#soleUser = null
+    if (pins !== undefined && (server.pinning ?? 'off') !== 'off')
+      this.#pinFilter = new PinFilter(server, pins, () => this.#main.status.status === 'ready' && this.#publish())
+    this.#listingFilter = new ListingFilter(server, this.#pinFilter)
+    this.#main = new MainConnection({
+      ...options,
+      otherCalls: this.#otherCalls,
+      hasSiblings: () => this.#own.isInUse,
+      onStatus: (status) => this.#onStatus(status),
+    })
+    this.#own = new OwnConnections({
+      ...options,
+      main: this.#main,
+      linksWith: (home) => links.over(given.linksWith(home)),
+      keepsState: { session: (connection) => this.#keepsState(connection), caller: this.#keepsCallerState },
+      offered: () => this.#main.settled().then(() => this.#offer),
+      allowed: (kind, list) => this.#listingFilter.listed(kind, list),
+    })
     this.#bridge = new EraBridge({
       ...options,
-      isolation: () => this.#shared.isolation,
-      perform: (call, listener, cancelled) => this.#perform(call, listener, cancelled),
+      isolation: () => this.#main.status.isolation,
+      perform: (call, listener, cancelled) => this.#perform(call, { listener, cancelled }),
       relistTools: () => {
-        this.#shared.markStale(['tools'])
-        return this.#shared.settled()
+        this.#main.markStale(['tools'])
+        return this.#main.settled()
       },
       seek: (session) => this.#seek(session),
       sessionsEnded: (ended) => this.sessionsEnded(ended),
     })
-    this.#options = options
-    const { server, pins } = options
-    if (pins !== undefined && (server.pinning ?? 'off') !== 'off')
-      this.#pinFilter = new PinFilter(server, pins, () => this.#publish())
-    this.#listingFilter = new ListingFilter(server, this.#pinFilter)
-    const ping = { isSupported: null }
-    this.#shared = new SharedUpstream({
-      ping,
-      otherCalls: this.#sessionCalls,
-      ...options,
-      onStatus: (status) => this.#onStatus(status),
-    })
-    this.#perSession = new SessionUpstreams({
-      ...options,
-      ping,
-      keepsState: () => this.#shared.isolation === 'session' && options.server.link.kind === 'stdio',
-      listsChanged: (kinds) => this.#shared.markStale(kinds),
-      offered: () => this.#shared.settled().then(() => this.#offer),
-      allowed: (kind, list) => this.#listingFilter.listed(kind, list),
-    })
-  }
-
-  get listProblems(): readonly string[] {
-    return this.#shared.listProblems
   }
 
   get status(): ConnectionStatus {
-    const { status } = this.#shared
+    const status = { ...this.#main.status, offer: this.#offer }
     if (status.status !== 'ready' || !this.#pinFilter?.isWaiting) return status
     const reason = `server ${this.#options.server.name} waits for its tools to be pinned, which needs a quorum and feature level 2`
     return { ...status, status: 'starting', reason, isWithheld: true }
   }
 
-  /** The number of open per-session connections. */
-  get perSessionCount(): number {
-    return this.#perSession.count
+  get listProblems(): readonly string[] {
+    return this.#main.listProblems
   }
 
-  /** Filters the server's listings down to what clients may see. */
+  get perSessionCount(): number {
+    return this.#own.active.length
+  }
+
+  /** Whether a client would lose a subscription, or the state of a session that is known to have some. */
+  get holdsState(): boolean {
+    if (this.#main.sessions.hasSubscribers || this.#own.hasSubscribers || this.#bridge.pooled.hasSubscribers) return true
+    return this.#isOfSessions && this.#own.active.some(({ owner }) => owner.kind === 'session')
+  }
+
   allowed(offer: Offer): Offer {
     return this.#listingFilter.offered(offer)
   }
 
-  checkHealth(): Promise<string | null> {
-    return this.#shared.checkHealth()
+  masksOf(): readonly Mask[] {
+    return [this.#options.mask]
   }
 
-  masksOf(): Mask[] {
-    return [this.#options.mask]
+  checkHealth(): Promise<string | null> {
+    return this.#main.checkHealth()
   }
 
   open(): void {
     if (this.#pinFilter && !this.#wasOpened) this.#options.pins?.attach(this.#pinFilter)
     this.#wasOpened = true
-    this.#shared.open()
-  }
-
-  /** Whether a client would lose a subscription, or the state of its own connection, if all were closed. */
-  get holdsState(): boolean {
-    const { clients, server, node } = this.#options
-    const { pooled } = this.#bridge
-    const { sessions } = this.#perSession
-    if (this.#shared.isolation === 'session' && sessions.some((session) => !pooled.has(session))) return true
-    if (this.#shared.hasSubscribers || pooled.hasSubscribers) return true
-    return sessions.length > 0 && clients.subscribers(server.name, node).length > 0
+    this.#main.open()
   }
 
   closeIfUnused(): boolean {
     if (this.holdsState) return false
-    this.#shared.close()
-    for (const session of this.#perSession.sessions) this.#perSession.release(session)
+    this.#wasReady = false
+    this.#main.close()
+    this.#own.closeAll()
     return true
   }
 
   async stop(): Promise<void> {
     if (this.#pinFilter) this.#options.pins?.detach(this.#pinFilter)
+    const stopped = [this.#main.stop(), this.#own.stop()]
     this.#bridge.pooled.stop()
-    await this.#perSession.stop()
-    await this.#shared.stop()
+    await Promise.all(stopped)
+    await this.#options.links.close()
   }
 
   call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
@@ -159,82 +191,154 @@ export class ServerUpstreams implements Connections {
       const error = new OperatingError('server-unavailable', this.status.reason, { retry: 'elsewhere' })
       return Promise.resolve({ kind: 'not-sent', error })
     }
+    if (call.method === ownListMethod) return this.#ownList(call)
+    if (call.method === refreshListMethod && call.origin === null) return this.#main.refreshList(call)
     const refusal = this.#listingFilter.refusal(call)
     if (refusal !== null) return Promise.resolve(refusal)
     return this.#listingFilter.answered(call.method, this.#bridge.call(call, listener, cancelled))
   }
 
   answerClosed(call: Call): Promise<Outcome> | null {
-    const refusal = this.#listingFilter.refusal(call)
-    if (refusal !== null) return Promise.resolve(refusal)
-    if (!isPassive(call)) return null
-    return this.#listingFilter.answered(call.method, Promise.resolve(passiveAnswer(call, this.#listed)))
+    const outcome = this.#listingFilter.refusal(call) ?? (isPassive(call) ? passiveAnswer(call, this.#offer) : null)
+    return outcome && Promise.resolve(outcome)
   }
 
-  async #perform(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
-    const { origin } = call
-    const needsNoSession = this.#shared.isolation === 'shared' && !sessionStateMethods.has(call.method)
-    if (origin === null || needsNoSession) return this.#shared.call(call, listener, cancelled)
-    const { session } = origin
-    const client = this.#options.clients.find(session) ?? (await this.#seek(session))
-    if (cancelled.aborted) return { kind: 'cancelled' }
-    if (client instanceof OperatingError) return { kind: 'rejected', error: client }
-    if (!this.#isIsolated(client)) return this.#shared.call(call, listener, cancelled)
-    const pending = { isOver: false }
-    if (this.#options.server.link.kind === 'http') this.#sessionCalls.add(pending)
-    try {
-      return await this.#perSession.call(call, { session, client, party: { origin, listener }, cancelled })
-    } finally {
-      pending.isOver = true
-      this.#sessionCalls.delete(pending)
-    }
-  }
-
-  /**
-   * Takes over the session's subscriptions. Does nothing until the server has been ready, which fixes its isolation.
-   */
   adopt(session: SessionId): void {
-    const client = this.#options.clients.find(session)
+    const { clients, server, processes, version, node } = this.#options
+    const client = clients.find(session)
     if (client === undefined || !this.#wasReady) return
-    if (this.#isIsolated(client)) this.#perSession.adopt(session)
-    else this.#shared.adopt(session)
+    if (!this.#isIsolated(client)) return this.#main.adopt(session)
+    if (client.pins.get(server.name) !== node || !isSubscribed(client, server.name)) return
+    const retry = (): void => this.adopt(session)
+    if (server.isolation !== 'principal') return this.#own.adopt(sessionOwner(session, client), session, retry)
+    const key = processes?.ownerOf(server.name, sessionKeyOf(session))
+    if (key !== undefined) this.#own.adopt(callerOwner(server, key, version), session, retry)
   }
 
-  /** Releases the session's subscriptions, because another node now holds them. */
   release(session: SessionId): void {
-    this.#perSession.release(session)
-    this.#shared.release(session)
+    this.#own.release(session)
+    this.#main.sessions.release(session)
   }
 
-  /**
-   * Forwards a client notification. It is filtered like a call, because a server may execute a method without an id.
-   */
+  /** A notification is filtered like a call, because a server may execute a method without an id. */
   notify(session: SessionId, { method, params }: { readonly method: string; readonly params: JsonText | null }): void {
     if (this.#listingFilter.refusal({ method, params: params ?? asJsonText('{}') }) !== null) return
-    this.#perSession.notify(session, notificationText(method, params ?? undefined))
+    this.#own.notify(session, notificationText(method, params ?? undefined))
   }
 
   sessionsEnded(ended: ReadonlySet<SessionId>): void {
-    this.#shared.sessionsEnded(ended)
-    this.#perSession.sessionsEnded(ended)
+    this.#main.sessions.sessionsEnded(ended)
+    this.#own.sessionsEnded(ended)
   }
 
-  #onStatus(status: ConnectionStatus): void {
-    if (status.offer !== null) this.#pinFilter?.observeShared(status.offer.tools)
-    this.#listed = status.offer ?? this.#listed
-    if (status.offer !== null) this.#bridge.setTools(status.offer.tools)
-    const isFirstReady = status.status === 'ready' && !this.#wasReady
+  async #perform(call: Call, sending: Sending): Promise<Outcome> {
+    const { origin } = call
+    const { clients, server } = this.#options
+    let client: ClientSession | OperatingError | null = null
+    if (origin !== null && (this.#main.status.isolation !== 'shared' || sessionStateMethods.has(call.method)))
+      client = clients.find(origin.session) ?? (await this.#seek(origin.session))
+    if (sending.cancelled.aborted) return { kind: 'cancelled' }
+    if (client instanceof OperatingError) return { kind: 'rejected', error: client }
+    const owner = this.#ownerOf(call, client)
+    if (owner === null) return this.#callMain(call, sending)
+    const pending = { isOver: false }
+    if (server.link.kind === 'http') this.#otherCalls.add(pending)
+    try {
+      return await this.#own.call(owner, call, sending)
+    } finally {
+      pending.isOver = true
+      this.#otherCalls.delete(pending)
+    }
+  }
+
+  #callMain(call: Call, sending: Sending): Promise<Outcome> {
+    const { owner, processes, server } = this.#options
+    if (this.#soleUser !== null) this.#noteUser(call)
+    if (owner === undefined || processes === undefined || !dependsOnState(call))
+      return this.#main.sessions.call(call, sending)
+    const use = { server: server.name, owner, client: clientKeyOf(call) }
+    const continuity = callerContinuity(processes, use, this.#keepsCallerState)
+    return this.#main.sessions.call(call, { ...sending, continuity })
+  }
+
+  /** Null for the main connection. */
+  #ownerOf(call: Pick<Call, 'origin' | 'context' | 'client' | 'modernHeaders'>, client: ClientSession | null): Owner | null {
+    const { server, version, clients } = this.#options
+    const { origin, context } = call
+    if (server.isolation === 'principal') return callerOwner(server, callerKeyOf(context), version)
+    if (origin !== null) {
+      if (client === null || !this.#isIsolated(client)) return null
+      const pooled = clients.pooled.get(origin.session)
+      return pooled === undefined ? sessionOwner(origin.session, client) : statelessOwner(server, pooled)
+    }
+    if (server.isolation !== 'session' || !(call.client ?? context?.principal)) return null
+    // An HTTP server of the modern era keeps nothing for a connection.
+    const { kind } = server.link
+    const isOwn = kind === 'stdio' || (kind === 'http' && call.modernHeaders === undefined)
+    return isOwn ? callerOwner(server, callerKeyOf(context), version) : null
+  }
+
+  async #ownList({ params, origin, context, client }: Call): Promise<Outcome> {
+    const { server } = this.#options
+    const kind = allLists.find((each) => each === jsonScalarAt(params, 'list')) ?? 'tools'
+    const isBridged = client !== undefined && this.#links.era !== 'modern'
+    const ofClient = origin?.session ?? (isBridged ? statelessKeyOf(server, context, client) : undefined)
+    const key = (server.isolation === 'principal' ? undefined : ofClient) ?? callerKeyOf(context)
+    try {
+      const list = await this.#own.ownList(key, kind)
+      return { kind: 'result', result: asJsonText(list === null ? '{}' : `{"${kind}":${list}}`) }
+    } catch (error) {
+      if (error instanceof OperatingError) return { kind: 'rejected', error }
+      throw error
+    }
+  }
+
+  get #isOfSessions(): boolean {
+    return this.#main.status.isolation === 'session' && this.#options.server.isolation !== 'principal'
+  }
+
+  /**
+   * Nearly every HTTP server issues sessions, and few keep anything in them, so there the operator has to say so. A process may keep
+   * anything, unless all its tools are read-only.
+   */
+  #keepsState({ hasSession }: McpConnection): boolean {
+    const { link, isolation, tools } = this.#options.server
+    if (link.kind !== 'stdio') return isolation !== 'auto' && (hasSession || link.kind === 'in-process')
+    const policyOf = (tool: string): (typeof tools)[string] | undefined => (Object.hasOwn(tools, tool) ? tools[tool] : undefined)
+    return this.#isOfSessions || (this.#hasWritingTools ??= writingTools([{ offer: this.#offer }], policyOf).length > 0)
+  }
+
+  /** Where calls without a session are balanced, every call may find another process. */
+  readonly #keepsCallerState = (connection: McpConnection): boolean => {
+    const { server } = this.#options
+    return (server.isolation === 'session' || effectiveAffinity(server) !== 'none') && this.#keepsState(connection)
+  }
+
+  #noteUser(call: Call): void {
+    const user = nameOf(call.context)
+    if (user === null || user === this.#soleUser || user === nameOf(systemContext) || !dependsOnState(call)) return
+    if (this.#soleUser !== undefined) this.#options.processes?.shared(this.#options.server.name)
+    this.#soleUser = this.#soleUser === undefined ? user : null
+  }
+
+  #onStatus({ status, offer }: ConnectionStatus): void {
+    const { clients, server, node, isEndpoint } = this.#options
+    if (status === 'ready' && offer !== null) {
+      this.#pinFilter?.observeShared(offer.tools)
+      this.#bridge.setTools(offer.tools)
+    }
+    const isFirstReady = status === 'ready' && !this.#wasReady
     this.#wasReady ||= isFirstReady
     this.#publish()
-    if (!isFirstReady || this.#options.isEndpoint === true) return
     // Restore the subscriptions pinned to this node, including those from before a restart.
-    const { clients, server, node } = this.#options
-    for (const session of clients.subscribers(server.name, node)) this.adopt(session)
+    if (isFirstReady && isEndpoint !== true) for (const session of clients.subscribers(server.name, node)) this.adopt(session)
   }
 
   #publish(): void {
-    this.#offer = this.#listed && this.#listingFilter.offered(this.#listed)
-    this.#options.onStatus({ ...this.status, offer: this.#offer })
+    const { offer } = this.#main.status
+    this.#offer = offer && this.#listingFilter.offered(offer)
+    this.#hasWritingTools = null
+    this.#options.onStatus(this.status)
   }
 
   async #seek(session: SessionId): Promise<ClientSession | OperatingError> {
@@ -250,7 +354,7 @@ export class ServerUpstreams implements Connections {
   }
 
   #isIsolated(client: ClientSession): boolean {
-    return isIsolated(this.#shared.isolation, { asks: this.#options.clients.asks(client) })
+    return isIsolated(this.#main.status.isolation, { asks: this.#options.clients.asks(client) })
   }
 }
 

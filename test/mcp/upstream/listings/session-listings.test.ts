@@ -186,13 +186,12 @@ describe('per-session lists', () => {
     expect(await changesUntilAnother(test, session)).toBe(0)
   })
 
-  it('are not announced on a shared endpoint', async () => {
+  it('are announced on a shared endpoint too', async () => {
     const test = await start()
     const session = open(test, whole, '/mcp')
-    const other = addSession(test, 'b', { path: `/mcp/${name}`, capabilities: { roots: whole } })
     await play(test, session, { growOwn: true })
-    await changesUntilAnother(test, other)
-    expect(test.notified.map((notification) => notification.session)).toEqual([other])
+    await waitFor('the announcement', () => test.notified.length > 0)
+    expect(test.notified).toMatchObject([{ session, message: expect.stringContaining('tools/list_changed') }])
   })
 })
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { resumableCallsDefaults } from '../../../../src/mcp/calls/resumable-calls.ts'
 import { defaultLimits } from '../../../../src/mcp/gateway/shared/limits.ts'
-import { callTime, timeOf } from '../../../../src/mcp/upstream/server/supervised-upstream.ts'
+import { callTime, timeOf } from '../../../../src/mcp/upstream/server/call-time.ts'
 
 describe('the timeout of a call', () => {
   const server = { timeoutMs: 60_000, timeoutMaxMs: 600_000 }

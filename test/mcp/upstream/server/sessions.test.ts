@@ -65,6 +65,9 @@ async function who(test: UnderTest, session?: SessionId): Promise<Who> {
   return resultOf(outcome).structuredContent as unknown as Who
 }
 
+/** Gives a session a revision that the server's handshake accepts. */
+const repair = (test: UnderTest, session: SessionId): unknown =>
+  Object.assign(test.sessions.get(session) ?? {}, { protocolVersion: '2025-06-18' })
 const pids = (): number[] => (existsSync(record) ? readFileSync(record, 'utf8').trim().split('\n').map(Number) : [])
 const notificationsFor = (test: UnderTest, session: SessionId): Received[] =>
   test.notified.filter((notification) => notification.session === session).map(({ message }) => parseMessage(message))
@@ -173,7 +176,7 @@ describe('a per-session process', () => {
   })
 
   it('that fails to start is not respawned by every call', async () => {
-    const test = await start({ isolation: 'session' }, { limits: { restartDelayMinMs: 300, restartDelayMaxMs: 300 } })
+    const test = await start({ isolation: 'session' }, { limits: { restartDelayMinMs: 300, restartDelayMaxMs: 300, mainReturnMs: 600_000 } })
     const [a, b] = [addSession(test, 'a', { protocolVersion: '1999-01-01' }), addSession(test, 'b')]
     const messages: string[] = []
     for (let call = 1; call <= 5; call += 1) {
@@ -184,27 +187,18 @@ describe('a per-session process', () => {
     expect(messages[4]).toMatch(/^server sessions lost its per-session connection; retry in \d+ ms$/)
     expect(pids()).toHaveLength(2)
     await who(test, b)
-    addSession(test, 'a')
+    repair(test, a)
     await waitFor('its time', async () => (await test.call(name, 'who', {}, { session: a })).kind === 'result')
     expect(pids()).toHaveLength(4)
   })
 
-  it('is not opened while isolatedMax others are still closing', async () => {
-    const test = await start(
-      { isolation: 'session', isolatedMax: 1 },
-      { env: { SESSIONS_STAYS: '1' }, limits: { exitGraceMs: 1500 } },
-    )
-    const [a, b, c] = [addSession(test, 'a'), addSession(test, 'b'), addSession(test, 'c')]
-    await who(test, a)
-    await who(test, b)
-    expect(await test.call(name, 'who', {}, { session: c })).toMatchObject({
-      kind: 'rejected',
-      error: { code: 'overloaded' },
-    })
-    await waitFor(
-      'the first to be gone',
-      async () => (await test.call(name, 'who', {}, { session: c })).kind === 'result',
-    )
+  it('starts at the limit only after the one that it displaces has exited', async () => {
+    const test = await start({ isolation: 'session', isolatedMax: 2 }, { env: { SESSIONS_STAYS: '1' } })
+    for (const id of ['a', 'b', 'c', 'd']) {
+      await who(test, addSession(test, id))
+      expect(pids().filter((pid) => isAlive(pid)).length).toBeLessThanOrEqual(2)
+    }
+    expect(pids()).toHaveLength(5)
   })
 
   it('without subscriptions is evicted before one that has them', async () => {
@@ -445,7 +439,7 @@ describe('a session that lost its process', () => {
     const pins = new Map([[name, 'elsewhere' as typeof testNode]])
     const a = addSession(test, 'a', { pins, protocolVersion: '1999-01-01' })
     expect((await test.call(name, '', {}, { session: a, method: 'tools/list', params: '{}' })).kind).toBe('not-sent')
-    addSession(test, 'a', { pins })
+    repair(test, a)
     const outcome = await waitFor('its time', async () => {
       const each = await test.call(name, 'who', {}, { session: a })
       return each.kind === 'not-sent' ? null : each
@@ -470,13 +464,22 @@ describe('a session that lost its process', () => {
     const a = addSession(test, 'a')
     await who(test, a)
     addSession(test, 'a', pinned)
-    expect((await test.call(name, 'die', {}, { session: a })).kind).toBe('unknown')
+    expect(messageOf(await test.call(name, 'die', {}, { session: a }))).toContain("lost this session's state")
     await who(test, a)
   })
 
-  it('is not told if it had its own process only because it accepts server requests', async () => {
+  it('is also told if it had its own process only because it accepts server requests', async () => {
     const test = await start()
-    expect((await who(test, await sessionWithLostState(test, askable))).client).toMatchObject(askable)
+    const a = await sessionWithLostState(test, askable)
+    await expectStateLoss(test, a)
+    expect((await who(test, a)).client).toMatchObject(askable)
+  })
+
+  it('is told by every call that waited for the new process', async () => {
+    const test = await start()
+    const a = await sessionWithLostState(test, askable)
+    await Promise.all([expectStateLoss(test, a), expectStateLoss(test, a)])
+    await who(test, a)
   })
 
   it('gets an unknown outcome for a lost task on every request', async () => {
@@ -492,6 +495,7 @@ describe('a session that lost its process', () => {
       expect(outcome).toMatchObject({ kind: 'unknown', error: { code: 'outcome-unknown' } })
       expect(messageOf(outcome)).toContain('lost the task')
     }
+    await expectStateLoss(test, a)
     const params = '{"name":"task","task":{},"_meta":{"progressToken":1}}'
     expect((await test.call(name, '', {}, { session: a, params })).kind).toBe('result')
     expect((await get(a)).kind).toBe('result')

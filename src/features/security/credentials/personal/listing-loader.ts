@@ -12,6 +12,7 @@ import { ExpiringMap } from '../../../../std/expiring-map.ts'
 import { toJsonText } from '../../../../std/json-text.ts'
 import { LightSignal, type Signal } from '../../../../std/signal.ts'
 import { within } from '../../../../std/within.ts'
+import type { OwnListings } from '../../identity/own-listings.ts'
 import type { Registry } from '../../../servers/registry/registry.ts'
 import { hasSubjectToken } from '../../identity/subject-token.ts'
 import type { PersonalCredentials } from './personal-credentials.ts'
@@ -62,9 +63,10 @@ export class ListingLoader {
   }
 
   /** Whether the server is personal, and this node lacks the caller's listings or has them only from an earlier start. */
-  lacks({ server, context }: Subject): boolean {
+  lacks(call: Subject): boolean {
+    const { server, context } = call
     const { personal, runningInstances, catalogOf } = this.#ports
-    if (!this.servers.some(({ name }) => name === server)) return false
+    if (!this.servers.some(({ name }) => name === server)) return this.#ports.own.lacks(call)
     // Only the caller's own listings have an empty instance.
     if (instanceOf(catalogOf(context).servers.get(server)?.initialize) !== '') return true
     const stored = personal.state.tables.offers.get(`${personal.owners.accountOf(context?.principal)}/${server}`)
@@ -74,6 +76,7 @@ export class ListingLoader {
 
   /** Loads the listings for a call that must not run without them. Resolves to that call's refusal, or to null. */
   async require(call: Subject, cancelled: Signal): Promise<Outcome | null> {
+    if (this.#ports.own.lacks(call)) return this.#ports.own.require(call, cancelled)
     const timeoutMs = call.timeoutMs ?? this.servers.find(({ name }) => name === call.server)?.timeoutMs ?? null
     const outcome = await this.#fetch({ ...call, timeoutMs }, cancelled)
     if (cancelled.aborted) return { kind: 'cancelled' }
@@ -134,6 +137,7 @@ export class ListingLoader {
 type Subject = Pick<Call, 'server' | 'context' | 'timeoutMs'>
 
 export type LoaderPorts = {
+  readonly own: Pick<OwnListings, 'lacks' | 'require'>
   readonly catalogOf: (context: RequestContext | undefined) => Catalog
   readonly personal: Pick<PersonalCredentials, 'state' | 'owners'>
   readonly registry: Pick<Registry, 'entries' | 'onChange'>

@@ -8,6 +8,7 @@ import type { RequestContext } from '../../../../model/principal.ts'
 import type { Replica } from '../../../../model/replica.ts'
 import type { Sealer } from '../../../../state/sealer.ts'
 import type { Log } from '../../../../std/log/log.ts'
+import type { OwnListings } from '../../identity/own-listings.ts'
 import type { CatalogSource } from '../../../servers/registry/catalog-source.ts'
 import type { PersonalCredentials } from './personal-credentials.ts'
 
@@ -21,10 +22,16 @@ export class PersonalListings {
   readonly #catalogs = new WeakMap<Catalog, Map<string, Catalog>>()
   /** The write in progress, by account and server. */
   readonly #writes = new Map<string, Promise<void>>()
+  #ownLists: OwnListings['of'] = () => undefined
 
   constructor(ports: PersonalListingPorts) {
     this.#ports = ports
     ports.personal.state.watch(({ keys }) => keys.offers.size > 0 && ports.catalog.changed())
+  }
+
+  /** Adds what the connections of single clients list. */
+  include(own: Pick<OwnListings, 'of'>): void {
+    this.#ownLists = (context) => own.of(context)
   }
 
   /** The cluster's catalog with the caller's own listings. It is the same object until either changes. */
@@ -34,11 +41,13 @@ export class PersonalListings {
     const whole = catalog.current()
     const account = offers.size === 0 ? null : personal.owners.accountOf(context?.principal)
     const own = account === null ? [] : offers.entries({ prefix: `${account}/` })
-    if (own.length === 0) return whole
+    const lists = this.#ownLists(context)
+    if (own.length === 0 && !lists?.size) return whole
     const digests = new Map(own.map(([key, { digest }]) => [key.slice(key.indexOf('/') + 1), digest]))
     const known = this.#catalogs.get(whole) ?? new Map<string, Catalog>()
-    const signature = [...digests.values()].join()
-    const built = known.get(signature) ?? this.#build(digests)
+    const ownDigests = Array.from(lists ?? [], ([server, { digest }]) => `${server} ${digest}`)
+    const signature = [...digests.values(), ...ownDigests].join()
+    const built = known.get(signature) ?? this.#build(digests, lists)
     known.delete(signature)
     const [oldest] = known.keys()
     if (oldest !== undefined && known.size >= catalogsMax) known.delete(oldest)
@@ -69,12 +78,15 @@ export class PersonalListings {
       throw new OperatingError('too-large', 'the stored listings of personal servers have reached their limit')
   }
 
-  #build(digests: ReadonlyMap<string, string>): Catalog {
+  #build(digests: ReadonlyMap<string, string>, lists: ReturnType<OwnListings['of']>): Catalog {
     const offers = new Map([...digests].map(([server, digest]) => [server, this.#open(digest)]))
     return this.#ports.catalog.withReplicas((replica): Replica => {
-      const offer = offers.get(replica.server)
       // The server may have stopped being personal.
-      return offer && instanceOf(replica.offer?.initialize) !== undefined ? { ...replica, offer } : replica
+      const isPersonal = instanceOf(replica.offer?.initialize) !== undefined
+      const offer = (isPersonal ? offers.get(replica.server) : undefined) ?? replica.offer
+      const parts = lists?.get(replica.server)?.parts
+      if (offer === null || (offer === replica.offer && parts === undefined)) return replica
+      return { ...replica, offer: { ...offer, ...parts } }
     })
   }
 
@@ -101,6 +113,6 @@ export type PersonalListingPorts = {
   readonly log: Log
 }
 
-type Listed = Parameters<Accounts['publish']>[1]
+type Listed = Parameters<Required<Accounts>['publish']>[1]
 
 const catalogsMax = 256

@@ -1,10 +1,9 @@
 import { ignoreRefusal } from '../../../../mcp/calls/ignore-refusal.ts'
 import type { TokenSource } from '../../../../mcp/upstream/http/token-source.ts'
-import type { Account, Accounts } from '../../../../mcp/upstream/server/accounts.ts'
+import type { Account, Accounts, AccountUser } from '../../../../mcp/upstream/server/accounts.ts'
 import type { ConfiguredServer } from '../../../../model/configured-server.ts'
 import { setCommand, withCredentialValues } from '../../../../model/credential-references.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
-import type { RequestContext } from '../../../../model/principal.ts'
 import type { ModuleHandle } from '../../../../state/module-handle.ts'
 import type { Sealer } from '../../../../state/sealer.ts'
 import type { Clock } from '../../../../std/clock.ts'
@@ -25,7 +24,7 @@ export class ServerAccounts implements Accounts {
     this.#ports = ports
   }
 
-  find(server: ConfiguredServer, context: RequestContext | undefined): Account | OperatingError {
+  find(server: ConfiguredServer, { context }: AccountUser): Account | OperatingError {
     const { personal, tokensOf } = this.#ports
     const principal = context?.principal
     const id = personal.owners.accountOf(principal)
@@ -78,7 +77,7 @@ export class ServerAccounts implements Accounts {
     return () => subscriptions.forEach((unsubscribe) => unsubscribe())
   }
 
-  publish(...[account, listed]: Parameters<Accounts['publish']>): Promise<void> {
+  publish(...[account, listed]: Parameters<Required<Accounts>['publish']>): Promise<void> {
     return this.#ports.listings.publish(account.id, listed)
   }
 

@@ -1,6 +1,5 @@
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { SessionId } from '../../../model/ids.ts'
-import type { Isolation } from '../../../model/isolation.ts'
 import { isLogLevel, type LogLevel } from '../../../model/log-level.ts'
 import {
   asJsonText,
@@ -11,37 +10,29 @@ import {
   toJsonText,
   type JsonText,
 } from '../../../std/json-text.ts'
-import type { Signal } from '../../../std/signal.ts'
-import type { Call, CallListener, Outcome } from '../../calls/call.ts'
+import type { Call, Outcome } from '../../calls/call.ts'
 import { rpcError } from '../../protocol/json-rpc.ts'
-import type { Clients } from '../connection/clients.ts'
 import { ElicitationOwners } from '../connection/elicitation-owners.ts'
 import { paramOf, type ServerNotification, type ServerRequest } from '../../protocol/server-messages.ts'
-import type { Audience, McpConnection } from '../connection/mcp-connection.ts'
-import { isUnknownTask, lostTask } from '../connection/lost-session-state.ts'
-import { listsChangedBy, type ListKind } from '../listings/listings.ts'
-import type { ServerRequests } from '../connection/server-requests.ts'
+import type { McpConnection } from '../connection/mcp-connection.ts'
+import { isUnknownTask, lostTask } from '../connection/lost-state.ts'
+import { allLists, listsChangedBy } from '../listings/listings.ts'
 import type { Party, InFlightCall } from '../connection/requests.ts'
 import { SharedLevels } from '../connection/shared-levels.ts'
 import { SharedSubscriptions, type Subscriber } from '../connection/shared-subscriptions.ts'
-import { SupervisedUpstream, type SupervisedOptions } from './supervised-upstream.ts'
-import type { TaskOwners } from '../connection/task-owners.ts'
-import type { ConnectionStatus } from './connections.ts'
+import type { Sending } from './connection-loop.ts'
+import { declares } from './isolation-of.ts'
+import type { LikelyClient } from './likely-client.ts'
+import type { Sessions, SessionsOptions } from './single-session.ts'
 
 /**
- * The connection that sessions share. It also supplies the server's listings. A session receives only messages that
- * provably belong to it: a server-initiated request must arrive on the stream of its call or concern its task, and is
- * rejected otherwise. Log levels and subscriptions are tracked per session and restored after a reconnect.
+ * The sessions that share one connection. A session receives only messages that provably belong to it: a server-initiated request
+ * must arrive on the stream of its call or concern its task, and is rejected otherwise. If all sessions have one caller, `likely`
+ * attributes the other messages. Log levels and subscriptions are tracked per session and restored after a reconnect.
  */
-export type SharedOptions = Omit<SupervisedOptions, 'audience' | 'ready' | 'lost' | 'refused'> & {
-  readonly clients: Clients
-  readonly serverRequests: ServerRequests
-  notifySession(session: SessionId, message: JsonText): void
-}
-
-export class SharedUpstream implements Audience {
-  readonly #options: SharedOptions
-  readonly #supervised: SupervisedUpstream
+export class SharedSessions implements Sessions {
+  readonly #options: SessionsOptions
+  readonly #likely: LikelyClient | undefined
   readonly #levels = new SharedLevels()
   readonly #subscriptions: SharedSubscriptions
   /**
@@ -56,74 +47,53 @@ export class SharedUpstream implements Audience {
   readonly #pendingByUri = new Map<string, Promise<unknown>>()
   /** The log level set on the connection, or null if none was set. */
   #level: LogLevel | null = null
+  #connection: McpConnection | null = null
+  #canLog = false
 
-  constructor(options: SharedOptions) {
-    this.#options = options
+  constructor(options: SessionsOptions, likely?: LikelyClient) {
     const { clock, limits } = options
+    this.#options = options
+    this.#likely = likely
     this.#subscriptions = new SharedSubscriptions(limits.subscriptionsMax)
     this.#elicitations = new ElicitationOwners({ clock, max: limits.taskOwnersMax, keptMs: limits.elicitationsKeptMs })
-    this.#supervised = new SupervisedUpstream({
-      ...options,
-      audience: this,
-      ready: () => this.#restore(),
-      lost: () => this.#lost(),
-      refused: ({ origin }, error) => {
-        if (origin !== null) this.#elicitations.refused(error, origin.session)
-      },
-    })
-  }
-
-  get listProblems(): readonly string[] {
-    return this.#supervised.listProblems
-  }
-
-  get status(): ConnectionStatus {
-    return this.#supervised.status
-  }
-
-  get isolation(): Isolation {
-    return this.#supervised.isolation
-  }
-
-  checkHealth(): Promise<string | null> {
-    return this.#supervised.checkHealth()
-  }
-
-  open(): void {
-    this.#supervised.open()
   }
 
   get hasSubscribers(): boolean {
     return this.#subscriptions.uris().length > 0
   }
 
-  close(): void {
-    this.#supervised.close()
+  async attach(connection: McpConnection, initialize: JsonText): Promise<void> {
+    this.#connection = connection
+    this.#canLog = declares(initialize, 'logging')
+    await Promise.all([this.#syncLevel(), ...this.#subscriptions.uris().map((uri) => this.#syncSubscribe(uri))])
   }
 
-  stop(): Promise<void> {
-    return this.#supervised.stop()
+  detach(): void {
+    this.#connection = null
+    this.#subscribed.clear()
+    this.#level = null
   }
 
-  call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
-    if (call.origin === null) return this.#supervised.call(call, listener, cancelled)
+  call(call: Call, sending: Sending): Promise<Outcome> {
+    if (call.origin === null) return this.#options.send(call, sending)
     const { session } = call.origin
     this.#learnLevel(session)
+    this.#likely?.calls(session, this.#connection)
     switch (call.method) {
       case 'logging/setLevel':
-        return this.#setLevel(call, session, { listener, cancelled })
+        return this.#setLevel(call, session, sending)
       case 'resources/subscribe':
-        return this.#subscribe(call, session, { listener, cancelled })
+        return this.#subscribe(call, session, sending)
       case 'resources/unsubscribe':
-        return this.#unsubscribe(call, session, { listener, cancelled })
+        return this.#unsubscribe(call, session, sending)
       case 'tasks/get':
       case 'tasks/result':
       case 'tasks/cancel':
-        return this.#callOnTask(call, session, { listener, cancelled })
+        return this.#callOnTask(call, session, sending)
       case 'tasks/list':
-        return this.#listTasks(call, session, { listener, cancelled })
+        return this.#listTasks(call, session, sending)
       default:
-        return this.#supervised.call(call, listener, cancelled)
+        return this.#work(call, session, sending)
     }
   }
 
@@ -132,7 +102,7 @@ export class SharedUpstream implements Audience {
     if (this.#locallyManaged.has(session)) return
     const { server, clients } = this.#options
     for (const { server: of, uri } of clients.find(session)?.subscriptions ?? [])
-      if (of === server.name && this.#subscriptions.add(session, uri)) this.#syncSubscribe(uri)
+      if (of === server.name && this.#subscriptions.add(session, uri)) void this.#syncSubscribe(uri)
   }
 
   /** Drops the session's subscriptions, because it has ended or another node holds them. */
@@ -141,29 +111,21 @@ export class SharedUpstream implements Audience {
     for (const uri of this.#subscriptions.removeSession(session)) this.#syncUnsubscribe(uri)
   }
 
-  markStale(kinds: readonly ListKind[]): void {
-    this.#supervised.markStale(kinds)
-  }
-
-  /** Resolves once the listings reflect every change announced so far. */
-  settled(): Promise<void> {
-    return this.#supervised.settled()
-  }
-
   sessionsEnded(ended: ReadonlySet<SessionId>): void {
-    this.#tasks?.sessionsEnded(ended)
+    this.#connection?.tasks.sessionsEnded(ended)
     this.#elicitations.sessionsEnded(ended)
     for (const session of ended) {
       this.#levels.remove(session)
       this.release(session)
+      this.#likely?.forget(session)
     }
-    this.#syncLevel()
+    void this.#syncLevel()
   }
 
   notified(connection: McpConnection, notification: ServerNotification, on: InFlightCall | null): void {
     const { method, text } = notification
     const stale = listsChangedBy(method)
-    if (stale.length > 0) return this.#supervised.markStale(stale)
+    if (stale.length > 0) return this.#options.listsChanged(stale)
     switch (method) {
       case 'notifications/cancelled':
         return this.#options.serverRequests.cancelled(connection.requester, notification, on)
@@ -176,7 +138,7 @@ export class SharedUpstream implements Audience {
       }
       case 'notifications/message': {
         // On the GET stream, a message may be about any session's call, so nobody receives it.
-        const call = on ?? (connection.hasStreams ? null : connection.callOfLogMessage())
+        const call = on ?? (connection.hasStreams ? null : this.#callOfLogMessage(connection))
         if (call === null) break
         if (this.#passesLevel(call.party, notification)) call.onEvent(text)
         return
@@ -186,26 +148,27 @@ export class SharedUpstream implements Audience {
         if (session !== null) return this.#options.notifySession(session, text)
       }
     }
-    if (on !== null) on.onEvent(text)
+    const call = on ?? (this.#likely && !connection.hasStreams ? connection.newestCall() : null)
+    if (call !== null) call.onEvent(text)
+    else if (this.#likely?.latest && method !== 'notifications/message') this.#options.notifySession(this.#likely.latest, text)
     else this.#options.log.debug('upstream-notification-dropped', { method: method.slice(0, 100) })
   }
 
   asked(connection: McpConnection, request: ServerRequest, on: InFlightCall | null): void {
     const { clients, serverRequests } = this.#options
-    const near = on?.party.origin?.session
+    const guess = this.#likely?.ask(connection, request.method, on)
+    const cause = on ?? guess?.call ?? null
+    const near = guess === undefined ? on?.party.origin?.session : guess.session
     const session = serverRequests.tasks.addressee(connection.requester, request, near)
     const client = session === undefined ? undefined : clients.find(session)
-    if (session === undefined || client === undefined || !clients.asks(client)) {
-      connection.refuse(request)
-      return
-    }
-    const call = session === near ? on : null
+    if (session === undefined || client === undefined || !clients.asks(client)) return connection.refuse(request)
+    const call = session === near ? cause : null
     this.#elicitations.asked(request, session)
     serverRequests.ask(request, {
       requester: connection.requester,
       on,
       session,
-      calls: call === null ? [] : [call],
+      calls: guess?.blocked ?? (call === null ? [] : [call]),
       deliver: (message) => {
         if (call === null || call.isOver) this.#options.notifySession(session, message)
         else call.onEvent(message)
@@ -218,11 +181,15 @@ export class SharedUpstream implements Audience {
   }
 
   missed(): void {
-    this.#supervised.markStale(['tools', 'resources', 'resourceTemplates', 'prompts'])
+    this.#options.listsChanged(allLists)
   }
 
   disconnected({ requester }: McpConnection): void {
     this.#options.serverRequests.lost(requester)
+  }
+
+  #callOfLogMessage(connection: McpConnection): InFlightCall | null {
+    return this.#likely === undefined ? connection.callOfLogMessage() : connection.newestCall()
   }
 
   #resourceUpdated(notification: ServerNotification): void {
@@ -252,7 +219,7 @@ export class SharedUpstream implements Audience {
     const record = this.#options.clients.find(session)
     if (record === undefined) return
     this.#levels.learn(session, record.level)
-    this.#syncLevel()
+    void this.#syncLevel()
   }
 
   #passesLevel({ origin }: Party, notification: ServerNotification): boolean {
@@ -261,32 +228,34 @@ export class SharedUpstream implements Audience {
     return !isLogLevel(level) || this.#levels.passes(origin.session, level, this.#level !== null)
   }
 
-  get #tasks(): TaskOwners | null {
-    return this.#supervised.connection?.tasks ?? null
+  async #work(call: Call, session: SessionId, sending: Sending): Promise<Outcome> {
+    const outcome = await this.#options.send(call, sending)
+    if (outcome.kind === 'error') this.#elicitations.refused(outcome.error, session)
+    return outcome
   }
 
   /**
    * Tasks die with a stdio process. If the session used the server before, an unknown task may have been lost that way.
    */
-  async #callOnTask(call: Call, session: SessionId, { listener, cancelled }: Caller): Promise<Outcome> {
+  async #callOnTask(call: Call, session: SessionId, sending: Sending): Promise<Outcome> {
     const { name, link } = this.#options.server
     const mayBeLost = call.origin?.isContinued === true && link.kind === 'stdio'
-    if (this.#tasks?.isForeign(jsonScalarAt(call.params, 'taskId'), session) === true)
+    if (this.#connection?.tasks.isForeign(jsonScalarAt(call.params, 'taskId'), session) === true)
       return mayBeLost ? lostTask(name) : noSuchTask
-    const outcome = await this.#supervised.call(call, listener, cancelled)
-    return mayBeLost && isUnknownTask(call, outcome, this.#tasks) ? lostTask(name) : outcome
+    const outcome = await this.#options.send(call, sending)
+    return mayBeLost && isUnknownTask(call, outcome, this.#connection?.tasks) ? lostTask(name) : outcome
   }
 
-  async #listTasks(call: Call, session: SessionId, { listener, cancelled }: Caller): Promise<Outcome> {
-    const outcome = await this.#supervised.call(call, listener, cancelled)
-    if (outcome.kind !== 'result' || this.#tasks === null) return outcome
-    return { kind: 'result', result: this.#tasks.withoutForeign(outcome.result, session) }
+  async #listTasks(call: Call, session: SessionId, sending: Sending): Promise<Outcome> {
+    const outcome = await this.#options.send(call, sending)
+    if (outcome.kind !== 'result' || this.#connection === null) return outcome
+    return { kind: 'result', result: this.#connection.tasks.withoutForeign(outcome.result, session) }
   }
 
-  async #setLevel(call: Call, session: SessionId, { listener, cancelled }: Caller): Promise<Outcome> {
+  async #setLevel(call: Call, session: SessionId, sending: Sending): Promise<Outcome> {
     const range = jsonMember(call.params, 'level')
     const level = jsonScalar(call.params, range)
-    if (range === undefined || !isLogLevel(level)) return this.#supervised.call(call, listener, cancelled)
+    if (range === undefined || !isLogLevel(level)) return this.#options.send(call, sending)
     const before = this.#levels.get(session)
     const recorded = this.#options.clients.find(session)?.level ?? null
     this.#levels.set(session, level, recorded)
@@ -295,7 +264,7 @@ export class SharedUpstream implements Audience {
     const said = this.#level
     this.#level = wanted
     const params = editJson(call.params, [{ ...range, text: JSON.stringify(wanted) }])
-    const outcome = await this.#supervised.call({ ...call, params }, listener, cancelled)
+    const outcome = await this.#options.send({ ...call, params }, sending)
     if (outcome.kind === 'result') return outcome
     if (this.#level === wanted) this.#level = outcome.kind === 'error' ? said : null
     // The session may have ended or set another level in the meantime.
@@ -304,19 +273,19 @@ export class SharedUpstream implements Audience {
       if (before !== null) this.#levels.set(session, before, recorded)
     }
     // Another session may already have received a result that assumed this level was set.
-    this.#syncLevel()
+    void this.#syncLevel()
     return outcome
   }
 
-  async #subscribe(call: Call, session: SessionId, { listener, cancelled }: Caller): Promise<Outcome> {
+  async #subscribe(call: Call, session: SessionId, sending: Sending): Promise<Outcome> {
     const uri = jsonScalarAt(call.params, 'uri')
-    if (typeof uri !== 'string') return this.#supervised.call(call, listener, cancelled)
+    if (typeof uri !== 'string') return this.#options.send(call, sending)
     this.#manageLocally(session)
     const isNew = !this.#subscriptions.has(session, uri)
     if (!this.#subscriptions.add(session, uri)) return { kind: 'rejected', error: this.#tooManySubscriptions() }
     const outcome = await this.#serialized(uri, async () => {
       if (this.#subscribed.has(uri)) return done
-      const said = await this.#supervised.call(call, listener, cancelled)
+      const said = await this.#options.send(call, sending)
       if (said.kind === 'result') this.#subscribed.add(uri)
       return said
     })
@@ -326,7 +295,7 @@ export class SharedUpstream implements Audience {
     return outcome
   }
 
-  async #unsubscribe(call: Call, session: SessionId, { listener, cancelled }: Caller): Promise<Outcome> {
+  async #unsubscribe(call: Call, session: SessionId, sending: Sending): Promise<Outcome> {
     const uri = jsonScalarAt(call.params, 'uri')
     if (typeof uri === 'string') {
       this.#manageLocally(session)
@@ -334,10 +303,10 @@ export class SharedUpstream implements Audience {
       return this.#serialized(uri, async () => {
         if (this.#subscriptions.isWanted(uri)) return done
         this.#subscribed.delete(uri)
-        return this.#supervised.call(call, listener, cancelled)
+        return this.#options.send(call, sending)
       })
     }
-    return this.#supervised.call(call, listener, cancelled)
+    return this.#options.send(call, sending)
   }
 
   /** Serializes requests per URI. HTTP requests can be reordered, so an unsubscribe could cancel a later subscribe. */
@@ -364,44 +333,27 @@ export class SharedUpstream implements Audience {
     return new OperatingError('overloaded', message, { retry: 'after', retryAfterMs: limits.isolatedRetryAfterMs })
   }
 
-  #lost(): void {
-    this.#subscribed.clear()
-    this.#level = null
-  }
-
-  /** Restores the log level and the subscriptions on a new connection. */
-  #restore(): void {
-    this.#syncLevel()
-    for (const uri of this.#subscriptions.uris()) this.#syncSubscribe(uri)
-  }
-
-  #syncLevel(): void {
+  #syncLevel(): Promise<void> | undefined {
     const { wanted } = this.#levels
-    if (wanted === null || wanted === this.#level || this.#supervised.connection === null) return
+    if (wanted === null || wanted === this.#level || this.#connection === null || !this.#canLog) return undefined
     this.#level = wanted
-    this.#sendDetached('logging/setLevel', toJsonText({ level: wanted }))
+    return this.#restore('logging/setLevel', { level: wanted })
   }
 
-  #syncSubscribe(uri: string): void {
-    if (this.#subscribed.has(uri) || this.#supervised.connection === null) return
+  #syncSubscribe(uri: string): Promise<void> | undefined {
+    if (this.#subscribed.has(uri) || this.#connection === null) return undefined
     this.#subscribed.add(uri)
-    this.#sendDetached('resources/subscribe', toJsonText({ uri }))
+    return this.#restore('resources/subscribe', { uri })
   }
 
   #syncUnsubscribe(uri: string): void {
-    if (this.#subscribed.delete(uri)) this.#sendDetached('resources/unsubscribe', toJsonText({ uri }))
+    if (this.#subscribed.delete(uri)) void this.#restore('resources/unsubscribe', { uri })
   }
 
-  /** Sends a request without waiting. A failure is only logged, since the original requester got its own response. */
-  #sendDetached(method: string, params: JsonText): void {
-    const { connection } = this.#supervised
-    connection?.ask(method, params).catch((error: unknown) => {
-      this.#options.log.warn('upstream-restore-failed', { method, error })
-    })
+  #restore(method: string, params: Record<string, string>): Promise<void> | undefined {
+    return this.#connection?.restore(method, toJsonText(params))
   }
 }
-
-type Caller = { readonly listener: CallListener; readonly cancelled: Signal }
 
 /** Matches a server's response to an unknown task id. */
 const noSuchTask: Outcome = { kind: 'error', error: rpcError(-32_602, 'Task not found') }

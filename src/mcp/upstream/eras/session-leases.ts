@@ -8,14 +8,15 @@ import type { CallListener } from '../../calls/call.ts'
  * The legacy sessions that stand in for one kind of stateless client. A server-initiated request often does not say which
  * call it belongs to, so a call that may receive one leases a session for itself.
  */
-export class SessionPool {
+export class SessionLeases {
   /** In order of creation. Sequential calls always get the first one. */
   readonly sessions: [PooledSession, ...PooledSession[]]
-  readonly #options: PoolOptions
+  readonly #options: LeaseOptions
   readonly #waiting = new Set<(session: PooledSession | null) => void>()
   #growth: Timer | null = null
+  #mayGrow = true
 
-  constructor(options: PoolOptions) {
+  constructor(options: LeaseOptions) {
     this.#options = options
     this.sessions = [this.#create()]
   }
@@ -50,6 +51,13 @@ export class SessionPool {
     next?.(session)
   }
 
+  /** The session's connection does not open. It is never leased again, and no further one is tried. */
+  retire(session: PooledSession): void {
+    session.holder = nobody
+    this.#mayGrow = false
+    this.#scheduleGrowth()
+  }
+
   close(): void {
     for (const grant of this.#waiting) grant(null)
   }
@@ -57,7 +65,7 @@ export class SessionPool {
   /** Grows one session at a time, so that a burst of short calls does not start a process for each. */
   #scheduleGrowth(): void {
     const { clock, growthMs, sizeMax } = this.#options
-    if (this.#waiting.size === 0 || this.sessions.length >= sizeMax) {
+    if (this.#waiting.size === 0 || !this.#mayGrow || this.sessions.length >= sizeMax) {
       this.#growth?.cancel()
       this.#growth = null
       return
@@ -79,9 +87,11 @@ export class SessionPool {
 
 export type PooledSession = { readonly id: SessionId; holder: CallListener | null }
 
-type PoolOptions = {
+type LeaseOptions = {
   readonly sizeMax: number
   readonly growthMs: number
   readonly clock: Clock
   readonly created: (session: PooledSession) => void
 }
+
+const nobody: CallListener = { onEvent: () => undefined, hasCaller: false }

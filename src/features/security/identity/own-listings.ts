@@ -1,0 +1,198 @@
+/**
+ * What a client's own connections list, where that differs from the catalog: a tool that was unlocked in its process, or all tools
+ * of a server that needs the client's headers.
+ *
+ * The node that receives a list request, or a name that it does not know, asks the nodes that hold the client's connections. It keeps
+ * the answers for that client alone, and only while the catalog stays the same. They are a cache: whatever is missing is asked again.
+ */
+import type { Pins } from '../../../mcp/calls/affinity.ts'
+import type { Call, Calls, Outcome, Upstreams } from '../../../mcp/calls/call.ts'
+import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
+import type { ListingClient, OwnListingsPort } from '../../../mcp/gateway/shared/gateway-options.ts'
+import { textAt } from '../../../mcp/protocol/modern.ts'
+import type { Catalog, ServerCatalog } from '../../../mcp/routing/catalog.ts'
+import { isPlaceholder, markedOffer } from '../../../mcp/routing/personal-servers.ts'
+import { ownListMethod, type ListKind } from '../../../mcp/upstream/listings/listings.ts'
+import { forwardedNames } from '../../../model/caller-headers.ts'
+import { callerKeys } from '../../../model/caller.ts'
+import { isPersonal } from '../../../model/credential-references.ts'
+import type { CallId, NodeId, ServerName, SessionId } from '../../../model/ids.ts'
+import { acceptsServerRequests, isIsolated } from '../../../model/isolation.ts'
+import type { Offer } from '../../../model/offer.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { RequestContext } from '../../../model/principal.ts'
+import type { PolicyLookup } from '../../../model/server-policy.ts'
+import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
+import type { Clock } from '../../../std/clock.ts'
+import { ExpiringMap } from '../../../std/expiring-map.ts'
+import { sha256Hex } from '../../../std/hash.ts'
+import { asJsonText, jsonMembers, toJsonText } from '../../../std/json-text.ts'
+import { LightSignal, type Signal } from '../../../std/signal.ts'
+import { forwardable, inboundOf } from './inbound.ts'
+
+export type OwnListingsOptions = {
+  readonly catalog: () => Catalog
+  /** The servers that the caller may use. */
+  readonly visible: (context: RequestContext) => Catalog
+  readonly policyOf: PolicyLookup
+  readonly sessions: Pick<Pins<SessionId>, 'pinOf'> & { asks(session: SessionId): boolean }
+  readonly principals: Pick<Pins<string>, 'pinOf'>
+  readonly featureLevel: () => number
+  readonly rpc: Rpc
+  readonly upstreams: Upstreams
+  readonly calls: Calls
+  readonly nextCallId: () => CallId
+  readonly clock: Clock
+}
+
+/** The parts of a server's listings that replace the catalog's. Equal digests mean equal parts. */
+export type OwnLists = { readonly digest: string; readonly parts: Partial<Offer> }
+
+export class OwnListings implements OwnListingsPort {
+  readonly #options: OwnListingsOptions
+  /** By client, and then by server. */
+  readonly #known = new WeakMap<Catalog, ExpiringMap<string, ReadonlyMap<ServerName, OwnLists>>>()
+  /** The client headers on which some server's listings depend. */
+  readonly #headers = new Set<string>()
+
+  constructor(options: OwnListingsOptions) {
+    this.#options = options
+    options.rpc.handle(ownList, (request) => this.#answer(request))
+  }
+
+  /** Costs nothing while no client has listings of its own. */
+  of(context: RequestContext | undefined): ReadonlyMap<ServerName, OwnLists> | undefined {
+    return context && this.#known.get(this.#options.catalog())?.get(this.#keyOf(context))
+  }
+
+  viewing(context: RequestContext, client: ListingClient): RequestContext {
+    return this.#known.has(this.#options.catalog()) ? withClient(context, client) : context
+  }
+
+  async load(given: RequestContext, { client, list, server }: Parameters<OwnListingsPort['load']>[1]): Promise<void> {
+    const context = client === undefined ? given : withClient(given, client)
+    const { servers } = this.#options.visible(context)
+    const asked = server ? [servers.get(server) ?? []].flat() : [...servers.values()]
+    const asks = client !== undefined && this.#asks(client)
+    await Promise.all(
+      asked.flatMap((each): Promise<unknown>[] => {
+        if (this.#needsHeaders(each.server)) return [this.#connect(each.server, context, new LightSignal())]
+        const node = this.#holderOf(each, context, asks)
+        // A connection that is too busy to answer keeps what it listed before.
+        return node === undefined ? [] : [ignoreRefusal(this.#ask(node, each.server, list, context))]
+      }),
+    )
+  }
+
+  /** Whether the server lists its tools only to a caller with headers, and this node has not seen the caller's. */
+  lacks({ server, context }: Pick<Call, 'server' | 'context'>): boolean {
+    return this.#needsHeaders(server) && this.of(context)?.has(server) !== true
+  }
+
+  /** Loads the listings for a call that must not run without them. Resolves to that call's refusal, or to null. */
+  async require(call: Pick<Call, 'server' | 'context'>, cancelled: Signal): Promise<Outcome | null> {
+    const outcome = await this.#connect(call.server, call.context ?? { principal: null }, cancelled)
+    if (!this.lacks(call)) return null
+    if (outcome.kind === 'rejected' || outcome.kind === 'not-sent' || outcome.kind === 'cancelled') return outcome
+    const message = `policies need your tool list of server ${call.server}; the call did not run, so try again`
+    return { kind: 'rejected', error: new OperatingError('server-unavailable', message, { retry: 'after' }) }
+  }
+
+  #needsHeaders(server: ServerName): boolean {
+    const policy = this.#options.policyOf(server)
+    if (!policy?.forwardHeaders || isPersonal(policy)) return false
+    return isPlaceholder(this.#options.catalog().servers.get(server))
+  }
+
+  #asks(client: ListingClient): boolean {
+    if (typeof client === 'string') return this.#options.sessions.asks(client)
+    return acceptsServerRequests(Object.fromEntries(jsonMembers(client.capabilities)))
+  }
+
+  /** The node that may have a connection of the client's own. */
+  #holderOf({ server, isolations }: ServerCatalog, context: Viewing, asks: boolean): NodeId | undefined {
+    const { sessions, principals, policyOf, featureLevel } = this.#options
+    if (featureLevel() < level || !isolations.some((each) => isIsolated(each, { asks }))) return undefined
+    const client = context[clientKey]
+    const isolation = policyOf(server)?.isolation
+    if (typeof client === 'string' && isolation !== 'principal') return sessions.pinOf(client, server)
+    if (client === undefined && isolation === 'auto') return undefined
+    return principals.pinOf(callerKeys.affinity(context) ?? '', server)
+  }
+
+  async #ask(node: NodeId, server: ServerName, list: ListKind, context: Viewing): Promise<void> {
+    const request = { server, list, client: context[clientKey] ?? null, context: { principal: context.principal } }
+    const own = await this.#options.rpc.request(node, ownList, request, { timeoutMs: listWaitMs })
+    const { [list]: _, ...others } = this.of(context)?.get(server)?.parts ?? {}
+    this.#store(context, server, own === null ? others : { ...others, [list]: asJsonText(own) })
+  }
+
+  /** The ping passes the pipeline, which adds the caller's headers. */
+  async #connect(server: ServerName, context: RequestContext, cancelled: Signal): Promise<Outcome> {
+    const { calls, nextCallId, policyOf } = this.#options
+    for (const name of forwardedNames(policyOf(server)?.forwardHeaders)) this.#headers.add(name)
+    const call = { id: nextCallId(), server, method: 'ping', params: toJsonText({}), timeoutMs: connectWaitMs, origin: null, context }
+    const outcome = await calls.call(call, { onEvent: () => undefined, cancelled, left: null })
+    const offer = outcome.kind === 'result' ? (JSON.parse(outcome.result) as Partial<Offer>) : {}
+    this.#store(context, server, offer.initialize === undefined ? {} : markedOffer(offer as Offer, ''))
+    return outcome
+  }
+
+  #store(context: RequestContext, server: ServerName, parts: Partial<Offer>): void {
+    const { catalog, clock } = this.#options
+    const servers = new Map(this.of(context))
+    if (Object.keys(parts).length > 0) servers.set(server, { digest: sha256Hex(JSON.stringify(parts)), parts })
+    else if (!servers.delete(server)) return
+    const known = this.#known.get(catalog()) ?? new ExpiringMap({ clock, max: clientsMax, keptMs })
+    known.set(this.#keyOf(context), servers)
+    this.#known.set(catalog(), known)
+  }
+
+  #keyOf(context: Viewing): string {
+    const client = context[clientKey] ?? ''
+    const inbound = this.#headers.size === 0 ? undefined : inboundOf(context)
+    const caller = callerKeys.connection({ ...context, forwardedHeaders: inbound && forwardable(inbound, this.#headers) })
+    return `${caller} ${typeof client === 'string' ? client : `${client.capabilities}${client.clientInfo}`}`
+  }
+
+  async #answer({ server, list, client, context }: OwnListRequest): Promise<string | null> {
+    const { upstreams, nextCallId } = this.#options
+    const isSession = typeof client === 'string'
+    const call: Call = {
+      id: nextCallId(),
+      server,
+      method: ownListMethod,
+      params: toJsonText({ list }),
+      timeoutMs: listWaitMs,
+      origin: isSession ? { session: client, requestId: asJsonText('0'), isKept: false, isContinued: true } : null,
+      context,
+      ...(!isSession && client !== null && { client }),
+    }
+    const outcome = await upstreams.call(call, { onEvent: () => undefined, hasCaller: true }, new LightSignal())
+    return (outcome.kind === 'result' ? textAt(outcome.result, list) : undefined) ?? null
+  }
+}
+
+/** A copy of the context keeps a symbol key, but JSON drops it. */
+const clientKey = Symbol('listing client')
+
+type Viewing = RequestContext & { readonly [clientKey]?: ListingClient }
+
+function withClient(context: RequestContext, client: ListingClient): Viewing {
+  return { ...context, [clientKey]: client }
+}
+
+type OwnListRequest = {
+  readonly server: ServerName
+  readonly list: ListKind
+  readonly client: ListingClient | null
+  readonly context: RequestContext
+}
+
+const ownList: RpcMethod<OwnListRequest, string | null> = { name: 'tools.own-list' }
+/** The feature level at which every node answers `ownList`. */
+const level = 4
+const listWaitMs = 1000
+const connectWaitMs = 10_000
+const clientsMax = 256
+const keptMs = 600_000

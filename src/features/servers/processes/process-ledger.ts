@@ -1,0 +1,173 @@
+/**
+ * Remembers which process each caller last used, so that its clients are told when that process is gone, even if its node is too.
+ *
+ * No call waits for the cluster. A change takes effect on this node at once and is replicated in the background, so it survives
+ * the node only if it was committed. Until then, and below feature level 4, the node's own copy stands in for the record.
+ */
+import type { ProcessRecords, ProcessUse } from '../../../mcp/upstream/connection/lost-state.ts'
+import type { RevocationListener, Revocations } from '../../../model/caller.ts'
+import type { NodeId } from '../../../model/ids.ts'
+import type { ModuleHandle } from '../../../state/module-handle.ts'
+import { ReconcileLoop } from '../../../state/reconcile-loop.ts'
+import type { Clock } from '../../../std/clock.ts'
+import type { Log } from '../../../std/log/log.ts'
+import type { Random } from '../../../std/random.ts'
+import { processRecordsMax, processRecordTtlMs, type processesState, type ProcessRecord } from './state.ts'
+
+export type LedgerOptions = {
+  readonly node: NodeId
+  readonly state: ModuleHandle<typeof processesState>
+  readonly revocations: Revocations
+  readonly registry: { readonly entries: ReadonlyMap<string, unknown>; onChange(listener: () => void): unknown }
+  readonly clock: Clock
+  readonly random: Random
+  readonly log: Log
+}
+
+type Local = { readonly server: string; readonly owner: string; readonly record: ProcessRecord; from: string | null }
+
+export class ProcessLedger implements ProcessRecords {
+  readonly #options: LedgerOptions
+  /** Records that the cluster lacks, oldest first. */
+  readonly #local = new Map<string, Local>()
+  readonly #unsent = new Set<string>()
+  readonly #shared = new Set<string>()
+  readonly #listeners = new Set<Parameters<ProcessRecords['onMoved']>[0]>()
+  readonly #replication: ReconcileLoop
+
+  constructor(options: LedgerOptions) {
+    const { state, registry } = options
+    this.#options = options
+    this.#replication = new ReconcileLoop(() => this.#replicate(), options)
+    registry.onChange(() => this.#forgetRemoved())
+    state.watch(({ keys }) => {
+      for (const key of keys.records) this.#announce(key)
+      if (this.#unsent.size + this.#shared.size > 0) this.#replication.trigger()
+    })
+  }
+
+  isBroken({ server, owner, client, process }: ProcessUse): boolean {
+    const record = this.#recordOf(`${server}/${owner}`)
+    return record !== undefined && (record.process !== process || record.behind.includes(client))
+  }
+
+  follow(use: ProcessUse): boolean {
+    const { state, clock, node } = this.#options
+    const { server, owner, client, process } = use
+    const key = `${server}/${owner}`
+    const [local, stored] = [this.#local.get(key), state.tables.records.get(key)]
+    const record = local?.record ?? stored
+    const isFresh = local !== undefined || (stored?.until ?? 0) - clock.now() > processRecordTtlMs - renewAfterMs
+    if (isFresh && record?.process === process && record.current.includes(client)) return false
+    const wasBroken = this.isBroken(use)
+    const [oldest] = this.#local.keys()
+    if (oldest !== undefined && this.#local.size >= processRecordsMax) this.#local.delete(oldest)
+    const from = local === undefined ? (stored?.process ?? null) : local.from
+    this.#local.set(key, { server, owner, record: withClient(record, { node, process, client }), from })
+    this.#unsent.add(key)
+    this.#replication.runNow()
+    return wasBroken
+  }
+
+  ownerOf(server: string, client: string): string | undefined {
+    const prefix = `${server}/`
+    const keys = [...this.#local.keys(), ...this.#options.state.tables.records.keys({ prefix })]
+    const hasClient = ({ current = [], behind = [] }: Partial<ProcessRecord> = {}): boolean =>
+      current.includes(client) || behind.includes(client)
+    return keys.find((key) => key.startsWith(prefix) && hasClient(this.#recordOf(key)))?.slice(prefix.length)
+  }
+
+  onMoved(listener: (server: string, owner: string) => void): () => void {
+    this.#listeners.add(listener)
+    return () => this.#listeners.delete(listener)
+  }
+
+  onRevoked(listener: RevocationListener): () => void {
+    return this.#options.revocations.onRevoked(listener)
+  }
+
+  shared(server: string): void {
+    if (this.isShared(server)) return
+    this.#options.log.warn('upstream-shared-by-principals', { server })
+    this.#shared.add(server)
+    this.#replication.trigger()
+  }
+
+  /** Whether a shared process of the server has served a second principal. */
+  isShared(server: string): boolean {
+    return this.#shared.has(server) || this.#options.state.tables.servers.get(server)?.isShared === true
+  }
+
+  stop(): void {
+    this.#replication.stop()
+  }
+
+  #recordOf(key: string): ProcessRecord | undefined {
+    return this.#local.get(key)?.record ?? this.#options.state.tables.records.get(key)
+  }
+
+  #announce(key: string): void {
+    const record = this.#recordOf(key)
+    if (record === undefined || record.node === this.#options.node) return
+    const at = key.indexOf('/')
+    for (const listener of this.#listeners) listener(key.slice(0, at), key.slice(at + 1))
+  }
+
+  /** A server that is added under an old name has no past. */
+  #forgetRemoved(): void {
+    const { registry } = this.#options
+    for (const [key, { server }] of this.#local) if (!registry.entries.has(server)) this.#local.delete(key)
+    for (const server of this.#shared) if (!registry.entries.has(server)) this.#shared.delete(server)
+    if (this.#removed().length > 0) this.#replication.trigger()
+  }
+
+  #removed(): string[] {
+    const { state, registry } = this.#options
+    return state.tables.servers.keys().filter((server) => !registry.entries.has(server))
+  }
+
+  async #replicate(): Promise<void> {
+    const { state } = this.#options
+    if (!state.isEnabled) return
+    await Promise.all([
+      ...this.#removed().map((server) => state.propose('forget', server)),
+      ...[...this.#shared].map((server) => state.propose('share', server).then(() => this.#shared.delete(server))),
+      ...[...this.#unsent].slice(0, batchMax).map((key) => this.#send(key)),
+    ])
+    if (this.#unsent.size > 0) this.#replication.trigger()
+  }
+
+  async #send(key: string): Promise<void> {
+    const sent = this.#local.get(key)
+    const result = sent && (await this.#options.state.propose('put', sent))
+    const latest = this.#local.get(key)
+    if (result === 'stored' && latest !== undefined && latest !== sent) {
+      latest.from = sent?.record.process ?? null
+      return
+    }
+    this.#unsent.delete(key)
+    if (result !== 'full') this.#local.delete(key)
+    this.#announce(key)
+  }
+}
+
+/** If the process is new, everybody else who used the previous one is behind. */
+function withClient(
+  before: ProcessRecord | undefined,
+  { node, process, client }: { readonly node: string; readonly process: string; readonly client: string },
+): ProcessRecord {
+  const { current = [], behind = [] } = before ?? {}
+  const isSame = before?.process === process
+  const others = (clients: readonly string[]): string[] => clients.filter((each) => each !== client).slice(1 - clientsMax)
+  return {
+    node,
+    process,
+    current: [...others(isSame ? current : []), client],
+    behind: others(isSame ? behind : [...behind, ...current]),
+  }
+}
+
+/** Beyond it, the oldest client of a caller is forgotten. It is then told only if it is the first to find the new process. */
+const clientsMax = 64
+const renewAfterMs = 86_400_000
+const batchMax = 64

@@ -1,0 +1,48 @@
+/** Which process holds each caller's state at a server, and which servers several principals share by default. */
+import { defineModule, table } from '../../../state/machine/module.ts'
+
+export type ProcessRecord = {
+  readonly node: string
+  readonly process: string
+  /** The caller's clients that have used this process, oldest first. */
+  readonly current: readonly string[]
+  /** Those that last used an earlier one, and have not been told. */
+  readonly behind: readonly string[]
+}
+
+export const processRecordsMax = 100_000
+export const processRecordTtlMs = 30 * 86_400_000
+
+/** `from` is the process that the proposer knew. If another node has replaced it meanwhile, that record stands. */
+type Put = { readonly server: string; readonly owner: string; readonly record: ProcessRecord; readonly from: string | null }
+
+export const processesState = defineModule({
+  name: 'processes',
+  level: 4,
+  tables: {
+    /** By `server/owner`. */
+    records: table<ProcessRecord & { readonly until: number }>({ expiresAt: ({ until }) => until }),
+    /** The servers that have records, or whose shared process has served a second principal. */
+    servers: table<{ readonly isShared: boolean }>(),
+  },
+  commands: {
+    put({ tables: { records, servers }, time }, { server, owner, record, from }: Put): 'stored' | 'replaced' | 'full' {
+      const key = `${server}/${owner}`
+      const known = records.get(key)?.process
+      if (known === undefined && records.size >= processRecordsMax) return 'full'
+      if (known !== undefined && known !== from && known !== record.process) return 'replaced'
+      records.set(key, { ...record, until: time + processRecordTtlMs })
+      if (!servers.has(server)) servers.set(server, { isShared: false })
+      return 'stored'
+    },
+    share({ tables }, server: string) {
+      tables.servers.set(server, { isShared: true })
+      return null
+    },
+    forget({ tables }, server: string) {
+      tables.records.clear({ prefix: `${server}/` })
+      tables.servers.delete(server)
+      return null
+    },
+  },
+})

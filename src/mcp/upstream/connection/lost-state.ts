@@ -1,0 +1,118 @@
+/**
+ * Tells a client that its own process was replaced, whatever replaced it.
+ *
+ * Every connection that a loop opens has a process id. A client's continuity remembers the id that the client last used. A call that
+ * may depend on state, and finds another id, is not sent; it fails with the notice, and the next call runs. A session's continuity
+ * is kept beside its connection, and starts as broken if the session has been on another. A caller has no record of its own, so
+ * `ProcessRecords` keeps its continuity in the cluster.
+ */
+import type { Revocations } from '../../../model/caller.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { jsonScalarAt } from '../../../std/json-text.ts'
+import { isOfTask } from '../../calls/affinity.ts'
+import type { Call, Outcome } from '../../calls/call.ts'
+import { errorCodeOf } from '../../protocol/server-messages.ts'
+import type { McpConnection } from './mcp-connection.ts'
+import type { TaskOwners } from './task-owners.ts'
+import { unknownOutcome } from './unanswered.ts'
+
+export type Continuity = {
+  /** Whether the connection may hold state that a new one lacks. */
+  appliesTo(connection: McpConnection): boolean
+  /** Whether the client used another process last. */
+  isBroken(process: string): boolean
+  /** Records that the client now uses this process. Returns what `isBroken` did before. */
+  follow(process: string): boolean
+}
+
+/** One client's use of the process that belongs to `owner`. */
+export type ProcessUse = {
+  readonly server: string
+  /** Begins with the caller's credential key, if it has one. */
+  readonly owner: string
+  readonly client: string
+  readonly process: string
+}
+
+/** What the cluster knows about the processes of callers. No method waits. */
+export type ProcessRecords = Revocations & {
+  isBroken(use: ProcessUse): boolean
+  follow(use: ProcessUse): boolean
+  /** The owner whose process the client has used, if any. */
+  ownerOf(server: string, client: string): string | undefined
+  /** Calls the listener when an owner's process is replaced by one on another node. Returns a function that unsubscribes. */
+  onMoved(listener: (server: string, owner: string) => void): () => void
+  /** A second principal has used the server's shared process. */
+  shared(server: string): void
+}
+
+export function sessionContinuity(isContinued: boolean, appliesTo: Continuity['appliesTo']): Continuity {
+  let last = isContinued ? 'earlier' : null
+  const isBroken = (process: string): boolean => last !== null && last !== process
+  const follow = (process: string): boolean => {
+    const wasBroken = isBroken(process)
+    last = process
+    return wasBroken
+  }
+  return { appliesTo, isBroken, follow }
+}
+
+export function callerContinuity(
+  records: ProcessRecords,
+  use: Omit<ProcessUse, 'process'>,
+  appliesTo: Continuity['appliesTo'],
+): Continuity {
+  return {
+    appliesTo,
+    isBroken: (process) => records.isBroken({ ...use, process }),
+    follow: (process) => records.follow({ ...use, process }),
+  }
+}
+
+/** Tells the clients of one caller apart, so that each is told. */
+export function clientKeyOf({ client, context, origin }: Pick<Call, 'client' | 'context' | 'origin'>): string {
+  if (client !== undefined) return `mcp ${String(jsonScalarAt(client.clientInfo ?? '{}', 'name')).slice(0, 24)}`
+  if (origin !== null) return sessionKeyOf(origin.session)
+  return context?.workflow ? 'workflow' : 'api'
+}
+
+export function sessionKeyOf(session: string): string {
+  return session.slice(0, 13)
+}
+
+/** The notice. It is `unknown` because no client or node retries that kind by itself. */
+export function lostState(server: string): Outcome {
+  const what = "lost this session's state when its process or node stopped"
+  return withLoss(`server ${server} ${what}; this call was not sent, and the next call starts with fresh state`, false)
+}
+
+/** The notice for a call that was in flight when the process ended. */
+export function lostDuring({ message }: OperatingError): Outcome {
+  return withLoss(`${message}; the server lost this session's state, and the next call starts with fresh state`, true)
+}
+
+function withLoss(message: string, wasSent: boolean): Outcome {
+  const error = new OperatingError('outcome-unknown', message, { details: { stateLost: true, wasSent } })
+  return { kind: 'unknown', error }
+}
+
+export function lostTask(server: string): Outcome {
+  return unknownOutcome(server, 'lost the task when its process stopped; the task may have completed')
+}
+
+/**
+ * Whether the result may depend on session state in the server. Listings and completions do not. Log levels and
+ * subscriptions are restored. Task requests are forwarded, because the server may store its tasks elsewhere.
+ */
+export function dependsOnState({ method }: Call): boolean {
+  return method === 'tools/call' || method === 'resources/read' || method === 'prompts/get'
+}
+
+/** Whether the server rejected the task id as unknown and the task was not created on this connection. */
+export function isUnknownTask(call: Call, outcome: Outcome, tasks: TaskOwners | undefined): boolean {
+  if (outcome.kind !== 'error' || !isOfTask(call)) return false
+  return errorCodeOf(outcome.error) === noSuchTask && tasks?.isKnown(jsonScalarAt(call.params, 'taskId')) !== true
+}
+
+/** JSON-RPC "invalid params", which MCP also uses for an unknown task id. */
+const noSuchTask = -32_602

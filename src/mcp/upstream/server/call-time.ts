@@ -1,0 +1,29 @@
+import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { Call } from '../../calls/call.ts'
+import { toolNameOf } from '../../routing/demand.ts'
+import type { CallTime } from '../connection/requests.ts'
+
+/** The timeout of a call in ms. `tasks/result` gets the maximum, because it blocks until the task ends. */
+export function timeOf(call: TimedCall, server: ServerTimes): number {
+  return (
+    call.timeoutMs ??
+    (call.method === 'tasks/result' ? server.timeoutMaxMs : (toolTimeoutOf(call, server) ?? server.timeoutMs))
+  )
+}
+
+function toolTimeoutOf(call: TimedCall, { tools }: ServerTimes): number | null {
+  // The loop body runs at most once. It spares servers without tool settings a scan of the params.
+  for (const _ in tools) return tools[toolNameOf(call) ?? '']?.timeoutMs ?? null
+  return null
+}
+
+type TimedCall = Pick<Call, 'method' | 'params' | 'timeoutMs'>
+
+type ServerTimes = Pick<ConfiguredServer, 'timeoutMs' | 'timeoutMaxMs' | 'tools'>
+
+/** The remaining time of a call. Progress cannot extend a call that has an explicit timeout. */
+export function callTime(call: TimedCall, server: ServerTimes, leftMs: number): CallTime {
+  const timeoutMs = timeOf(call, server)
+  const extensionMs = call.timeoutMs === null ? Math.max(0, server.timeoutMaxMs - timeoutMs) : 0
+  return { leftMs: Math.max(0, leftMs), timeoutMs, leftMaxMs: Math.max(0, leftMs) + extensionMs }
+}

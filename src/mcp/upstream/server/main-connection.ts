@@ -1,0 +1,233 @@
+/**
+ * The connection that the node opens in its own name. It supplies the server's listings and its health, and carries the calls of
+ * clients that have no connection of their own.
+ *
+ * A process that has served no such call steps aside when a client's own process starts, so that one client needs one process. The
+ * server stays ready with its last listings. The process returns with the next call that needs it, or soon after the last other one
+ * has ended, and only then can its failure speak for the server.
+ */
+import type { Offer } from '../../../model/offer.ts'
+import type { Isolation } from '../../../model/isolation.ts'
+import { reasonForCallers } from '../../../model/replica.ts'
+import type { Timer } from '../../../std/clock.ts'
+import { jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
+import { LightSignal } from '../../../std/signal.ts'
+import type { Call, Outcome } from '../../calls/call.ts'
+import { emptyObject } from '../../protocol/modern.ts'
+import { dependsOnState } from '../connection/lost-state.ts'
+import { nodeIdentity, type McpConnection } from '../connection/mcp-connection.ts'
+import { notSent } from '../connection/unanswered.ts'
+import { ListingFilter } from '../listings/listing-filter.ts'
+import { ListingTracker } from '../listings/listing-tracker.ts'
+import type { ListKind } from '../listings/listings.ts'
+import { ConnectionLoop, type LoopSettings, type Loss, type Sending } from './connection-loop.ts'
+import type { ConnectionStatus } from './connections.ts'
+import type { PendingCall } from './health-monitor.ts'
+import { HealthProbe } from './health-probe.ts'
+import { isolationOf } from './isolation-of.ts'
+import { isPassive, passiveAnswer } from './passive-calls.ts'
+import type { ServerOptions } from './server-upstreams.ts'
+import { SharedSessions } from './shared-sessions.ts'
+
+export type MainOptions = LoopSettings &
+  Pick<ServerOptions, 'node' | 'version' | 'clients' | 'serverRequests' | 'notifySession' | 'reconnects'> & {
+    /** Calls that reach the same server over other connections. */
+    readonly otherCalls: ReadonlySet<PendingCall>
+    /** Whether a client's own connection has a process or a socket. */
+    hasSiblings(): boolean
+    /** `offer` is not filtered yet. */
+    onStatus(status: ConnectionStatus): void
+  }
+
+export class MainConnection {
+  readonly sessions: SharedSessions
+  readonly #options: MainOptions
+  readonly #loop: ConnectionLoop
+  readonly #stopped = new LightSignal()
+  #tracker: ListingTracker | null = null
+  #status: ConnectionStatus
+  #isAside = false
+  /** Whether the process has had a call that may have left state. */
+  #isUsed = false
+  #returning: Timer | null = null
+
+  constructor(options: MainOptions) {
+    this.#options = options
+    this.#status = this.#closedStatus(isolationOf(options.server, null), null)
+    this.sessions = new SharedSessions({
+      ...options,
+      send: (call, sending) => this.#send(call, sending),
+      listsChanged: (kinds) => this.markStale(kinds),
+    })
+    this.#loop = new ConnectionLoop({
+      ...options,
+      title: 'shared connection',
+      identity: nodeIdentity(options.version),
+      audience: this.sessions,
+      health: { otherCalls: options.otherCalls, changed: (reason) => this.#report({ reason }) },
+      clearance: () => [],
+      prepare: (connection, initialize) => this.#prepare(connection, initialize),
+      lost: (loss) => this.#lost(loss),
+    })
+  }
+
+  get status(): ConnectionStatus {
+    return this.#status
+  }
+
+  get isActive(): boolean {
+    return this.#loop.isActive
+  }
+
+  get listProblems(): readonly string[] {
+    return this.#tracker?.listProblems.map(this.#options.mask) ?? []
+  }
+
+  open(): void {
+    if (this.#status.status !== 'ready') void this.#loop.open()
+  }
+
+  /** Closes until the next `open`, and reports nothing. */
+  close(): void {
+    this.#disconnect()
+    this.#isAside = false
+    this.#status = this.#closedStatus(this.#status.isolation, this.#status.offer)
+  }
+
+  async stop(): Promise<void> {
+    this.#stopped.abort()
+    this.#disconnect()
+    await this.#loop.stop()
+  }
+
+  /** Ends the process if nobody relies on it. Returns the exits that another process should wait for. */
+  stepAside(): readonly Promise<void>[] {
+    const { status, reason } = this.#status
+    const isNeeded = this.#isUsed || this.#loop.callers > 0 || this.sessions.hasSubscribers
+    if (status === 'ready' && reason === '' && !isNeeded) {
+      this.#disconnect()
+      this.#isAside = true
+    }
+    return this.#loop.exits
+  }
+
+  /** Another connection has ended. The delay spares a start when one client follows another. */
+  returnLater(): void {
+    if (!this.#isAside || this.#stopped.aborted) return
+    const { clock, limits } = this.#options
+    this.#returning?.cancel()
+    this.#returning = clock.after(limits.mainReturnMs, () => {
+      if (!this.#options.hasSiblings()) void this.#loop.open()
+    })
+  }
+
+  /** The session has subscriptions that this connection must hold. */
+  adopt(...session: Parameters<SharedSessions['adopt']>): void {
+    this.sessions.adopt(...session)
+    if (this.#isAside && this.sessions.hasSubscribers) void this.#loop.open()
+  }
+
+  /** Checks the server now. Resolves with null if it passed. It avoids `ping`, on which some servers exit. */
+  async checkHealth(): Promise<string | null> {
+    const { connection } = this.#loop
+    const { healthCheck } = this.#options.server
+    if (connection === null || !healthCheck.enabled) return null
+    const policy = { ...healthCheck, method: healthCheck.method === 'http' ? 'http' : 'list' } as const
+    const failure = await new HealthProbe({ ...this.#options, connection, policy, stopped: this.#stopped }).check()
+    return failure && !this.#isAside ? `health check failed: ${failure.reason}` : null
+  }
+
+  markStale(kinds: readonly ListKind[]): void {
+    this.#tracker?.markStale(kinds)
+  }
+
+  /** Resolves once the listings reflect every change announced so far. */
+  settled(): Promise<void> {
+    return this.#tracker?.settled() ?? Promise.resolve()
+  }
+
+  async refreshList({ params }: Call): Promise<Outcome> {
+    await this.#tracker?.refresh(jsonScalarAt(params, 'list') === 'prompts' ? 'prompts' : 'tools')
+    // A redeployed server has forgotten the session, and its lists arrive with the new one.
+    if (this.#loop.isActive) await this.#loop.open()
+    return { kind: 'result', result: emptyObject }
+  }
+
+  #send(call: Call, sending: Sending): Promise<Outcome> {
+    const { status, reason, offer } = this.#status
+    if (status !== 'ready') {
+      const { name } = this.#options.server
+      return Promise.resolve(notSent(name, reasonForCallers(reason).replace(`server ${name} `, '')))
+    }
+    if (this.#isAside && isPassive(call)) return Promise.resolve(passiveAnswer(call, offer))
+    this.#isUsed ||= dependsOnState(call)
+    return this.#loop.call(call, sending)
+  }
+
+  async #prepare(connection: McpConnection, initialize: JsonText): Promise<() => void> {
+    const { server, log, clock, limits } = this.#options
+    const filter = new ListingFilter(server)
+    this.#tracker = new ListingTracker({
+      server: server.name,
+      log,
+      clock,
+      limits,
+      isRemote: server.link.kind === 'http',
+      isListed: (kind, name) => filter.isListed(kind, name),
+      ask: (method, params) => connection.ask(method, params),
+      changed: (offer) => this.#report({ offer }),
+    })
+    void connection.listen()
+    const offer = await this.#tracker.start(initialize)
+    return () => {
+      this.#isAside = false
+      void this.sessions.attach(connection, initialize)
+      const isolation = isolationOf(server, { initialize, hasSession: connection.hasSession })
+      this.#report({ status: 'ready', reason: '', offer, isolation })
+    }
+  }
+
+  #lost(loss: Loss): void {
+    const { log, reconnects, hasSiblings } = this.#options
+    const { reason, isRenewable, repeats } = loss
+    this.#detach()
+    log.warn('upstream-ended', { reason })
+    if (this.#isAside && hasSiblings()) return
+    this.#isAside = false
+    // The first renewal of a lost session is immediate. Repeated ones back off, unless a call needs one.
+    if (isRenewable && repeats === 0) return void this.#loop.open()
+    if (isRenewable || reconnects === true) this.#loop.reopenLater()
+    if (!isRenewable) this.#report({ status: 'failed', reason })
+  }
+
+  #disconnect(): void {
+    this.#returning?.cancel()
+    this.#detach()
+    this.#loop.close()
+  }
+
+  #detach(): void {
+    this.#tracker?.end()
+    this.#tracker = null
+    this.#isUsed = false
+    this.sessions.detach()
+  }
+
+  #closedStatus(isolation: Isolation, offer: Offer | null): ConnectionStatus {
+    return { status: 'starting', reason: `server ${this.#options.server.name} is starting`, offer, isolation }
+  }
+
+  #report(change: Partial<ConnectionStatus>): void {
+    if (this.#stopped.aborted) return
+    const before = this.#status
+    this.#status = { ...before, ...change }
+    if (change.status === 'failed' || !isSameStatus(before, this.#status)) this.#options.onStatus(this.#status)
+  }
+}
+
+function isSameStatus(a: ConnectionStatus, b: ConnectionStatus): boolean {
+  if (a.status !== b.status || a.reason !== b.reason || a.isolation !== b.isolation) return false
+  const [one, other] = [a.offer, b.offer]
+  if (one === null || other === null) return one === other
+  return (Object.keys(one) as (keyof Offer)[]).every((part) => one[part] === other[part])
+}

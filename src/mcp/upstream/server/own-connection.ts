@@ -1,0 +1,170 @@
+/** One member of a server's pool: a connection loop, the sessions on it, and what they must be told when it is replaced. */
+import type { SessionId } from '../../../model/ids.ts'
+import type { Principal } from '../../../model/principal.ts'
+import type { JsonText } from '../../../std/json-text.ts'
+import type { Call, Outcome } from '../../calls/call.ts'
+import { notificationText } from '../../protocol/json-rpc.ts'
+import { isSubscribed } from '../connection/clients.ts'
+import type { LinkSource } from '../connection/link.ts'
+import {
+  callerContinuity,
+  clientKeyOf,
+  dependsOnState,
+  sessionContinuity,
+  type Continuity,
+} from '../connection/lost-state.ts'
+import type { ListKind } from '../listings/listings.ts'
+import type { Listed } from '../listings/session-listings.ts'
+import { ConnectionLoop, type LoopOptions, type LoopSettings, type Sending } from './connection-loop.ts'
+import type { Member } from './connection-pool.ts'
+import { LikelyClient } from './likely-client.ts'
+import { callerKeyOf, type Owner } from './owners.ts'
+import type { ServerOptions } from './server-upstreams.ts'
+import { SharedSessions } from './shared-sessions.ts'
+import { SingleSession } from './single-session.ts'
+
+export type OwnOptions = LoopSettings &
+  Pick<ServerOptions, 'node' | 'clients' | 'serverRequests' | 'notifySession' | 'processes'> & {
+    /** The links of processes that have this sandbox home. */
+    linksWith(home: string): LinkSource
+    /** Whether the connections of sessions, and those of callers, may hold state that their clients rely on. */
+    readonly keepsState: Readonly<Record<'session' | 'caller', Continuity['appliesTo']>>
+  }
+
+export type OwnEvents = Pick<LoopOptions, 'clearance' | 'hasSiblings'> & {
+  opened(): void
+  closed(): void
+  listsChanged(kinds: readonly ListKind[]): void
+}
+
+/** The connection of one session or one caller. It opens with a call, and after a loss also for a subscription. */
+export class OwnConnection implements Member {
+  readonly key: string
+  readonly weight = 1
+  readonly owner: Owner
+  readonly loop: ConnectionLoop
+  /** Null if the connection belongs to one session. */
+  readonly shared: SharedSessions | null
+  /** The sessions that use it. */
+  readonly sessions = new Set<SessionId>()
+  readonly #options: OwnOptions
+  readonly #audience: SharedSessions | SingleSession
+  readonly #continuity: Continuity | undefined
+  #initialize: JsonText | null = null
+  #principal: Principal | null | undefined
+
+  /** `isContinued`: the session has used the server on an earlier connection. */
+  constructor(owner: Owner, isContinued: boolean, options: OwnOptions, events: OwnEvents) {
+    const { server, roots, log } = options
+    const session = owner.kind === 'session' ? (owner.key as SessionId) : null
+    this.key = owner.key
+    this.owner = owner
+    this.#options = options
+    const send = (call: Call, sending: Sending): Promise<Outcome> => this.loop.call(call, sending)
+    const ports = { ...options, listsChanged: events.listsChanged, send }
+    this.#audience =
+      session === null
+        ? new SharedSessions(ports, new LikelyClient(options.clients))
+        : new SingleSession(ports, session, isContinued)
+    this.shared = this.#audience instanceof SharedSessions ? this.#audience : null
+    if (session !== null) this.#continuity = sessionContinuity(isContinued, options.keepsState.session)
+    this.loop = new ConnectionLoop({
+      ...options,
+      ...events,
+      title: server.isolation === 'principal' ? 'per-principal connection' : 'per-session connection',
+      identity: owner.identity,
+      audience: this.#audience,
+      links: owner.home === undefined || server.link.kind !== 'stdio' ? options.links : options.linksWith(owner.home),
+      roots: roots && { ...roots, list: () => roots.list(this.#principal) },
+      log: log.child({ [session === null ? 'caller' : 'session']: owner.key.slice(0, keyShown) }),
+      // A process can freeze by itself. An HTTP server is checked once, on its main connection.
+      health: server.link.kind === 'stdio' ? {} : null,
+      prepare: async (connection, initialize) => {
+        // Open the GET stream before the first call, or a server-initiated request sent on it would be lost.
+        await Promise.all([connection.listen(), this.#audience.attach(connection, initialize)])
+        this.#initialize = initialize
+        return events.opened
+      },
+      lost: () => {
+        this.#audience.detach()
+        if (this.hasSubscribers) this.loop.reopenLater(() => this.hasSubscribers)
+        events.closed()
+      },
+    })
+  }
+
+  get hasSubscribers(): boolean {
+    return this.#audience.hasSubscribers
+  }
+
+  /** The key of the credential that it serves. A session's has none before its first call. */
+  get credential(): string {
+    return this.owner.kind === 'session' ? callerKeyOf({ principal: this.#principal ?? null }) : this.key
+  }
+
+  get evictionCost(): number {
+    if (this.hasSubscribers) return 2
+    return this.loop.isActive && this.owner.kind !== 'spare' ? 1 : 0
+  }
+
+  /** Undefined unless the connection accepts calls. */
+  get listed(): Listed | undefined {
+    const { connection } = this.loop
+    return connection === null || this.#initialize === null ? undefined : { connection, initialize: this.#initialize }
+  }
+
+  keptMs(unusedMs: number): number {
+    const { clients, server } = this.#options
+    const { idleMs, kind, key } = this.owner
+    const client = kind === 'session' ? clients.find(key as SessionId) : undefined
+    if (this.hasSubscribers || (client !== undefined && isSubscribed(client, server.name))) return idleMs
+    // An open client stream also counts as use, even without calls on this node. The session record reflects it.
+    return Math.min(idleMs, Math.max(idleMs - unusedMs, client === undefined ? 0 : clients.leftMs(key as SessionId)))
+  }
+
+  /** Takes over the session's recorded subscriptions. */
+  join(session: SessionId): void {
+    if (this.sessions.has(session)) return
+    this.sessions.add(session)
+    this.shared?.adopt(session)
+  }
+
+  call(call: Call, { listener, cancelled }: Sending): Promise<Outcome> {
+    this.#actFor(call.context?.principal)
+    if (call.origin !== null) this.join(call.origin.session)
+    // The record also says which process a subscriber needs after a restart. Subscribing must not use up its notice.
+    const ofSubscriber = call.method === 'resources/subscribe' ? this.#continuityOf(call) : undefined
+    if (ofSubscriber?.isBroken(this.loop.process) === false && this.shared) ofSubscriber.follow(this.loop.process)
+    const continuity = dependsOnState(call) ? this.#continuityOf(call) : undefined
+    return this.#audience.call(call, { listener, cancelled, continuity })
+  }
+
+  /** Forwards a client notification if the connection is open or opening. */
+  notify(text: string): void {
+    const { connection, isActive } = this.loop
+    // Send synchronously if possible, so that the next call cannot overtake the notification.
+    if (connection !== null) connection.notify(text)
+    else if (isActive) void this.loop.open().then(() => this.loop.connection?.notify(text))
+  }
+
+  stop(): Promise<void> {
+    return this.loop.stop()
+  }
+
+  #continuityOf(call: Call): Continuity | undefined {
+    const { processes, server, keepsState } = this.#options
+    if (this.owner.kind !== 'caller' || processes === undefined) return this.#continuity
+    const use = { server: server.name, owner: this.key, client: clientKeyOf(call) }
+    return callerContinuity(processes, use, keepsState.caller)
+  }
+
+  /** Names the principal whose roots the server gets. A connection that a subscription opened has none yet. */
+  #actFor(principal: Principal | null | undefined): void {
+    const mustAskAgain = !this.#principal && principal && this.#options.roots !== undefined
+    this.#principal ??= principal
+    if (mustAskAgain) this.loop.connection?.notify(notificationText('notifications/roots/list_changed'))
+  }
+}
+
+/** How many characters of an owner's key are logged. */
+const keyShown = 8

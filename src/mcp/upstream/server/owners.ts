@@ -1,0 +1,76 @@
+/**
+ * Whose connection a call uses. The choice depends only on the server and the client, so all calls of a client reach the same one.
+ *
+ * | Client            | `principal`  | `session`    | `auto`                                          | `shared` |
+ * | ----------------- | ------------ | ------------ | ----------------------------------------------- | -------- |
+ * | A session         | its caller's | its own      | its own if `isIsolated`, or else the main one   | main     |
+ * | A stateless one   | its caller's | its own      | the same                                        | main     |
+ * | API and workflows | its caller's | its caller's | main                                            | main     |
+ *
+ * Without authentication, `session` leaves the API and workflows on the main connection, since they are all one caller.
+ */
+import { callerKeys } from '../../../model/caller.ts'
+import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { SessionId } from '../../../model/ids.ts'
+import type { RequestContext } from '../../../model/principal.ts'
+import { sha256Hex } from '../../../std/hash.ts'
+import { toJsonText } from '../../../std/json-text.ts'
+import { appsClientCapabilities } from '../../protocol/apps.ts'
+import { emptyObject, patched, type ClientEnvelope } from '../../protocol/modern.ts'
+import type { PooledClient } from '../connection/clients.ts'
+import { nodeIdentity, type Identity } from '../connection/mcp-connection.ts'
+import type { ClientSession } from './upstream.ts'
+
+export type Owner = {
+  /** That of a caller or a stateless client begins with the caller's credential key. */
+  readonly key: string
+  readonly kind: 'session' | 'caller' | 'spare'
+  /** Sent in `initialize`. */
+  readonly identity: Identity
+  /** How long the connection stays without a call. */
+  readonly idleMs: number
+  /** Set if the process gets a sandbox home of its own. */
+  readonly home?: string | undefined
+}
+
+export function sessionOwner(session: SessionId, client: ClientSession): Owner {
+  return { key: session, kind: 'session', identity: client, idleMs: client.idleMs }
+}
+
+export function statelessOwner(server: ConfiguredServer, client: PooledClient): Owner {
+  const idleMs = client.isSpare || (server.link.kind !== 'stdio' && server.isolation === 'auto') ? briefMs : dayMs
+  return { key: client.owner, kind: client.isSpare ? 'spare' : 'caller', identity: client, idleMs }
+}
+
+/** A principal's connection stands in for the server itself, so it does not idle out. */
+export function callerOwner({ isolation }: ConfiguredServer, key: string, version: string): Owner {
+  const node = nodeIdentity(version)
+  if (isolation !== 'principal') return { key, kind: 'caller', identity: node, idleMs: dayMs }
+  const home = key === anonymous ? undefined : key
+  return { key, kind: 'caller', identity: { ...node, capabilities: everyCapability }, idleMs: Infinity, home }
+}
+
+export function callerKeyOf(context: RequestContext | undefined): string {
+  return callerKeys.process(context) ?? anonymous
+}
+
+/** Under `auto`, calls lease their connection within one log level, so that level is part of the key. */
+export function statelessKeyOf(
+  { isolation }: ConfiguredServer,
+  context: RequestContext | undefined,
+  { capabilities, clientInfo, logLevel }: ClientEnvelope,
+): string {
+  const client = `${capabilities}${clientInfo}${isolation === 'auto' ? logLevel : ''}`
+  return `${callerKeyOf(context)}+${sha256Hex(client).slice(0, 16)}`
+}
+
+/** A principal's later clients are not known when its process starts. A request that none of them accepts is refused. */
+const everyCapability = patched(appsClientCapabilities, {
+  sampling: emptyObject,
+  elicitation: toJsonText({ form: {}, url: {} }),
+  roots: toJsonText({ listChanged: true }),
+})
+
+const anonymous = 'anonymous'
+const briefMs = 600_000
+const dayMs = 86_400_000

@@ -1,0 +1,279 @@
+/**
+ * A server that every caller reaches with credentials of its own. The node has no connection in its own name, so the server is ready
+ * at once, with a placeholder for its listings. Each account gets a complete `ServerUpstreams` from the pool. It opens with the
+ * account's first call, and closes when it is idle, when its credentials change, or when `isolatedMax` needs the room. No call ever
+ * uses another account's.
+ */
+import { randomUUID } from 'node:crypto'
+import { callerKeys } from '../../../model/caller.ts'
+import type { SessionId } from '../../../model/ids.ts'
+import type { Offer } from '../../../model/offer.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { isSessionOf } from '../../../model/session-owner.ts'
+import { deferred } from '../../../std/deferred.ts'
+import { toJsonText } from '../../../std/json-text.ts'
+import type { Signal } from '../../../std/signal.ts'
+import { within } from '../../../std/within.ts'
+import type { Call, CallListener, Outcome } from '../../calls/call.ts'
+import { toolNameOf } from '../../routing/demand.ts'
+import { connectTool, placeholderOffer } from '../../routing/personal-servers.ts'
+import { ownListMethod, refreshListMethod } from '../listings/listings.ts'
+import type { Mask } from '../mask.ts'
+import { findOnPath } from '../sandbox/support.ts'
+import type { Account, Accounts, AccountUser, ConnectionCredentials } from './accounts.ts'
+import { timeOf } from './call-time.ts'
+import type { ConnectionOptions } from './connection-options.ts'
+import { ConnectionPool, type Member } from './connection-pool.ts'
+import type { Connections, ConnectionStatus } from './connections.ts'
+import { connectEndpoints, type EndpointSet } from './endpoint-set.ts'
+import type { ServerOptions, ServerUpstreams } from './server-upstreams.ts'
+
+export type PersonalOptions = Omit<ServerOptions, keyof ConnectionOptions> &
+  Pick<ServerOptions, 'server'> & {
+    readonly accounts: Accounts
+    readonly connect: (credentials: ConnectionCredentials) => ConnectionOptions
+  }
+
+export class PersonalConnections implements Connections {
+  readonly listProblems: readonly string[] = []
+  readonly #options: PersonalOptions
+  readonly #instance = randomUUID()
+  readonly #pool: ConnectionPool<AccountConnections>
+  #unsubscribe: (() => void) | null = null
+
+  constructor(options: PersonalOptions) {
+    this.#options = options
+    this.#pool = new ConnectionPool(options)
+  }
+
+  get perSessionCount(): number {
+    return this.#pool.members.reduce((sum, { weight }) => sum + weight, 0)
+  }
+
+  masksOf(principal: string | null): Mask[] {
+    return this.#pool.all.flatMap(({ account, mask }) => ((account.principal?.id ?? null) === principal ? [mask] : []))
+  }
+
+  allowed(offer: Offer): Offer {
+    return offer
+  }
+
+  /** Nobody's account may be used for a check, so a rollout catches only a mistyped command. */
+  checkHealth(): Promise<string | null> {
+    const { name, link } = this.#options.server
+    if (link.kind !== 'stdio' || process.platform === 'win32') return Promise.resolve(null)
+    const program = findOnPath(link.command, link.env['PATH'] ?? process.env['PATH'] ?? '', link.cwd ?? process.cwd())
+    return Promise.resolve(program === null ? `server ${name} cannot start: its command was not found` : null)
+  }
+
+  open(): void {
+    const { accounts, server, onStatus } = this.#options
+    this.#unsubscribe ??= accounts.onChanged(() => this.#closeOutdated())
+    // Whether the server keeps state for a session is known only to each connection, so sessions stay on their node.
+    const isolation = server.isolation === 'shared' ? 'shared' : 'session'
+    onStatus({ status: 'ready', reason: '', offer: placeholderOffer(server.name, this.#instance), isolation })
+  }
+
+  closeIfUnused(): boolean {
+    for (const own of this.#pool.members) if (!this.#pool.isBusy(own) && !own.upstream.holdsState) this.#pool.remove(own)
+    return this.#pool.members.length === 0
+  }
+
+  stop(): Promise<void> {
+    this.#unsubscribe?.()
+    return this.#pool.stop()
+  }
+
+  answerClosed({ method }: Call): Promise<Outcome> | null {
+    return method === refreshListMethod || method === ownListMethod ? Promise.resolve(emptyResult) : null
+  }
+
+  async call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+    const { accounts, server } = this.#options
+    // The refresh of a list names no principal, and each connection follows its own.
+    if (call.method === refreshListMethod) return emptyResult
+    if (call.method === ownListMethod)
+      return this.#pool.get(callerKeys.account(call.context) ?? '')?.upstream.call(call, listener, cancelled) ?? emptyResult
+    // A ping follows a change of credentials at once. The old connection would publish the old account's listings.
+    if (isListingPing(call)) await accounts.catchUp()
+    // The credential may have been set through another node a moment ago.
+    let account = accounts.find(server, call)
+    if (account instanceof OperatingError) account = await accounts.catchUp().then(() => accounts.find(server, call))
+    if (!(account instanceof OperatingError) && account.admit) account = (await account.admit(call)) ?? account
+    const own = account instanceof OperatingError ? account : this.#use(account)
+    if (own instanceof OperatingError) return { kind: 'rejected', error: own }
+    own.user = { context: call.context, forwardedHeaders: call.forwardedHeaders }
+    const outcome = await this.#pool.during(own, () => this.#callOn(own, call, listener, cancelled))
+    if (outcome.kind !== 'not-sent' && outcome.kind !== 'rejected') return outcome
+    // The issuer may have ended the login during the call.
+    const now = accounts.find(server, call)
+    // A refusal that concerns one account must not count against the replica's breaker.
+    return { kind: 'rejected', error: now instanceof OperatingError ? now : outcome.error }
+  }
+
+  adopt(session: SessionId): void {
+    for (const { account, upstream } of this.#pool.members) if (isOwnSession(account, session)) upstream.adopt(session)
+  }
+
+  release(session: SessionId): void {
+    for (const { upstream } of this.#pool.all) upstream.release(session)
+  }
+
+  /** Only the connection that the session has used passes it on. */
+  notify(...notification: Parameters<Connections['notify']>): void {
+    for (const { upstream } of this.#pool.all) upstream.notify(...notification)
+  }
+
+  sessionsEnded(ended: ReadonlySet<SessionId>): void {
+    for (const { upstream } of this.#pool.all) upstream.sessionsEnded(ended)
+  }
+
+  async #callOn(own: AccountConnections, call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+    const { server, clock, accounts } = this.#options
+    let sent = call
+    if (own.offer === null) {
+      const timeoutMs = timeOf(call, server)
+      const endsAt = clock.monotonic() + timeoutMs
+      await within(own.opened.promise, { clock, ms: timeoutMs, cancelled })
+      if (cancelled.aborted) return { kind: 'cancelled' }
+      if (call.timeoutMs !== null) sent = { ...call, timeoutMs: Math.max(1, Math.floor(endsAt - clock.monotonic())) }
+    }
+    if (own.offer === null) {
+      const reason = own.failure ?? `server ${server.name} did not start in time`
+      const message = `cannot connect as ${own.account.principal?.id ?? 'this caller'}: ${reason}`
+      return { kind: 'rejected', error: new OperatingError('server-unavailable', message, { retry: 'elsewhere' }) }
+    }
+    const isConnect = toolNameOf(call) === connectTool && !own.offer.tools.includes(JSON.stringify(connectTool))
+    if (!isConnect && !isListingPing(call)) return own.upstream.call(sent, listener, cancelled)
+    await this.#publish(own)
+    const text = `The account is connected to ${server.name}. List the tools again to see its tools.`
+    if (isConnect) return { kind: 'result', result: toJsonText({ content: [{ type: 'text', text }] }) }
+    return accounts.publish ? emptyResult : { kind: 'result', result: toJsonText(own.offer) }
+  }
+
+  #use(account: Account): AccountConnections | OperatingError {
+    const known = this.#pool.get(account.id)
+    // A new connection need not wait for the backoff of a failed one.
+    if (known && (known.account.version !== account.version || known.upstream.status.status === 'failed'))
+      this.#pool.remove(known)
+    try {
+      const own = this.#pool.use(account.id, () => this.#connect(account))
+      if (own !== known && !(own instanceof OperatingError)) own.openAfter(this.#pool.clearance())
+      return own
+    } catch (error) {
+      if (error instanceof OperatingError) return error
+      throw error
+    }
+  }
+
+  #connect(account: Account): AccountConnections {
+    const { connect, clients, log } = this.#options
+    const own: AccountConnections = new AccountConnections(account, {
+      ...this.#options,
+      ...connect(account.open()),
+      log: log.child({ principal: account.principal?.id }),
+      clients: clients.restrictedTo((session) => isOwnSession(account, session)),
+      // A caller who changes its credentials knows that it gets a new process.
+      owner: `${account.id}+${account.version}`,
+      reconnects: true,
+      hasRoom: () => own.upstream.perSessionCount === 0 || this.#pool.makeRoom(),
+      // One account's failure says nothing about the replica.
+      onEndpoint: () => undefined,
+      onStatus: (status) => this.#onStatus(own, status),
+    })
+    return own
+  }
+
+  #onStatus(own: AccountConnections, { status, reason, offer }: ConnectionStatus): void {
+    if (status === 'starting') return
+    if (status === 'ready' && offer !== null && offer !== own.offer) {
+      own.offer = offer
+      void this.#publish(own)
+    } else if (own.offer === null) {
+      own.failure = reason
+      this.#pool.remove(own)
+    }
+    own.opened.resolve()
+  }
+
+  #closeOutdated(): void {
+    const { accounts, server } = this.#options
+    for (const own of this.#pool.members) {
+      const account = accounts.find(server, own.user)
+      if (account instanceof OperatingError || account.version !== own.account.version) this.#pool.remove(own)
+    }
+  }
+
+  async #publish(own: AccountConnections): Promise<void> {
+    const { accounts, server } = this.#options
+    const { account, offer } = own
+    if (offer !== null && this.#pool.get(account.id) === own)
+      await accounts.publish?.(account, { server: server.name, instance: this.#instance, offer })
+  }
+}
+
+/** One account's copy of the server on this node. */
+class AccountConnections implements Member {
+  readonly key: string
+  readonly account: Account
+  readonly upstream: ServerUpstreams | EndpointSet
+  readonly mask: Mask
+  /** Resolves when it is ready, has failed or is stopped. */
+  readonly opened = deferred<void>()
+  /** That of the latest call. */
+  user: AccountUser = {}
+  /** Its listings, after the server's filters. Null until it has been ready. */
+  offer: Offer | null = null
+  /** Why it never became ready. */
+  failure: string | null = null
+  readonly #idleMs: number
+  #isStopped = false
+
+  constructor(account: Account, options: ServerOptions) {
+    const { link, timeoutMaxMs } = options.server
+    this.key = account.id
+    this.account = account
+    this.mask = options.mask
+    this.upstream = connectEndpoints(options)
+    // A task may still be running until `timeoutMaxMs` after its call.
+    this.#idleMs = Math.max(link.kind === 'stdio' ? processIdleMs : httpIdleMs, timeoutMaxMs)
+  }
+
+  get weight(): number {
+    return Math.max(1, this.upstream.perSessionCount)
+  }
+
+  get evictionCost(): number {
+    return this.upstream.holdsState ? 1 : 0
+  }
+
+  keptMs(unusedMs: number): number {
+    return this.upstream.holdsState ? this.#idleMs : this.#idleMs - unusedMs
+  }
+
+  openAfter(exits: readonly Promise<void>[]): void {
+    void Promise.all(exits).then(() => this.#isStopped || this.upstream.open())
+  }
+
+  stop(): Promise<void> {
+    this.#isStopped = true
+    this.opened.resolve()
+    return this.upstream.stop()
+  }
+}
+
+/** A connection that depends on forwarded headers takes over no session, because a session's record does not have them. */
+function isOwnSession({ id, principal }: Account, session: SessionId): boolean {
+  return principal !== null && !id.includes('+') && isSessionOf(session, principal)
+}
+
+/** A node sends this ping to get the caller's listings. */
+function isListingPing({ method, origin }: Call): boolean {
+  return method === 'ping' && origin === null
+}
+
+const emptyResult: Outcome = { kind: 'result', result: toJsonText({}) }
+
+const httpIdleMs = 1_800_000
+/** Its end costs the caller the process's state, and a call. */
+const processIdleMs = 86_400_000

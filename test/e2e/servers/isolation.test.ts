@@ -1,0 +1,288 @@
+/** Whose process a call reaches on a cluster with authentication, and what a client learns when that process is replaced. */
+import { execFile } from 'node:child_process'
+import { readFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { Client as DualClient, StreamableHTTPClientTransport as DualTransport } from '@modelcontextprotocol/client'
+import { Client } from '@modelcontextprotocol/sdk/client/index.js'
+import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
+import { ElicitRequestSchema, ToolListChangedNotificationSchema } from '@modelcontextprotocol/sdk/types.js'
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
+import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
+import { builtCli } from '../../../scripts/lib/node-process.ts'
+import { isAlive } from '../../mcp/upstream/upstreams-under-test.ts'
+import { waitFor } from '../../wait.ts'
+import { answering, modernRequest } from '../modern-client.ts'
+import { apiKeysOf, keyOf, send, sendUntil } from '../security/principals.ts'
+import { fixture } from '../server-api.ts'
+
+vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 })
+
+const notebook = fixture('notebook')
+const lost = "lost this session's state"
+const clients = []
+let cluster, n1, n2, n3
+
+const headersOf = (who) => ({ authorization: `Bearer ${who.includes('.') ? who : keyOf(who)}` })
+const cli = (...args) =>
+  new Promise((resolve) =>
+    execFile(process.execPath, [builtCli, '--url', n1.url, ...args], { env: { QUORATE_API_KEY: keyOf('admin') } }, (error, _, stderr) =>
+      resolve({ code: error?.code ?? 0, stderr }),
+    ),
+  )
+const shown = (name, condition = (_) => true) => sendUntil(n1, 'admin', `GET /servers/${name}`, condition)
+
+async function add(name, entry, replicas = 1) {
+  const added = await send(n1, 'admin', 'POST /servers', { name, ...entry, placement: { replicas, ...entry.placement } })
+  expect(added.status, added.text).toBeLessThan(300)
+  const isUp = (server) => server.replicas?.filter(({ status }) => status === 'ready').length === replicas
+  for (const node of cluster.nodes) await sendUntil(node, 'admin', `GET /servers/${name}`, isUp)
+}
+
+/** Each of these clients resolves with a tool's structured result, or with the message of its error. */
+const overHttp = (node, who) => async (name, input = {}) => {
+  const { body } = await send(node, who, `POST /tools/${name}/call`, { arguments: input })
+  return body.result?.structuredContent ?? body.error.message
+}
+
+const stateless = (node, who) => async (name, input = {}) => {
+  const options = { capabilities: { elicitation: {}, roots: {} }, headers: headersOf(who) }
+  const { result, error } = await modernRequest(node.mcpUrl, 'tools/call', { name, arguments: input }, options)
+  return result?.structuredContent ?? error.message
+}
+
+async function editor(node, who, headers = {}) {
+  const client = new Client({ name: 'editor', version: '1' }, { capabilities: { elicitation: {}, roots: {} } })
+  const requestInit = { headers: { ...headersOf(who), ...headers } }
+  client.setRequestHandler(ElicitRequestSchema, ({ params }) => ({ action: 'accept', content: { name: `${who} ${params.message}` } }))
+  await client.connect(new StreamableHTTPClientTransport(new URL(node.mcpUrl), { requestInit }))
+  clients.push(client)
+  const call = (name, input = {}) =>
+    client.callTool({ name, arguments: input }).then(({ structuredContent }) => structuredContent, ({ message }) => message)
+  return Object.assign(call, { client, tools: async () => (await client.listTools()).tools.map(({ name }) => name) })
+}
+
+async function update(name) {
+  const changed = await send(n1, 'admin', `PATCH /servers/${name}`, {
+    env: { VERSION: crypto.randomUUID() },
+    rollout: { drainMs: 0, healthyMs: 0 },
+  })
+  expect(changed.status, changed.text).toBeLessThan(300)
+  await shown(name, ({ updating }) => !updating)
+}
+
+beforeAll(async () => {
+  const apiKeys = apiKeysOf({ admin: 'admin', ada: 'operator', bob: 'client' })
+  cluster = await startLocalCluster({ nodes: 3, config: { registry: { allowCommands: true, allowHosts: ['127.0.0.1'] }, auth: { apiKeys } } })
+  ;[n1, n2, n3] = cluster.nodes
+  await sendUntil(n1, 'admin', 'GET /status', ({ featureLevel }) => featureLevel >= 4)
+})
+
+afterAll(async () => {
+  await Promise.all(clients.map((client) => client.close()))
+  await cluster?.stop()
+})
+
+describe('isolation: principal', () => {
+  it('is what the CLI writes for a command, and removes for a volume', async () => {
+    const added = await cli('server', 'add', 'added', '--', notebook.command, ...notebook.args)
+    expect(added).toMatchObject({ code: 0, stderr: expect.stringContaining('one process for each principal') })
+    expect((await shown('added')).definition.isolation).toBe('principal')
+    expect(await cli('server', 'update', 'added', '--volume')).toMatchObject({ code: 0, stderr: expect.stringContaining('share one process') })
+    expect((await shown('added')).definition.isolation).toBeUndefined()
+    await send(n1, 'admin', 'DELETE /servers/added')
+  })
+
+  it('gives a principal one process, through every node and from every client', async () => {
+    await add('own', { ...notebook, isolation: 'principal' }, 3)
+    const parallel = await Promise.all(cluster.nodes.map((node) => stateless(node, 'ada')('own__gather', { n: 3 })))
+    const [{ pid }] = parallel
+    expect(parallel).toEqual([0, 0, 0].map((count) => ({ pid, count })))
+    const session = await editor(n2, 'ada')
+    for (const [index, call] of [overHttp(n1, 'ada'), session, stateless(n3, 'ada')].entries())
+      expect(await call('own__count')).toEqual({ pid, count: index + 1 })
+    await send(n1, 'admin', 'PUT /workflows/counting', { name: 'counting', steps: { count: { tool: 'own__count' } } })
+    expect((await send(n3, 'ada', 'POST /workflows/counting/runs?wait=true', {})).body.status).toBe('succeeded')
+    expect(await session('own__count')).toEqual({ pid, count: 5 })
+    expect(await session('own__greet', { tag: 'a' })).toEqual({ tag: 'a', name: 'ada a' })
+    expect(await overHttp(n2, 'bob')('own__count')).toEqual({ pid: expect.toSatisfy((other) => other !== pid), count: 1 })
+  })
+
+  it('asks each of several parallel calls its own question', async () => {
+    const options = { capabilities: { elicitation: {} }, headers: headersOf('ada') }
+    const greet = async (tag) => {
+      const call = { name: 'own__greet', arguments: { tag } }
+      const { result } = await modernRequest(n1.mcpUrl, 'tools/call', call, options)
+      const [{ params }] = Object.values(result.inputRequests)
+      const retry = { ...call, ...answering(result, { action: 'accept', content: { name: params.message } }) }
+      return (await modernRequest(n2.mcpUrl, 'tools/call', retry, options)).result.structuredContent
+    }
+    expect(await Promise.all(['a', 'b', 'c'].map(greet))).toEqual(['a', 'b', 'c'].map((tag) => ({ tag, name: tag })))
+  })
+
+  it('shows a tool that one principal unlocked to all its clients, and to nobody else', async () => {
+    await overHttp(n1, 'ada')('own__unlock')
+    for (const call of [overHttp(n2, 'ada'), stateless(n3, 'ada'), await editor(n1, 'ada')])
+      expect(await call('own__hidden')).toMatchObject({ count: 5 })
+    const other = await editor(n1, 'bob')
+    expect(await other.tools()).not.toContain('own__hidden')
+    expect(await other('own__hidden')).toContain('Unknown tool')
+  })
+
+  it('tells each client once that the process has crashed or was updated', async () => {
+    const calls = [overHttp(n1, 'ada'), stateless(n2, 'ada'), await editor(n3, 'ada')]
+    const crash = async (pid) => {
+      process.kill(pid, 'SIGKILL')
+      await waitFor('its end', () => !isAlive(pid))
+    }
+    for (const replace of [crash, () => update('own')]) {
+      await replace((await calls[2]('own__count')).pid)
+      for (const [index, call] of calls.entries()) {
+        expect(await call('own__count')).toContain(lost)
+        expect(await call('own__count')).toMatchObject({ count: index + 1 })
+      }
+    }
+  })
+
+  it('ends the process of a revoked key, and gives a new key of that name its own', async () => {
+    const create = async () => (await send(n1, 'admin', 'POST /keys', { name: 'temp', roles: ['client'] })).body.key
+    const { pid } = await overHttp(n1, await create())('own__count')
+    await send(n1, 'admin', 'DELETE /keys/temp')
+    await waitFor('its end', () => !isAlive(pid))
+    expect(await overHttp(n1, await create())('own__count')).toMatchObject({ count: 1 })
+  })
+
+  it('tells a principal whose process was evicted or has slept', async () => {
+    await add('small', { ...notebook, isolation: 'principal', isolatedMax: 1, placement: { idleMs: 5000 } })
+    const [ada, bob] = [overHttp(n1, 'ada'), stateless(n2, 'bob')]
+    await ada('small__count')
+    await bob('small__count')
+    expect(await ada('small__count')).toContain(lost)
+    const { pid } = await ada('small__count')
+    await waitFor('its sleep', () => !isAlive(pid))
+    expect(await ada('small__count')).toContain(lost)
+    expect(await ada('small__count')).toMatchObject({ count: 1 })
+  })
+})
+
+describe('isolation: auto', () => {
+  it('warns on every node once a second principal has used the shared process', async () => {
+    await add('plain', notebook)
+    await overHttp(n1, 'ada')('plain__count')
+    await overHttp(n2, 'ada')('plain__count')
+    expect((await shown('plain')).warnings.join()).not.toContain('principals')
+    await overHttp(n2, 'bob')('plain__count')
+    for (const node of cluster.nodes)
+      await sendUntil(node, 'admin', 'GET /servers/plain', ({ warnings }) => warnings.join().includes('isolation=principal'))
+  })
+
+  it('lists, announces and calls a tool that one session unlocked on the shared endpoint', async () => {
+    const [own, other] = [await editor(n2, 'ada'), await editor(n2, 'ada')]
+    let changes = 0
+    own.client.setNotificationHandler(ToolListChangedNotificationSchema, () => void (changes += 1))
+    const { pid } = await own('plain__unlock')
+    await waitFor('the announcement', () => changes > 0)
+    expect(await own('plain__hidden')).toMatchObject({ pid })
+    expect(await own.tools()).toContain('plain__hidden')
+    expect(await other.tools()).not.toContain('plain__hidden')
+  })
+
+  it('tells an editor and a stateless agent of an update', async () => {
+    const calls = [await editor(n1, 'ada'), stateless(n3, 'ada')]
+    for (const call of calls) await call('plain__count')
+    await update('plain')
+    for (const call of calls) {
+      expect(await call('plain__count')).toContain(lost)
+      expect(await call('plain__count')).toMatchObject({ count: 1 })
+    }
+  })
+
+  it('serves one client of a server that locks its database, and tells a second what to set', async () => {
+    await add('locking', { ...notebook, env: { NOTEBOOK_LOCK: join(cluster.dir, 'lock') } })
+    const first = await editor(n1, 'ada')
+    expect(await first('locking__count')).toMatchObject({ count: 1 })
+    for (const second of [await editor(n2, 'bob'), overHttp(n3, 'bob')])
+      expect(await second('locking__count')).toContain('isolation: shared')
+    expect(await first('locking__count')).toMatchObject({ count: 2 })
+    await first.client.transport.terminateSession()
+    const agent = stateless(n1, 'ada')
+    await waitFor('the lock', async () => (await agent('locking__count')).count === 1)
+    const parallel = await Promise.all([1, 2].map(() => agent('locking__slow', { ms: 1000 })))
+    expect(parallel).toMatchObject([{ count: 1 }, { count: 1 }])
+  })
+})
+
+describe('isolation: session', () => {
+  it("brings an agent's parallel calls to the process that has its state", async () => {
+    await add('each', { ...notebook, isolation: 'session' }, 3)
+    const { pid } = await stateless(n1, 'ada')('each__count')
+    const reads = await Promise.all(cluster.nodes.map((node) => stateless(node, 'ada')('each__gather', { n: 3 })))
+    expect(reads).toEqual([1, 1, 1].map((count) => ({ pid, count })))
+  })
+
+  it('keeps the API calls of two principals apart', async () => {
+    for (const count of [1, 2])
+      for (const who of ['ada', 'bob']) expect(await overHttp(cluster.nodes[count], who)('each__count')).toMatchObject({ count })
+  })
+
+  it('gives each conversation a process if its URL asks for a session', async () => {
+    for (let conversation = 1; conversation <= 2; conversation += 1) {
+      const client = new DualClient({ name: 'agent', version: '1' }, { versionNegotiation: { mode: 'auto' } })
+      clients.push(client)
+      await client.connect(new DualTransport(new URL(`${n1.mcpUrl}?era=legacy`), { requestInit: { headers: headersOf('ada') } }))
+      expect((await client.callTool({ name: 'each__count' })).structuredContent).toMatchObject({ count: 1 })
+    }
+  })
+})
+
+it('connects each caller with its own header to a server that needs one on initialize', async () => {
+  const tracker = createServer(async (request, response) => {
+    const token = request.headers.authorization
+    const { id, method, params } = JSON.parse((await text(request)) || '{}')
+    if (!['one', 'two'].includes(token)) return response.writeHead(401).end()
+    if (id === undefined) return response.writeHead(request.method === 'POST' ? 202 : 405).end()
+    const results = {
+      initialize: { protocolVersion: params?.protocolVersion, capabilities: { tools: {} }, serverInfo: { name: 't', version: '1' } },
+      'tools/list': { tools: [{ name: token, inputSchema: { type: 'object' } }] },
+      'tools/call': { content: [], structuredContent: { token } },
+    }
+    const answer = method in results ? { result: results[method] } : { error: { code: -32_601, message: method } }
+    return response.writeHead(200, { 'content-type': 'application/json' }).end(JSON.stringify({ jsonrpc: '2.0', id, ...answer }))
+  })
+  await new Promise((resolve) => tracker.listen(0, '127.0.0.1', resolve))
+  try {
+    const url = `http://127.0.0.1:${tracker.address().port}/mcp`
+    await add('tracker', { url, forwardHeaders: { 'X-Tracker-Token': 'Authorization' } })
+    for (const node of [n2, n3])
+      for (const token of ['one', 'two']) {
+        const call = await editor(node, 'bob', { 'x-tracker-token': token })
+        expect((await call.tools()).filter((name) => name.startsWith('tracker__'))).toEqual([`tracker__${token}`])
+        expect(await call(`tracker__${token}`)).toEqual({ token })
+      }
+    expect(await overHttp(n1, 'bob')('tracker__one')).toContain('X-Tracker-Token')
+    expect(await (await editor(n1, 'bob', { 'x-tracker-token': 'wrong' }))('tracker__one')).toContain('401')
+  } finally {
+    tracker.close()
+    tracker.closeAllConnections()
+  }
+  await shown('tracker', ({ status }) => status === 'failed')
+})
+
+it('tells the clients of a principal whose node has died', async () => {
+  const hostOf = (pid) => cluster.nodes.find((node) => readFileSync(`/proc/${pid}/status`, 'utf8').includes(`PPid:\t${node.pid}\n`))
+  const host = hostOf((await overHttp(n1, 'ada')('own__count')).pid)
+  const survivor = cluster.nodes.find((node) => node !== host)
+  const calls = [overHttp(survivor, 'ada'), stateless(survivor, 'ada')]
+  await calls[1]('own__count')
+  await host.kill()
+  await sendUntil(survivor, 'admin', 'GET /servers/own', ({ replicas }) => replicas?.filter(({ status }) => status === 'ready').length === 2)
+  for (const [index, call] of calls.entries()) {
+    const answer = await waitFor('another replica', async () => {
+      const each = await call('own__count')
+      return String(each).includes('unreachable') ? null : each
+    })
+    expect(answer).toContain(lost)
+    expect(await call('own__count')).toMatchObject({ count: index + 1 })
+  }
+})
