@@ -386,6 +386,7 @@ mcpServers:
     timeoutMs: 60000 # default: 60000; unit: ms
     # Each progress notification restarts timeoutMs, up to this total. Never less than timeoutMs.
     timeoutMaxMs: 1800000 # default: 1800000; unit: ms
+    # principal: one connection (or process) per principal, for all its clients.
     # session: one connection (or process) per client session. shared: one for all sessions; server-initiated requests
     # then work only over HTTP during a call. auto: per-session if an HTTP server issues session IDs, if a server
     # declares tasks, or if the client of a stdio server accepts server-initiated requests; otherwise shared.
@@ -393,7 +394,7 @@ mcpServers:
     # Which calls stay on one replica. auto (if omitted): those of a session or workflow run, on a stdio server that has
     # writing tools and no loadBalancing of its own. principal: also all calls of one caller. none: balance every call.
     affinity: # default: none
-    # Limit on per-session connections per node. If omitted, 64 for stdio and 1024 for HTTP. At the limit, the least
+    # Limit on clients' own connections per node. If omitted, 64 for stdio and 1024 for HTTP. At the limit, the least
     # recently used idle connection closes; if none can, calls are temporarily rejected.
     isolatedMax: # default: none; unit: connections
     # Filters by name, with * as a wildcard. An empty allow list allows everything, and deny overrides allow. Resources

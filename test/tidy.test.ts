@@ -256,7 +256,7 @@ describe('source layout', () => {
 
   it('begins every source file with what it is', () => {
     const bare = files.filter(
-      (file) => !/^(?:#!.*\n)?(?:import [^'"]*['"][^'"]*['"]\n|\n)*\/\*\*/.test(readFileSync(file, 'utf8')),
+      (file) => !/^(?:#!.*\n)?(?:import [^;]*?['"]\n|\n)*\/\*\*/.test(readFileSync(file, 'utf8')),
     )
     expect(bare.map((file) => path.relative(root, file))).toEqual([])
   })

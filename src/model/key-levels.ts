@@ -24,7 +24,10 @@ const keysByLevel: Readonly<Record<number, readonly NewKey[]>> = {
     'link.oauth.revocationUrl',
     'link.oauth.clientAuthMethod',
   ],
-  4: [['isolation', (value) => value === 'principal'], ['forwardHeaders', isObject]],
+  4: [
+    ['isolation', (value) => value === 'principal'],
+    ['forwardHeaders', isObject],
+  ],
 }
 
 type NewKey = string | readonly [key: string, isNew: (value: unknown) => boolean]

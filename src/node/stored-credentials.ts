@@ -123,7 +123,10 @@ export function connectLinkPorts(
 }
 
 /** Lets an operation that reads the caller's catalog see its listings of personal servers, and of its own processes. */
-export function loadListingsFirst({ listingLoader, ownListings }: Parts<'listingLoader' | 'ownListings'>): Stage<Invoke> {
+export function loadListingsFirst({
+  listingLoader,
+  ownListings,
+}: Parts<'listingLoader' | 'ownListings'>): Stage<Invoke> {
   const load = async (invocation: Invocation, next: Invoke): Promise<unknown> => {
     const { request } = invocation.context
     await Promise.all([listingLoader.load(request), ownListings.load(request, { list: 'tools' })])

@@ -71,7 +71,8 @@ export async function entryFrom(
  */
 export function withOneReplica(entry: Entry): Entry | null {
   const { placement = {} } = entry
-  if (!isCommand(entry) || (placement !== null && !isObject(placement)) || placement?.['replicas'] !== undefined) return null
+  if (!isCommand(entry) || (placement !== null && !isObject(placement)) || placement?.['replicas'] !== undefined)
+    return null
   return { ...entry, placement: { ...placement, replicas: 1 } }
 }
 

@@ -37,6 +37,9 @@ export function checkVolume(path: readonly string[], server: ServerConfig, sourc
   if ((placement.replicas ?? 1) !== 1)
     source.reject([...path, 'placement', 'replicas'], 'a server with a volume has one replica; remove this key')
   if (isolation === 'session' || isolation === 'principal')
-    source.reject([...path, 'isolation'], 'a server with a volume runs one process for all sessions and principals; remove this key')
+    source.reject(
+      [...path, 'isolation'],
+      'a server with a volume runs one process for all sessions and principals; remove this key',
+    )
   server.placement = { ...placement, replicas: 1, exclusive: true }
 }

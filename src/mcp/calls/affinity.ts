@@ -100,7 +100,11 @@ function principalAffinity(
 }
 
 /** The isolation of a server that gives the client its own connection, or null. */
-function isolationFor(server: ServerName, isAsking: () => boolean, { view }: Pick<AffinityPorts, 'view'>): Isolation | null {
+function isolationFor(
+  server: ServerName,
+  isAsking: () => boolean,
+  { view }: Pick<AffinityPorts, 'view'>,
+): Isolation | null {
   let asks: boolean | null = null
   for (const { isolation } of view.replicasOf(server)) {
     if (isolation === 'shared') continue

@@ -84,7 +84,12 @@ export class Attempts implements RouteRequest {
     const { affinity } = this
     this.returnsToPin = failure.kind === 'unknown' && affinity?.keepsState === true
     if (failure.kind === 'unknown')
-      return this.#isRepeatable && affinity?.isOnConnection !== true && !isCausedByCaller(failure) && details?.['stateLost'] !== true
+      return (
+        this.#isRepeatable &&
+        affinity?.isOnConnection !== true &&
+        !isCausedByCaller(failure) &&
+        details?.['stateLost'] !== true
+      )
     if (details?.['limit'] === 'queue-wait' || code === 'credential-required') return false
     if (affinity?.pin !== node) return true
     // The replica is alive and holds state that another replica would lack.

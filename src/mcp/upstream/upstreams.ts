@@ -118,7 +118,19 @@ export class Upstreams {
     const host = { ...common, records: this.#records, startQueue: this.#startQueue, stderr, links, volume, confine }
     const connect = (credentials: ConnectionCredentials): ConnectionOptions => connectionOptions(credentials, host)
     const roots = rootsOf?.(server.name)
-    const options = { ...common, ...owner, node, clients, serverRequests, pins, notifyStream, processes, roots, server, connect }
+    const options = {
+      ...common,
+      ...owner,
+      node,
+      clients,
+      serverRequests,
+      pins,
+      notifyStream,
+      processes,
+      roots,
+      server,
+      connect,
+    }
     if (isPersonal(server)) {
       assert(accounts !== undefined, 'a personal server runs only on a node')
       return new PersonalConnections({ ...options, accounts })

@@ -27,39 +27,56 @@ let cluster, n1, n2, n3
 const headersOf = (who) => ({ authorization: `Bearer ${who.includes('.') ? who : keyOf(who)}` })
 const cli = (...args) =>
   new Promise((resolve) =>
-    execFile(process.execPath, [builtCli, '--url', n1.url, ...args], { env: { QUORATE_API_KEY: keyOf('admin') } }, (error, _, stderr) =>
-      resolve({ code: error?.code ?? 0, stderr }),
+    execFile(
+      process.execPath,
+      [builtCli, '--url', n1.url, ...args],
+      { env: { QUORATE_API_KEY: keyOf('admin') } },
+      (error, _, stderr) => resolve({ code: error?.code ?? 0, stderr }),
     ),
   )
 const shown = (name, condition = (_) => true) => sendUntil(n1, 'admin', `GET /servers/${name}`, condition)
 
 async function add(name, entry, replicas = 1) {
-  const added = await send(n1, 'admin', 'POST /servers', { name, ...entry, placement: { replicas, ...entry.placement } })
+  const added = await send(n1, 'admin', 'POST /servers', {
+    name,
+    ...entry,
+    placement: { replicas, ...entry.placement },
+  })
   expect(added.status, added.text).toBeLessThan(300)
   const isUp = (server) => server.replicas?.filter(({ status }) => status === 'ready').length === replicas
   for (const node of cluster.nodes) await sendUntil(node, 'admin', `GET /servers/${name}`, isUp)
 }
 
 /** Each of these clients resolves with a tool's structured result, or with the message of its error. */
-const overHttp = (node, who) => async (name, input = {}) => {
-  const { body } = await send(node, who, `POST /tools/${name}/call`, { arguments: input })
-  return body.result?.structuredContent ?? body.error.message
-}
+const overHttp =
+  (node, who) =>
+  async (name, input = {}) => {
+    const { body } = await send(node, who, `POST /tools/${name}/call`, { arguments: input })
+    return body.result?.structuredContent ?? body.error.message
+  }
 
-const stateless = (node, who) => async (name, input = {}) => {
-  const options = { capabilities: { elicitation: {}, roots: {} }, headers: headersOf(who) }
-  const { result, error } = await modernRequest(node.mcpUrl, 'tools/call', { name, arguments: input }, options)
-  return result?.structuredContent ?? error.message
-}
+const stateless =
+  (node, who) =>
+  async (name, input = {}) => {
+    const options = { capabilities: { elicitation: {}, roots: {} }, headers: headersOf(who) }
+    const { result, error } = await modernRequest(node.mcpUrl, 'tools/call', { name, arguments: input }, options)
+    return result?.structuredContent ?? error.message
+  }
 
 async function editor(node, who, headers = {}) {
   const client = new Client({ name: 'editor', version: '1' }, { capabilities: { elicitation: {}, roots: {} } })
   const requestInit = { headers: { ...headersOf(who), ...headers } }
-  client.setRequestHandler(ElicitRequestSchema, ({ params }) => ({ action: 'accept', content: { name: `${who} ${params.message}` } }))
+  client.setRequestHandler(ElicitRequestSchema, ({ params }) => ({
+    action: 'accept',
+    content: { name: `${who} ${params.message}` },
+  }))
   await client.connect(new StreamableHTTPClientTransport(new URL(node.mcpUrl), { requestInit }))
   clients.push(client)
   const call = (name, input = {}) =>
-    client.callTool({ name, arguments: input }).then(({ structuredContent }) => structuredContent, ({ message }) => message)
+    client.callTool({ name, arguments: input }).then(
+      ({ structuredContent }) => structuredContent,
+      ({ message }) => message,
+    )
   return Object.assign(call, { client, tools: async () => (await client.listTools()).tools.map(({ name }) => name) })
 }
 
@@ -74,7 +91,10 @@ async function update(name) {
 
 beforeAll(async () => {
   const apiKeys = apiKeysOf({ admin: 'admin', ada: 'operator', bob: 'client' })
-  cluster = await startLocalCluster({ nodes: 3, config: { registry: { allowCommands: true, allowHosts: ['127.0.0.1'] }, auth: { apiKeys } } })
+  cluster = await startLocalCluster({
+    nodes: 3,
+    config: { registry: { allowCommands: true, allowHosts: ['127.0.0.1'] }, auth: { apiKeys } },
+  })
   ;[n1, n2, n3] = cluster.nodes
   await sendUntil(n1, 'admin', 'GET /status', ({ featureLevel }) => featureLevel >= 4)
 })
@@ -89,7 +109,10 @@ describe('isolation: principal', () => {
     const added = await cli('server', 'add', 'added', '--', notebook.command, ...notebook.args)
     expect(added).toMatchObject({ code: 0, stderr: expect.stringContaining('one process for each principal') })
     expect((await shown('added')).definition.isolation).toBe('principal')
-    expect(await cli('server', 'update', 'added', '--volume')).toMatchObject({ code: 0, stderr: expect.stringContaining('share one process') })
+    expect(await cli('server', 'update', 'added', '--volume')).toMatchObject({
+      code: 0,
+      stderr: expect.stringContaining('share one process'),
+    })
     expect((await shown('added')).definition.isolation).toBeUndefined()
     await send(n1, 'admin', 'DELETE /servers/added')
   })
@@ -106,7 +129,10 @@ describe('isolation: principal', () => {
     expect((await send(n3, 'ada', 'POST /workflows/counting/runs?wait=true', {})).body.status).toBe('succeeded')
     expect(await session('own__count')).toEqual({ pid, count: 5 })
     expect(await session('own__greet', { tag: 'a' })).toEqual({ tag: 'a', name: 'ada a' })
-    expect(await overHttp(n2, 'bob')('own__count')).toEqual({ pid: expect.toSatisfy((other) => other !== pid), count: 1 })
+    expect(await overHttp(n2, 'bob')('own__count')).toEqual({
+      pid: expect.toSatisfy((other) => other !== pid),
+      count: 1,
+    })
   })
 
   it('asks each of several parallel calls its own question', async () => {
@@ -174,7 +200,9 @@ describe('isolation: auto', () => {
     expect((await shown('plain')).warnings.join()).not.toContain('principals')
     await overHttp(n2, 'bob')('plain__count')
     for (const node of cluster.nodes)
-      await sendUntil(node, 'admin', 'GET /servers/plain', ({ warnings }) => warnings.join().includes('isolation=principal'))
+      await sendUntil(node, 'admin', 'GET /servers/plain', ({ warnings }) =>
+        warnings.join().includes('isolation=principal'),
+      )
   })
 
   it('lists, announces and calls a tool that one session unlocked on the shared endpoint', async () => {
@@ -223,14 +251,17 @@ describe('isolation: session', () => {
 
   it('keeps the API calls of two principals apart', async () => {
     for (const count of [1, 2])
-      for (const who of ['ada', 'bob']) expect(await overHttp(cluster.nodes[count], who)('each__count')).toMatchObject({ count })
+      for (const who of ['ada', 'bob'])
+        expect(await overHttp(cluster.nodes[count], who)('each__count')).toMatchObject({ count })
   })
 
   it('gives each conversation a process if its URL asks for a session', async () => {
     for (let conversation = 1; conversation <= 2; conversation += 1) {
       const client = new DualClient({ name: 'agent', version: '1' }, { versionNegotiation: { mode: 'auto' } })
       clients.push(client)
-      await client.connect(new DualTransport(new URL(`${n1.mcpUrl}?era=legacy`), { requestInit: { headers: headersOf('ada') } }))
+      await client.connect(
+        new DualTransport(new URL(`${n1.mcpUrl}?era=legacy`), { requestInit: { headers: headersOf('ada') } }),
+      )
       expect((await client.callTool({ name: 'each__count' })).structuredContent).toMatchObject({ count: 1 })
     }
   })
@@ -243,12 +274,18 @@ it('connects each caller with its own header to a server that needs one on initi
     if (!['one', 'two'].includes(token)) return response.writeHead(401).end()
     if (id === undefined) return response.writeHead(request.method === 'POST' ? 202 : 405).end()
     const results = {
-      initialize: { protocolVersion: params?.protocolVersion, capabilities: { tools: {} }, serverInfo: { name: 't', version: '1' } },
+      initialize: {
+        protocolVersion: params?.protocolVersion,
+        capabilities: { tools: {} },
+        serverInfo: { name: 't', version: '1' },
+      },
       'tools/list': { tools: [{ name: token, inputSchema: { type: 'object' } }] },
       'tools/call': { content: [], structuredContent: { token } },
     }
     const answer = method in results ? { result: results[method] } : { error: { code: -32_601, message: method } }
-    return response.writeHead(200, { 'content-type': 'application/json' }).end(JSON.stringify({ jsonrpc: '2.0', id, ...answer }))
+    return response
+      .writeHead(200, { 'content-type': 'application/json' })
+      .end(JSON.stringify({ jsonrpc: '2.0', id, ...answer }))
   })
   await new Promise((resolve) => tracker.listen(0, '127.0.0.1', resolve))
   try {
@@ -270,13 +307,19 @@ it('connects each caller with its own header to a server that needs one on initi
 })
 
 it('tells the clients of a principal whose node has died', async () => {
-  const hostOf = (pid) => cluster.nodes.find((node) => readFileSync(`/proc/${pid}/status`, 'utf8').includes(`PPid:\t${node.pid}\n`))
+  const hostOf = (pid) =>
+    cluster.nodes.find((node) => readFileSync(`/proc/${pid}/status`, 'utf8').includes(`PPid:\t${node.pid}\n`))
   const host = hostOf((await overHttp(n1, 'ada')('own__count')).pid)
   const survivor = cluster.nodes.find((node) => node !== host)
   const calls = [overHttp(survivor, 'ada'), stateless(survivor, 'ada')]
   await calls[1]('own__count')
   await host.kill()
-  await sendUntil(survivor, 'admin', 'GET /servers/own', ({ replicas }) => replicas?.filter(({ status }) => status === 'ready').length === 2)
+  await sendUntil(
+    survivor,
+    'admin',
+    'GET /servers/own',
+    ({ replicas }) => replicas?.filter(({ status }) => status === 'ready').length === 2,
+  )
   for (const [index, call] of calls.entries()) {
     const answer = await waitFor('another replica', async () => {
       const each = await call('own__count')

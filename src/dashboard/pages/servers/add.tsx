@@ -48,7 +48,10 @@ export function AddServer(): VNode {
       )}
       {kind === 'stdio' && (
         <>
-          <Field label="Command" hint="Runs only on nodes that set registry.allowCommands. With authentication, each principal gets its own process unless the server has a volume.">
+          <Field
+            label="Command"
+            hint="Runs only on nodes that set registry.allowCommands. With authentication, each principal gets its own process unless the server has a volume."
+          >
             <input name="command" required />
           </Field>
           <Field label="Arguments" note="optional" hint="One per line, without quotes.">

@@ -24,7 +24,8 @@ export class ToolCalls {
     const { name, arguments: given, timeoutMs, signal, context, mcp, idempotencyKey = mcp?.idempotencyKey } = request
     const { catalog, catchUp, nextCallId, calls } = this.#options
     // The server may have a new tool, or another node may be ahead of this one.
-    if (findTool(catalog(context), name) === undefined) await ignoreRefusal(catchUp(name, { timeoutMs, signal }, context))
+    if (findTool(catalog(context), name) === undefined)
+      await ignoreRefusal(catchUp(name, { timeoutMs, signal }, context))
     const tool = findTool(catalog(context), name)
     if (tool === undefined) {
       const hint = unavailableOwnerHint(catalog(), { scope: catalog().all, list: 'tools', name })

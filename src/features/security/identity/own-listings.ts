@@ -131,7 +131,15 @@ export class OwnListings implements OwnListingsPort {
   async #connect(server: ServerName, context: RequestContext, cancelled: Signal): Promise<Outcome> {
     const { calls, nextCallId, policyOf } = this.#options
     for (const name of forwardedNames(policyOf(server)?.forwardHeaders)) this.#headers.add(name)
-    const call = { id: nextCallId(), server, method: 'ping', params: toJsonText({}), timeoutMs: connectWaitMs, origin: null, context }
+    const call = {
+      id: nextCallId(),
+      server,
+      method: 'ping',
+      params: toJsonText({}),
+      timeoutMs: connectWaitMs,
+      origin: null,
+      context,
+    }
     const outcome = await calls.call(call, { onEvent: () => undefined, cancelled, left: null })
     const offer = outcome.kind === 'result' ? (JSON.parse(outcome.result) as Partial<Offer>) : {}
     this.#store(context, server, offer.initialize === undefined ? {} : markedOffer(offer as Offer, ''))
@@ -151,7 +159,10 @@ export class OwnListings implements OwnListingsPort {
   #keyOf(context: Viewing): string {
     const client = context[clientKey] ?? ''
     const inbound = this.#headers.size === 0 ? undefined : inboundOf(context)
-    const caller = callerKeys.connection({ ...context, forwardedHeaders: inbound && forwardable(inbound, this.#headers) })
+    const caller = callerKeys.connection({
+      ...context,
+      forwardedHeaders: inbound && forwardable(inbound, this.#headers),
+    })
     return `${caller} ${typeof client === 'string' ? client : `${client.capabilities}${client.clientInfo}`}`
   }
 

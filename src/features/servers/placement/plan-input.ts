@@ -73,7 +73,8 @@ export function holdsState(
   { policy, placement }: Pick<RegistryEntry, 'policy' | 'placement'>,
   replicas: Iterable<Pick<Replica, 'offer'>>,
 ): boolean {
-  if (policy.transport !== 'stdio' || (placement.replicas !== 1 && effectiveAffinity(policy) !== 'principal')) return false
+  if (policy.transport !== 'stdio' || (placement.replicas !== 1 && effectiveAffinity(policy) !== 'principal'))
+    return false
   return (
     writingTools(replicas, (tool) => (Object.hasOwn(policy.tools, tool) ? policy.tools[tool] : undefined)).length > 0
   )

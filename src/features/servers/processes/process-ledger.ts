@@ -158,7 +158,8 @@ function withClient(
 ): ProcessRecord {
   const { current = [], behind = [] } = before ?? {}
   const isSame = before?.process === process
-  const others = (clients: readonly string[]): string[] => clients.filter((each) => each !== client).slice(1 - clientsMax)
+  const others = (clients: readonly string[]): string[] =>
+    clients.filter((each) => each !== client).slice(1 - clientsMax)
   return {
     node,
     process,

@@ -14,7 +14,12 @@ export const processRecordsMax = 100_000
 export const processRecordTtlMs = 30 * 86_400_000
 
 /** `from` is the process that the proposer knew. If another node has replaced it meanwhile, that record stands. */
-type Put = { readonly server: string; readonly owner: string; readonly record: ProcessRecord; readonly from: string | null }
+type Put = {
+  readonly server: string
+  readonly owner: string
+  readonly record: ProcessRecord
+  readonly from: string | null
+}
 
 export const processesState = defineModule({
   name: 'processes',

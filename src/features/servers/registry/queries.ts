@@ -70,7 +70,13 @@ export class ServerQueries {
     const entryProblems = faults.map(({ node, list, reason }) => ({ node, message: `${list}: ${reason}` }))
     const published = [...(replicas().get(name)?.values() ?? [])]
     const warnings =
-      entry === undefined ? [] : [...serverWarnings(entry, published), ...refusedProgram(published, registry.remedyFor), ...sharedProcess(entry, this.#parts.isShared(name))]
+      entry === undefined
+        ? []
+        : [
+            ...serverWarnings(entry, published),
+            ...refusedProgram(published, registry.remedyFor),
+            ...sharedProcess(entry, this.#parts.isShared(name)),
+          ]
     const [record, settings] = [this.#parts.volumes.get(name), entry?.policy.volume]
     const rollout = withReplacements(entry, replacements)
     const isReplacing = [...replacements.values()].some(({ state }) => state === 'starting')

@@ -29,7 +29,10 @@ export function refusedProgram(replicas: readonly Replica[], remedyFor: Registry
 /** `isShared`: a second principal has used the server's shared process. An explicit `shared` says that this is intended. */
 export function sharedProcess({ policy, placement, source }: RegistryEntry, isShared: boolean): string[] {
   if (!isShared || policy.transport !== 'stdio' || policy.isolation !== 'auto' || placement.exclusive) return []
-  const remedy = source === 'api' ? `run "quorate server update ${policy.name} --set isolation=principal"` : 'set isolation: principal'
+  const remedy =
+    source === 'api'
+      ? `run "quorate server update ${policy.name} --set isolation=principal"`
+      : 'set isolation: principal'
   return [
     `several principals have used one shared process, so each can see what the server keeps for the others; to keep them apart, ${remedy}, or set isolation to shared if they should share it`,
   ]

@@ -35,7 +35,7 @@ export type ProcessUse = {
 }
 
 /** What the cluster knows about the processes of callers. No method waits. */
-export type ProcessRecords = Revocations & {
+export type ProcessRecords = Pick<Revocations, 'onRevoked'> & {
   isBroken(use: ProcessUse): boolean
   follow(use: ProcessUse): boolean
   /** The owner whose process the client has used, if any. */

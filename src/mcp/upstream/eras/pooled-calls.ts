@@ -163,7 +163,11 @@ export class PooledCalls {
     return profile
   }
 
-  #record({ capabilities, clientInfo, logLevel }: ClientEnvelope, subscriptions: StreamSubscriptions, connection: Pick<PooledClient, 'owner' | 'isSpare'>): PooledClient {
+  #record(
+    { capabilities, clientInfo, logLevel }: ClientEnvelope,
+    subscriptions: StreamSubscriptions,
+    connection: Pick<PooledClient, 'owner' | 'isSpare'>,
+  ): PooledClient {
     const { server, node, version } = this.#options
     return {
       ...connection,

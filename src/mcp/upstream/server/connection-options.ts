@@ -10,7 +10,8 @@ import { withVolume, type ServerVolume } from '../stdio/volume-link.ts'
 import type { ConnectionCredentials } from './accounts.ts'
 import type { ServerOptions } from './server-upstreams.ts'
 
-export type ConnectionOptions = Pick<ServerOptions, 'server' | 'links' | 'linksWith' | 'mask'> & Pick<ConnectionCredentials, 'tokens'>
+export type ConnectionOptions = Pick<ServerOptions, 'server' | 'links' | 'linksWith' | 'mask'> &
+  Pick<ConnectionCredentials, 'tokens'>
 
 /** What all connections of one server share. */
 export type ConnectionHost = Omit<HttpServerOptions, 'server' | 'link' | 'tokens'> &

@@ -85,7 +85,14 @@ export class ConnectionPool<M extends Member> {
       return new OperatingError('overloaded', message, { retry: 'after', retryAfterMs: limits.isolatedRetryAfterMs })
     }
     const member = create()
-    const entry = { member, stopped: deferred<void>(), callers: 0, usedAt: clock.monotonic(), timer: null, isStopping: false }
+    const entry = {
+      member,
+      stopped: deferred<void>(),
+      callers: 0,
+      usedAt: clock.monotonic(),
+      timer: null,
+      isStopping: false,
+    }
     this.#entries.set(key, entry)
     this.#checkAfter(member.keptMs(0), entry)
     return member

@@ -24,10 +24,6 @@ import type { Connections, ConnectionStatus } from './connections.ts'
 import type { Mask } from '../mask.ts'
 import { withContinuationPart, withTaskEndpoint } from '../../calls/stateless.ts'
 
-export function connectEndpoints(options: ServerOptions): ServerUpstreams | EndpointSet {
-  return options.server.endpoints.length > 1 ? new EndpointSet(options) : new ServerUpstreams(options)
-}
-
 /**
  * The `endpoints` of one HTTP server, presented as a single upstream. Each endpoint has its own connection, health checks and
  * breaker. Calls go to the best tier that has a usable endpoint, and a session with state stays on the endpoint that holds it.
@@ -298,6 +294,10 @@ export class EndpointSet implements Connections {
     const message = `no endpoint of server ${server.name} is connected: ${this.status.reason}`
     return new OperatingError('server-unavailable', message, { retry: 'elsewhere' })
   }
+}
+
+export function connectEndpoints(options: ServerOptions): ServerUpstreams | EndpointSet {
+  return options.server.endpoints.length > 1 ? new EndpointSet(options) : new ServerUpstreams(options)
 }
 
 /** Identifies an endpoint by its position in the definition, because URLs can hold secrets. */

@@ -129,7 +129,9 @@ function wantsHeaders({ link, forwardHeaders }: ConfiguredServer, reason: string
   if (link.kind !== 'http') return false
   const hasHeader = Object.keys(link.headers).some((name) => name.toLowerCase() === 'authorization')
   const hasOwn = !forwardsAuthorization(forwardHeaders) && (hasHeader || !!link.oauth || !!basicAuthorization(link.url))
-  return /HTTP status 40[03]\b|answered initialize with error/.test(reason) || (!hasOwn && /HTTP status 401\b/.test(reason))
+  return (
+    /HTTP status 40[03]\b|answered initialize with error/.test(reason) || (!hasOwn && /HTTP status 401\b/.test(reason))
+  )
 }
 
 /** A caller's account is its credential together with the headers that it forwards. */
@@ -143,11 +145,15 @@ function headerAccounts(credentials: ConnectionCredentials, revocations: Persona
       const id = callerKeys.connection(caller)
       if (id === null || Object.keys(forwardedHeaders).length === 0 || hasEnded(id)) {
         const names = forwardedNames(server.forwardHeaders).join(', ')
-        return new OperatingError('credential-required', `server ${server.name} needs these headers from its caller: ${names}`)
+        return new OperatingError(
+          'credential-required',
+          `server ${server.name} needs these headers from its caller: ${names}`,
+        )
       }
       const open = (): ConnectionCredentials => {
         const own = callerHeaders(server, principal, forwardedHeaders) ?? {}
-        const link = server.link.kind === 'http' ? { ...server.link, headers: { ...server.link.headers, ...own } } : server.link
+        const link =
+          server.link.kind === 'http' ? { ...server.link, headers: { ...server.link.headers, ...own } } : server.link
         const hidden = Object.entries(own).flatMap(([name, value]) => (isSecretName(name) ? [value] : []))
         return { ...credentials, server: { ...server, link }, secrets: [...secrets, ...hidden] }
       }

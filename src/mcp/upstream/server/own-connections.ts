@@ -146,8 +146,7 @@ export class OwnConnections {
     if (processes === undefined) return []
     return [
       processes.onRevoked((hasEnded) => {
-        for (const own of this.#pool.members)
-          if (hasEnded(own.credential)) this.#pool.remove(own, { now: true })
+        for (const own of this.#pool.members) if (hasEnded(own.credential)) this.#pool.remove(own, { now: true })
       }),
       processes.onMoved((name, key) => {
         const own = name === server.name ? this.#pool.get(key) : undefined

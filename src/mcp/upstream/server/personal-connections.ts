@@ -75,7 +75,8 @@ export class PersonalConnections implements Connections {
   }
 
   closeIfUnused(): boolean {
-    for (const own of this.#pool.members) if (!this.#pool.isBusy(own) && !own.upstream.holdsState) this.#pool.remove(own)
+    for (const own of this.#pool.members)
+      if (!this.#pool.isBusy(own) && !own.upstream.holdsState) this.#pool.remove(own)
     return this.#pool.members.length === 0
   }
 
@@ -93,7 +94,9 @@ export class PersonalConnections implements Connections {
     // The refresh of a list names no principal, and each connection follows its own.
     if (call.method === refreshListMethod) return emptyResult
     if (call.method === ownListMethod)
-      return this.#pool.get(callerKeys.account(call.context) ?? '')?.upstream.call(call, listener, cancelled) ?? emptyResult
+      return (
+        this.#pool.get(callerKeys.account(call.context) ?? '')?.upstream.call(call, listener, cancelled) ?? emptyResult
+      )
     // A ping follows a change of credentials at once. The old connection would publish the old account's listings.
     if (isListingPing(call)) await accounts.catchUp()
     // The credential may have been set through another node a moment ago.

@@ -148,7 +148,8 @@ export class ServerUpstreams implements Connections {
 
   /** Whether a client would lose a subscription, or the state of a session that is known to have some. */
   get holdsState(): boolean {
-    if (this.#main.sessions.hasSubscribers || this.#own.hasSubscribers || this.#bridge.pooled.hasSubscribers) return true
+    if (this.#main.sessions.hasSubscribers || this.#own.hasSubscribers || this.#bridge.pooled.hasSubscribers)
+      return true
     return this.#isOfSessions && this.#own.active.some(({ owner }) => owner.kind === 'session')
   }
 
@@ -262,7 +263,10 @@ export class ServerUpstreams implements Connections {
   }
 
   /** Null for the main connection. */
-  #ownerOf(call: Pick<Call, 'origin' | 'context' | 'client' | 'modernHeaders'>, client: ClientSession | null): Owner | null {
+  #ownerOf(
+    call: Pick<Call, 'origin' | 'context' | 'client' | 'modernHeaders'>,
+    client: ClientSession | null,
+  ): Owner | null {
     const { server, version, clients } = this.#options
     const { origin, context } = call
     if (server.isolation === 'principal') return callerOwner(server, callerKeyOf(context), version)
@@ -304,7 +308,8 @@ export class ServerUpstreams implements Connections {
   #keepsState({ hasSession }: McpConnection): boolean {
     const { link, isolation, tools } = this.#options.server
     if (link.kind !== 'stdio') return isolation !== 'auto' && (hasSession || link.kind === 'in-process')
-    const policyOf = (tool: string): (typeof tools)[string] | undefined => (Object.hasOwn(tools, tool) ? tools[tool] : undefined)
+    const policyOf = (tool: string): (typeof tools)[string] | undefined =>
+      Object.hasOwn(tools, tool) ? tools[tool] : undefined
     return this.#isOfSessions || (this.#hasWritingTools ??= writingTools([{ offer: this.#offer }], policyOf).length > 0)
   }
 
@@ -331,7 +336,8 @@ export class ServerUpstreams implements Connections {
     this.#wasReady ||= isFirstReady
     this.#publish()
     // Restore the subscriptions pinned to this node, including those from before a restart.
-    if (isFirstReady && isEndpoint !== true) for (const session of clients.subscribers(server.name, node)) this.adopt(session)
+    if (isFirstReady && isEndpoint !== true)
+      for (const session of clients.subscribers(server.name, node)) this.adopt(session)
   }
 
   #publish(): void {

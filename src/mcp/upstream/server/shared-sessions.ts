@@ -150,7 +150,8 @@ export class SharedSessions implements Sessions {
     }
     const call = on ?? (this.#likely && !connection.hasStreams ? connection.newestCall() : null)
     if (call !== null) call.onEvent(text)
-    else if (this.#likely?.latest && method !== 'notifications/message') this.#options.notifySession(this.#likely.latest, text)
+    else if (this.#likely?.latest && method !== 'notifications/message')
+      this.#options.notifySession(this.#likely.latest, text)
     else this.#options.log.debug('upstream-notification-dropped', { method: method.slice(0, 100) })
   }
 

@@ -176,7 +176,10 @@ describe('a per-session process', () => {
   })
 
   it('that fails to start is not respawned by every call', async () => {
-    const test = await start({ isolation: 'session' }, { limits: { restartDelayMinMs: 300, restartDelayMaxMs: 300, mainReturnMs: 600_000 } })
+    const test = await start(
+      { isolation: 'session' },
+      { limits: { restartDelayMinMs: 300, restartDelayMaxMs: 300, mainReturnMs: 600_000 } },
+    )
     const [a, b] = [addSession(test, 'a', { protocolVersion: '1999-01-01' }), addSession(test, 'b')]
     const messages: string[] = []
     for (let call = 1; call <= 5; call += 1) {
