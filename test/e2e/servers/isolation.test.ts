@@ -34,7 +34,8 @@ const cli = (...args) =>
       (error, _, stderr) => resolve({ code: error?.code ?? 0, stderr }),
     ),
   )
-const shown = (name, condition = (_) => true) => sendUntil(n1, 'admin', `GET /servers/${name}`, condition)
+const shown = (name, condition: (server) => unknown = () => true) =>
+  sendUntil(n1, 'admin', `GET /servers/${name}`, condition)
 
 async function add(name, entry, replicas = 1) {
   const added = await send(n1, 'admin', 'POST /servers', {

@@ -137,7 +137,7 @@ function wantsHeaders({ link, forwardHeaders }: ConfiguredServer, reason: string
 /** A caller's account is its credential together with the headers that it forwards. */
 function headerAccounts(credentials: ConnectionCredentials, revocations: PersonalOptions['processes']): Accounts {
   const { server, secrets } = credentials
-  let hasEnded = (_: string): boolean => false
+  let hasEnded: (key: string) => boolean = () => false
   return {
     find(_, user) {
       const caller = callerOf(user)
