@@ -4,6 +4,7 @@ import { once } from 'node:events'
 import { createServer, request } from 'node:http'
 import path from 'node:path'
 import { createInterface } from 'node:readline'
+import { setTimeout } from 'node:timers/promises'
 import * as modern from '@modelcontextprotocol/client'
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
@@ -17,6 +18,8 @@ import { waitFor } from '../wait.ts'
 import { act, button, card, expectAccessible, expectText, open, row } from './browser.ts'
 
 let cluster, issuer, balancer, url
+/** Holds back token requests, so that they arrive during an election. */
+let killing
 const accessTokenMs = 5000
 /** FastMCP's own callback page asks for an image there. */
 const logoOrigin = 'https://gofastmcp.com'
@@ -31,7 +34,8 @@ async function listen(serve) {
 
 beforeAll(async () => {
   let turn = 0
-  balancer = await listen((incoming, outgoing) => {
+  balancer = await listen(async (incoming, outgoing) => {
+    if (incoming.url === '/oauth/token') await killing
     const { method, headers } = incoming
     const nodes = cluster.nodes.filter((node) => node.isRunning && !node.isOut)
     const forwarded = request(
@@ -164,10 +168,9 @@ describe.each(Object.entries(clients))('%s', (name, connect) => {
         (await sendUntil(cluster.nodes[0], 'admin', 'GET /status', (status) => status.leader)).leader,
       )
       leader.isOut = true
-      // Both tokens expire first, so that the next calls must refresh during the election.
-      await new Promise((resolve) => setTimeout(resolve, accessTokenMs))
+      killing = setTimeout(accessTokenMs + 1000).then(() => leader.kill('SIGKILL'))
       tokenStatuses.length = 0
-      await leader.kill('SIGKILL')
+      await killing
       expect(await callAll()).toEqual(users)
       expect(tokenStatuses.length).toBeGreaterThanOrEqual(2)
       expect([tokenStatuses.filter((status) => status !== 200), issuer.grantErrors]).toEqual([[], []])
