@@ -14,6 +14,7 @@
 import { sha256Hex } from '../std/hash.ts'
 import type { HeaderValues } from './caller-headers.ts'
 import type { Principal, RequestContext } from './principal.ts'
+import { isSecretName } from './secrets.ts'
 
 export type Caller = {
   /** Null if authentication is off. */
@@ -43,7 +44,8 @@ export const callerKeys = {
   /** A connection that is opened with the caller's headers. */
   connection: keyWithHeadersOf,
   heldCall: keyWithHeadersOf,
-  storedAnswer: keyWithHeadersOf,
+  /** A token may be renewed between a call and its retry, and must not make the retry a second call. */
+  storedAnswer: (caller: Caller | undefined) => keyWithHeadersOf(caller, (name) => !isSecretName(name)),
 
   /** Sessions, and the tickets that stand in for one. */
   session: nameOf,
@@ -108,10 +110,10 @@ const perRequestHeader =
   /(?:^|-)(?:request|correlation|trace|span)-?id$|^(?:traceparent|tracestate|baggage|b3|sentry-trace|x-cloud-trace-context)$|^x-b3-/
 
 /** A server may answer each tenant differently, so one credential with other headers gets another key. */
-function keyWithHeadersOf(caller: Caller | undefined): string | null {
+function keyWithHeadersOf(caller: Caller | undefined, counts = (_header: string): boolean => true): string | null {
   const credential = credentialKeyOf(caller)
   const headers = Object.entries(caller?.forwardedHeaders ?? {})
-    .filter(([name]) => !perRequestHeader.test(name))
+    .filter(([name]) => !perRequestHeader.test(name) && counts(name))
     .sort(([a], [b]) => (a < b ? -1 : 1))
   return headers.length === 0 ? credential : `${credential ?? ''}+${sha256Hex(JSON.stringify(headers)).slice(0, 32)}`
 }

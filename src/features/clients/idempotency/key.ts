@@ -14,7 +14,7 @@ export const callerLevel = 4
 
 export const keyReused = new OperatingError(
   'bad-request',
-  'the idempotency key was already used with a different tool or arguments; use a new key',
+  'the idempotency key was already used with a different tool, arguments or forwarded token; use a new key',
 )
 
 export type CallKey = {
@@ -22,7 +22,10 @@ export type CallKey = {
   readonly key: string
   /** Hash of the caller's name and the client's key. Records from before `callerLevel` have it. */
   readonly keyByName: string
+  /** Hash of the call and all its forwarded headers. */
   readonly fingerprint: string
+  /** Hash of the call alone, which goes with `keyByName`. */
+  readonly fingerprintByName: string
 }
 
 /** Null for a call without a key. */
@@ -44,10 +47,12 @@ export function callKeyOf(call: Call): CallKey | OperatingError | null {
   const caller = callerOf(call)
   // Each round of a multi-round-trip request runs once and has its own answer.
   const round = continuation?.round ?? ''
+  const fingerprintByName = shortHash([server, part('name', ''), part('arguments', '{}'), part('task', '')].join('\n'))
   return {
     key: shortHash(JSON.stringify(['caller', callerKeys.storedAnswer(caller), given]) + round),
     keyByName: shortHash(JSON.stringify([nameOf(caller), given]) + round),
-    fingerprint: shortHash([server, part('name', ''), part('arguments', '{}'), part('task', '')].join('\n')),
+    fingerprint: shortHash(JSON.stringify([fingerprintByName, callerKeys.heldCall(caller)])),
+    fingerprintByName,
   }
 }
 

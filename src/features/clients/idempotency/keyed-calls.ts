@@ -56,17 +56,17 @@ export class KeyedCalls {
   }
 
   /** The key of the request's record. One that was stored under the caller's name serves until it expires. */
-  #recordKeyOf({ key, keyByName }: CallKey): string {
+  #recordKeyOf({ key, keyByName, fingerprint, fingerprintByName }: CallKey): Pick<CallKey, 'key' | 'fingerprint'> {
     const { state, clock } = this.#options
     const isByName =
       state.featureLevel < callerLevel || (state.tables.keys.get(keyByName)?.expiresAt ?? 0) > clock.now()
-    return isByName ? keyByName : key
+    return isByName ? { key: keyByName, fingerprint: fingerprintByName } : { key, fingerprint }
   }
 
   /** `call_tool` leaves its key to the call that it makes, so that the policies of that tool see every repeat. */
-  #delegates({ isRelay, keyByName, fingerprint }: CallKey & Pick<KeyedRequest, 'isRelay'>): boolean {
+  #delegates({ isRelay, keyByName, fingerprintByName }: CallKey & Pick<KeyedRequest, 'isRelay'>): boolean {
     const { state } = this.#options
-    return isRelay && state.featureLevel >= callerLevel && state.tables.keys.get(keyByName)?.fingerprint !== fingerprint
+    return isRelay && state.featureLevel >= callerLevel && state.tables.keys.get(keyByName)?.fingerprint !== fingerprintByName
   }
 
   async #answer(original: KeyedRequest): Promise<Outcome> {
@@ -75,7 +75,7 @@ export class KeyedCalls {
     const deadline = clock.monotonic() + (call.timeoutMs ?? Infinity)
     const mayRepeat = isRepeatable(calledToolPolicy(policyOf(call.server), call))
     while (!cancelled.aborted) {
-      const request = { ...original, key: this.#recordKeyOf(original) }
+      const request = { ...original, ...this.#recordKeyOf(original) }
       if (request.isRelay && request.key === original.key)
         return this.#send({ ...request, call: { ...call, delegatesKey: true } }, cancelled)
       const record = state.tables.keys.get(request.key)

@@ -81,6 +81,17 @@ describe('an idempotency key', () => {
     ])
   })
 
+  it.each(['authorization', 'x-tracker-token', 'x-api-key', 'cookie'])(
+    'neither runs again nor gives its answer to a retry with another %s',
+    async (name) => {
+      const node = keyedNode()
+      const withToken = (token) => node.call('{}', 'ann', { forwardedHeaders: { [name]: token } })
+      await withToken('first')
+      expect(await withToken('second')).toMatchObject({ kind: 'rejected', error: { code: 'bad-request' } })
+      expect([(await withToken('first')).result, node.runs]).toEqual(['1', 1])
+    },
+  )
+
   it.each(['x-request-id', 'x-correlation-id', 'x-amzn-trace-id', 'baggage'])(
     'ignores the header %s, which a retry renews',
     async (name) => {
