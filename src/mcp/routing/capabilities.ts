@@ -9,6 +9,8 @@ import { tasksExtension } from '../protocol/modern.ts'
  */
 export type Capabilities = Readonly<Record<string, unknown>>
 
+export const skillsExtension = 'io.modelcontextprotocol/skills'
+
 const changingLists = ['tools', 'resources', 'prompts'] as const
 
 /** `own` is null if nothing is known about the server yet. It may then turn out to have any list. */
@@ -23,12 +25,16 @@ export function serverCapabilities(own: Capabilities | null): Capabilities {
 
 /**
  * Declares every list from the start, because servers can be added during a session. With `routesMethods`, it also declares
- * the custom extensions of the only server that has any, since their methods can then go to that server.
+ * the custom extensions of the only server that has any, since their methods can then go to that server. The skills of
+ * several servers are merged.
  */
 export function sharedCapabilities(servers: readonly Capabilities[], { routesMethods = true } = {}): Capabilities {
   const extended = routesMethods ? servers.filter((own) => customExtensionsOf(own).length > 0) : []
   const apps = servers.map((own) => extensionsOf(own)[appsExtension]).find(isObject)
+  const skills = extended.map((own) => extensionsOf(own)[skillsExtension]).filter(isObject)
+  const readsDirectories = skills.every(({ directoryRead }) => directoryRead === true)
   const extensions = [
+    ...(skills.length === 0 ? [] : [[skillsExtension, readsDirectories ? { directoryRead: true } : {}] as const]),
     ...(apps === undefined ? [] : [[appsExtension, apps] as const]),
     ...(extended.length === 1 ? extended.flatMap(customExtensionsOf) : []),
   ]

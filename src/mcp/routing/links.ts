@@ -1,6 +1,7 @@
 /**
  * Keeps a resource URI with the server that gave it. Where a combined endpoint would send the URI to another server, the
- * client gets `link://quorate/{server}/{URI}` instead. Any node can resolve that without state. A view keeps its `ui` scheme.
+ * client gets `link://quorate/{server}/{URI}` instead. Any node can resolve that without state. A view keeps its `ui` scheme,
+ * and a skill's file its scheme and path, because skills refer to their files by relative paths.
  */
 import { isServerName, type ServerName } from '../../model/ids.ts'
 import { isObject } from '../../std/is-object.ts'
@@ -21,12 +22,15 @@ export type Endpoint = {
 const stepsPerServer = 100
 
 export function qualifiedUri(server: ServerName, uri: string): string {
+  if (uri.startsWith('skill://')) return `skill://quorate/${server}/${uri.slice('skill://'.length)}`
   // The round trip replaces lone surrogates, which cannot be encoded.
   const encoded = encodeURIComponent(Buffer.from(uri).toString())
   return `${uri.startsWith('ui://') ? 'ui' : 'link'}://quorate/${server}/${encoded}`
 }
 
 export function splitQualifiedUri(uri: string): { readonly server: ServerName; readonly own: string } | undefined {
+  const [, owner, path] = /^skill:\/\/quorate\/([^/]+)\/(.*)$/.exec(uri) ?? []
+  if (owner !== undefined && isServerName(owner)) return { server: owner, own: `skill://${path}` }
   const [, server, encoded] = /^(?:link|ui):\/\/quorate\/([^/]+)\/([^/]*)$/.exec(uri) ?? []
   if (server === undefined || encoded === undefined || !isServerName(server)) return undefined
   try {

@@ -61,6 +61,37 @@ for (const [era, send] of Object.entries({ legacy: legacyRequest, modern: modern
     expect(calls).toEqual([])
   })
 
+  it(`${era}: merges the skills of several servers, and keeps two with one URI apart`, async () => {
+    const extensions = { 'io.modelcontextprotocol/skills': { directoryRead: true } }
+    const skilled = (name) => server(name, { capabilities: { resources: {}, extensions } })
+    const skill = (path) => ({ uri: `skill://${path}/SKILL.md`, resources: [{ uri: `skill://${path}/notes.md` }] })
+    const perform = ({ call, end }) => {
+      const { cursor, uri } = JSON.parse(call.params)
+      const result = {
+        'skills/list': cursor ? { skills: [skill('more')] } : { skills: [skill('pay')], nextCursor: 'two' },
+        'skills/get': { skill: skill('pay') },
+        'resources/directory/read': { resources: skill('pay').resources },
+        'resources/read': { contents: [{ uri, text: call.server }] },
+      }[call.method]
+      end({ kind: 'result', result: JSON.stringify(result) })
+    }
+    const { url, calls } = await startGateway({ replicas: [skilled('x'), skilled('y'), twins[0]], perform })
+    expect((await modernRequest(url, 'server/discover')).result.capabilities.extensions).toEqual(extensions)
+    const listed = []
+    for (let page = { nextCursor: undefined, isFirst: true }; page.isFirst || page.nextCursor; listed.push(...page.skills))
+      page = (await send(url, 'skills/list', { cursor: page.nextCursor })).result
+    expect(listed).toEqual(['x/pay', 'x/more', 'y/pay', 'y/more'].map((path) => skill(`quorate/${path}`)))
+
+    const { uri, resources } = listed[2]
+    expect((await send(url, 'skills/get', { uri })).result.skill).toEqual(listed[2])
+    expect([calls.at(-1).call.server, JSON.parse(calls.at(-1).call.params).uri]).toEqual(['y', 'skill://pay/SKILL.md'])
+    expect((await send(url, 'resources/read', resources[0])).result.contents).toEqual([{ ...resources[0], text: 'y' }])
+    const directory = await send(url, 'resources/directory/read', { uri: 'skill://quorate/y/pay' })
+    expect(directory.result.resources).toEqual(resources)
+    expect((await send(url, 'skills/get', { uri: 'skill://pay/SKILL.md' })).result.skill).toEqual(listed[0])
+    expect((await send(url, 'skills/list', { cursor: 'nonsense' })).error.code).toBe(-32_602)
+  })
+
   it(`${era}: routes the method of an extension only while one server has custom extensions`, async () => {
     const extended = (name) => server(name, { capabilities: { extensions: { [`org.example/${name}`]: {} } } })
     const { url, calls, show } = await startGateway({ replicas: [twins[0], extended('x')], perform: returnArguments })

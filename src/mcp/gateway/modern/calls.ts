@@ -35,6 +35,8 @@ import { listOf } from '../shared/list-requests.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import { withLinks, withQualifiedContents } from '../shared/result-links.ts'
 import { endpointOf, listsOf, type Scope } from '../shared/scope.ts'
+import { skillsToClient } from '../shared/skills.ts'
+import type { ResultKind } from '../shared/translation.ts'
 import type { Exchange } from './exchange.ts'
 import { modernError, type Results } from './results.ts'
 import type { Ticket, Tickets } from './tickets.ts'
@@ -94,7 +96,7 @@ export class ModernCalls {
       return this.#retry(exchange, request.requestState, target.kind === 'call' ? [target] : target.calls)
     if (target.kind === 'search') return this.#search(exchange, target)
     const call = this.#callOf(exchange, target)
-    return this.#settle(exchange, call, await calls.call(call, exchange))
+    return this.#settle(exchange, call, await calls.call(call, exchange), target.result)
   }
 
   async task(exchange: Exchange, lists: CatalogScope): Promise<void> {
@@ -165,7 +167,7 @@ export class ModernCalls {
       }
     })
     const outcome = await searchResource({ candidates, notFound, caller: exchange, clock, limits })
-    this.#settle(exchange, chosen, outcome)
+    this.#settle(exchange, chosen, outcome, calls[0].result)
   }
 
   #callOf(exchange: Exchange, { server, params }: Destination): Call {
@@ -188,7 +190,9 @@ export class ModernCalls {
     }
   }
 
-  #settle(exchange: Exchange, call: Call, outcome: Outcome): void {
+  #settle(exchange: Exchange, call: Call, outcome: Outcome, resultKind?: ResultKind): void {
+    if (outcome.kind === 'result' && resultKind === 'skills')
+      return this.#results.result(exchange, call, skillsToClient(call.server, outcome.result))
     if (outcome.kind === 'result')
       return this.#results.result(exchange, call, this.#withLinks(exchange, call, outcome.result))
     if (outcome.kind === 'error') return this.#results.error(exchange, call, outcome.error)

@@ -1,10 +1,10 @@
 import { findCompletionTarget, findResource, serversWithResources } from '../../routing/catalog.ts'
 import type { Catalog, CatalogScope } from '../../routing/catalog.ts'
-import { customExtensionsOf } from '../../routing/capabilities.ts'
+import { customExtensionsOf, skillsExtension } from '../../routing/capabilities.ts'
 import { splitQualifiedUri } from '../../routing/links.ts'
 import type { ListingEntry } from '../../routing/listing.ts'
 import type { Subscription } from '../../../model/client-session.ts'
-import { jsonAt, jsonKind, jsonMember, jsonScalarAt, replaceJson, toJsonText } from '../../../std/json-text.ts'
+import { jsonAt, jsonKind, jsonMember, jsonScalarAt, replaceJson, toJsonText, withJsonMember, withoutJsonMember } from '../../../std/json-text.ts'
 import type { JsonText } from '../../../std/json-text.ts'
 import { isServerName } from '../../../model/ids.ts'
 import type { ServerName } from '../../../model/ids.ts'
@@ -12,6 +12,7 @@ import type { Request } from '../../protocol/client-messages.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import { findEntry } from '../../routing/personal-servers.ts'
 import { unavailableOwnerHint, type UnknownName } from '../../routing/unknown-names.ts'
+import { nextSkillsPage, serversWithSkills } from './skills.ts'
 import { paramsToServer, splitTaskId } from './translation.ts'
 import type { ResultKind } from './translation.ts'
 
@@ -84,17 +85,46 @@ const coreMethods =
   /^(?:initialize|ping)$|^(?:server|subscriptions|tools|prompts|completion|logging|tasks|notifications|quorate)\//
 
 /** Nothing says which extension a method belongs to, so it is routed only if one server has custom extensions. */
-function extensionCall({ catalog, lists }: TargetContext, { method, params }: RoutedRequest): Target | undefined {
+function extensionCall(context: TargetContext, { method, params }: RoutedRequest): Target | undefined {
+  const { catalog, lists } = context
   const extended = [...lists.servers].filter(
     (server) => customExtensionsOf(catalog.servers.get(server)?.capabilities ?? {}).length > 0,
   )
   const [server] = extended
   if (server === undefined) return undefined
   // The capabilities count all servers, also those that the caller's role hides.
-  if (customExtensionsOf(lists.capabilities).length > 0)
+  const declared = customExtensionsOf(lists.capabilities)
+  if (skillsMethods.has(method) && declared.some(([name]) => name === skillsExtension)) {
+    const target = skillsCall(context, { method, params }, extended.length > 1)
+    if (target !== undefined) return target
+  }
+  if (declared.length > 0 && extended.length === 1)
     return call(server, paramsToServer(server, params, { method }), resultKindOf(params))
   const urls = extended.slice(0, 5).map((each) => `/mcp/${each}`)
   return refused(rpcCodes.methodNotFound, `Method not found; for the extensions of a server, use ${urls.join(' or ')}`)
+}
+
+const skillsMethods: ReadonlySet<string> = new Set(['skills/list', 'skills/get', 'resources/directory/read'])
+
+/** Undefined for a request that the only server with extensions gets unchanged. */
+function skillsCall({ catalog, lists }: TargetContext, { method, params }: RoutedRequest, isMerged: boolean): Target | undefined {
+  const uri = jsonScalarAt(params, 'uri')
+  const link = typeof uri === 'string' ? splitQualifiedUri(uri) : undefined
+  if (typeof uri === 'string' && link !== undefined && lists.servers.has(link.server))
+    return call(link.server, renamed(params, ['uri'], { from: uri, to: link.own }), 'skills')
+  if (!isMerged) return undefined
+  if (method !== 'skills/list') {
+    // A server's instructions name its skills by their own URIs.
+    const calls = serversWithSkills(catalog, lists).map((server): TargetCall => ({ server, params, result: 'skills' }))
+    const [first, ...others] = calls
+    const notFound = rpcError(rpcCodes.invalidParams, `Unknown skill: ${quoted(String(uri))}`)
+    return first === undefined ? { kind: 'refused', error: notFound } : { kind: 'search', calls: [first, ...others], notFound }
+  }
+  const page = nextSkillsPage(serversWithSkills(catalog, lists), jsonScalarAt(params, 'cursor'))
+  if (page === 'invalid') return refused(rpcCodes.invalidParams, 'invalid cursor')
+  if (page === null) return { kind: 'answer', result: toJsonText({ skills: [], ttlMs: 0, cacheScope: 'private' }) }
+  const first = jsonMember(params, 'cursor') === undefined ? params : withoutJsonMember(params, 'cursor')
+  return call(page.server, page.cursor === undefined ? first : withJsonMember(first, 'cursor', toJsonText(page.cursor)), 'skills')
 }
 
 export function findNamed({ catalog, lists }: TargetContext, list: 'tools' | 'prompts', params: JsonText): Target {

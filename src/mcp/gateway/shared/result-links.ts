@@ -41,12 +41,12 @@ export function withUpdatedLink(server: ServerName, message: JsonText, endpointO
   )
 }
 
-function elementsAt(text: JsonText, path: readonly string[]): JsonRange[] {
-  const list = jsonAt(text, path)
+export function elementsAt(text: JsonText, path: readonly string[], within?: JsonRange): JsonRange[] {
+  const list = jsonAt(text, path, within)
   return list === undefined ? [] : jsonElements(text, list.start)
 }
 
-function uriEdit(text: JsonText, range: JsonRange | undefined, rewrite: (uri: string) => string): JsonEdit[] {
+export function uriEdit(text: JsonText, range: JsonRange | undefined, rewrite: (uri: string) => string): JsonEdit[] {
   const uri = jsonScalar(text, range)
   if (range === undefined || typeof uri !== 'string') return []
   const rewritten = rewrite(uri)

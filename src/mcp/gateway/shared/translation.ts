@@ -2,6 +2,7 @@ import { asJsonText, editJson, jsonAt, jsonElements, sliceJson, toJsonText } fro
 import type { JsonEdit, JsonRange, JsonText } from '../../../std/json-text.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import { withQualifiedContents } from './result-links.ts'
+import { skillsToClient } from './skills.ts'
 
 /**
  * On an endpoint with several servers, task ids become `{server}:{id}`, because two servers may use the same id. They
@@ -28,9 +29,9 @@ export function messageToClient(server: ServerName, message: JsonText): JsonText
 
 /**
  * Where a result holds task ids outside `_meta`: nowhere, in a created task, at its top level, or in a list. A `linked`
- * result answers the read of a qualified URI, with contents or with a created task.
+ * result answers the read of a qualified URI, with contents or with a created task. A `skills` result has URIs to qualify.
  */
-export const resultKinds = ['plain', 'task-made', 'task', 'task-list', 'linked'] as const
+export const resultKinds = ['plain', 'task-made', 'task', 'task-list', 'linked', 'skills'] as const
 export type ResultKind = (typeof resultKinds)[number]
 
 export function isResultKind(text: string): text is ResultKind {
@@ -39,6 +40,7 @@ export function isResultKind(text: string): text is ResultKind {
 
 export function resultToClient(server: ServerName, kind: ResultKind, result: JsonText): JsonText {
   if (kind === 'linked') return resultToClient(server, 'task-made', withQualifiedContents(server, result))
+  if (kind === 'skills') return skillsToClient(server, result)
   if (!mayNameTask(result)) return result
   if (kind === 'task-list') return editJson(result, taskListEdits(server, result))
   return withPrefix(server, result, [...pathsOfTask[kind], ['_meta', relatedTask, 'taskId']])
