@@ -5,11 +5,11 @@ import { submitSignIn } from '../sign-in-issuer.ts'
 export const publicUrl = 'http://127.0.0.1/gw'
 export const redirectUri = 'http://127.0.0.1:1/callback'
 
-export function oauthClient(nodes: () => readonly { url: string }[]) {
+export function oauthClient(nodes: () => readonly { url: string }[], base = publicUrl) {
   let turn = 0
   /** `url` is a path, or a URL below the public one. */
   async function request(url: string, init: RequestInit = {}, node = nodes()[turn++ % nodes().length]) {
-    const response = await fetch(node.url + url.replace(publicUrl, ''), { redirect: 'manual', ...init })
+    const response = await fetch(node.url + url.replace(base, ''), { redirect: 'manual', ...init })
     const { status, headers } = response
     const text = await response.text()
     const cookie = headers
@@ -43,7 +43,7 @@ export function oauthClient(nodes: () => readonly { url: string }[]) {
       state: 'a b&c',
       code_challenge: createHash('sha256').update(code_verifier).digest('base64url'),
       code_challenge_method: 'S256',
-      resource: `${publicUrl}/mcp`,
+      resource: `${base}/mcp`,
       ...fields,
     })
     return { ...(await openUrl(`/oauth/authorize?${query}`)), proof: { client_id, code_verifier } }

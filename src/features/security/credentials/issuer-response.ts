@@ -31,7 +31,7 @@ export async function readResponse<Body>(
   const isRefusal = !mayPass && (code !== undefined || description !== undefined || status === 400 || status === 401)
   throw new OperatingError(
     'server-failed',
-    `the issuer answered the ${action} with ${cause}${description ? ` (${description})` : ''}${adviceFor(code, section)}`,
+    `the issuer answered the ${action} with ${cause}${description ? ` (${description})` : ''}${adviceFor(code, section)}${action === 'token exchange' && code === 'access_denied' ? exchangeAdvice : ''}`,
     { details: { oauthError: code, isRefusal } },
   )
 }
@@ -72,5 +72,6 @@ function adviceFor(code: string | undefined, section: string): string {
   return code === 'invalid_target' ? `; set ${section}.resource to another URI, or to false` : ''
 }
 
+const exchangeAdvice = "; the issuer may require the exchanging client in the audience of the caller's token"
 const passingCodes = new Set(['server_error', 'temporarily_unavailable', 'slow_down'])
 const textLengthMax = 400

@@ -125,7 +125,7 @@ async function register(http: OAuthHttp, found: Discovered, redirectUri: string)
     )
   const body = JSON.stringify({
     client_name: 'Quorate',
-    application_type: 'native',
+    application_type: /^https:/i.test(redirectUri) ? 'web' : 'native',
     redirect_uris: [redirectUri],
     response_types: ['code'],
     grant_types: ['authorization_code', 'refresh_token'].filter((grant) => grants?.includes(grant) ?? true),

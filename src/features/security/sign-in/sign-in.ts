@@ -33,9 +33,8 @@ export class SignIn {
   }
 
   async begin(redirectUri: string, state = oauth.generateRandomState()): Promise<View<typeof loginBegin.output>> {
-    const { jwt, login } = this.settings
+    const { login } = this.settings
     const metadata = await this.#metadata()
-    const offline = metadata.scopes_supported?.includes('offline_access') ? 'offline_access' : ''
     const verifier = oauth.generateRandomCodeVerifier()
     const page = endpoint(metadata.authorization_endpoint, 'authorizationUrl')
     const pending: Pending = { state, verifier, redirectUri, expiresAt: this.#ports.clock.now() + ticketLifeMs }
@@ -45,7 +44,7 @@ export class SignIn {
         redirect_uri: redirectUri,
         state,
         code_challenge: await oauth.calculatePKCECodeChallenge(verifier),
-        scope: login.scopes.join(' ') || joinScopes('openid', ...jwt.scopes, offline),
+        scope: this.#scope(metadata),
         resource: this.#resource,
       }),
       ticket: this.#seal('ticket', pending),
@@ -86,7 +85,12 @@ export class SignIn {
     const session = this.#open('session', sealed) as Session | null
     if (session === null) throw ended('the cluster secret or auth.login has changed')
     const fields = { grant_type: 'refresh_token', refresh_token: session.refreshToken }
-    const issued = await this.#requestTokens(fields).catch((error: unknown) => {
+    // Entra needs the scope again if one application is both the client and the API. Others refuse one that they did not grant.
+    const withScope = async (error: unknown): Promise<Issued> => {
+      if (!(error instanceof OperatingError) || error.details?.['oauthError'] !== 'invalid_request') throw error
+      return this.#requestTokens({ ...fields, scope: this.#scope(await this.#metadata()) })
+    }
+    const issued = await this.#requestTokens(fields).catch(withScope).catch((error: unknown) => {
       const { isRefusal, oauthError } = (error instanceof OperatingError && error.details) || {}
       // A wrong client secret is the operator's to fix, and the refresh token outlives it.
       throw isRefusal && oauthError !== 'invalid_client' ? ended((error as Error).message) : error
@@ -100,6 +104,12 @@ export class SignIn {
     if (session === null || url === undefined) return { revoked: false }
     const fields = { token: session.refreshToken, token_type_hint: 'refresh_token' }
     return { revoked: (await this.#post(endpoint(url, 'revocationUrl'), fields)).ok }
+  }
+
+  #scope({ scopes_supported: supported }: IssuerMetadata): string {
+    const { jwt, login } = this.settings
+    const offline = supported?.includes('offline_access') ? 'offline_access' : ''
+    return login.scopes.join(' ') || joinScopes('openid', ...jwt.scopes, offline)
   }
 
   get #resource(): string | undefined {

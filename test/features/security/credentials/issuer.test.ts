@@ -41,7 +41,7 @@ async function setUp() {
   server.routes[resourcePath] = resource
   issuer.routes[metadataPath] = metadata
   issuer.routes['/token'] = { access_token: 'access-0123456789', refresh_token: 'refresh-0123456789' }
-  async function begin(oauth = {}, hints = {}, publicUrl = null) {
+  async function begin(oauth = {}, hints = {}, publicUrl = null, returnTo = redirectUri) {
     const target = { name: 's', urls: [`${server.url}/mcp`], oauth: oauthKey.parse({ clientId: 'app', ...oauth }) }
     const http = new OAuthHttp(
       target,
@@ -49,7 +49,7 @@ async function setUp() {
       new AbortController().signal,
       clientDocumentUrl(publicUrl),
     )
-    const { url, login } = await beginLogin(http, redirectUri, hints)
+    const { url, login } = await beginLogin(http, returnTo, hints)
     const finish = async (query = {}) =>
       finishLogin(
         http,
@@ -209,4 +209,16 @@ it('uses its client ID metadata document where registration is absent or refused
   expect(await clientId()).toContain('client.json')
   issuer.routes['/register'] = { client_id: 'registered' }
   expect(await clientId()).toBe('registered')
+})
+
+it.each([
+  [redirectUri, 'native'],
+  ['https://mcp.example.org/', 'web'],
+])('registers a client that returns to %s as %s', async (returnTo, type) => {
+  const { issuer, metadata, begin } = await setUp()
+  metadata.registration_endpoint = `${issuer.url}/register`
+  issuer.routes['/register'] = { client_id: 'registered' }
+  await begin({ clientId: null }, {}, null, returnTo)
+  const [body] = issuer.requests.find(({ url }) => url === '/register').form.keys()
+  expect(JSON.parse(body).application_type).toBe(type)
 })

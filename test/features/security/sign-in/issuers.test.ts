@@ -1,9 +1,7 @@
 /** Runs each block of docs/reference/security/issuers.md against a stand-in for its provider, and checks which tokens a node accepts. */
 import { once } from 'node:events'
-import { readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { parse } from 'yaml'
 import { authenticated } from '../../../../src/api/http/authentication.ts'
 import { authSection, checkAuth } from '../../../../src/config/sections/auth.ts'
 import { Authenticator } from '../../../../src/features/security/access/authenticator.ts'
@@ -14,16 +12,11 @@ import { defaultRedirectUri } from '../../../../src/model/oauth-settings.ts'
 import { realClock as clock } from '../../../../src/std/clock.ts'
 import { silentLog as log } from '../../../../src/std/log/log.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
-import { clientSecret, providers, startStandIn } from './stand-ins.ts'
-
-const page = readFileSync(new URL('../../../../docs/reference/security/issuers.md', import.meta.url), 'utf8')
+import { clientSecret, providers, recipeFor, startStandIn } from './stand-ins.ts'
 
 async function setUp(name, edit = () => {}, publicUrl = null) {
   const standIn = await startStandIn(providers[name])
-  const [, block] = new RegExp(`## ${name}\\n.*?\`\`\`yaml\\n(.*?)\`\`\``, 's').exec(page)
-  const written = parse(
-    block.replace(/(?<=issuer: )https:\/\/[^/\s]+/, standIn.origin).replace('${LOGIN_SECRET}', clientSecret),
-  )
+  const written = recipeFor(name, standIn)
   edit(written.auth)
   const auth = authSection.parse(written.auth)
   checkAuth(auth, { reject: (_, problem) => expect.fail(problem), warn: (_, problem) => expect.fail(problem) })

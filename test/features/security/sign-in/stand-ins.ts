@@ -1,10 +1,12 @@
 /** Loopback imitations of five providers. Each refuses or withholds what its documentation says that it does. */
 import { createHash, randomUUID } from 'node:crypto'
 import { once } from 'node:events'
+import { readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import { text } from 'node:stream/consumers'
 import { exportJWK, generateKeyPair, SignJWT } from 'jose'
 import { onTestFinished } from 'vitest'
+import { parse } from 'yaml'
 
 export const clientSecret = 'planted+secret~0123456789'
 const mcpUrl = 'https://mcp.example.org/mcp'
@@ -32,6 +34,7 @@ export const providers = {
     clientId: 'APPLICATION_ID',
     metadata: { scopes_supported: ['openid', 'profile', 'email', 'offline_access'] },
     needsLocalhost: true,
+    needsScopeToRefresh: true,
     rotates: true,
     isOffline: ({ scopes }) => scopes.includes('offline_access'),
     refusal: ({ resource, prompt }) =>
@@ -114,6 +117,8 @@ export async function startStandIn(provider) {
     const isProven = !form.code || (challenge === request?.code_challenge && form.redirect_uri === request.redirect_uri)
     if (request === undefined || !isProven || provider.refusal?.({ ...request, ...form }))
       return { error: 'invalid_grant' }
+    if (form.refresh_token && provider.needsScopeToRefresh && !form.scope)
+      return { error: 'invalid_request', error_description: 'AADSTS90009: the application requests a token for itself' }
     const isReplaced = form.code || provider.rotates
     if (isReplaced) grants.delete(key)
     const refreshToken = isReplaced && provider.isOffline(request) ? randomUUID() : undefined
@@ -148,4 +153,13 @@ export async function startStandIn(provider) {
     return location ? response.writeHead(302, { location }).end() : response.writeHead(404).end()
   }
   return { origin, issuer, sign, stop: () => server.close().closeAllConnections() }
+}
+
+/** The provider's block in the manual, pointed at its stand-in. */
+export function recipeFor(name, standIn) {
+  const page = readFileSync(new URL('../../../../docs/reference/security/issuers.md', import.meta.url), 'utf8')
+  const [, block] = new RegExp(`## ${name}\\n.*?\`\`\`yaml\\n(.*?)\`\`\``, 's').exec(page)
+  return parse(
+    block.replace(/(?<=issuer: )https:\/\/[^/\s]+/, standIn.origin).replace('${LOGIN_SECRET}', clientSecret),
+  )
 }
