@@ -3,10 +3,11 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import * as fc from 'fast-check'
 import { parse as parseJsonc } from 'jsonc-parser'
-import { parse as parseToml } from 'smol-toml'
+import { parse as parseToml, stringify as stringifyToml } from 'smol-toml'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest'
 import { clients } from '../../src/cli/client-install/clients.ts'
 import { jsonFile } from '../../src/cli/client-install/json-file.ts'
+import { tomlFile } from '../../src/cli/client-install/toml-file.ts'
 import { createAuthority } from '../../src/features/security/tls/authority.ts'
 import { FakeNode, refuse, runAgainst } from './fake-node.ts'
 
@@ -34,6 +35,7 @@ afterAll(() => node.close())
 beforeEach(() => {
   home = fs.mkdtempSync(path.join(tmpdir(), 'quorate-home-'))
   node.answers.set('GET /v1/tools', { body: { tools: [] } })
+  node.answers.set('GET /mcp', refuse(401, 'unauthenticated'))
   node.answers.set('GET /v1/status', { body: {} })
   node.answers.set('GET /v1/groups', { body: { groups: [{ name: 'support' }] } })
 })
@@ -55,6 +57,10 @@ it.each([
   ['cursor', cursor, 'mcpServers', () => ({ url: `${url}/mcp` })],
   ['vscode', `${settings}/Code/User/mcp.json`, 'servers', () => ({ type: 'http', url: `${url}/mcp` })],
   ['codex', codex, 'mcp_servers', () => ({ url: `${url}/mcp` })],
+  ['gemini', '.gemini/settings.json', 'mcpServers', () => ({ httpUrl: `${url}/mcp` })],
+  ['opencode', '.config/opencode/opencode.json', 'mcp', () => ({ type: 'remote', url: `${url}/mcp` })],
+  ['windsurf', '.codeium/windsurf/mcp_config.json', 'mcpServers', () => ({ serverUrl: `${url}/mcp` })],
+  ['zed', '.config/zed/settings.json', 'context_servers', () => ({ url: `${url}/mcp` })],
 ])('creates the file of %s, and a repeat changes nothing', async (client, file, section, entry) => {
   expect(await install(client)).toMatchObject({ code: 0, stderr: expect.not.stringContaining('warning') })
   const text = read(file)
@@ -134,7 +140,7 @@ describe('the rest of the file', () => {
     const object = fc.dictionary(fc.string(), fc.jsonValue({ maxDepth: 2 }))
     const property = fc.property(object, object, fc.nat(4), (rest, servers, indent) => {
       const before = JSON.stringify({ ...rest, servers }, null, indent)
-      const after = jsonFile.withEntry(before, { section: 'servers', name: 'quorate', entry: { url: 'u' }, eol: '\n' })
+      const after = jsonFile.withEntry(before, { path: ['servers', 'quorate'], entry: { url: 'u' }, eol: '\n' })
       const expected = JSON.parse(before)
       expected.servers.quorate = { url: 'u' }
       expect(JSON.parse(after)).toEqual(expected)
@@ -148,7 +154,7 @@ describe('the rest of the file', () => {
     expect(await install('cursor')).toMatchObject({ code: 1, stderr: expect.stringContaining('--force') })
     expect(read(cursor)).toContain('"old"')
     await install('cursor --force')
-    expect(read(cursor)).toBe(around(`{\n      "url": "${url}/mcp"\n    }`))
+    expect(read(cursor)).toBe(around(`{ "url": "${url}/mcp" }`))
   })
 
   it('appends to TOML, and replaces a table with its subtables', async () => {
@@ -159,7 +165,7 @@ describe('the rest of the file', () => {
     expect(read(codex)).toBe(`${head}${tail}\n\n[mcp_servers.quorate]\nurl = "${url}/mcp"\n`)
     write(codex, `${head}[ mcp_servers."quorate" ]\ncommand = "old"\n[mcp_servers.quorate.env]\nA = "1"\n${tail}`)
     await install('codex --force')
-    expect(read(codex)).toBe(`${head}[mcp_servers.quorate]\nurl = "${url}/mcp"\n${tail.trimStart()}`)
+    expect(read(codex)).toBe(`${head}[ mcp_servers."quorate" ]\nurl = "${url}/mcp"\n${tail}`)
   })
 
   it.each([
@@ -196,6 +202,102 @@ describe('the rest of the file', () => {
       mcp_servers: { quorate: { http_headers: { Authorization: 'Bearer [redacted]' } } },
     })
     expect(fs.readdirSync(home)).toEqual([])
+  })
+})
+
+describe('an existing entry', () => {
+  it('keeps the settings and comments of TOML when it gets a new key, and is backed up', async () => {
+    const settings = '# slow\ntool_timeout_sec = 120\ndisabled_tools = [\n  "pay", # risky\n]\n'
+    const approval = '\n[mcp_servers.quorate.tools.refund]\napproval_mode = "prompt"\n'
+    const head = `[mcp_servers.quorate]\nurl = "${url}/mcp"\n`
+    const before = `${head}http_headers = { Authorization = "Bearer old", X-Team = "a" }\n${settings}${approval}`
+    write(codex, before)
+    const { stderr } = await install('codex --force --key-file -', {}, 'new')
+    expect(read(codex)).toContain(head + settings + approval)
+    expect(parseToml(read(codex)).mcp_servers.quorate.http_headers).toEqual({
+      Authorization: 'Bearer new',
+      'X-Team': 'a',
+    })
+    expect(stderr).toContain(`the previous file is in ${at(codex)}.quorate-1.bak`)
+    await install('codex --force --key-file -', {}, 'newer')
+    expect([read(`${codex}.quorate-1.bak`), modeOf(`${codex}.quorate-2.bak`)]).toEqual([before, 0o600])
+  })
+
+  it('changes only the key in JSON, and needs no --force for settings of its own', async () => {
+    const withKey = (key) =>
+      `{ "mcpServers": { "quorate": {\n  "url": "${url}/mcp", // ours\n  "timeout": 1e3,\n  "headers": { /* team */ "X-Team": "a", "Authorization": "Bearer ${key}" } } } }`
+    write(cursor, withKey('old'))
+    expect((await install('cursor --key-file -', {}, 'old')).stderr).toContain('already has the entry')
+    await install('cursor --force --key-file -', {}, 'new')
+    expect(read(cursor)).toBe(withKey('new'))
+  })
+
+  it('loses only what belongs to its old transport, and says so', async () => {
+    write(
+      cursor,
+      '{"mcpServers": {"quorate": {\n  "disabled": true, // for now\n  "url": "old",\n  "headers": {"X-Team": "a"}\n}}}',
+    )
+    expect((await install('cursor --force --bridge')).stderr).toContain('old connection or key: url, headers')
+    expect(parseJsonc(read(cursor)).mcpServers.quorate).toEqual({ disabled: true, ...bridge(`${url}/mcp`) })
+    expect(read(cursor)).toContain('// for now\n')
+  })
+
+  it('is changed into any other entry, in either format', () => {
+    const value = fc.oneof(fc.string(), fc.array(fc.string()), fc.dictionary(fc.constantFrom('a', 'b'), fc.string()))
+    const entry = fc.dictionary(fc.constantFrom('url', 'env', 'args', 'x y'), value, { minKeys: 1 })
+    const property = fc.property(entry, entry, fc.nat(2), (old, next, indent) => {
+      const edit = { path: ['s', 'q'], entry: next, eol: '\n' }
+      const [before, after] = [old, next].map((q) => ({ s: { q, other: { a: 'b' } } }))
+      expect(JSON.parse(jsonFile.withEntry(JSON.stringify(before, null, indent), edit))).toEqual(after)
+      expect(parseToml(tomlFile.withEntry(stringifyToml(before), edit))).toEqual(after)
+    })
+    fc.assert(property, { numRuns: 300 })
+  })
+
+  it('stays in the layout and the file that opencode already uses', async () => {
+    const file = '.config/opencode/opencode.jsonc'
+    write(file, '{ "mcp": { "servers": {} } }')
+    await install('opencode --bridge', { QUORATE_API_KEY: 'k' })
+    expect(JSON.parse(read(file)).mcp.servers.quorate).toEqual({
+      type: 'local',
+      command: [process.execPath, ...bridge(`${url}/mcp`).args],
+      environment: { QUORATE_API_KEY: '{env:QUORATE_API_KEY}' },
+    })
+  })
+})
+
+describe('further steps', () => {
+  it.each([
+    ['codex --project', {}, 'trust the project'],
+    ['vscode', { QUORATE_API_KEY: 'k' }, 'if VS Code gets 401, use --key-file'],
+    ['zed', { QUORATE_API_KEY: 'k' }, 'Zed cannot read QUORATE_API_KEY'],
+    ['claude-desktop', { WSL_DISTRO_NAME: 'Debian' }, '--file /mnt/c/'],
+  ])('are named for %s', async (line, env, step) => {
+    vi.spyOn(process, 'cwd').mockReturnValue(at('project'))
+    expect((await install(line, env)).stderr).toContain(step)
+  })
+
+  it('include the sign-in if the cluster offers one', async () => {
+    node.answers.set('GET /v1/tools', refuse(401, 'unauthenticated'))
+    node.answers.set('GET /mcp', {
+      status: 401,
+      body: {},
+      headers: { 'www-authenticate': 'Bearer resource_metadata="x"' },
+    })
+    const { stderr } = await install('codex')
+    expect(stderr).toContain('next, in Codex: run "codex mcp login quorate"')
+    expect(stderr).not.toContain('warning')
+  })
+
+  it('are unnecessary for a Windows client, which starts the bridge through wsl.exe', async () => {
+    const { command, args } = bridge(`${url}/mcp`)
+    expect(
+      await entryOf('claude-desktop --dry-run --file /mnt/c/Users/a/c.json', { WSL_DISTRO_NAME: 'Debian' }),
+    ).toEqual({
+      command: 'wsl.exe',
+      args: ['--distribution', 'Debian', '--exec', command, ...args],
+      env: { WSLENV: 'QUORATE_API_KEY:QUORATE_CA_FILE' },
+    })
   })
 })
 

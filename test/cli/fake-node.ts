@@ -6,6 +6,7 @@ import type { StartNode } from '../../src/cli/commands/start.ts'
 /** `stream` holds the parts of an event stream, written one by one. The stream then ends, breaks or stays open. */
 export type Answer = {
   status?: number
+  headers?: Record<string, string>
   body?: unknown
   text?: string
   cut?: boolean
@@ -29,7 +30,7 @@ export class FakeNode {
       if (answer?.cut === true) request.socket.destroy()
       if (answer === undefined || answer.cut === true) return
       if (answer.stream !== undefined) return void stream(response, answer.stream, answer.after ?? 'end')
-      response.writeHead(answer.status ?? 200, { 'content-type': 'application/json' })
+      response.writeHead(answer.status ?? 200, { 'content-type': 'application/json', ...answer.headers })
       response.end(answer.text ?? JSON.stringify(answer.body))
     })
   })

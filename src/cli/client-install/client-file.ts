@@ -3,11 +3,13 @@ import { isUtf8 } from 'node:buffer'
 import { randomUUID } from 'node:crypto'
 import * as fs from 'node:fs'
 import path from 'node:path'
+import { valueAt } from '../../config/values.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { isObject } from '../../std/is-object.ts'
 import type { Client, Entry } from './clients.ts'
-import { InvalidFile, type FileFormat } from './file-format.ts'
+import { InvalidFile, isSame, withValue, type FileFormat } from './file-format.ts'
 import { jsonFile } from './json-file.ts'
+import { mergeEntry } from './merge-entry.ts'
 import { tomlFile } from './toml-file.ts'
 
 export type Change = {
@@ -16,6 +18,8 @@ export type Change = {
   /** Null if the file does not exist. */
   readonly before: string | null
   readonly after: string
+  /** The members that the entry loses, because they belong to its old transport or key. */
+  readonly removed: readonly string[]
 }
 
 type Target = { readonly client: Client; readonly name: string; readonly entry: Entry }
@@ -26,15 +30,15 @@ const byteOrderMark = '\uFEFF'
 
 /** The entry as a file of its own. */
 export function entryText({ client: { format, section }, name, entry }: Target): string {
-  return formats[format].withEntry('', { section, name, entry, eol: '\n' })
+  return formats[format].withEntry('', { path: [...section({}), name], entry, eol: '\n' })
 }
 
 export function planChange(file: string, target: Target): Change {
   try {
     const before = readText(file)
     const mark = before?.startsWith(byteOrderMark) ? byteOrderMark : ''
-    const { action, text } = edit(before?.slice(mark.length) ?? '', target)
-    return { file, action, before, after: mark + text }
+    const edited = edit(before?.slice(mark.length) ?? '', target)
+    return { ...edited, file, before, after: mark + edited.after }
   } catch (error) {
     if (!(error instanceof InvalidFile))
       throw new OperatingError('bad-request', `cannot read ${file}`, { cause: error })
@@ -45,36 +49,32 @@ export function planChange(file: string, target: Target): Change {
   }
 }
 
-function edit(text: string, { client, name, entry }: Target): { action: Change['action']; text: string } {
-  const { section } = client
+function edit(text: string, { client, name, entry: set }: Target): Pick<Change, 'action' | 'after' | 'removed'> {
   const format = formats[client.format]
   const document = format.parse(text)
   if (!isObject(document)) throw new InvalidFile('it does not hold an object')
-  const servers = document[section] ?? {}
-  if (!isObject(servers)) throw new InvalidFile(`${section} is not an object`)
-  const exists = Object.hasOwn(servers, name)
-  if (exists && canonical(servers[name]) === canonical(entry)) return { action: 'none', text }
-  const edited = format.withEntry(text, { section, name, entry, eol: text.includes('\r\n') ? '\r\n' : '\n' })
-  if (!parsesAs(format, edited, { ...document, [section]: { ...servers, [name]: entry } }))
-    throw new InvalidFile(`${section} is written in a form that cannot be edited safely, such as an inline table`)
-  return { action: exists ? 'replace' : 'add', text: edited }
+  const section = client.section(document)
+  const servers = valueAt(document, section) ?? {}
+  if (!isObject(servers)) throw new InvalidFile(`${section.join('.')} is not an object`)
+  const old = Object.hasOwn(servers, name) ? servers[name] : undefined
+  const { entry, removed } = mergeEntry(isObject(old) ? old : {}, set)
+  if (isSame(old, entry)) return { action: 'none', after: text, removed }
+  const path = [...section, name]
+  const after = format.withEntry(text, { path, entry, eol: text.includes('\r\n') ? '\r\n' : '\n' })
+  if (!parsesAs(format, after, withValue(document, path, entry)))
+    throw new InvalidFile(
+      `${section.join('.')} is written in a form that cannot be edited safely, such as an inline table`,
+    )
+  return { action: old === undefined ? 'add' : 'replace', after, removed }
 }
 
 function parsesAs(format: FileFormat, text: string, expected: unknown): boolean {
   try {
-    return canonical(format.parse(text)) === canonical(expected)
+    return isSame(format.parse(text), expected)
   } catch (error) {
     if (error instanceof InvalidFile) return false
     throw error
   }
-}
-
-/** Ignores the order of members and the prototypes that parsers choose. */
-function canonical(value: unknown): string {
-  return JSON.stringify(value, (_, each: unknown) => {
-    if (typeof each === 'bigint') return String(each)
-    return isObject(each) ? Object.fromEntries(Object.entries(each).sort(([a], [b]) => (a < b ? -1 : 1))) : each
-  })
 }
 
 function readText(file: string): string | null {
@@ -87,8 +87,8 @@ function readText(file: string): string | null {
   return bytes.toString()
 }
 
-/** Replaces the file atomically, and keeps its link, owner and mode. A file with a key becomes private. */
-export function applyChange({ file, before, after }: Change, holdsKey: boolean): void {
+/** Replaces the file atomically, and keeps its link, owner and mode. A file with a key becomes private. Returns the backup's path. */
+export function applyChange({ file, before, after }: Change, holdsKey: boolean): string | null {
   let temporary: string | undefined
   try {
     const target = linkTarget(file)
@@ -103,11 +103,23 @@ export function applyChange({ file, before, after }: Change, holdsKey: boolean):
       fs.chmodSync(temporary, stats.mode & (holdsKey ? 0o700 : 0o777))
     }
     if (readText(target) !== before) throw new Error('another program has just changed it; try again')
+    const backup = before === null ? null : writeBackup(file, before, stats)
     fs.renameSync(temporary, target)
+    return backup
   } catch (cause) {
     if (temporary !== undefined) fs.rmSync(temporary, { force: true })
     throw new OperatingError('storage-failed', `${file} was not changed`, { cause })
   }
+}
+
+/** Never replaces an earlier backup. The file may hold secrets, so only its owner can read the copy. */
+function writeBackup(file: string, text: string, owner: fs.Stats | undefined): string {
+  let number = 1
+  const nameOf = (): string => `${file}.quorate-${number}.bak`
+  while (fs.lstatSync(nameOf(), { throwIfNoEntry: false }) !== undefined) number += 1
+  fs.writeFileSync(nameOf(), text, { mode: 0o600, flag: 'wx', flush: true })
+  if (owner !== undefined && process.getuid?.() === 0) fs.chownSync(nameOf(), owner.uid, owner.gid)
+  return nameOf()
 }
 
 /** Also follows a link whose target does not exist yet. */

@@ -1,8 +1,19 @@
-/** Where each MCP client keeps its servers, and how it spells an entry. */
+/** Where each MCP client keeps its servers, how it spells an entry, and what its user must do afterwards. */
 import { existsSync, readdirSync } from 'node:fs'
 import path from 'node:path'
+import { isObject } from '../../std/is-object.ts'
 
-export const clientNames = ['claude-code', 'claude-desktop', 'cursor', 'vscode', 'codex'] as const
+export const clientNames = [
+  'claude-code',
+  'claude-desktop',
+  'cursor',
+  'vscode',
+  'codex',
+  'gemini',
+  'opencode',
+  'windsurf',
+  'zed',
+] as const
 export type ClientName = (typeof clientNames)[number]
 
 export type Machine = {
@@ -23,25 +34,45 @@ export type Entry = Readonly<Record<string, unknown>>
 export type Client = {
   readonly title: string
   readonly format: 'json' | 'toml'
-  /** The member that maps server names to entries. */
-  readonly section: string
+  /** The path of the map from server names to entries. */
+  readonly section: (document: Entry) => readonly string[]
   readonly userFile: (machine: Machine) => string
-  /** Relative to a project's root. Null if the client has no such file. */
-  readonly projectFile: string | null
-  /** Whether its file can name a URL, and a variable for the key. */
+  /** Null if the client has no file for a project. */
+  readonly projectFile: ((root: string) => string) | null
+  /** Whether its file can name a URL. */
   readonly isStdioOnly: boolean
+  /** Whether its file can name a variable that holds the key. */
+  readonly readsVariables: boolean
   readonly entry: (connection: Connection, key: Key) => Entry
+  /** How its user starts the OAuth sign-in. */
+  readonly signIn: (name: string) => string
+  /** What it needs before it loads a project's file. */
+  readonly projectStep?: string
+  /** A known fault in how it reads the key from a variable. */
+  readonly variableProblem?: string
 }
 
-const json = { format: 'json', section: 'mcpServers', isStdioOnly: false } as const
+const json = {
+  format: 'json',
+  section: () => ['mcpServers'],
+  isStdioOnly: false,
+  readsVariables: true,
+  signIn: (name) => `sign in to "${name}" in its list of MCP servers`,
+} satisfies Partial<Client>
+
+const inProject = (file: string) => (root: string) => path.resolve(root, file)
+const plainVariable = (name: string): string => `\${${name}}`
+const envVariable = (name: string): string => `\${env:${name}}`
 
 export const clients: Readonly<Record<ClientName, Client>> = {
   'claude-code': {
     ...json,
     title: 'Claude Code',
     userFile: ({ env, home }) => path.join(env['CLAUDE_CONFIG_DIR'] || home, '.claude.json'),
-    projectFile: '.mcp.json',
-    entry: (connection, key) => ({ type: connection.kind, ...jsonEntry(connection, key, '') }),
+    projectFile: inProject('.mcp.json'),
+    entry: (connection, key) => ({ type: connection.kind, ...plainEntry(connection, keyText(key, plainVariable)) }),
+    signIn: (name) => `type /mcp and choose "${name}"`,
+    projectStep: 'approve the server when it asks',
   },
   'claude-desktop': {
     ...json,
@@ -50,58 +81,124 @@ export const clients: Readonly<Record<ClientName, Client>> = {
       path.join(packagedAppData(machine) ?? appData(machine), 'Claude', 'claude_desktop_config.json'),
     projectFile: null,
     isStdioOnly: true,
-    entry: (connection, key) => jsonEntry(connection, key, ''),
+    readsVariables: false,
+    entry: (connection, key) => plainEntry(connection, keyText(key, plainVariable)),
   },
   cursor: {
     ...json,
     title: 'Cursor',
     userFile: ({ home }) => path.join(home, '.cursor', 'mcp.json'),
-    projectFile: '.cursor/mcp.json',
-    entry: (connection, key) => jsonEntry(connection, key, 'env:'),
+    projectFile: inProject('.cursor/mcp.json'),
+    entry: (connection, key) => plainEntry(connection, keyText(key, envVariable)),
   },
   vscode: {
     ...json,
     title: 'VS Code',
-    section: 'servers',
+    section: () => ['servers'],
     userFile: (machine) => path.join(appData(machine), 'Code', 'User', 'mcp.json'),
-    projectFile: '.vscode/mcp.json',
-    entry: (connection, key) => ({ type: connection.kind, ...jsonEntry(connection, key, 'env:') }),
+    projectFile: inProject('.vscode/mcp.json'),
+    entry: (connection, key) => ({ type: connection.kind, ...plainEntry(connection, keyText(key, envVariable)) }),
+    signIn: (name) => `start "${name}" with the command "MCP: List Servers"`,
+    variableProblem: 'some versions do not expand variables in headers',
   },
   codex: {
+    ...json,
     title: 'Codex',
     format: 'toml',
-    section: 'mcp_servers',
+    section: () => ['mcp_servers'],
     userFile: ({ env, home }) => path.join(env['CODEX_HOME'] || path.join(home, '.codex'), 'config.toml'),
-    projectFile: '.codex/config.toml',
-    isStdioOnly: false,
+    projectFile: inProject('.codex/config.toml'),
     entry: codexEntry,
+    signIn: (name) => `run "codex mcp login ${name}"`,
+    projectStep: 'start it in this directory and trust the project; until then it ignores the file',
+  },
+  gemini: {
+    ...json,
+    title: 'Gemini CLI',
+    userFile: ({ env, home }) => path.join(env['GEMINI_CLI_HOME'] || home, '.gemini', 'settings.json'),
+    projectFile: inProject('.gemini/settings.json'),
+    entry: (connection, key) => plainEntry(connection, keyText(key, plainVariable), { url: 'httpUrl' }),
+    signIn: (name) => `type "/mcp auth ${name}"`,
+    projectStep: 'start it in this directory and trust the folder',
+  },
+  opencode: {
+    ...json,
+    title: 'opencode',
+    // Version 2 nests its servers, and still reads the layout of version 1.
+    section: ({ mcp }) =>
+      isObject(mcp) && isObject(mcp['servers']) && !('type' in mcp['servers']) ? ['mcp', 'servers'] : ['mcp'],
+    userFile: (machine) => opencodeFile(path.join(xdgConfig(machine), 'opencode')),
+    projectFile: opencodeFile,
+    entry: opencodeEntry,
+    signIn: (name) => `run "opencode mcp auth ${name}"`,
+  },
+  windsurf: {
+    ...json,
+    title: 'Windsurf',
+    userFile: ({ home }) => path.join(home, '.codeium', 'windsurf', 'mcp_config.json'),
+    projectFile: null,
+    entry: (connection, key) => plainEntry(connection, keyText(key, envVariable), { url: 'serverUrl' }),
+  },
+  zed: {
+    ...json,
+    title: 'Zed',
+    section: () => ['context_servers'],
+    userFile: (machine) =>
+      machine.platform === 'win32'
+        ? path.join(appData(machine), 'Zed', 'settings.json')
+        : path.join(
+            machine.platform === 'darwin' ? path.join(machine.home, '.config') : xdgConfig(machine),
+            'zed',
+            'settings.json',
+          ),
+    projectFile: inProject('.zed/settings.json'),
+    readsVariables: false,
+    entry: (connection, key) => plainEntry(connection, keyText(key, plainVariable)),
   },
 }
 
-function jsonEntry(connection: Connection, key: Key, variablePrefix: string): Entry {
-  const text = key && ('value' in key ? key.value : `\${${variablePrefix}${key.variable}}`)
-  return plainEntry(connection, text, 'headers')
+function keyText(key: Key, reference: (variable: string) => string): string | null {
+  return key && ('value' in key ? key.value : reference(key.variable))
 }
 
 /** Codex expands nothing, and has keys of its own for variables. */
 function codexEntry(connection: Connection, key: Key): Entry {
-  if (key === null || 'value' in key) return plainEntry(connection, key?.value ?? null, 'http_headers')
+  if (key === null || 'value' in key) return plainEntry(connection, key?.value ?? null, { headers: 'http_headers' })
   const reference = connection.kind === 'http' ? { bearer_token_env_var: key.variable } : { env_vars: [key.variable] }
-  return { ...plainEntry(connection, null, ''), ...reference }
+  return { ...plainEntry(connection, null), ...reference }
 }
 
-function plainEntry(connection: Connection, key: string | null, headersName: string): Entry {
+function opencodeEntry(connection: Connection, key: Key): Entry {
+  const entry = plainEntry(
+    connection,
+    keyText(key, (name) => `{env:${name}}`),
+  )
+  if (connection.kind === 'http') return { type: 'remote', ...entry }
+  const command = [connection.command, ...connection.args]
+  return { type: 'local', command, ...('env' in entry && { environment: entry['env'] }) }
+}
+
+function plainEntry(connection: Connection, key: string | null, { url = 'url', headers = 'headers' } = {}): Entry {
   if (connection.kind === 'http')
-    return { url: connection.url, ...(key !== null && { [headersName]: { Authorization: `Bearer ${key}` } }) }
+    return { [url]: connection.url, ...(key !== null && { [headers]: { Authorization: `Bearer ${key}` } }) }
   const env = { ...connection.env, ...(key !== null && { QUORATE_API_KEY: key }) }
   return { command: connection.command, args: connection.args, ...(Object.keys(env).length > 0 && { env }) }
 }
 
-/** Where Electron applications keep their settings. */
-function appData({ platform, home, env }: Machine): string {
-  if (platform === 'darwin') return path.join(home, 'Library', 'Application Support')
-  if (platform === 'win32') return env['APPDATA'] || path.join(home, 'AppData', 'Roaming')
+function opencodeFile(folder: string): string {
+  const withComments = path.resolve(folder, 'opencode.jsonc')
+  return existsSync(withComments) ? withComments : path.resolve(folder, 'opencode.json')
+}
+
+function xdgConfig({ home, env }: Machine): string {
   return env['XDG_CONFIG_HOME'] || path.join(home, '.config')
+}
+
+/** Where Electron applications keep their settings. */
+function appData(machine: Machine): string {
+  const { platform, home, env } = machine
+  if (platform === 'darwin') return path.join(home, 'Library', 'Application Support')
+  return platform === 'win32' ? env['APPDATA'] || path.join(home, 'AppData', 'Roaming') : xdgConfig(machine)
 }
 
 /** Claude Desktop's MSIX package reads a private copy of the roaming folder. */

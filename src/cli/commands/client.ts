@@ -6,6 +6,7 @@ import { Argument, Option, type Command } from 'commander'
 import { groupList } from '../../features/clients/groups/operations.ts'
 import { toolList } from '../../features/clients/tools/operations.ts'
 import { describeError, OperatingError } from '../../model/operating-error.ts'
+import { fetchOnce } from '../../net/http-client/fetch-once.ts'
 import { decodeText } from '../../std/decode-text.ts'
 import { packageRoot } from '../../std/package-root.ts'
 import {
@@ -26,7 +27,9 @@ import { say, warn, type Terminal } from '../printers/terminal.ts'
 
 type Options = NodeOptions &
   Readonly<
-    Partial<Record<'group' | 'name' | 'keyFile' | 'file', string> & Record<'project' | 'dryRun' | 'force', boolean>>
+    Partial<
+      Record<'group' | 'name' | 'keyFile' | 'file', string> & Record<'project' | 'bridge' | 'dryRun' | 'force', boolean>
+    >
   >
 
 const keyVariable = 'QUORATE_API_KEY'
@@ -45,7 +48,8 @@ export function addClient(program: Command, context: CommandContext): void {
     )
     .addOption(new Option('--project', "write the current directory's file instead of your own").conflicts('file'))
     .option('--file <file>', "write this file, in the client's format")
-    .option('--force', 'replace a different entry of the same name, or accept an unknown group')
+    .option('--bridge', 'connect through "quorate stdio", which can use your "quorate login"')
+    .option('--force', 'change the connection and key of an existing entry, or accept an unknown group')
     .option('--dry-run', 'print the entry, and change nothing')
     .action((name: ClientName, options: Options) => context.run(() => install(context.terminal, name, options)))
   withExamples(
@@ -63,8 +67,8 @@ async function install(terminal: Terminal, clientName: ClientName, options: Opti
   if (group !== undefined && !/^\w[\w.-]*$/.test(group)) throw badUsage('--group must be the name of a group')
   if (!/^[A-Za-z0-9][\w-]{0,63}$/.test(name)) throw badUsage('give a --name of 1 to 64 characters from A-Z a-z 0-9 _ -')
   const file = fileOf(terminal, client, options)
-  const connection = connectionOf(terminal, client, options)
   const key = await keyOf(terminal, clientName, options)
+  const connection = forWindows(terminal, options, connectionOf(terminal, client, options))
   if (group !== undefined) await checkGroup(terminal, options, group)
   const holdsKey = key !== null && 'value' in key
   const shown = client.entry(connection, holdsKey ? { value: '[redacted]' } : key)
@@ -75,20 +79,53 @@ async function install(terminal: Terminal, clientName: ClientName, options: Opti
   if (action === 'replace' && options.force !== true)
     throw new OperatingError(
       'conflict',
-      `${file} already has a different entry "${name}"; replace it with --force, or choose another --name`,
+      `${file} already has a different entry "${name}"; change it with --force, or choose another --name`,
     )
-  if (!dryRun && action !== 'none') applyChange(change, holdsKey)
-  if (options.json === true) printJson(terminal, { client: clientName, file, name, action, dryRun, entry: shown })
+  const backup = dryRun || action === 'none' ? null : applyChange(change, holdsKey)
+  const { removed } = change
+  if (options.json === true)
+    printJson(terminal, { client: clientName, file, name, action, dryRun, entry: shown, removed, backup })
   if (action === 'none') say(terminal, `${file} already has the entry "${name}"`)
   else if (dryRun) say(terminal, `dry run: this would ${action} the entry "${name}" in ${file}`)
   else say(terminal, `wrote the entry "${name}" to ${file}; restart ${client.title} to load it`)
-  if (key !== null && 'variable' in key)
-    say(
-      terminal,
-      `${client.title} reads its key from ${keyVariable} in its own environment; to store a key instead, use --key-file`,
-    )
-  if (!dryRun) await checkAccess(terminal, options, connection, key)
+  if (backup !== null) say(terminal, `the previous file is in ${backup}`)
+  if (removed.length > 0)
+    say(terminal, `the entry loses what belongs to its old connection or key: ${removed.join(', ')}`)
+  for (const step of furtherSteps(terminal, client, options, connection, key)) say(terminal, step)
+  if (!dryRun) await checkAccess(terminal, options, connection, key, `next, in ${client.title}: ${client.signIn(name)}`)
   return exitCodes.done
+}
+
+/** What else the client needs before the entry works. */
+function* furtherSteps(
+  { env }: Terminal,
+  client: Client,
+  options: Options,
+  { kind }: Connection,
+  key: Key,
+): Generator<string> {
+  const { title, projectStep, variableProblem } = client
+  if (options.project === true && projectStep !== undefined) yield `next, in ${title}: ${projectStep}`
+  if (key !== null && 'variable' in key) {
+    yield `${title} reads its key from ${keyVariable} in its own environment; to store a key instead, use --key-file`
+    if (kind === 'http' && variableProblem !== undefined)
+      yield `if ${title} gets 401, use --key-file: ${variableProblem}`
+  }
+  if (env['WSL_DISTRO_NAME'] && options.file === undefined && options.project !== true)
+    yield `this file is inside WSL; if ${title} runs on Windows, name its file there with --file /mnt/c/...`
+}
+
+/** A Windows program starts a command of this WSL distribution through wsl.exe, which passes on only the variables in WSLENV. */
+function forWindows({ env }: Terminal, { file = '' }: Options, connection: Connection): Connection {
+  const distribution = env['WSL_DISTRO_NAME']
+  if (connection.kind === 'http' || !distribution || !/^\/mnt\/[a-z]\//.test(file && path.resolve(file)))
+    return connection
+  return {
+    kind: 'stdio',
+    command: 'wsl.exe',
+    args: ['--distribution', distribution, '--exec', connection.command, ...connection.args],
+    env: { ...connection.env, WSLENV: `${keyVariable}:QUORATE_CA_FILE` },
+  }
 }
 
 function fileOf({ env }: Terminal, client: Client, { file, project }: Options): string {
@@ -97,7 +134,7 @@ function fileOf({ env }: Terminal, client: Client, { file, project }: Options): 
   const home = env[platform === 'win32' ? 'USERPROFILE' : 'HOME'] || homedir()
   if (project !== true) return client.userFile({ platform, home, env })
   if (client.projectFile === null) throw badUsage(`${client.title} has no project file; omit --project`)
-  return path.resolve(client.projectFile)
+  return client.projectFile(process.cwd())
 }
 
 /** Clients take one URL and trust only public authorities. The stdio bridge adds failover and a private CA. */
@@ -111,7 +148,8 @@ function connectionOf(terminal: Terminal, client: Client, options: Options): Con
     throw badUsage("the URL already names an MCP endpoint; with --group, give the node's own URL")
   const hasPrivateCa = urls.some((url) => url.startsWith('https:')) && trustedCa(env) !== undefined
   const [url, second] = urls
-  if (url !== undefined && second === undefined && !hasPrivateCa && !client.isStdioOnly) return { kind: 'http', url }
+  const needsBridge = second !== undefined || hasPrivateCa || client.isStdioOnly || options.bridge === true
+  if (url !== undefined && !needsBridge) return { kind: 'http', url }
   return {
     kind: 'stdio',
     // A client that starts from the desktop does not have the shell's PATH or directory.
@@ -125,7 +163,7 @@ function connectionOf(terminal: Terminal, client: Client, options: Options): Con
 async function keyOf(terminal: Terminal, name: ClientName, { keyFile }: Options): Promise<Key> {
   if (keyFile === undefined) {
     if (!terminal.env[keyVariable]) return null
-    if (!clients[name].isStdioOnly) return { variable: keyVariable }
+    if (clients[name].readsVariables) return { variable: keyVariable }
     const { self } = terminal
     throw badUsage(
       `${clients[name].title} cannot read ${keyVariable}; give it its own key: ${self} key create ${name} --role client | ${self} client install ${name} --key-file -`,
@@ -164,11 +202,17 @@ function nodeUrls(terminal: Terminal, options: Options): string[] {
 }
 
 /** A client reports little more than "failed", so try its credentials now. The cluster may also be started later. */
-async function checkAccess(terminal: Terminal, options: Options, { kind }: Connection, key: Key): Promise<void> {
+async function checkAccess(
+  terminal: Terminal,
+  options: Options,
+  connection: Connection,
+  key: Key,
+  signInStep: string,
+): Promise<void> {
   const env = key !== null && 'value' in key ? { ...terminal.env, [keyVariable]: key.value } : terminal.env
   const nodes = nodeUrls(terminal, options)
   // Only the bridge can use the login that this CLI has saved.
-  const isAnonymous = key === null && kind === 'http'
+  const isAnonymous = key === null && connection.kind === 'http'
   const client = isAnonymous
     ? anonymousClient(terminal, nodes, terminal.interrupted)
     : makeClient({ ...terminal, env }, nodes.join(','))
@@ -176,15 +220,22 @@ async function checkAccess(terminal: Terminal, options: Options, { kind }: Conne
     await client.call(toolList, {}, { waitMs: checkWithinMs })
   } catch (error) {
     if (!(error instanceof OperatingError)) throw error
-    if (error.code === 'unauthenticated' && key === null)
-      warn(
-        terminal,
-        'the cluster requires authentication; unless the client signs in with OAuth, repeat this with --key-file and --force',
-      )
-    else warn(terminal, `the client may fail to connect: ${describeError(error)}`)
+    if (error.code !== 'unauthenticated' || key !== null)
+      warn(terminal, `the client may fail to connect: ${describeError(error)}`)
+    else if (connection.kind === 'http' && (await offersSignIn(connection.url))) say(terminal, signInStep)
+    else {
+      const otherwise = connection.kind === 'http' ? 'set auth.authorizationServer' : `run "${terminal.self} login"`
+      warn(terminal, `the cluster requires authentication; repeat this with --key-file and --force, or ${otherwise}`)
+    }
   } finally {
     await client.close()
   }
+}
+
+/** A client that is refused looks for the endpoint's metadata in the challenge. */
+async function offersSignIn(url: string): Promise<boolean> {
+  const response = await fetchOnce(url, { purpose: 'the check of access', timeoutMs: checkWithinMs }).catch(() => null)
+  return response?.headers.get('www-authenticate')?.includes('resource_metadata') === true
 }
 
 function badUsage(message: string): OperatingError {

@@ -78,7 +78,11 @@ for (const [era, send] of Object.entries({ legacy: legacyRequest, modern: modern
     const { url, calls } = await startGateway({ replicas: [skilled('x'), skilled('y'), twins[0]], perform })
     expect((await modernRequest(url, 'server/discover')).result.capabilities.extensions).toEqual(extensions)
     const listed = []
-    for (let page = { nextCursor: undefined, isFirst: true }; page.isFirst || page.nextCursor; listed.push(...page.skills))
+    for (
+      let page = { nextCursor: undefined, isFirst: true };
+      page.isFirst || page.nextCursor;
+      listed.push(...page.skills)
+    )
       page = (await send(url, 'skills/list', { cursor: page.nextCursor })).result
     expect(listed).toEqual(['x/pay', 'x/more', 'y/pay', 'y/more'].map((path) => skill(`quorate/${path}`)))
 

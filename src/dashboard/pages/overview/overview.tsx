@@ -12,12 +12,14 @@ import type { History, Series, Server, Status } from '../../client/operations.ts
 import { useQuery } from '../../client/query.ts'
 import { link } from '../../client/router.ts'
 import { may } from '../../client/session.ts'
+import { basePath } from '../../client/storage.ts'
 import { AlertTable } from '../alerts.tsx'
 import { Attention } from './attention.tsx'
 import { Topology } from './topology.tsx'
 
 const charts = ['throughput', 'latency', 'errors'] as const
 const alertsShown = 5
+const mcpUrl = `${location.origin}${basePath}/mcp`
 
 export function OverviewPage(): VNode {
   const { status, alerts } = useCluster()
@@ -31,7 +33,8 @@ export function OverviewPage(): VNode {
       title="Overview"
       summary={
         <>
-          MCP clients connect to <code>{new URL('/mcp', location.href).href}</code>
+          MCP clients connect to <code>{mcpUrl}</code>. To set one up, run{' '}
+          <code>quorate client install claude-code --url {mcpUrl}</code>
         </>
       }
       badge={isQuiet && <Badge tone="good" state="No alerts firing" />}

@@ -66,7 +66,11 @@ export class KeyedCalls {
   /** `call_tool` leaves its key to the call that it makes, so that the policies of that tool see every repeat. */
   #delegates({ isRelay, keyByName, fingerprintByName }: CallKey & Pick<KeyedRequest, 'isRelay'>): boolean {
     const { state } = this.#options
-    return isRelay && state.featureLevel >= callerLevel && state.tables.keys.get(keyByName)?.fingerprint !== fingerprintByName
+    return (
+      isRelay &&
+      state.featureLevel >= callerLevel &&
+      state.tables.keys.get(keyByName)?.fingerprint !== fingerprintByName
+    )
   }
 
   async #answer(original: KeyedRequest): Promise<Outcome> {

@@ -90,11 +90,13 @@ export class SignIn {
       if (!(error instanceof OperatingError) || error.details?.['oauthError'] !== 'invalid_request') throw error
       return this.#requestTokens({ ...fields, scope: this.#scope(await this.#metadata()) })
     }
-    const issued = await this.#requestTokens(fields).catch(withScope).catch((error: unknown) => {
-      const { isRefusal, oauthError } = (error instanceof OperatingError && error.details) || {}
-      // A wrong client secret is the operator's to fix, and the refresh token outlives it.
-      throw isRefusal && oauthError !== 'invalid_client' ? ended((error as Error).message) : error
-    })
+    const issued = await this.#requestTokens(fields)
+      .catch(withScope)
+      .catch((error: unknown) => {
+        const { isRefusal, oauthError } = (error instanceof OperatingError && error.details) || {}
+        // A wrong client secret is the operator's to fix, and the refresh token outlives it.
+        throw isRefusal && oauthError !== 'invalid_client' ? ended((error as Error).message) : error
+      })
     return this.#answer(issued, session)
   }
 

@@ -4,7 +4,16 @@ import { customExtensionsOf, skillsExtension } from '../../routing/capabilities.
 import { splitQualifiedUri } from '../../routing/links.ts'
 import type { ListingEntry } from '../../routing/listing.ts'
 import type { Subscription } from '../../../model/client-session.ts'
-import { jsonAt, jsonKind, jsonMember, jsonScalarAt, replaceJson, toJsonText, withJsonMember, withoutJsonMember } from '../../../std/json-text.ts'
+import {
+  jsonAt,
+  jsonKind,
+  jsonMember,
+  jsonScalarAt,
+  replaceJson,
+  toJsonText,
+  withJsonMember,
+  withoutJsonMember,
+} from '../../../std/json-text.ts'
 import type { JsonText } from '../../../std/json-text.ts'
 import { isServerName } from '../../../model/ids.ts'
 import type { ServerName } from '../../../model/ids.ts'
@@ -107,7 +116,11 @@ function extensionCall(context: TargetContext, { method, params }: RoutedRequest
 const skillsMethods: ReadonlySet<string> = new Set(['skills/list', 'skills/get', 'resources/directory/read'])
 
 /** Undefined for a request that the only server with extensions gets unchanged. */
-function skillsCall({ catalog, lists }: TargetContext, { method, params }: RoutedRequest, isMerged: boolean): Target | undefined {
+function skillsCall(
+  { catalog, lists }: TargetContext,
+  { method, params }: RoutedRequest,
+  isMerged: boolean,
+): Target | undefined {
   const uri = jsonScalarAt(params, 'uri')
   const link = typeof uri === 'string' ? splitQualifiedUri(uri) : undefined
   if (typeof uri === 'string' && link !== undefined && lists.servers.has(link.server))
@@ -118,13 +131,19 @@ function skillsCall({ catalog, lists }: TargetContext, { method, params }: Route
     const calls = serversWithSkills(catalog, lists).map((server): TargetCall => ({ server, params, result: 'skills' }))
     const [first, ...others] = calls
     const notFound = rpcError(rpcCodes.invalidParams, `Unknown skill: ${quoted(String(uri))}`)
-    return first === undefined ? { kind: 'refused', error: notFound } : { kind: 'search', calls: [first, ...others], notFound }
+    return first === undefined
+      ? { kind: 'refused', error: notFound }
+      : { kind: 'search', calls: [first, ...others], notFound }
   }
   const page = nextSkillsPage(serversWithSkills(catalog, lists), jsonScalarAt(params, 'cursor'))
   if (page === 'invalid') return refused(rpcCodes.invalidParams, 'invalid cursor')
   if (page === null) return { kind: 'answer', result: toJsonText({ skills: [], ttlMs: 0, cacheScope: 'private' }) }
   const first = jsonMember(params, 'cursor') === undefined ? params : withoutJsonMember(params, 'cursor')
-  return call(page.server, page.cursor === undefined ? first : withJsonMember(first, 'cursor', toJsonText(page.cursor)), 'skills')
+  return call(
+    page.server,
+    page.cursor === undefined ? first : withJsonMember(first, 'cursor', toJsonText(page.cursor)),
+    'skills',
+  )
 }
 
 export function findNamed({ catalog, lists }: TargetContext, list: 'tools' | 'prompts', params: JsonText): Target {

@@ -37,9 +37,14 @@ export function skillsToClient(server: ServerName, result: JsonText): JsonText {
   const skills = one === undefined ? elementsAt(result, ['skills']) : [one]
   const files = (within?: JsonRange): JsonRange[] => elementsAt(result, ['resources'], within)
   const edits = [...skills, ...skills.flatMap(files), ...files()].flatMap((each) =>
-    uriEdit(result, jsonAt(result, ['uri'], each), (uri) => (uri.startsWith('skill://') ? qualifiedUri(server, uri) : uri)),
+    uriEdit(result, jsonAt(result, ['uri'], each), (uri) =>
+      uri.startsWith('skill://') ? qualifiedUri(server, uri) : uri,
+    ),
   )
-  const edited = editJson(result, edits.sort((a, b) => a.start - b.start))
+  const edited = editJson(
+    result,
+    edits.sort((a, b) => a.start - b.start),
+  )
   if (jsonAt(result, ['skills']) === undefined) return edited
   const own = jsonScalarAt(result, 'nextCursor')
   // The servers in the list depend on the caller's roles.

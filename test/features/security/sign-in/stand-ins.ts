@@ -159,7 +159,5 @@ export async function startStandIn(provider) {
 export function recipeFor(name, standIn) {
   const page = readFileSync(new URL('../../../../docs/reference/security/issuers.md', import.meta.url), 'utf8')
   const [, block] = new RegExp(`## ${name}\\n.*?\`\`\`yaml\\n(.*?)\`\`\``, 's').exec(page)
-  return parse(
-    block.replace(/(?<=issuer: )https:\/\/[^/\s]+/, standIn.origin).replace('${LOGIN_SECRET}', clientSecret),
-  )
+  return parse(block.replace(/(?<=issuer: )https:\/\/[^/\s]+/, standIn.origin).replace('${LOGIN_SECRET}', clientSecret))
 }
