@@ -68,6 +68,7 @@ export function startPolicyEngine(parts: PolicyEngineParts, ports: PolicyEngineP
   const { node, access, calls, listingLoader, servers, waiting, nextCallId, clock, log } = parts
   const catalog = (context?: RequestContext): Catalog => parts.storedCredentials.listings.catalogOf(context)
   const policies = (): PolicySet => PolicySet.of(ports.declared.current)
+  const { workflows } = parts.cluster.module(workflowState).tables
   const guards = new Guards({ calls, catalog, nextCallId, clock, log })
   const held = startApprovals(parts, ports)
   const { resumableCalls } = servers
@@ -84,14 +85,14 @@ export function startPolicyEngine(parts: PolicyEngineParts, ports: PolicyEngineP
       onDecision,
     }),
     list() {
-      const counts = toolCounts(policies(), catalog())
+      const counts = toolCounts(policies(), catalog(), workflows.keys())
       return ports.declared.current.map((policy) => ({ ...policy, toolCount: counts.get(policy.name) ?? 0 }))
     },
     test({ principal, ...input }, request) {
       const { keys } = access.policies.current
       return explain(
         policies(),
-        catalog(request),
+        { catalog: catalog(request), workflows: workflows.keys() },
         input,
         principal ? testedPrincipal(principal, keys) : request.principal,
       )

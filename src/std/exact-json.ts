@@ -55,6 +55,8 @@ export function printExact(print: () => string): string {
 
 /** A double holds 15 digits, at exponents below 300. */
 const longNumber = /[\d.]{16}|\d[eE][+-]?\d{3}/
+/** The pattern is slow on long strings that hold many digits, which the scan for tokens skips. */
+const pretestedLengthMax = 1024 * 1024
 
 /**
  * JSON.parse that keeps digits. Throws SyntaxError. Measure outside text first, and pass `exactNumberLimit()` as `onExact`,
@@ -62,7 +64,7 @@ const longNumber = /[\d.]{16}|\d[eE][+-]?\d{3}/
  */
 export function parseExact(text: string, onExact?: () => void): unknown {
   const plain: unknown = JSON.parse(text)
-  if (!longNumber.test(text)) return plain
+  if (text.length <= pretestedLengthMax && !longNumber.test(text)) return plain
   const parts: string[] = []
   const token = /"|-?\d[\d.eE+-]*/g
   let copied = 0

@@ -221,6 +221,13 @@ describe('a policy on a workflow', () => {
     expect((await run('parent', { env: 'prod' })).error.message).toContain('cannot wait')
   })
 
+  it('is counted and explained, though the workflow is not exposed', async () => {
+    const { policies } = (await send(n2, 'admin', 'GET /policies')).body
+    expect(policies.find(({ name }) => name === 'prod').toolCount).toBe(1)
+    const tested = { tool: 'workflows__deploy', arguments: { env: 'prod' } }
+    expect((await send(n2, 'admin', 'POST /policies/test', tested)).body.decision).toBe('approval')
+  })
+
   it('skips a firing of its schedule', async () => {
     const schedule = { cron: '* * * * * *', inputs: { env: 'frozen' } }
     const count = async () => (await send(n1, 'admin', 'GET /runs?workflow=deploy')).body.runs.length

@@ -13,6 +13,7 @@ describe('a batch', () => {
     const session = await openSession(under.url, '2025-03-26')
     const response = await session.post(batch)
     expect(response.headers.get('content-type')).toBe('text/event-stream')
+    await waitFor('the call', () => under.calls.length > 0)
     under.calls[0]?.notify({ method: 'notifications/message', params: echoed })
     under.calls[0]?.end({ kind: 'result', result: echoed })
     expect((await response.text()).split('\n').filter((line) => line.startsWith('data: '))).toEqual([
@@ -32,6 +33,22 @@ describe('a batch', () => {
     await waitFor('its call to be left', () => under.calls[0]?.caller.left?.aborted)
     expect(under.calls[0]?.signal.aborted).toBe(false)
     expect(under.gateway.counters()).toMatchObject({ clientsLeft: 1, activeCalls: 0 })
+  })
+
+  it('lets other work run between requests that are slow to take in', async () => {
+    const [turns, seen] = [{ count: 0 }, new Set()]
+    const under = await startGateway({
+      perform({ end }) {
+        seen.add(turns.count)
+        setImmediate(() => (turns.count += 1))
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10)
+        end({ kind: 'result', result: echoed })
+      },
+    })
+    const session = await openSession(under.url, '2025-03-26')
+    const call = toolCall({ id: '1', tool: 'files__read' })
+    await (await session.post(`[${call},${call},${call}]`)).text()
+    expect(seen.size).toBe(3)
   })
 
   it('without requests gets 202', async () => {

@@ -3,6 +3,7 @@ import type { z } from 'zod'
 import { principalVariable } from '../../../expressions/principal.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import { placeholdersIn } from '../../../mcp/routing/personal-servers.ts'
+import { workflowServerName } from '../../../model/builtin-server.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Principal } from '../../../model/principal.ts'
 import type { View } from '../../../operations/operation.ts'
@@ -16,13 +17,15 @@ import type { policyTest } from './operations.ts'
 
 type TestInput = z.output<typeof policyTest.input>
 
-/** How many listed tools each policy names. */
-export function toolCounts(policies: PolicySet, catalog: Catalog): Map<string, number> {
+/** How many listed tools, and workflows without a tool, each policy names. */
+export function toolCounts(policies: PolicySet, catalog: Catalog, workflows: readonly string[]): Map<string, number> {
   const counts = new Map(policies.rules.map(({ policy }) => [policy.name, 0]))
   for (const { server, tools } of catalog.servers.values())
     for (const { own } of tools.entries)
       for (const { policy } of policies.forTool(server, own, tools).rules)
         counts.set(policy.name, (counts.get(policy.name) ?? 0) + 1)
+  for (const rules of policies.forUnexposed(workflows, catalog.servers.get(workflowServerName)?.tools))
+    for (const { policy } of rules.rules) counts.set(policy.name, (counts.get(policy.name) ?? 0) + 1)
   return counts
 }
 
@@ -38,18 +41,21 @@ export function testedPrincipal(given: NonNullable<TestInput['principal']>, keys
 
 export function explain(
   policies: PolicySet,
-  catalog: Catalog,
+  { catalog, workflows }: { readonly catalog: Catalog; readonly workflows: readonly string[] },
   input: Pick<TestInput, 'tool' | 'arguments'>,
   principal: Principal | null,
 ): View<typeof policyTest.output> {
   const entry = findTool(catalog, input.tool)
-  if (entry === undefined) {
+  const rules =
+    entry === undefined
+      ? policies.forUnexposed(workflows, undefined).find(({ tool }) => tool === input.tool)
+      : policies.forTool(entry.server, entry.own, catalog.servers.get(entry.server)?.tools)
+  if (rules === undefined) {
     const personal = placeholdersIn(catalog).find((server) => input.tool.startsWith(`${server}__`))
     const advice =
       personal === undefined ? 'see "tool list"' : `server ${personal} is personal, so connect your own account first`
     throw new OperatingError('not-found', `unknown tool ${quoted(input.tool)}; ${advice}`)
   }
-  const rules = policies.forTool(entry.server, entry.own, catalog.servers.get(entry.server)?.tools)
   const findings = judge(rules, asJsonText(`{"arguments":${input.arguments?.text ?? '{}'}}`), principal)
   const [decisive] = (['deny', 'approval', 'check'] as const).flatMap((effect) =>
     findings.filter((each) => each.effect === effect && each.policy.mode === 'enforce'),

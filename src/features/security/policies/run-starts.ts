@@ -7,6 +7,7 @@
  *
  * A workflow that no policy names starts as it does without policies.
  */
+import { setImmediate as afterIo } from 'node:timers/promises'
 import type { Call, Calls, Outcome } from '../../../mcp/calls/call.ts'
 import { textAt } from '../../../mcp/protocol/modern.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
@@ -68,6 +69,7 @@ export class RunStarts {
       timeoutMs: mcp === undefined ? timeoutMs : null,
       ...(request.workflow !== undefined && idempotencyKey !== null && { inheritsKey: true }),
     }
+    await yieldIfLarge(call)
     const outcome = await calls.call(call, { onEvent: () => undefined, cancelled: signal, left: null })
     const run = outcome.kind === 'result' ? jsonScalarAt(outcome.result, '_meta', runMember) : undefined
     if (typeof run === 'string') return run
@@ -88,12 +90,15 @@ export class RunStarts {
   }
 
   /** Serves a stand-in call that has passed the policies. */
-  async serve({ params, context }: Call): Promise<Outcome> {
+  async serve(call: Call): Promise<Outcome> {
+    const { params, context } = call
+    await yieldIfLarge(call)
     const key = jsonScalarAt(params, '_meta', keyMember)
     const request = context ?? { principal: null }
     const started = operationContext({ request, via: 'http', idempotencyKey: typeof key === 'string' ? key : null })
     try {
       const inputs = parseExact(textAt(params, 'arguments') ?? '{}')
+      await yieldIfLarge(call)
       const run = await this.#options.start(String(jsonScalarAt(params, 'name')), inputs, started)
       const content = [{ type: 'text', text: `run ${run} has started` }]
       return { kind: 'result', result: toJsonText({ content, _meta: { [runMember]: run } }) }
@@ -130,6 +135,11 @@ export class RunStarts {
       isMediated: true,
     }
   }
+}
+
+/** Printing, judging and parsing large inputs each take a turn of the event loop. */
+function yieldIfLarge({ params }: Call): Promise<void> | undefined {
+  return params.length > 256 * 1024 ? afterIo() : undefined
 }
 
 function failureOf(workflow: string, outcome: Outcome): OperatingError {

@@ -68,6 +68,13 @@ export class PolicySet {
     return { tool, inputSchema, annotations: annotations ?? {}, rules: rules.map((rule) => atStart(rule, canWait)) }
   }
 
+  /** The rules of each workflow that `exposed` does not list. */
+  forUnexposed(workflows: readonly string[], exposed: Listing | undefined): ToolRules[] {
+    return workflows
+      .filter((name) => exposed?.find(name) === undefined)
+      .map((name) => this.forStart(name, undefined, { canWait: true }))
+  }
+
   /** `listing` holds the server's tools under their own names. */
   forTool(server: ServerName, own: string, listing: Listing | undefined): ToolRules {
     const entry = listing?.find(own)

@@ -37,8 +37,7 @@ function targetsOf(policies: PolicySet, { catalog, workflows }: Subject): Target
     listing.entries.map(({ own }) => ({ names: namesOf(server, own), rules: policies.forTool(server, own, listing) })),
   )
   const exposed = catalog.servers.get(workflowServerName)?.tools
-  const others = (workflows ?? []).filter(({ name }) => exposed?.find(name) === undefined)
-  const starts = others.map(({ name }) => policies.forStart(name, undefined, { canWait: true }))
+  const starts = policies.forUnexposed(workflows?.map(({ name }) => name) ?? [], exposed)
   return [...tools, ...starts.map((rules) => ({ names: [rules.tool], rules }))]
 }
 
