@@ -8,7 +8,7 @@
  * - nothing that is marked with one user's name reaches the other.
  *
  * `COMBINATION_SEEDS=7` or `=1-50` chooses the seeds, `COMBINATION_RELEASE=COMMIT` tests a release instead of this build, and
- * `COMBINATION_SHRINK=0` reports a failure without searching for its shortest series of events.
+ * `COMBINATION_PARALLEL` the number of clusters at a time. `COMBINATION_SHRINK=0` reports a failure without searching for its shortest series of events.
  */
 import { spawnSync } from 'node:child_process'
 import { expect, it, vi } from 'vitest'
@@ -18,7 +18,7 @@ import { bySuite } from '../../suite.ts'
 import { play } from './run.ts'
 import { scenarioOf } from './scenario.ts'
 
-const { COMBINATION_SEEDS = bySuite('1-3', '1-50'), COMBINATION_RELEASE, COMBINATION_SHRINK } = process.env
+const { COMBINATION_SEEDS = bySuite('9,33,35', '1-50'), COMBINATION_RELEASE, COMBINATION_SHRINK } = process.env
 const seeds = COMBINATION_SEEDS.split(',').flatMap((range) => {
   const [first, last = first] = range.split('-').map(Number)
   return Array.from({ length: last - first + 1 }, (_, offset) => first + offset)
@@ -26,7 +26,7 @@ const seeds = COMBINATION_SEEDS.split(',').flatMap((range) => {
 const cli = COMBINATION_RELEASE ? (await releasedBuild({ commit: COMBINATION_RELEASE })).cli : builtCli
 const canSandbox = spawnSync('bwrap', ['--unshare-all', '--ro-bind', '/', '/', 'true']).status === 0
 
-vi.setConfig({ testTimeout: 1_800_000, maxConcurrency: 3 })
+vi.setConfig({ testTimeout: 1_800_000, maxConcurrency: Number(process.env['COMBINATION_PARALLEL'] ?? 3) })
 
 /** Leaves out one event after another for as long as a promise still breaks. */
 async function shortest(scenario) {

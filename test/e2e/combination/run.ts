@@ -11,11 +11,16 @@ const statusLagMs = 20_000
 /** A client stops waiting after this long. An approved call may wait minutes for a server that is down. */
 const patienceMs = 20_000
 
+/** Clusters start one at a time, because a start takes far more CPU than the rest. */
+let lastStart: Promise<unknown> = Promise.resolve()
+
 export async function play(scenario, cli: string) {
   const world = Object.assign(new World(), { cli })
   const run = new Run(world, scenario.callers)
   try {
-    await world.start(scenario.options, cli)
+    const started = lastStart.then(() => world.start(scenario.options, cli))
+    lastStart = started.catch(String)
+    await started
     await run.step(async () => {})
     for (const name of scenario.events) {
       if (run.broken.length > 0) break
