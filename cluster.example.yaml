@@ -170,6 +170,11 @@ alerts:
       enabled: true # default: true
       forMs: 10000 # default: 10000; unit: ms
       ignore: [] # default: []
+    # A voter lacks copies of volumes or other stored data, or is unreachable with them.
+    data_at_risk:
+      enabled: true # default: true
+      forMs: 30000 # default: 30000; unit: ms
+      ignore: [] # default: []
     # A server's p95 latency over windowMs is above thresholdMs.
     high_latency:
       enabled: true # default: true

@@ -1,6 +1,7 @@
 /**
  * Content-addressed data across the cluster, for what is too large for the Raft log. A feature writes a blob, replicates it to
- * a majority, and only then commits a command that refers to it. Nodes pull blobs from each other in parts and verify them.
+ * a majority, and only then commits a command that refers to it. Nodes pull blobs from each other in parts and verify them. Every
+ * member, also a learner, fetches all referenced blobs (upkeep.ts), and a change of the voters waits for them (copies.ts).
  */
 import { createHash } from 'node:crypto'
 import pLimit from 'p-limit'
@@ -10,22 +11,26 @@ import type { Rpc, RpcMethod } from '../net/peers/rpc.ts'
 import type { LoopPorts } from '../state/reconcile-loop.ts'
 import { partBytes, type BlobFiles } from './files.ts'
 import { prefixOf, type BlobKey, type Parts, type StoredBlob } from './keys.ts'
-import { BlobUpkeep, type BlobSource } from './upkeep.ts'
+import { WriteQuorums, type Members } from './quorums.ts'
+import { BlobUpkeep, type BlobSource, type MissingBlobs } from './upkeep.ts'
 
 export type BlobStoreOptions = LoopPorts & {
   readonly node: NodeId
   readonly files: Pick<BlobFiles, keyof BlobFiles>
   readonly rpc: Rpc
-  readonly voters: () => readonly NodeId[]
+  /** This node's view of the Raft configuration. */
+  readonly members: () => Members
   readonly nodes: () => readonly NodeId[]
   /** Resolves once this node's state includes every committed command. */
   readonly barrier: () => Promise<unknown>
+  /** Called about twice a second while this node lacks blobs, and once more afterwards. */
+  readonly onMissing?: (missing: MissingBlobs) => void
 }
 
 // These wire labels were released when only workflows had blobs.
-const readBlob: RpcMethod<{ key: string; offset: number; length: number }, Uint8Array> = { name: 'workflows.read-blob' }
+export const readBlob: RpcMethod<{ key: string; offset: number; length: number }, Uint8Array> = { name: 'workflows.read-blob' }
 /** Asks a node to fetch a blob from the requester. */
-const copyBlob: RpcMethod<StoredBlob, null> = { name: 'workflows.copy-blob' }
+export const copyBlob: RpcMethod<StoredBlob, null> = { name: 'workflows.copy-blob' }
 
 const largeBytes = 32 * 1024 * 1024
 /** Two minutes, and a second for each megabyte. */
@@ -33,6 +38,7 @@ const copyTimeoutMs = (bytes: number): number => 120_000 + Math.ceil(bytes / 100
 
 export class BlobStore {
   readonly files: BlobStoreOptions['files']
+  readonly quorums: WriteQuorums
   readonly #options: BlobStoreOptions
   readonly #upkeep: BlobUpkeep
   /** Large transfers queue separately, so that they never delay small ones. */
@@ -43,7 +49,8 @@ export class BlobStore {
     const { rpc, files } = options
     this.#options = options
     this.files = files
-    this.#upkeep = new BlobUpkeep({ ...options, fetch: (blob) => this.fetch(blob) })
+    this.quorums = new WriteQuorums(options.members, options.clock)
+    this.#upkeep = new BlobUpkeep({ ...options, fetch: (blob) => this.fetch(blob), settled: (key) => this.quorums.end(key) })
     rpc.handle(readBlob, ({ key, offset, length }) => files.readRange(key, offset, length))
     rpc.handle(copyBlob, (blob, { from }) => this.fetch(blob, from).then(() => null))
   }
@@ -54,6 +61,23 @@ export class BlobStore {
    */
   register(source: BlobSource): (changed: Iterable<BlobKey>) => void {
     return this.#upkeep.register(source)
+  }
+
+  get missing(): MissingBlobs {
+    return this.#upkeep.missing
+  }
+
+  get referencedCount(): number {
+    return this.#upkeep.referencedCount
+  }
+
+  /** The blobs of all features, according to this node's state. */
+  referenced(): StoredBlob[] {
+    return this.#upkeep.referenced()
+  }
+
+  isReferenced(key: BlobKey): boolean {
+    return this.#upkeep.sizeOf(key) !== undefined
   }
 
   /** Suspends the collection of some blobs on this node, for a long read. Returns the function that resumes it. */
@@ -69,18 +93,26 @@ export class BlobStore {
     return blob
   }
 
-  /** Resolves once a majority of the voters has a blob of this node on disk. Rejects with `no-quorum`. */
+  /**
+   * Resolves once a majority of the voters has a blob of this node on disk. While the voters change, that holds for both the old
+   * and the new ones. Rejects with `no-quorum`.
+   */
   replicate({ key, bytes }: StoredBlob, timeoutMs = copyTimeoutMs(bytes)): Promise<void> {
     const { rpc, node } = this.#options
-    const voters = this.#options.voters()
+    const quorums = this.quorums.begin({ key, bytes })
     return new Promise((resolve, reject) => {
-      let stored = 0
-      const copies = voters.map(async (voter) => {
+      const stored = new Set<NodeId>()
+      const countIn = (voters: readonly NodeId[]): number => voters.filter((voter) => stored.has(voter)).length
+      const isShort = (voters: readonly NodeId[]): boolean => countIn(voters) <= voters.length / 2
+      const copies = [...new Set(quorums.flat())].map(async (voter) => {
         if (voter !== node) await rpc.request(voter, copyBlob, { key, bytes }, { timeoutMs })
-        if (++stored > voters.length / 2) resolve()
+        stored.add(voter)
+        if (!quorums.some(isShort)) resolve()
       })
       void Promise.allSettled(copies).then(() => {
-        const message = `only ${stored} of ${voters.length} voters stored a value of ${bytes} bytes; check the nodes and their disks`
+        const voters = quorums.find(isShort)
+        if (voters === undefined) return
+        const message = `only ${countIn(voters)} of ${voters.length} voters stored a value of ${bytes} bytes; check the nodes and their disks`
         reject(new OperatingError('no-quorum', message, { retry: 'after' }))
       })
     })
@@ -98,6 +130,7 @@ export class BlobStore {
       this.#fetching.get(key) ??
       limit(async () => {
         if (!(await this.files.isIntact(key))) await this.#download(blob, source)
+        this.#upkeep.fetched(key)
       }).finally(() => this.#fetching.delete(key))
     this.#fetching.set(key, fetching)
     return fetching
@@ -135,10 +168,10 @@ export class BlobStore {
   }
 
   async #download(blob: StoredBlob, source: NodeId | undefined): Promise<void> {
-    const { node, voters, nodes } = this.#options
+    const { node, members, nodes } = this.#options
     const { key } = blob
     const silent: NodeId[] = []
-    for (const peer of new Set([source ?? node, ...voters(), ...nodes()])) {
+    for (const peer of new Set([source ?? node, ...members().voters, ...nodes()])) {
       if (peer === node) continue
       const parts = this.#partsFrom(peer, blob, () => silent.push(peer))
       if ((await this.files.add(prefixOf(key), parts, key)) !== null) return

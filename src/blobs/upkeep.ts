@@ -1,4 +1,5 @@
-/** Keeps this node's blob files in line with the state: a voter fetches what it lacks, and unreferenced files are deleted. */
+/** Keeps this node's blob files in line with the state: it fetches what it lacks, and deletes unreferenced files. */
+import pLimit from 'p-limit'
 import { OperatingError } from '../model/operating-error.ts'
 import { ReconcileLoop } from '../state/reconcile-loop.ts'
 import { groupOf, type BlobKey, type StoredBlob } from './keys.ts'
@@ -19,10 +20,24 @@ export type BlobSource = {
   readonly graceMs: number
 }
 
-type UpkeepOptions = BlobStoreOptions & { readonly fetch: (blob: StoredBlob) => Promise<void> }
+/** The referenced blobs that this node lacks. `fetching` leaves out those that no reachable node could supply. */
+export type MissingBlobs = { readonly count: number; readonly fetching: number }
+
+type Missing = { readonly since: number; isUnavailable: boolean; retryAt?: number }
+
+type UpkeepOptions = BlobStoreOptions & {
+  readonly fetch: (blob: StoredBlob) => Promise<void>
+  /** A blob has got or lost a reference. */
+  readonly settled: (key: BlobKey) => void
+}
 
 const repairDelayMs = 500
 const repairIntervalMs = 5000
+const repairConcurrency = 4
+/** How often a blob that no node has is asked for. */
+const lostRetryMs = 60_000
+/** A node outside a write's majority is always a little behind. A blob counts as missing after this long. */
+const overdueMs = 500
 /** A blob is stored before its reference is committed, so an unreferenced one is deleted only when two sweeps find it. */
 const sweepIntervalMs = 600_000
 /** How much one sweep verifies. The next one continues from there. */
@@ -31,20 +46,24 @@ const scrubBytes = 256 * 1024 * 1024
 export class BlobUpkeep {
   readonly #options: UpkeepOptions
   readonly #sources: BlobSource[] = []
-  readonly #loops: Record<'repair' | 'removal' | 'sweep', ReconcileLoop>
+  readonly #loops: Record<'repair' | 'report' | 'removal' | 'sweep', ReconcileLoop>
   /** Referenced blobs that may be missing here. */
   readonly #unchecked = new Set<BlobKey>()
+  /** Referenced blobs that were found missing. */
+  readonly #missing = new Map<BlobKey, Missing>()
   /** When each blob that lost its reference may be deleted. */
   readonly #released = new Map<BlobKey, { readonly dueAt: number; readonly withGroup: boolean }>()
   readonly #pins = new Set<{ readonly keys: ReadonlySet<BlobKey>; readonly groups: ReadonlySet<string> }>()
   /** The keys and groups that the last sweep found unused. */
   #suspects = new Set<string>()
   #lastScrubbed: BlobKey = ''
+  #isStopped = false
 
   constructor(options: UpkeepOptions) {
     this.#options = options
     this.#loops = {
       repair: new ReconcileLoop(() => this.#repair(), options),
+      report: new ReconcileLoop(() => this.#report(), options),
       removal: new ReconcileLoop(() => this.#removeReleased(), options),
       sweep: new ReconcileLoop(() => this.#sweep(), options),
     }
@@ -55,12 +74,39 @@ export class BlobUpkeep {
     this.#sources.push(source)
     const changed = (keys: Iterable<BlobKey>): void => {
       for (const key of keys) {
+        this.#options.settled(key)
         if (source.referenced.get(key) === undefined) this.#release(key, source)
         else this.#check(key)
       }
     }
     changed(source.referenced.keys())
     return changed
+  }
+
+  get missing(): MissingBlobs {
+    const before = this.#options.clock.monotonic() - overdueMs
+    const overdue = [...this.#missing].filter(([key, { since }]) => since <= before && this.sizeOf(key) !== undefined)
+    return { count: overdue.length, fetching: overdue.filter(([, { isUnavailable }]) => !isUnavailable).length }
+  }
+
+  get referencedCount(): number {
+    return this.#sources.reduce((sum, { referenced }) => sum + [...referenced.keys()].length, 0)
+  }
+
+  referenced(): StoredBlob[] {
+    return this.#sources.flatMap(({ referenced }) =>
+      [...referenced.keys()].map((key) => ({ key, bytes: referenced.get(key) ?? 0 })),
+    )
+  }
+
+  /** Undefined if nothing refers to the blob. */
+  sizeOf(key: BlobKey): number | undefined {
+    return this.#sources.map(({ referenced }) => referenced.get(key)).find((bytes) => bytes !== undefined)
+  }
+
+  /** This node has a verified copy. */
+  fetched(key: BlobKey): void {
+    this.#missing.delete(key)
   }
 
   /** A blob that was written or requested just now may be about to get a reference again. */
@@ -79,6 +125,7 @@ export class BlobUpkeep {
   }
 
   stop(): void {
+    this.#isStopped = true
     for (const loop of Object.values(this.#loops)) loop.stop()
   }
 
@@ -94,21 +141,38 @@ export class BlobUpkeep {
     this.#loops.removal.trigger(delayMs)
   }
 
+  /** Finds out what is missing before it fetches anything, so that the count is complete. */
   async #repair(): Promise<void> {
-    const { node, voters, files } = this.#options
-    // A learner keeps its list, since it may become a voter.
-    const isVoter = voters().includes(node)
+    const { files, clock } = this.#options
     for (const key of Array.from(this.#unchecked)) {
-      const bytes = this.#sizeOf(key)
-      if (bytes !== undefined && !isVoter) continue
       this.#unchecked.delete(key)
-      if (bytes === undefined || (await files.sizeOf(key)) === bytes) continue
-      // The next sweep asks again for a blob that no node has.
-      await this.#options
-        .fetch({ key, bytes })
-        .catch((error: OperatingError) => error.code === 'not-found' || this.#unchecked.add(key))
+      const bytes = this.sizeOf(key)
+      if (bytes === undefined || (await files.sizeOf(key)) === bytes) this.#missing.delete(key)
+      else if (!this.#missing.has(key)) this.#missing.set(key, { since: clock.monotonic(), isUnavailable: false })
     }
-    if (this.#unchecked.size > 0) this.#loops.repair.trigger(repairIntervalMs)
+    if (this.#missing.size > 0) this.#loops.report.trigger(overdueMs)
+    const now = clock.monotonic()
+    const due = [...this.#missing].filter(([, { retryAt = 0 }]) => retryAt <= now)
+    await pLimit(repairConcurrency).map(due, ([key, record]) => this.#fetchMissing(key, record))
+    if (this.#missing.size > 0) this.#loops.repair.trigger(repairIntervalMs)
+  }
+
+  async #fetchMissing(key: BlobKey, record: Missing): Promise<void> {
+    const { clock } = this.#options
+    const bytes = this.sizeOf(key)
+    try {
+      if (bytes !== undefined && !this.#isStopped) await this.#options.fetch({ key, bytes })
+      this.#missing.delete(key)
+    } catch (error) {
+      const { code } = error as OperatingError
+      record.isUnavailable = code === 'not-found' || code === 'no-quorum'
+      record.retryAt = clock.monotonic() + (code === 'not-found' ? lostRetryMs : repairIntervalMs)
+    }
+  }
+
+  async #report(): Promise<void> {
+    this.#options.onMissing?.(this.missing)
+    if (this.#missing.size > 0) this.#loops.report.trigger(overdueMs)
   }
 
   async #removeReleased(): Promise<void> {
@@ -119,7 +183,7 @@ export class BlobUpkeep {
       if (leftMs > 0 || this.#isPinned(key)) continue
       this.#released.delete(key)
       if (withGroup && this.#isGroupUnused(groupOf(key))) await files.removeGroup(groupOf(key))
-      else if (this.#sizeOf(key) === undefined) await files.remove(key)
+      else if (this.sizeOf(key) === undefined) await files.remove(key)
     }
   }
 
@@ -153,7 +217,7 @@ export class BlobUpkeep {
     let budget = scrubBytes
     for (const key of rest) {
       if (budget <= 0) return
-      const bytes = this.#sizeOf(key)
+      const bytes = this.sizeOf(key)
       this.#lastScrubbed = key
       if (bytes === undefined) continue
       // Opening a small file costs as much as reading a larger one.
@@ -163,16 +227,12 @@ export class BlobUpkeep {
     this.#lastScrubbed = ''
   }
 
-  #sizeOf(key: BlobKey): number | undefined {
-    return this.#sources.map(({ referenced }) => referenced.get(key)).find((bytes) => bytes !== undefined)
-  }
-
   #isPinned(key: BlobKey): boolean {
     return [...this.#pins].some(({ keys }) => keys.has(key))
   }
 
   #isUnused(key: BlobKey): boolean {
-    if (this.#sizeOf(key) !== undefined || this.#isPinned(key)) return false
+    if (this.sizeOf(key) !== undefined || this.#isPinned(key)) return false
     return !this.#sources.some((source) => source.ownsGroup(groupOf(key)) && source.mayBeCommitted(key))
   }
 

@@ -10,6 +10,7 @@ import {
   serversDown,
 } from '../features/observability/alerts/core/rules.ts'
 import type { ResourceObservation } from '../features/observability/alerts/core/rules.ts'
+import { dataAtRisk } from '../features/observability/alerts/core/data-at-risk.ts'
 import { FailedRuns } from '../features/observability/alerts/core/failed-runs.ts'
 import { StuckRuns } from '../features/observability/alerts/core/stuck-runs.ts'
 import type { Condition } from '../features/observability/alerts/core/tracker.ts'
@@ -43,6 +44,7 @@ export function startAlerts(
     | 'calls'
     | 'history'
     | 'policies'
+    | 'missingCopies'
   >,
 ): Alerts {
   const { recorder, processes } = parts.history
@@ -106,7 +108,7 @@ export function startAlerts(
 
 const senderKey = 'alerts.webhook'
 
-function membershipConditions(parts: Parts<'consensus' | 'cluster' | 'peers'>): Condition[] {
+function membershipConditions(parts: Parts<'consensus' | 'cluster' | 'peers' | 'missingCopies'>): Condition[] {
   const { node, config, consensus, cluster, peers } = parts
   const { raft } = consensus.status()
   const voters = raft?.configuration.voters ?? []
@@ -124,6 +126,7 @@ function membershipConditions(parts: Parts<'consensus' | 'cluster' | 'peers'>): 
       node,
       memberIds(parts).map((id) => ({ id, isReachable: reachable(id), isDrained: drains.has(id) })),
     ),
+    ...dataAtRisk(parts.missingCopies.byNode().map((each) => ({ ...each, isDrained: drains.has(each.node) }))),
   ]
 }
 

@@ -15,7 +15,6 @@ export function startAutopilot({ config, consensus, gossip, ...ports }: StartAut
     raft: () => consensus.status().raft,
     gossip,
     state: cluster.state,
-    change: (...change) => cluster.change(...change),
     onVerdict(verdict) {
       const text = encodeVerdict(verdict)
       if (text !== gossiped) gossip.setState(autopilotKey, (gossiped = text))
@@ -30,7 +29,7 @@ export function startAutopilot({ config, consensus, gossip, ...ports }: StartAut
   return autopilot
 }
 
-export type StartAutopilotOptions = Pick<AutopilotDriverOptions, 'events' | 'clock' | 'random' | 'log'> & {
+export type StartAutopilotOptions = Pick<AutopilotDriverOptions, 'change' | 'isFetching' | 'events' | 'clock' | 'random' | 'log'> & {
   readonly config: Config
   readonly consensus: ConsensusHandle
   readonly gossip: GossipDriver

@@ -129,6 +129,7 @@ export async function openConsensus(options: ConsensusHandleOptions): Promise<Co
       bootstrapExpect: settings.bootstrapExpect,
       ...timing,
       votersMax,
+      defersPromotion: true,
       version,
     },
     {

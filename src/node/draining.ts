@@ -1,9 +1,12 @@
+import { CopiesMissing } from '../blobs/copies.ts'
+import { stateValueBytesMax } from '../cluster/gossip/limits.ts'
 import type { NodeId } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { Draining } from '../features/cluster/drain/draining.ts'
 import { closingKey } from '../features/cluster/drain/draining-members.ts'
 import { DrainRequests } from '../features/cluster/drain/requests.ts'
 import { forcedDrainsState } from '../features/cluster/drain/state.ts'
+import { leaveBlockerKey } from '../features/cluster/membership/missing-copies.ts'
 import { ServerDrains } from '../features/servers/placement/drains.ts'
 import { dataWarning } from '../features/servers/volumes/data-warnings.ts'
 import type { Parts } from './parts.ts'
@@ -62,7 +65,16 @@ export function wireDraining(
       parts().servers.resumableCalls.abandon()
       parts().servers.suspended.stop()
     },
-    leave: () => parts().nodeCommands.leaveConfiguration(changeMs),
+    async leave() {
+      const isForced = cluster.module(forcedDrainsState).tables.nodes.has(node)
+      try {
+        await parts().nodeCommands.leaveConfiguration(changeMs, isForced)
+      } catch (error) {
+        const blocker = error instanceof CopiesMissing ? error.message.slice(0, stateValueBytesMax) : ''
+        if (cluster.state.featureLevel >= 4) parts().peers.gossip.setState(leaveBlockerKey, blocker)
+        throw error
+      }
+    },
     left,
     clock,
     log,

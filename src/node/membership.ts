@@ -7,19 +7,20 @@ import { NamingDifferences } from '../features/cluster/membership/naming-differe
 import { NodeCommands } from '../features/cluster/membership/node-commands.ts'
 import { Publisher } from '../features/servers/registry/publisher.ts'
 import { evictedByGossip } from '../features/cluster/membership/removal.ts'
+import { RequestedPromotions } from '../features/cluster/membership/requested-promotions.ts'
 import { SelfReport } from '../features/cluster/membership/self-report.ts'
 import type { MembershipParts, Parts } from './parts.ts'
 
 /** Starts the drivers that publish this node and track the other members. */
 export function wireMembership(
   parts: Parts<
-    'startedAt' | 'failed' | 'consensus' | 'cluster' | 'drainingMembers' | 'draining' | 'events' | 'servers' | 'peers'
+    'startedAt' | 'failed' | 'consensus' | 'cluster' | 'drainingMembers' | 'draining' | 'events' | 'servers' | 'peers' | 'changeMembers' | 'missingCopies'
   >,
   calls: Dispatch,
   processes: Pick<ProcessUsage, 'total'>,
 ): MembershipParts {
   const { config, version, node, generation, startedAt, consensus, cluster, peers, servers } = parts
-  const { drainingMembers, events, failed, stops, clock, random, log } = parts
+  const { changeMembers, missingCopies, drainingMembers, events, failed, stops, clock, random, log } = parts
   const member = { addresses: peers.addresses, labels: config.node.labels, version, startedAt }
   const selfReport = new SelfReport({
     gossip: peers.gossip,
@@ -72,8 +73,19 @@ export function wireMembership(
   consensus.onStatus(() => events.raftChanged(consensus.status().raft))
   events.raftChanged(consensus.status().raft)
   peers.gossip.onMember((event) => events.memberChanged(event))
-  const autopilot = startAutopilot({ config, consensus, gossip: peers.gossip, events, clock, random, log })
+  const autopilot = startAutopilot({ config, consensus, gossip: peers.gossip, change: changeMembers, isFetching: (learner) => missingCopies.isFetching(learner), events, clock, random, log })
   stops.add('autopilot', () => autopilot.stop())
+  const promotions = new RequestedPromotions({
+    raft: () => consensus.status().raft,
+    votersMax: config.consensus.maxVoters,
+    promote: (learner) => changeMembers({ kind: 'promote', node: learner }, promotionMs),
+    clock,
+    random,
+    log,
+  })
+  stops.add('promotions', () => promotions.stop())
+  consensus.onStatus(() => promotions.reconcile())
+  promotions.reconcile()
   drainingMembers.follow(peers.gossip, (member, how) => events.drainingChanged(member, how))
   peers.gossip.onEnded((phase) => failed(evictedByGossip(node, phase)))
   const nodeCommands = new NodeCommands({
@@ -83,7 +95,7 @@ export function wireMembership(
     gossip: peers.gossip,
     newestConfiguration: (timeoutMs) => cluster.newestConfiguration(timeoutMs),
     propose: (...proposal) => cluster.propose(...proposal),
-    changeConfiguration: (...change) => cluster.change(...change),
+    changeConfiguration: changeMembers,
     clock,
   })
   return {
@@ -96,3 +108,5 @@ export function wireMembership(
     drains: wireDrainRequests({ ...parts, nodeCommands }),
   }
 }
+
+const promotionMs = 5000

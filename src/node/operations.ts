@@ -43,7 +43,9 @@ export function wireOperations(
     | 'publisher'
     | 'autopilot'
     | 'nodeCommands'
+    | 'changeMembers'
     | 'drains'
+    | 'missingCopies'
     | 'calls'
     | 'toolCalls'
     | 'history'
@@ -93,6 +95,7 @@ function nodeStatus(
     | 'policies'
     | 'autopilot'
     | 'drains'
+    | 'missingCopies'
   >,
   featureWarnings: () => string[],
 ): NodeStatus {

@@ -1,4 +1,4 @@
-import type { BlobStore } from '../blobs/store.ts'
+import type { BlobParts } from './blobs.ts'
 import type { Revocations } from '../model/caller.ts'
 import type { Clock } from '../std/clock.ts'
 import type { Random } from '../std/random.ts'
@@ -82,8 +82,7 @@ export type NodeNetwork = NodeBase & {
   readonly draining: Draining
   readonly servers: LocalServers
   readonly peers: PeerNetwork
-  readonly blobs: BlobStore
-}
+} & BlobParts
 
 export type MembershipParts = {
   readonly selfReport: SelfReport

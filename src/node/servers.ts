@@ -85,6 +85,7 @@ function startScheduler(
     isLinked: (other) => peers.reachable(other),
     isDraining: (other) => isDraining(parts, other),
     isClosed: (other) => isClosed(parts, other),
+    volumeClaim: (server) => cluster.module(volumesState).tables.volumes.get(server),
     load: (other) => peers.gossip.published(other).gauges.get('cpu') ?? 0,
     deleteReplica: ({ node, generation, server }) =>
       cluster.propose({ kind: 'replica-delete', node, generation, server }, 5000),

@@ -176,7 +176,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   })
   stops.add('peers', () => peers.close())
 
-  const network: NodeNetwork = { ...base, draining, servers, peers, blobs: startBlobs(base, peers.rpc) }
+  const network: NodeNetwork = { ...base, draining, servers, peers, ...startBlobs(base, peers) }
   const { calls, toolCalls, keyed, ownListings } = wireRouting(network)
   const audit = startAudit(network)
   const processes = new ProcessUsage(() => upstreams.processes(), clock)
@@ -213,6 +213,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   declarePipelines(parts, { audit, limiter, keyed, serveBuiltinTools, storeVolumeChanges: wireVolumes(parts) })
   attach?.(parts, http)
   await startFeatures(parts)
+  parts.blobsRegistered()
   builtin.publish()
   stops.add('draining', () => draining.close())
   consensus.onStatus(() => draining.reconcile())

@@ -38,6 +38,7 @@ export function wireVolumes(
   })
   return storeVolumeChanges({
     volumes,
+    leases: parts.servers.runner.leases,
     runningOf: (server) => upstreams.definition(server),
     policyOf,
     catalog: () => catalog.current(),

@@ -234,6 +234,13 @@ describe('snapshot restore', () => {
     expect(await readdir(path.join(dir, 'data'))).toEqual(['mine'])
   })
 
+  it('keeps the audit log of the data directory', async () => {
+    await mkdir(path.join(dir, 'data', 'audit'), { recursive: true })
+    await writeFile(path.join(dir, 'data', 'audit', 'records'), '')
+    expect(await restore('--node-id', 'n1')).toMatchObject({ code: 0 })
+    expect(await readdir(path.join(dir, 'data', 'audit'))).toEqual(['records'])
+  })
+
   it.each([
     [['--node-id', 'n4', '--voters', 'n1,n2'], 'node n4 is not one of the voters n1, n2'],
     [['--node-id', 'n 4'], 'is not a valid node id'],

@@ -51,3 +51,10 @@ export function editConfig(node: LocalNode, edit: (config) => unknown): () => vo
   writeFileSync(file, JSON.stringify(config))
   return () => writeFileSync(file, text)
 }
+
+/** Starts a joiner that knows the present members, which need not be those that formed the cluster. */
+export async function joinThrough(node: LocalNode, members: readonly LocalNode[], token: string): Promise<void> {
+  const addressOf = ({ dataDir }) => JSON.parse(readFileSync(path.join(dataDir, '../cluster.yaml'), 'utf8')).listen.peer
+  editConfig(node, (config) => (config.cluster.join = members.map(addressOf)))
+  await node.join(token)
+}

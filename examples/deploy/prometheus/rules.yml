@@ -30,6 +30,13 @@ groups:
         annotations:
           summary: 'The state of a voter differs from that of the majority'
 
+      - alert: QuorateDataAtRisk
+        expr: max by (job) (quorate_alerts_firing{rule="data_at_risk"}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'A voter lacks copies of volumes or other stored data; run quorate alert list'
+
       - alert: QuorateDiskFilling
         expr: predict_linear(quorate_disk_free_bytes[1h], 4 * 3600) < 0 or quorate_disk_full == 1
         for: 10m

@@ -32,7 +32,7 @@ const forceHelp = 'finish at node.drainTimeoutMs, even if a server then has no r
 export function addNodeLifecycle(node: Command, context: CommandContext): void {
   talksToNode(node.command('drain <id>').description('stop sending new work to a node and let its calls finish'))
     .option('--dry-run', dryRunHelp)
-    .option('--force', forceHelp)
+    .option('--force', forceHelp )
     .addOption(new Option('--cancel', 'cancel the drain and return the node to service').conflicts(['dryRun', 'force']))
     .option('--no-wait', 'do not wait for the drain to finish')
     .action((id: string, options: DrainOptions) => context.run(() => drain(context, id, options)))
@@ -40,10 +40,10 @@ export function addNodeLifecycle(node: Command, context: CommandContext): void {
     node.command('leave [id]').description('drain a node, remove it and stop it (default: the node at --url)'),
   )
     .option('--dry-run', dryRunHelp)
-    .option('--force', forceHelp)
+    .option('--force', `${forceHelp}, or stored data has too few copies`)
     .action((id: string | undefined, options: LeaveOptions) => context.run(() => leave(context, id, options)))
   talksToNode(node.command('remove <id>').description('remove a permanently failed node'))
-    .option('--force', 'remove the node even if it may be alive')
+    .option('--force', 'remove the node even if it may be alive, or may hold a needed copy of stored data')
     .action((id: string, options: RemoveOptions) => context.run(() => remove(context, id, options)))
 }
 
@@ -217,15 +217,18 @@ class DrainRequest {
       throw refused(`${id} has not received the request to ${what}: ${unheard}; to cancel: ${back}`)
     }
     this.#followServers(member.drainWaitsFor ?? [])
+    if (member.leaveWaitsFor !== undefined) this.#report(oneLine(`waiting to ${member.leaveWaitsFor}`))
+  }
+
+  #report(line: string): void {
+    if (!this.#reported.has(line)) say(this.#options.terminal, line)
+    this.#reported.add(line)
   }
 
   #followServers(holds: NonNullable<MemberView['drainWaitsFor']>): void {
-    const { id, what, next, terminal } = this.#options
+    const { id, what, next } = this.#options
     const lineOf = ({ server, reason }: (typeof holds)[number]): string => oneLine(`server ${server}: ${reason}`)
-    for (const line of holds.filter(({ isStuck }) => !isStuck).map(lineOf)) {
-      if (!this.#reported.has(line)) say(terminal, line)
-      this.#reported.add(line)
-    }
+    for (const line of holds.filter(({ isStuck }) => !isStuck).map(lineOf)) this.#report(line)
     // The other moves end first, so that the error names every server that has failed.
     const isStuck = holds.length > 0 && holds.every((hold) => hold.isStuck)
     this.#stuckSinceMs = isStuck ? (this.#stuckSinceMs ?? performance.now()) : null

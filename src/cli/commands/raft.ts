@@ -17,6 +17,7 @@ import { addRecover } from './raft-recover.ts'
 import { say } from '../printers/terminal.ts'
 
 type Row = Readonly<Record<string, unknown>>
+type RemoveOptions = NodeOptions & { readonly force?: true }
 type LearnerOptions = NodeOptions & { readonly address?: string; readonly promote?: boolean }
 
 export function addRaft(program: Command, context: CommandContext): void {
@@ -34,8 +35,8 @@ export function addRaft(program: Command, context: CommandContext): void {
   talksToNode(raft.command('promote <id>').description('promote a learner to voter')).action(
     (id: string, options: NodeOptions) => context.run(() => promote(context, id, options)),
   )
-  talksToNode(raft.command('remove <id>').description('remove a voter or learner and its replicas')).action(
-    (id: string, options: NodeOptions) => context.run(() => remove(context, id, options)),
+  talksToNode(raft.command('remove <id>').description('remove a voter or learner and its replicas')).option('--force', 'remove it even if it may hold a needed copy of stored data').action(
+    (id: string, options: RemoveOptions) => context.run(() => remove(context, id, options)),
   )
   addRecover(raft, context)
 }
@@ -132,9 +133,9 @@ function promote(context: CommandContext, id: string, options: NodeOptions): Pro
   })
 }
 
-function remove(context: CommandContext, id: string, options: NodeOptions): Promise<ExitCode> {
+function remove(context: CommandContext, id: string, options: RemoveOptions): Promise<ExitCode> {
   return change(context, options, {
-    send: (client) => client.call(raftRemove, { id }),
+    send: (client) => client.call(raftRemove, { id, force: options.force }),
     done: `removed ${id}, whose process may be stopped now`,
   })
 }

@@ -35,7 +35,7 @@ export function addSnapshot(program: Command, context: CommandContext): void {
       .command('restore <file>')
       .description('create a data directory for a new cluster from a snapshot (offline)'),
   )
-    .requiredOption('--data-dir <dir>', 'empty data directory to restore into (node.dataDir)')
+    .requiredOption('--data-dir <dir>', 'data directory to restore into (node.dataDir); empty, except for its audit log')
     .requiredOption('--node-id <id>', 'id of the node (node.id)')
     .option('--voters <id,...>', 'voters of the new cluster, identical on every node (default: this node only)')
     .option('--cluster-id <id>', "cluster id printed by the first voter's restore; never reuse an old id")
@@ -135,6 +135,7 @@ async function restore(context: CommandContext, file: string, options: RestoreOp
       terminal,
       `the snapshot holds encrypted secrets: start the nodes with the cluster secret whose fingerprint is ${facts.secretIds?.join(' or ')}; check a file with: ${terminal.self} snapshot inspect ${shellWord(file)} --secret-file FILE`,
     )
+  say(terminal, 'a backup holds no audit log: keep the folder "audit" of each old data directory')
   sayNext(context, file, { ...founded, discardSecrets, isFirst: clusterId === null })
   return exitCodes.done
 }

@@ -132,6 +132,10 @@ class Evaluation {
     const { isDead, problem } = this.#healthOf(learner)
     const { stabilizationMs } = this.#options
     if (isDead || this.#leaves(learner)) return false
+    if (problem === null && this.#observation.fetching?.has(learner) === true) {
+      this.#hold('missing-copies', learner, `${learner} stays a learner until it has fetched the stored data`)
+      return false
+    }
     if (this.#isStable(learner)) return true
     if (problem !== null) this.#hold('not-sound', learner, `${learner} stays a learner for now: it ${problem}`)
     else {

@@ -14,6 +14,8 @@ export type Observation = {
    * or have announced that they are stopping.
    */
   readonly draining: ReadonlyMap<NodeId, 'drain' | 'leave'>
+  /** Learners that are still fetching the data that the log refers to. */
+  readonly fetching?: ReadonlySet<NodeId>
 }
 
 /** Autopilot's conclusion from one observation. */
@@ -52,6 +54,8 @@ export type HoldKind =
   | 'not-sound'
   /** A learner has not been healthy for long enough. */
   | 'not-steady'
+  /** A change waits for copies of stored data. */
+  | 'missing-copies'
   /** There are learners, but enough voters already. */
   | 'enough-voters'
   /** Promoting a single learner would make the voter count even. */

@@ -79,6 +79,8 @@ export type ConsensusOptions = {
   /** Writes are refused when the data directory's disk has less free space than this. 0 disables the check. */
   readonly reserveBytes: number
   readonly votersMax: number
+  /** See `RaftOptions`. */
+  readonly defersPromotion?: boolean
   readonly leaseReads: boolean
   readonly version: string
 }

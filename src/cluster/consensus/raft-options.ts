@@ -33,6 +33,7 @@ export function raftOptions(given: {
     pendingProposalsMax: limits.pendingProposalsMax,
     pendingReadsMax: limits.pendingReadsMax,
     votersMax,
+    ...(given.options.defersPromotion === true && { defersPromotion: true }),
     leaseReads,
   }
 }

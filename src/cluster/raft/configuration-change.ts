@@ -80,6 +80,7 @@ function resign(core: Core): void {
 
 /** Runs every heartbeat round. Tracks the promotable learners, and promotes one that has caught up. */
 export function promoteCaughtUp(core: Core): void {
+  if (core.options.defersPromotion === true) return
   const { promotable, voters } = core.log.configuration
   for (const node of promotable) {
     const progress = core.progress.get(node)

@@ -175,6 +175,8 @@ export type RaftOptions = {
   readonly pendingReadsMax: number
   /** Learners are promoted automatically only while there are fewer voters than this. */
   readonly votersMax: number
+  /** Leaves the promotion of `promotable` learners to the caller, which may have conditions of its own. */
+  readonly defersPromotion?: boolean
   /** Lets a leader serve reads without a quorum round while a recent round's lease holds (thesis 6.4.1). */
   readonly leaseReads: boolean
 }

@@ -56,6 +56,7 @@ function subjectLink({ rule, subject }: Alert): string {
   return {
     no_quorum: link('nodes'),
     node_down: link('nodes', subject),
+    data_at_risk: link('nodes', subject),
     server_down: link('servers', subject),
     high_latency: link('servers', subject),
     resource_exhaustion: link('nodes', subject.split('/')[0]),

@@ -95,7 +95,7 @@ function operationsOver(scripted: Scripted, metrics: Metrics): OperationRegistry
     leadership: membership,
     peers: { rpc: { handle: () => undefined } },
     directory: membership,
-    cluster: membership,
+    changeMembers: (...change) => membership.change(...change),
     tokens,
   })
   handleServers(operations, {

@@ -1,5 +1,5 @@
 import { execFile, execFileSync } from 'node:child_process'
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
@@ -119,8 +119,10 @@ it('exports and imports a volume, and deletes it only on request', async () => {
 it('restores and recovers volumes from a backup', async () => {
   await call('memory__create_entities', { entities: [entity('Ada')] })
   const [file, dir] = ['backup', 'restored'].map((name) => path.join(folder, name))
-  expect(JSON.parse((await cli('snapshot', 'save', file, '--json')).stdout)).toMatchObject({ blobsMissing: 0 })
+  expect(JSON.parse((await cli('snapshot', 'save', file, '--json')).stdout)).toMatchObject({ blobsMissing: 0, servers: 2, volumes: 2 })
   const dataDir = path.join(dir, 'n1/data')
+  // No backup holds the audit log, so a restore leaves it in place.
+  cpSync(path.join(entry().dataDir, 'audit'), path.join(dataDir, 'audit'), { recursive: true })
   expect(await cli('snapshot', 'restore', file, '--data-dir', dataDir, '--node-id', 'n1')).toMatchObject({ code: 0 })
   const restored = await startLocalCluster({ nodes: 1, dir, servers: { memory } })
   onTestFinished(() => restored.stop())

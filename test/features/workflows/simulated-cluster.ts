@@ -175,6 +175,7 @@ export class SimulatedCluster {
       node: id,
       files: memoryBlobFiles(node.disk),
       rpc: { ...options.rpc, handle: ({ name }, handler) => process.handlers.set(name, handler) },
+      members: () => ({ voters: options.voters(), votersOutgoing: [], learners: [] }),
       nodes: options.voters,
       barrier: options.state.barrier,
       random: new Random(node.generation),

@@ -19,7 +19,7 @@ import type { StateImage } from '../../cluster-state/snapshot.ts'
 
 /**
  * Creates the data directory of one voter of a new cluster from a saved snapshot. The directory must be empty, because
- * its contents could be the last copy of something. Fails with `bad-request`, `not-found` or `storage-failed`, and then
+ * its contents could be the last copy of something. Only an audit log may be there, and it is continued. Fails with `bad-request`, `not-found` or `storage-failed`, and then
  * leaves nothing behind.
  */
 export async function restoreSnapshot(options: {
@@ -37,11 +37,11 @@ export async function restoreSnapshot(options: {
   const { file, dataDir, nodeId, voters, clusterId, secretFile, discardSecrets = false } = options
   if (!voters.includes(nodeId))
     throw new OperatingError('bad-request', `node ${nodeId} is not one of the voters ${voters.join(', ')}`)
-  const found = await namesIn(dataDir)
+  const found = (await namesIn(dataDir)).filter((name) => name !== auditFolder)
   if (found.length > 0)
     throw new OperatingError(
       'bad-request',
-      `the data directory ${dataDir} is not empty (${found.slice(0, 5).join(', ')}): empty it or choose another directory`,
+      `the data directory ${dataDir} is not empty (${found.slice(0, 5).join(', ')}): choose another directory, or empty it except for the audit log (${auditFolder}), which no backup holds`,
     )
   const { facts, snapshot, image: saved } = await readSnapshotFile(file)
   const image = discardSecrets ? { ...saved, rows: saved.rows.filter((row) => !isKeyringRow(row)) } : saved
@@ -62,6 +62,8 @@ export async function restoreSnapshot(options: {
   const founded = await bootstrapCluster({ ...founding, clusterId: clusterId ?? newClusterId(mark) })
   return { founded, facts }
 }
+
+const auditFolder = 'audit'
 
 /** Throws `wrong-secret` unless the file holds a secret that opens the sealed values. */
 export async function verifySecret({ rows }: StateImage, secretFile: string): Promise<void> {

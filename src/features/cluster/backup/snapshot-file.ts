@@ -17,6 +17,7 @@ import { syncFolder } from '../../../cluster/storage/sync-folder.ts'
 import { snapshotBytesMax } from '../../../net/wire/limits.ts'
 import { encodedSize, readBlobs } from '../../../blobs/backup.ts'
 import { blobsIn } from './backed-up-blobs.ts'
+import { contentsOf, type BackupContents } from './core/contents.ts'
 
 /**
  * A snapshot saved as a backup file. It is written atomically, and is trusted only after every byte has been read back.
@@ -53,7 +54,7 @@ export type SnapshotFacts = {
   /** The blobs that it holds, and those that could not be saved. Absent if there are neither. */
   readonly blobs?: number
   readonly blobsMissing?: number
-}
+} & BackupContents
 
 /** Reads and verifies the whole file without a running node. */
 export async function readSnapshotFile(file: string): Promise<SnapshotFile> {
@@ -89,6 +90,7 @@ export async function readSnapshotFile(file: string): Promise<SnapshotFile> {
     revision: image.kv.reduce((newest, { revision }) => Math.max(newest, revision), 0),
     keys: image.kv.length,
     idempotencyKeys: image.answers.length,
+    ...contentsOf(image.rows),
     bytes: size,
     checksum: head.checksum.toString(16).padStart(8, '0'),
     featureLevel: image.featureLevel,

@@ -1,3 +1,4 @@
+import { CopiesMissing } from '../../../blobs/copies.ts'
 import { Backoff } from '../../../std/backoff.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
 import type { Random } from '../../../std/random.ts'
@@ -25,6 +26,8 @@ export class AutopilotDriver {
   #verdict: Verdict | null = null
   /** Messages that were logged and still apply. */
   #logged: ReadonlySet<string> = new Set()
+  /** The last change, if it was refused for missing copies. */
+  #blocked: { readonly decision: Decision; readonly why: string } | null = null
   #beat: Timer | null = null
   #pause: Timer | null = null
   #isChanging = false
@@ -55,7 +58,7 @@ export class AutopilotDriver {
     if (this.#isStopped) return
     const raft = this.#options.raft()
     if (raft === null || raft.role !== 'leader') return this.#reset()
-    this.#verdict = this.#core.observe(this.#observe(raft))
+    this.#verdict = this.#withBlocked(this.#core.observe(this.#observe(raft)))
     this.#logVerdict(this.#verdict)
     this.#options.onVerdict?.(this.#verdict)
     const { decision } = this.#verdict
@@ -85,6 +88,13 @@ export class AutopilotDriver {
     this.#logged = new Set()
   }
 
+  #withBlocked(verdict: Verdict): Verdict {
+    const { decision, why } = this.#blocked ?? {}
+    if (decision === undefined || why === undefined) return verdict
+    if (decision.kind !== verdict.decision?.kind || decision.node !== verdict.decision.node) return verdict
+    return { ...verdict, holds: [...verdict.holds, { kind: 'missing-copies', node: decision.node, why }] }
+  }
+
   #observe(raft: RaftStatus): Observation {
     const { clock, gossip, state } = this.#options
     const known = new Map<NodeId, MemberStatus>()
@@ -98,7 +108,8 @@ export class AutopilotDriver {
       if (drainStatus !== 'false') draining.set(node, 'drain')
     }
     for (const [node, drain] of state.drains()) draining.set(node, drain)
-    return { nowMs: clock.monotonic(), raft, gossip: known, draining }
+    const fetching = new Set(raft.configuration.learners.filter((node) => this.#options.isFetching?.(node)))
+    return { nowMs: clock.monotonic(), raft, gossip: known, draining, fetching }
   }
 
   /** Logs each decision, and each reason for holding back, once while it applies. */
@@ -122,6 +133,7 @@ export class AutopilotDriver {
     events.explain(node, `autopilot: ${why}`)
     try {
       await change({ kind, node }, changeMs)
+      this.#blocked = null
       this.#backoff.reset()
       this.#counters[kind === 'promote' ? 'promotions' : 'removals'] += 1
       log.info('autopilot-changed', { change: kind, member: node, why })
@@ -129,6 +141,7 @@ export class AutopilotDriver {
       if (kind === 'remove') gossip.remove(node)
     } catch (error) {
       events.explain(node, null)
+      this.#blocked = error instanceof CopiesMissing ? { decision, why: error.message } : null
       this.#counters.refusals += 1
       const code = error instanceof OperatingError ? error.code : null
       log.info('autopilot-deferred', { change: kind, member: node, code, error })
@@ -155,6 +168,8 @@ export type AutopilotDriverOptions = AutopilotOptions & {
   readonly raft: () => RaftStatus | null
   readonly gossip: Pick<GossipDriver, 'members' | 'published' | 'remove'>
   readonly state: Pick<StateReader, 'drains' | 'appliedIndex'>
+  /** Whether a node is still fetching blobs. */
+  readonly isFetching?: (node: NodeId) => boolean
   /** Proposes a configuration change. */
   readonly change: (change: ConfigurationChange, timeoutMs: number) => Promise<void>
   /** Receives the reason for an upcoming change to a node, and null if the change was not made. */

@@ -1,7 +1,7 @@
 /** Handles the operations on nodes, the Raft configuration and join tokens. */
 import { joinTokenLifetimeDefaultMs, joinTokenUsesDefault } from '../../../model/join-token-limits.ts'
 import type { Rpc } from '../../../net/peers/rpc.ts'
-import type { Cluster } from '../../cluster-state/cluster.ts'
+import type { ConfigurationChange } from '../../../cluster/raft/configuration.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import type { DrainRequests } from '../drain/requests.ts'
 import type { Directory } from './directory.ts'
@@ -32,7 +32,7 @@ export type MembershipHandlerParts = {
   readonly drains: Pick<DrainRequests, 'request' | 'cancel'>
   readonly leadership: Pick<Leadership, 'transfer'>
   readonly directory: Pick<Directory, 'introduce'>
-  readonly cluster: Pick<Cluster, 'change'>
+  readonly changeMembers: (change: ConfigurationChange, timeoutMs: number) => Promise<void>
   readonly peers: { readonly rpc: Rpc }
   readonly tokens: OperatorTokens
 }
@@ -74,7 +74,7 @@ function handleNodes(operations: OperationRegistry, { views, nodeCommands, drain
 }
 
 function handleRaft(operations: OperationRegistry, parts: MembershipHandlerParts): void {
-  const { views, leadership, directory, cluster, nodeCommands } = parts
+  const { views, leadership, directory, changeMembers, nodeCommands } = parts
   operations.register(raftStatus, () => views.raft())
   const forwarded = forwardedTransfer(leadership, parts.peers.rpc)
   operations.register(raftTransfer, async ({ to, forward }, { timeoutMs }) => ({
@@ -83,17 +83,17 @@ function handleRaft(operations: OperationRegistry, parts: MembershipHandlerParts
   operations.register(raftAddLearner, async ({ id, address, promote }, { timeoutMs }) => {
     // Record the address first: after an unknown outcome, a retry would be refused because the learner already exists.
     if (address !== null) directory.introduce(id, address)
-    await cluster.change({ kind: 'add-learner', node: id, promote }, timeoutMs)
+    await changeMembers({ kind: 'add-learner', node: id, promote }, timeoutMs)
     return { id }
   })
   operations.register(raftPromote, async ({ id }, { timeoutMs }) => {
-    await cluster.change({ kind: 'promote', node: id }, timeoutMs)
+    await changeMembers({ kind: 'promote', node: id }, timeoutMs)
     return { id }
   })
   operations.register(
     raftRemove,
-    async ({ id }, { timeoutMs }) => {
-      await nodeCommands.removeMember(id, timeoutMs)
+    async ({ id, force }, { timeoutMs }) => {
+      await nodeCommands.removeMember(id, timeoutMs, force)
       return { id }
     },
     ({ id }) => nodeCommands.checkRemoveMember(id),

@@ -75,19 +75,19 @@ export class NodeCommands {
     const isCounted = this.#counts(node) || isMember(await newestConfiguration(timeoutMs), node)
     if (!force && isCounted) this.#refuseUnknownStatus(node)
     if (isCounted)
-      await this.#removeFromConfiguration(node, { what: 'remove', timeoutMs: endMs - clock.monotonic(), refuse })
+      await this.#removeFromConfiguration(node, { what: 'remove', timeoutMs: endMs - clock.monotonic(), refuse, force })
     this.#removeFromGossip(node)
   }
 
   /** Removes any member of the configuration, alive or not. It does not wait for another change to finish. */
-  async removeMember(node: NodeId, timeoutMs: number): Promise<void> {
+  async removeMember(node: NodeId, timeoutMs: number, force = false): Promise<void> {
     this.checkRemoveMember(node)
-    await this.#options.changeConfiguration({ kind: 'remove', node }, timeoutMs)
+    await this.#options.changeConfiguration({ kind: 'remove', node }, timeoutMs, force)
     this.#removeFromGossip(node)
   }
 
   /** Removes this node from the configuration. Succeeds if it is already removed. */
-  async leaveConfiguration(timeoutMs: number): Promise<void> {
+  async leaveConfiguration(timeoutMs: number, force = false): Promise<void> {
     const { self: node, raft } = this.#options
     const isCounted = (): boolean => {
       const status = raft()
@@ -95,7 +95,7 @@ export class NodeCommands {
     }
     if (!isCounted()) return
     try {
-      await this.#removeFromConfiguration(node, { what: 'leave', timeoutMs })
+      await this.#removeFromConfiguration(node, { what: 'leave', timeoutMs, force })
     } catch (error) {
       // The removal may have succeeded despite the error.
       if (isCounted()) throw error
@@ -198,7 +198,7 @@ export class NodeCommands {
    */
   async #removeFromConfiguration(
     node: NodeId,
-    { what, timeoutMs, refuse }: { what: string; timeoutMs: number; refuse?: () => void },
+    { what, timeoutMs, force, refuse }: { what: string; timeoutMs: number; force: boolean; refuse?: () => void },
   ): Promise<void> {
     const { clock, changeConfiguration } = this.#options
     const endMs = clock.monotonic() + timeoutMs
@@ -207,7 +207,7 @@ export class NodeCommands {
       this.#refuseWithoutQuorum(node, what)
       const leftMs = Math.max(1, endMs - clock.monotonic())
       try {
-        return await changeConfiguration({ kind: 'remove', node }, leftMs)
+        return await changeConfiguration({ kind: 'remove', node }, leftMs, force)
       } catch (error) {
         const isUnderWay = error instanceof OperatingError && error.code === 'change-under-way'
         if (!isUnderWay || leftMs <= retryMs) throw error
@@ -233,7 +233,8 @@ export type NodeCommandsOptions = {
   readonly state: StateReader
   readonly gossip: { members(): readonly GossipMember[]; remove(node: NodeId): void }
   readonly propose: (command: Command, timeoutMs: number) => Promise<CommandResult>
-  readonly changeConfiguration: (change: ConfigurationChange, timeoutMs: number) => Promise<void>
+  /** Without `force`, it refuses to take away a copy of a blob that a majority needs. */
+  readonly changeConfiguration: (change: ConfigurationChange, timeoutMs: number, force: boolean) => Promise<void>
   readonly clock: Clock
 }
 

@@ -28,6 +28,7 @@ export const memberSchema = z.object({
   draining: z
     .enum(['no', 'wanted', 'draining', 'drained'])
     .describe('`wanted`: requested, but not yet confirmed by the node.'),
+  leaveWaitsFor: z.string().optional().describe('Why a drained node cannot leave yet: the others lack stored data.'),
   drainWaitsFor: z
     .array(affectedServer.extend({ isStuck: z.boolean().describe('Nothing is under way that would end the wait.') }))
     .optional()

@@ -14,6 +14,7 @@ const rule = z.enum([
   'approval_pending',
   'compensation_failed',
   'run_failed',
+  'data_at_risk',
 ])
 
 export const alertSchema = z.object({

@@ -8,6 +8,7 @@ import type { Cluster } from '../../cluster-state/cluster.ts'
 import type { Draining } from '../../cluster/drain/draining.ts'
 import type { DrainRequests } from '../../cluster/drain/requests.ts'
 import { memberViews } from '../../cluster/membership/member-views.ts'
+import { copyWarnings, leaveBlockerKey, type MissingCopies } from '../../cluster/membership/missing-copies.ts'
 import type { StateChecks } from '../../../state/state-checks.ts'
 import type { MemberView, QuarantineView, RaftView } from '../../cluster/membership/schemas.ts'
 import type { Readiness, StatusView } from './operations.ts'
@@ -25,6 +26,7 @@ export class NodeStatus {
     const { leader, term, commitIndex, appliedIndex, quarantine } = this.raft()
     const { isDiskFull: diskFull, raft } = consensus()
     const { index, agreed, diverged } = checks.outcome
+    const shortfalls = this.#parts.missingCopies.byNode()
     const stateCheck = { index, agreed, diverged }
     return {
       node,
@@ -38,11 +40,12 @@ export class NodeStatus {
       stateCheck,
       quarantine,
       diskFull,
+      blobs: { missingCopies: shortfalls.reduce((sum, { count }) => sum + count, 0) },
       sandbox: this.#sandbox(node),
       autopilot:
         autopilotView(autopilot.verdict) ??
         (raft?.leader ? gossipedVerdict(gossip.published(raft.leader).state) : null),
-      warnings: [...voterWarnings(raft), ...this.#stuckDrains(), ...this.#parts.warnings()],
+      warnings: [...voterWarnings(raft), ...this.#stuckDrains(), ...shortfalls.flatMap(copyWarnings), ...this.#parts.warnings()],
     }
   }
 
@@ -89,7 +92,9 @@ export class NodeStatus {
       gossip,
     }).map((member) => {
       const holds = member.draining === 'drained' ? [] : this.#parts.drains.holds(member.id)
-      return { ...member, ...(holds.length > 0 && { drainWaitsFor: holds }), sandbox: this.#sandbox(member.id) }
+      const isLeaving = cluster.state.drains().get(member.id as NodeId) === 'leave'
+      const blocker = isLeaving ? gossip.published(member.id as NodeId).state.get(leaveBlockerKey) : undefined
+      return { ...member, ...(holds.length > 0 && { drainWaitsFor: holds }), ...(blocker ? { leaveWaitsFor: blocker } : {}), sandbox: this.#sandbox(member.id) }
     })
   }
 
@@ -148,6 +153,7 @@ export type StatusParts = {
   readonly autopilot: AutopilotDriver
   readonly draining: Pick<Draining, 'phase' | 'accepts' | 'reason'>
   readonly drains: Pick<DrainRequests, 'holds'>
+  readonly missingCopies: Pick<MissingCopies, 'byNode'>
   readonly warnings: () => readonly string[]
   readonly consensus: () => ConsensusStatus
   readonly reachable: (node: NodeId) => boolean

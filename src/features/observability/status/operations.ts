@@ -30,6 +30,9 @@ const status = z.object({
   stateCheck,
   quarantine: quarantineSchema.nullable(),
   diskFull: z.boolean(),
+  blobs: z.object({
+    missingCopies: z.int().describe('Copies of stored values that members lack, or that are on unreachable voters.'),
+  }),
   sandbox: sandboxSupportSchema,
   autopilot: autopilotSchema.nullable().describe("The leader's verdict. Null if this node does not know it."),
   warnings: z.array(z.string()),

@@ -1,7 +1,10 @@
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
 import type { Timer } from '../../../std/clock.ts'
+import { deferred, type Deferred } from '../../../std/deferred.ts'
 import { Freshness } from '../../../std/freshness.ts'
+import type { Signal } from '../../../std/signal.ts'
+import { within } from '../../../std/within.ts'
 import { isCounted, type Assignment } from './core/model.ts'
 import type { placementState } from './state.ts'
 
@@ -9,11 +12,17 @@ import type { placementState } from './state.ts'
  * This node's leases on exclusive replicas. A lease runs from the start of a linearizable read that still finds the
  * assignment. Such a read began before any revocation was committed, so a leader that waits `leaseWaitMs` after seeing a
  * revocation has outlasted the lease. Renewals write nothing to the log, and clocks need not agree.
+ *
+ * A server with a volume also has a much shorter read lease, from the same reads. Its commits are fenced, so a replaced process can
+ * do harm only by answering from old data. When the read lease lapses, calls wait for a renewal and the process keeps running. A
+ * leader therefore waits only `readLeaseWaitMs` to replace such a server on a node that is down.
  */
 export class Leases {
   readonly #options: LeaseOptions
   readonly #loop: ReconcileLoop
   readonly #held = new Map<string, Lease>()
+  /** Resolves at the next renewal, if calls are waiting for one. */
+  #renewed: Deferred<void> | null = null
   #isStopped = false
 
   constructor(options: LeaseOptions) {
@@ -28,21 +37,48 @@ export class Leases {
     return lease?.epoch === epoch ? Math.max(0, lease.leaseMs - lease.read.ageMs) : 0
   }
 
+  /**
+   * Whether a call that has just arrived may be answered here. The answer then includes every write that was acknowledged before
+   * the call, however long the server takes.
+   */
+  mayAnswer(server: string): boolean {
+    return this.#readAgeMs(server) < readLeaseMs
+  }
+
+  /** Waits for a renewal, as during an election. Resolves to false if there is none in time, or if the server has moved. */
+  async awaitReadLease(server: string, timeoutMs: number, cancelled: Signal): Promise<boolean> {
+    const { clock } = this.#options
+    const arrivedAt = clock.monotonic()
+    for (;;) {
+      const waitedMs = clock.monotonic() - arrivedAt
+      // The lease must hold at some moment since the call arrived, so even a slow read is enough.
+      if (this.#readAgeMs(server) - waitedMs < readLeaseMs) return true
+      if (this.#isStopped || this.#assignmentOf(server) === undefined) return false
+      const { promise } = (this.#renewed ??= deferred())
+      this.#loop.trigger()
+      const ms = Math.min(timeoutMs, renewalWaitMs) - waitedMs
+      if ((await within(promise, { clock, ms, cancelled })) === 'late') return false
+    }
+  }
+
   stop(): void {
     this.#isStopped = true
+    this.#wake()
     this.#loop.stop()
     for (const { timer } of this.#held.values()) timer.cancel()
   }
 
   async #renew(): Promise<void> {
-    const { placement, clock, changed } = this.#options
+    const { placement, clock, changed, hasVolume } = this.#options
     const intervalMs = Math.min(...this.#assigned().map(([, { leaseMs }]) => leaseMs)) / renewalsPerLease
-    if (intervalMs === Infinity) return
-    this.#loop.trigger(intervalMs)
+    if (intervalMs === Infinity) return this.#wake()
+    const hasReadLease = this.#assigned().some(([server]) => hasVolume(server))
+    this.#loop.trigger(hasReadLease ? Math.min(intervalMs, readLeaseMs / renewalsPerReadLease) : intervalMs)
     const read = new Freshness(clock)
     await read.confirm(() => placement.barrier(Math.ceil(2 * intervalMs)))
     if (this.#isStopped) return
     const assigned = this.#assigned()
+    const granted = assigned.filter(([server, { epoch }]) => this.remainingMs(server, epoch) === 0)
     for (const [server, { epoch, leaseMs }] of assigned) {
       this.#held.get(server)?.timer.cancel()
       const timer = clock.after(Math.max(0, leaseMs - read.ageMs), () => {
@@ -51,25 +87,39 @@ export class Leases {
       })
       this.#held.set(server, { epoch, leaseMs, read, timer })
     }
-    changed(assigned.map(([server]) => server))
+    if (granted.length > 0) changed(granted.map(([server]) => server))
+    this.#wake()
+  }
+
+  #wake(): void {
+    this.#renewed?.resolve()
+    this.#renewed = null
+  }
+
+  #readAgeMs(server: string): number {
+    const lease = this.#held.get(server)
+    return lease !== undefined && lease.epoch === this.#assignmentOf(server)?.epoch ? lease.read.ageMs : Infinity
+  }
+
+  #assignmentOf(server: string): Assignment | undefined {
+    const { placement, node } = this.#options
+    const { assignments = [] } = placement.tables.placements.get(server) ?? {}
+    return assignments.find((each) => each.node === node && each.leaseMs > 0 && isCounted(each))
   }
 
   #assigned(): (readonly [string, Assignment])[] {
-    const { placement, node } = this.#options
-    return placement.tables.placements
-      .entries()
-      .flatMap(([server, { assignments }]) =>
-        assignments
-          .filter((each) => each.node === node && each.leaseMs > 0 && isCounted(each))
-          .map((each) => [server, each] as const),
-      )
+    return this.#options.placement.tables.placements.keys().flatMap((server) => {
+      const assignment = this.#assignmentOf(server)
+      return assignment === undefined ? [] : [[server, assignment] as const]
+    })
   }
 }
 
 export type LeaseOptions = LoopPorts & {
   readonly node: string
   readonly placement: ModuleHandle<typeof placementState>
-  /** The leases of these servers were granted, renewed or have ended. */
+  readonly hasVolume: (server: string) => boolean
+  /** The leases of these servers were granted or have ended. */
   readonly changed: (servers: readonly string[]) => void
 }
 
@@ -77,6 +127,13 @@ export type LeaseOptions = LoopPorts & {
 type Lease = { readonly epoch: number; readonly leaseMs: number; readonly read: Freshness; readonly timer: Timer }
 
 const renewalsPerLease = 5
+
+export const readLeaseMs = 1000
+const renewalsPerReadLease = 3
+/** How long a call waits for a lapsed read lease: enough for an election that needs a second round. */
+const renewalWaitMs = 5000
+/** Allows for 5 % clock drift. A delay on the holder does no harm, because each call checks the lease. */
+export const readLeaseWaitMs = readLeaseMs * 1.05
 
 /** A process that is still running this long after its lease ended gets SIGKILL. */
 export const killAfterLeaseMs = 1000

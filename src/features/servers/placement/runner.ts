@@ -23,8 +23,8 @@ import type { placementState } from './state.ts'
  * wanted, and keeps no record of what the replica is doing.
  */
 export class Runner {
+  readonly leases: Leases
   readonly #options: RunnerOptions
-  readonly #leases: Leases
   readonly #reporter: Reporter
   readonly #changedServers: () => string[]
   /** Servers whose last assignment here was `leaving`. */
@@ -36,7 +36,7 @@ export class Runner {
   constructor(options: RunnerOptions) {
     this.#options = options
     this.#changedServers = changedServers(options.replicas)
-    this.#leases = new Leases({ ...options, changed: (names) => this.#reconcile(names as ServerName[]) })
+    this.leases = new Leases({ ...options, hasVolume: (name) => Boolean(options.registry.entries.get(name)?.policy.volume), changed: (names) => this.#reconcile(names as ServerName[]) })
     this.#reporter = new Reporter(options)
     options.upstreams.onChange((name) => this.#reconcile([name]))
     // Without names, a node's profile or the feature level has changed.
@@ -55,7 +55,7 @@ export class Runner {
   stop(): void {
     this.#isActive = false
     this.#plannerWait?.cancel()
-    this.#leases.stop()
+    this.leases.stop()
     this.#reporter.stop()
     for (const replica of this.#options.upstreams.all()) replica.command({ kind: 'hold' })
   }
@@ -129,7 +129,7 @@ export class Runner {
     if (policy.replicas === null) return true
     const assignment = this.#assignment(name)
     if (assignment?.state === 'stopping') return false
-    if (policy.exclusive) return assignment !== undefined && this.#leases.remainingMs(name, assignment.epoch) > 0
+    if (policy.exclusive) return assignment !== undefined && this.leases.remainingMs(name, assignment.epoch) > 0
     if (!placement.isEnabled) return isMember() && this.#staysWithoutPlanner()
     if (placement.tables.placements.has(name)) return assignment !== undefined
     return this.#options.upstreams.has(name)
@@ -213,7 +213,7 @@ export class Runner {
     const replica = reason === null ? upstreams.get(name) : upstreams.of(name)
     const epoch = replica?.state.current?.spec.epoch ?? 0
     const isExclusive = epoch > 0 || entry?.placement.exclusive === true
-    const lease = isExclusive ? { leftMs: this.#leases.remainingMs(name, epoch), killAfterMs: killAfterLeaseMs } : null
+    const lease = isExclusive ? { leftMs: this.leases.remainingMs(name, epoch), killAfterMs: killAfterLeaseMs } : null
     this.#moved.delete(name)
     replica?.command({ kind: 'remove', reason, isRefused: refusal !== null, lease })
   }

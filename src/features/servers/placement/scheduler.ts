@@ -10,9 +10,9 @@ import type { Registry } from '../registry/registry.ts'
 import type { ReplicaIndex } from '../registry/replica-index.ts'
 import { RolloutController } from '../rollout/controller.ts'
 import { Liveness, type Contact } from './core/liveness.ts'
-import type { PlanInput, PlanNode } from './core/model.ts'
+import type { Assignment, PlanInput, PlanNode } from './core/model.ts'
 import { failureMemoryMs, plan } from './core/planner.ts'
-import { leaseWaitMs } from './leases.ts'
+import { leaseWaitMs, readLeaseWaitMs } from './leases.ts'
 import { holdsState, onRolloutTargets, planNode, planServers, replicaFacts, withFixedReplicas } from './plan-input.ts'
 import type { placementState } from './state.ts'
 
@@ -129,11 +129,12 @@ export class Scheduler {
     const planned = plan({
       ...input,
       servers: defersNewServers ? servers.filter(({ name }) => placements.has(name)) : servers,
-      hasLeaseEnded: (server, { node, epoch, leaseMs }) => {
+      hasLeaseEnded: (server, assignment) => {
+        const { node, epoch } = assignment
         const key = `${server}/${node}/${epoch}`
         const revokedAt = revokedBefore.get(key) ?? clock.monotonic()
         this.#revokedAt.set(key, revokedAt)
-        const leftMs = revokedAt + leaseWaitMs(leaseMs) - clock.monotonic()
+        const leftMs = revokedAt + this.#waitMs(server, assignment, nodes) - clock.monotonic()
         if (leftMs > 0) this.#loop.trigger(leftMs)
         return leftMs <= 0
       },
@@ -145,6 +146,18 @@ export class Scheduler {
       placement: next,
     }))
     if (changes.length > 0) await placement.propose('commit', firstBatch(changes))
+  }
+
+  /**
+   * How long after a revocation the replica can do no more harm. A node that is up gets its whole lease, because a server that is
+   * stopping may still save data. Older releases have no read lease.
+   */
+  #waitMs(server: string, { node, epoch, leaseMs }: Assignment, nodes: readonly PlanNode[]): number {
+    const { placement, registry, volumeClaim } = this.#options
+    const claim = placement.featureLevel >= 4 && registry.entries.get(server)?.policy.volume && volumeClaim?.(server)
+    const hasReadLease = Boolean(claim && claim.node === node && claim.epoch === epoch)
+    const isDown = (nodes.find(({ id }) => id === node)?.status ?? 'down') === 'down'
+    return Math.min(leaseWaitMs(leaseMs), hasReadLease && isDown ? readLeaseWaitMs : Infinity)
   }
 
   /** A node that is down cannot withdraw its own records, and they would keep a removed server's tools listed. */
@@ -194,6 +207,8 @@ export type SchedulerOptions = LoopPorts & {
   readonly isLinked: (node: NodeId) => boolean
   readonly isDraining: (node: NodeId) => boolean
   readonly isClosed?: (node: NodeId) => boolean
+  /** The assignment under which a process last claimed the server's volume. */
+  readonly volumeClaim?: (server: string) => { readonly node: string | null; readonly epoch: number } | undefined
   readonly load: (node: NodeId) => number
   readonly deleteReplica: (replica: Replica) => Promise<unknown>
 }

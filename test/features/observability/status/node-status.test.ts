@@ -15,6 +15,7 @@ function makeViews(parts: Partial<StatusParts>): NodeStatus {
     caughtUp: () => true,
     sandboxProblem: () => null,
     isStopping: () => false,
+    missingCopies: { byNode: () => [] },
     draining: { phase: 'serving', accepts: 'everything', reason: null },
     ...parts,
   }

@@ -139,7 +139,7 @@ export class SimulatedVolumes {
             input,
           ),
       },
-      voters: ids,
+      members: () => ({ voters: ids(), votersOutgoing: [], learners: [] }),
       nodes: ids,
       barrier: () => this.#propose(process, null, null),
     })

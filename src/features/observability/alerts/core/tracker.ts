@@ -53,7 +53,7 @@ export class AlertTracker {
 }
 
 const resolvedMax = 500
-const criticalRules: readonly Alert['rule'][] = ['no_quorum', 'node_down', 'server_down']
+const criticalRules: readonly Alert['rule'][] = ['no_quorum', 'node_down', 'server_down', 'data_at_risk']
 
 function pending({ rule, subject, message }: Condition, since: number): Alert {
   const severity = criticalRules.includes(rule) ? 'critical' : 'warning'

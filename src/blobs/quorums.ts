@@ -1,0 +1,62 @@
+/** Which nodes must store a new blob, and which blobs are on their way to a reference. */
+import type { NodeId } from '../model/ids.ts'
+import type { Clock } from '../std/clock.ts'
+import type { BlobKey, StoredBlob } from './keys.ts'
+
+export type Members = Readonly<Record<'voters' | 'votersOutgoing' | 'learners', readonly NodeId[]>>
+
+export type VoterChange = { readonly kind: 'promote' | 'remove'; readonly node: NodeId }
+
+/** How long an announced change applies. By then it has failed, or this node's configuration shows it. */
+export const announcementMs = 30_000
+/** How long a replicated blob may wait for its reference. An unreferenced one may be collected after that. */
+const pendingMs = 600_000
+const pendingMax = 4096
+
+export function votersAfter({ voters, learners }: Members, { kind, node }: VoterChange): readonly NodeId[] {
+  if (kind === 'promote') return learners.includes(node) ? [...voters, node] : voters
+  return voters.length > 1 ? voters.filter((voter) => voter !== node) : voters
+}
+
+export class WriteQuorums {
+  readonly #members: () => Members
+  readonly #clock: Pick<Clock, 'monotonic'>
+  readonly #announced = new Map<NodeId, VoterChange & { readonly until: number }>()
+  /** Oldest first. */
+  readonly #pending = new Map<BlobKey, { readonly bytes: number; readonly until: number }>()
+
+  constructor(members: () => Members, clock: Pick<Clock, 'monotonic'>) {
+    this.#members = members
+    this.#clock = clock
+  }
+
+  /** Records a write, and returns the sets of nodes of which a majority each must store it. The voters come first. */
+  begin({ key, bytes }: StoredBlob): (readonly NodeId[])[] {
+    const now = this.#clock.monotonic()
+    this.#pending.delete(key)
+    this.#pending.set(key, { bytes, until: now + pendingMs })
+    for (const [oldest, { until }] of this.#pending) {
+      if (until > now && this.#pending.size <= pendingMax) break
+      this.#pending.delete(oldest)
+    }
+    for (const [node, { until }] of this.#announced) if (until <= now) this.#announced.delete(node)
+    const members = this.#members()
+    const upcoming = [...this.#announced.values()].map((change) => votersAfter(members, change))
+    return [members.voters, ...[members.votersOutgoing, ...upcoming].filter((nodes) => nodes.length > 0)]
+  }
+
+  /** The blob has a reference, or will never get one. */
+  end(key: BlobKey): void {
+    this.#pending.delete(key)
+  }
+
+  /** Makes later writes satisfy the voters after the change too. Returns the earlier ones that have no reference yet. */
+  announce({ kind, node }: VoterChange): StoredBlob[] {
+    this.#announced.set(node, { kind, node, until: this.#clock.monotonic() + announcementMs })
+    return [...this.#pending].map(([key, { bytes }]) => ({ key, bytes }))
+  }
+
+  withdraw(node: NodeId): void {
+    this.#announced.delete(node)
+  }
+}

@@ -1,0 +1,65 @@
+/** Which members lack blobs. Each node counts what it lacks, and publishes that through gossip. */
+import type { Members } from '../../../blobs/quorums.ts'
+import type { MissingBlobs } from '../../../blobs/upkeep.ts'
+import type { NodeId } from '../../../model/ids.ts'
+
+export const missingBlobsKey = 'blobs.missing'
+/** Why a leaving node cannot be removed yet, or empty. */
+export const leaveBlockerKey = 'blobs.leave'
+
+export const encodeMissing = ({ count, fetching }: MissingBlobs): string => `${count},${fetching}`
+
+export type MissingCopiesOptions = {
+  readonly node: NodeId
+  readonly members: () => Members
+  readonly here: () => MissingBlobs
+  readonly referencedCount: () => number
+  readonly published: (node: NodeId) => ReadonlyMap<string, string>
+  readonly isReachable: (node: NodeId) => boolean
+}
+
+export type Shortfall = {
+  readonly node: NodeId
+  readonly count: number
+  readonly isVoter: boolean
+  readonly isReachable: boolean
+}
+
+export class MissingCopies {
+  readonly #options: MissingCopiesOptions
+
+  constructor(options: MissingCopiesOptions) {
+    this.#options = options
+  }
+
+  get total(): number {
+    return this.byNode().reduce((sum, { count }) => sum + count, 0)
+  }
+
+  /** Nobody can tell whether an unreachable voter still has its disk, so all of its copies count as missing. */
+  byNode(): Shortfall[] {
+    const { node: self, members, referencedCount } = this.#options
+    const { voters, learners } = members()
+    return [...voters, ...learners].flatMap((node) => {
+      const [isVoter, isReachable] = [voters.includes(node), node === self || this.#options.isReachable(node)]
+      const count = isReachable ? this.#reportOf(node).count : isVoter ? referencedCount() : 0
+      return count > 0 ? [{ node, count, isVoter, isReachable }] : []
+    })
+  }
+
+  /** Whether the node is behind with blobs that it can get. */
+  isFetching(node: NodeId): boolean {
+    return this.#reportOf(node).fetching > 0
+  }
+
+  #reportOf(node: NodeId): MissingBlobs {
+    if (node === this.#options.node) return this.#options.here()
+    const [count, fetching] = (this.#options.published(node).get(missingBlobsKey) ?? '').split(',').map(Number)
+    return { count: count || 0, fetching: fetching || 0 }
+  }
+}
+
+/** An unreachable node is reported as such. */
+export function copyWarnings({ node, count, isReachable }: Shortfall): string[] {
+  return isReachable ? [`${node} has no copy yet of ${count} stored ${count === 1 ? 'value' : 'values'}`] : []
+}

@@ -1,0 +1,109 @@
+/** A SQLite volume under writes outlives every node that it started on, and the loss of a disk after each step. */
+import { rmSync } from 'node:fs'
+import { loadavg } from 'node:os'
+import path from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { expect, it, onTestFinished } from 'vitest'
+import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
+import { repositoryRoot } from '../../../scripts/lib/node-process.ts'
+import { api } from '../../../scripts/lib/workflow-api.ts'
+import { waitFor } from '../../wait.ts'
+import { joinThrough } from '../server-api.ts'
+
+const withDatabase = (code) => `
+  const db = (globalThis.db ??= new (await import('node:sqlite')).DatabaseSync(dir + '/rows.db'))
+  ${code}`
+
+it('keeps every acknowledged row while the cluster grows, is replaced and restarts', { timeout: 900_000 }, async () => {
+  const args = [path.join(repositoryRoot, 'test/fixtures/volume-server.mjs')]
+  const cluster = await startLocalCluster({
+    nodes: 1,
+    joiners: 11,
+    servers: { rows: { command: process.execPath, args, volume: true } },
+  })
+  const load = new AbortController()
+  onTestFinished(() => (load.abort(), cluster.stop()))
+  const [members, spare] = [new Set(cluster.nodes), [...cluster.joiners]]
+  let turn = 0
+  const entry = () => [...members][(turn += 1) % members.size]
+  const persist = (route, body?) => {
+    let failure
+    const attempt = () => api(entry(), route, body).catch((error) => ((failure = error), false))
+    return waitFor(() => `${route}: ${failure}`, attempt, 120_000, 100)
+  }
+  const sql = (code) => ({ arguments: { code: withDatabase(code) } })
+  const raftWhen = (what, condition) =>
+    waitFor(what, async () => condition(await persist('GET /v1/raft')), 120_000, 100)
+
+  const acknowledged = []
+  await persist('POST /v1/tools/rows__write/call', sql(`db.exec('CREATE TABLE IF NOT EXISTS rows (id, filler)')`))
+  const writer = (async () => {
+    for (let id = 0; !load.signal.aborted; id += 1, await sleep(100)) {
+      const insert = sql(`db.exec('INSERT INTO rows VALUES (${id}, randomblob(5000))')`)
+      const answer = await api(entry(), 'POST /v1/tools/rows__write/call', insert).catch(() => null)
+      if (answer?.result.structuredContent) acknowledged.push(id)
+    }
+  })()
+  async function progress() {
+    const target = acknowledged.length + 3
+    await waitFor('more acknowledged rows', () => acknowledged.length >= target, 120_000)
+  }
+  async function expectEveryRow() {
+    const expected = [...acknowledged]
+    const select = sql(`return db.prepare('SELECT id FROM rows').all().map(({ id }) => id)`)
+    const present = new Set((await persist('POST /v1/tools/rows__read/call', select)).result.structuredContent.value)
+    expect(expected.filter((id) => !present.has(id))).toEqual([])
+  }
+
+  async function add() {
+    const node = spare.shift()
+    await joinThrough(node, [...members], (await persist('POST /v1/tokens', {})).token)
+    members.add(node)
+  }
+  const fiveVoters = () =>
+    raftWhen('five voters', ({ voters, votersOutgoing }) => voters.length === 5 && votersOutgoing.length === 0)
+  /** The owner's disk has the working copy, and the only copy of whatever was not replicated. */
+  async function loseDisk() {
+    const { volume } = await persist('GET /v1/servers/rows')
+    const node = [...members].find(({ id }) => id === volume.node) ?? entry()
+    const { leader } = await persist('GET /v1/raft')
+    members.delete(node)
+    const killedAt = performance.now()
+    await node.kill('SIGKILL')
+    rmSync(node.dataDir, { recursive: true, maxRetries: 5 })
+    await expectEveryRow()
+    const ms = Math.round(performance.now() - killedAt)
+    console.log(`${node.id === leader ? 'leader' : 'follower'} replaced in ${ms} ms at load ${loadavg()[0]}`)
+    expect((await persist('GET /v1/status')).blobs.missingCopies).toBeGreaterThan(0)
+    await persist(`DELETE /v1/nodes/${node.id}`)
+    await add()
+    await fiveVoters()
+    await progress()
+  }
+
+  await progress()
+  for (let count = 0; count < 4; count += 1) await add()
+  await fiveVoters()
+  const originals = [...members]
+  await loseDisk()
+
+  for (const node of originals.filter((each) => members.has(each))) {
+    await add()
+    members.delete(node)
+    await persist(`POST /v1/nodes/${node.id}/leave`, {})
+    await waitFor(`${node.id} to leave`, () => !node.isRunning, 120_000)
+    expect(node.exitCode).toBe(0)
+    await fiveVoters()
+  }
+  await loseDisk()
+
+  await Promise.all([...members].map((node) => node.kill('SIGTERM')))
+  await Promise.all([...members].map((node) => node.restart()))
+  await loseDisk()
+
+  load.abort()
+  await writer
+  await expectEveryRow()
+  await waitFor('every copy', async () => (await persist('GET /v1/status')).blobs.missingCopies === 0, 60_000)
+  console.log(`${acknowledged.length} acknowledged rows`)
+})
