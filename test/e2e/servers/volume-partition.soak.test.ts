@@ -13,10 +13,11 @@ const append = (id) => `
   const lines = fs.existsSync('log') ? JSON.parse(fs.readFileSync('log', 'utf8')) : []
   lines.push({ id: '${id}', epoch: Number(process.env.QUORATE_PLACEMENT_EPOCH) })
   fs.writeFileSync('log', JSON.stringify(lines))
+  fs.writeFileSync('count', String(lines.length))
   return lines.length - 1`
 
 it(
-  'loses no acknowledged write and has one writer through partitions, a freeze and a kill',
+  'loses no acknowledged write, reads nothing stale and has one writer through partitions, a freeze and a kill',
   { timeout: 400_000 },
   async () => {
     const links = new Links(1)
@@ -25,7 +26,6 @@ it(
       args: [path.join(repositoryRoot, 'test/fixtures/volume-server.mjs')],
       cwd: '${QUORATE_VOLUME}',
       volume: true,
-      placement: { leaseMs: 2000 },
       timeoutMs: 5000,
     }
     const cluster = await startLocalCluster({
@@ -51,6 +51,16 @@ it(
           (position) => acknowledged.set(id, position),
           () => sleep(200),
         )
+      }
+    })
+    const staleReads = []
+    const readers = nodes.map(async (node) => {
+      const code = `return JSON.parse(fs.readFileSync(dir + '/count', 'utf8'))`
+      for (; !load.signal.aborted; await sleep(100)) {
+        const atLeast = acknowledged.size
+        const answer = await api(node, 'POST /v1/tools/log__read/call', { arguments: { code } }).catch(() => null)
+        const count = answer?.result.structuredContent?.value
+        if (count < atLeast) staleReads.push({ node: node.id, count, atLeast })
       }
     })
     async function progress() {
@@ -100,7 +110,8 @@ it(
     }
     await progress()
     load.abort()
-    await Promise.all(clients)
+    await Promise.all([...clients, ...readers])
+    expect(staleReads).toEqual([])
 
     const lines = await waitFor(
       'the log',
