@@ -10,12 +10,8 @@ import { api } from '../../../scripts/lib/workflow-api.ts'
 import { waitFor } from '../../wait.ts'
 import { joinThrough } from '../server-api.ts'
 
-const withDatabase = (code) => `
-  const db = (globalThis.db ??= new (await import('node:sqlite')).DatabaseSync(dir + '/rows.db'))
-  ${code}`
-
 it('keeps every acknowledged row while the cluster grows, is replaced and restarts', { timeout: 900_000 }, async () => {
-  const args = [path.join(repositoryRoot, 'test/fixtures/volume-server.mjs')]
+  const args = [path.join(repositoryRoot, 'dist/demo/sql.js'), '${QUORATE_VOLUME}/rows.db']
   const cluster = await startLocalCluster({
     nodes: 1,
     joiners: 11,
@@ -31,17 +27,17 @@ it('keeps every acknowledged row while the cluster grows, is replaced and restar
     const attempt = () => api(entry(), route, body).catch((error) => ((failure = error), false))
     return waitFor(() => `${route}: ${failure}`, attempt, 120_000, 100)
   }
-  const sql = (code) => ({ arguments: { code: withDatabase(code) } })
+  const sql = (text) => ({ arguments: { sql: text } })
   const raftWhen = (what, condition) =>
     waitFor(what, async () => condition(await persist('GET /v1/raft')), 120_000, 100)
 
   const acknowledged = []
-  await persist('POST /v1/tools/rows__write/call', sql(`db.exec('CREATE TABLE IF NOT EXISTS rows (id, filler)')`))
+  await persist('POST /v1/tools/rows__execute/call', sql('CREATE TABLE IF NOT EXISTS entries (id, filler)'))
   const writer = (async () => {
     for (let id = 0; !load.signal.aborted; id += 1, await sleep(100)) {
-      const insert = sql(`db.exec('INSERT INTO rows VALUES (${id}, randomblob(5000))')`)
-      const answer = await api(entry(), 'POST /v1/tools/rows__write/call', insert).catch(() => null)
-      if (answer?.result.structuredContent) acknowledged.push(id)
+      const insert = sql(`INSERT INTO entries VALUES (${id}, randomblob(5000))`)
+      const answer = await api(entry(), 'POST /v1/tools/rows__execute/call', insert).catch(() => null)
+      if (answer !== null && !answer.result.isError) acknowledged.push(id)
     }
   })()
   async function progress() {
@@ -50,8 +46,9 @@ it('keeps every acknowledged row while the cluster grows, is replaced and restar
   }
   async function expectEveryRow() {
     const expected = [...acknowledged]
-    const select = sql(`return db.prepare('SELECT id FROM rows').all().map(({ id }) => id)`)
-    const present = new Set((await persist('POST /v1/tools/rows__read/call', select)).result.structuredContent.value)
+    const select = sql('SELECT json_group_array(id) FROM entries')
+    const { rows } = (await persist('POST /v1/tools/rows__query/call', select)).result.structuredContent
+    const present = new Set(JSON.parse(rows[0][0]))
     expect(expected.filter((id) => !present.has(id))).toEqual([])
   }
 
