@@ -129,7 +129,8 @@ export class BlobCopies {
     if (silent.length > 0) throw underWay(change, `no answer from ${silent.join(', ')}, which may be storing data`)
     await this.#copy(attempt, pending)
     if (await hasChanged()) throw underWay(change, 'the voters have just changed')
-    if (clock.monotonic() - announcedAt > announcementMs / 2) throw underWay(change, 'recent data was still being copied')
+    if (clock.monotonic() - announcedAt > announcementMs / 2)
+      throw underWay(change, 'recent data was still being copied')
   }
 
   #withdraw({ change: { node }, members }: Attempt): void {

@@ -28,7 +28,9 @@ export type BlobStoreOptions = LoopPorts & {
 }
 
 // These wire labels were released when only workflows had blobs.
-export const readBlob: RpcMethod<{ key: string; offset: number; length: number }, Uint8Array> = { name: 'workflows.read-blob' }
+export const readBlob: RpcMethod<{ key: string; offset: number; length: number }, Uint8Array> = {
+  name: 'workflows.read-blob',
+}
 /** Asks a node to fetch a blob from the requester. */
 export const copyBlob: RpcMethod<StoredBlob, null> = { name: 'workflows.copy-blob' }
 
@@ -50,7 +52,11 @@ export class BlobStore {
     this.#options = options
     this.files = files
     this.quorums = new WriteQuorums(options.members, options.clock)
-    this.#upkeep = new BlobUpkeep({ ...options, fetch: (blob) => this.fetch(blob), settled: (key) => this.quorums.end(key) })
+    this.#upkeep = new BlobUpkeep({
+      ...options,
+      fetch: (blob) => this.fetch(blob),
+      settled: (key) => this.quorums.end(key),
+    })
     rpc.handle(readBlob, ({ key, offset, length }) => files.readRange(key, offset, length))
     rpc.handle(copyBlob, (blob, { from }) => this.fetch(blob, from).then(() => null))
   }

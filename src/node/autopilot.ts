@@ -29,7 +29,10 @@ export function startAutopilot({ config, consensus, gossip, ...ports }: StartAut
   return autopilot
 }
 
-export type StartAutopilotOptions = Pick<AutopilotDriverOptions, 'change' | 'isFetching' | 'events' | 'clock' | 'random' | 'log'> & {
+export type StartAutopilotOptions = Pick<
+  AutopilotDriverOptions,
+  'change' | 'isFetching' | 'events' | 'clock' | 'random' | 'log'
+> & {
   readonly config: Config
   readonly consensus: ConsensusHandle
   readonly gossip: GossipDriver

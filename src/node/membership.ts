@@ -14,7 +14,17 @@ import type { MembershipParts, Parts } from './parts.ts'
 /** Starts the drivers that publish this node and track the other members. */
 export function wireMembership(
   parts: Parts<
-    'startedAt' | 'failed' | 'consensus' | 'cluster' | 'drainingMembers' | 'draining' | 'events' | 'servers' | 'peers' | 'changeMembers' | 'missingCopies'
+    | 'startedAt'
+    | 'failed'
+    | 'consensus'
+    | 'cluster'
+    | 'drainingMembers'
+    | 'draining'
+    | 'events'
+    | 'servers'
+    | 'peers'
+    | 'changeMembers'
+    | 'missingCopies'
   >,
   calls: Dispatch,
   processes: Pick<ProcessUsage, 'total'>,
@@ -73,7 +83,17 @@ export function wireMembership(
   consensus.onStatus(() => events.raftChanged(consensus.status().raft))
   events.raftChanged(consensus.status().raft)
   peers.gossip.onMember((event) => events.memberChanged(event))
-  const autopilot = startAutopilot({ config, consensus, gossip: peers.gossip, change: changeMembers, isFetching: (learner) => missingCopies.isFetching(learner), events, clock, random, log })
+  const autopilot = startAutopilot({
+    config,
+    consensus,
+    gossip: peers.gossip,
+    change: changeMembers,
+    isFetching: (learner) => missingCopies.isFetching(learner),
+    events,
+    clock,
+    random,
+    log,
+  })
   stops.add('autopilot', () => autopilot.stop())
   const promotions = new RequestedPromotions({
     raft: () => consensus.status().raft,

@@ -27,7 +27,11 @@ export function blobCluster(ids = ['n1', 'n2', 'n3']) {
         return reply
       },
     }
-    const members = { members: () => ({ voters: ids, votersOutgoing: [], learners: [] }), nodes: () => ids, barrier: async () => undefined }
+    const members = {
+      members: () => ({ voters: ids, votersOutgoing: [], learners: [] }),
+      nodes: () => ids,
+      barrier: async () => undefined,
+    }
     const ports = { clock, random: new Random(1), log: silentLog }
     const store = new BlobStore({ node, files: new BlobFiles(dataDir), rpc, ...members, ...ports })
     return { node, dataDir, rpc, store, fileOf: ({ key }) => path.join(dataDir, 'blobs', key) }

@@ -32,7 +32,7 @@ const forceHelp = 'finish at node.drainTimeoutMs, even if a server then has no r
 export function addNodeLifecycle(node: Command, context: CommandContext): void {
   talksToNode(node.command('drain <id>').description('stop sending new work to a node and let its calls finish'))
     .option('--dry-run', dryRunHelp)
-    .option('--force', forceHelp )
+    .option('--force', forceHelp)
     .addOption(new Option('--cancel', 'cancel the drain and return the node to service').conflicts(['dryRun', 'force']))
     .option('--no-wait', 'do not wait for the drain to finish')
     .action((id: string, options: DrainOptions) => context.run(() => drain(context, id, options)))

@@ -35,9 +35,9 @@ export function addRaft(program: Command, context: CommandContext): void {
   talksToNode(raft.command('promote <id>').description('promote a learner to voter')).action(
     (id: string, options: NodeOptions) => context.run(() => promote(context, id, options)),
   )
-  talksToNode(raft.command('remove <id>').description('remove a voter or learner and its replicas')).option('--force', 'remove it even if it may hold a needed copy of stored data').action(
-    (id: string, options: RemoveOptions) => context.run(() => remove(context, id, options)),
-  )
+  talksToNode(raft.command('remove <id>').description('remove a voter or learner and its replicas'))
+    .option('--force', 'remove it even if it may hold a needed copy of stored data')
+    .action((id: string, options: RemoveOptions) => context.run(() => remove(context, id, options)))
   addRecover(raft, context)
 }
 

@@ -35,7 +35,10 @@ export function addSnapshot(program: Command, context: CommandContext): void {
       .command('restore <file>')
       .description('create a data directory for a new cluster from a snapshot (offline)'),
   )
-    .requiredOption('--data-dir <dir>', 'data directory to restore into (node.dataDir); empty, except for its audit log')
+    .requiredOption(
+      '--data-dir <dir>',
+      'data directory to restore into (node.dataDir); empty, except for its audit log',
+    )
     .requiredOption('--node-id <id>', 'id of the node (node.id)')
     .option('--voters <id,...>', 'voters of the new cluster, identical on every node (default: this node only)')
     .option('--cluster-id <id>', "cluster id printed by the first voter's restore; never reuse an old id")

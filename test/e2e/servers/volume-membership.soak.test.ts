@@ -15,6 +15,8 @@ it('keeps every acknowledged row while the cluster grows, is replaced and restar
   const cluster = await startLocalCluster({
     nodes: 1,
     joiners: 11,
+    // When all nodes stop, a call may be left waiting for a replica until this timeout.
+    config: { node: { drainTimeoutMs: 5000 } },
     servers: { rows: { command: process.execPath, args, volume: true } },
   })
   const load = new AbortController()

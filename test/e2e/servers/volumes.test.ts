@@ -119,7 +119,11 @@ it('exports and imports a volume, and deletes it only on request', async () => {
 it('restores and recovers volumes from a backup', async () => {
   await call('memory__create_entities', { entities: [entity('Ada')] })
   const [file, dir] = ['backup', 'restored'].map((name) => path.join(folder, name))
-  expect(JSON.parse((await cli('snapshot', 'save', file, '--json')).stdout)).toMatchObject({ blobsMissing: 0, servers: 2, volumes: 2 })
+  expect(JSON.parse((await cli('snapshot', 'save', file, '--json')).stdout)).toMatchObject({
+    blobsMissing: 0,
+    servers: 2,
+    volumes: 2,
+  })
   const dataDir = path.join(dir, 'n1/data')
   // No backup holds the audit log, so a restore leaves it in place.
   cpSync(path.join(entry().dataDir, 'audit'), path.join(dataDir, 'audit'), { recursive: true })

@@ -18,7 +18,12 @@ const desiredState = changed.extend({ wanted: z.enum(['drain', 'leave']).nullabl
 const drainRequest = z.strictObject({
   id: nodeId,
   dryRun: z.boolean().optional().describe('Change nothing, and return only the plan.'),
-  force: z.boolean().optional().describe('Finish at node.drainTimeoutMs, even if a server then has no replica, or a leave takes away a needed copy of stored data.'),
+  force: z
+    .boolean()
+    .optional()
+    .describe(
+      'Finish at node.drainTimeoutMs, even if a server then has no replica, or a leave takes away a needed copy of stored data.',
+    ),
 })
 const plannedState = desiredState.extend(drainPlanSchema.shape)
 /** The record of a dry run must not read as a change. */
@@ -86,7 +91,13 @@ export const nodeRemove = defineOperation({
   summary: 'Remove a dead node from the cluster',
   method: 'DELETE',
   path: '/v1/nodes/{id}',
-  input: z.strictObject({ id: nodeId, force: z.boolean().default(false).describe('Remove it even if it is alive, or may hold a needed copy of stored data.') }),
+  input: z.strictObject({
+    id: nodeId,
+    force: z
+      .boolean()
+      .default(false)
+      .describe('Remove it even if it is alive, or may hold a needed copy of stored data.'),
+  }),
   output: changed,
   permission: 'admin',
   mutates: true,
@@ -153,7 +164,10 @@ export const raftRemove = defineOperation({
   summary: 'Remove a voter or learner, even a live one',
   method: 'DELETE',
   path: '/v1/raft/members/{id}',
-  input: z.strictObject({ id: nodeId, force: z.boolean().optional().describe('Remove it even if it may hold a needed copy of stored data.') }),
+  input: z.strictObject({
+    id: nodeId,
+    force: z.boolean().optional().describe('Remove it even if it may hold a needed copy of stored data.'),
+  }),
   output: changed,
   permission: 'admin',
   mutates: true,

@@ -45,7 +45,12 @@ export class NodeStatus {
       autopilot:
         autopilotView(autopilot.verdict) ??
         (raft?.leader ? gossipedVerdict(gossip.published(raft.leader).state) : null),
-      warnings: [...voterWarnings(raft), ...this.#stuckDrains(), ...shortfalls.flatMap(copyWarnings), ...this.#parts.warnings()],
+      warnings: [
+        ...voterWarnings(raft),
+        ...this.#stuckDrains(),
+        ...shortfalls.flatMap(copyWarnings),
+        ...this.#parts.warnings(),
+      ],
     }
   }
 
@@ -94,7 +99,12 @@ export class NodeStatus {
       const holds = member.draining === 'drained' ? [] : this.#parts.drains.holds(member.id)
       const isLeaving = cluster.state.drains().get(member.id as NodeId) === 'leave'
       const blocker = isLeaving ? gossip.published(member.id as NodeId).state.get(leaveBlockerKey) : undefined
-      return { ...member, ...(holds.length > 0 && { drainWaitsFor: holds }), ...(blocker ? { leaveWaitsFor: blocker } : {}), sandbox: this.#sandbox(member.id) }
+      return {
+        ...member,
+        ...(holds.length > 0 && { drainWaitsFor: holds }),
+        ...(blocker ? { leaveWaitsFor: blocker } : {}),
+        sandbox: this.#sandbox(member.id),
+      }
     })
   }
 

@@ -36,7 +36,11 @@ export class Runner {
   constructor(options: RunnerOptions) {
     this.#options = options
     this.#changedServers = changedServers(options.replicas)
-    this.leases = new Leases({ ...options, hasVolume: (name) => Boolean(options.registry.entries.get(name)?.policy.volume), changed: (names) => this.#reconcile(names as ServerName[]) })
+    this.leases = new Leases({
+      ...options,
+      hasVolume: (name) => Boolean(options.registry.entries.get(name)?.policy.volume),
+      changed: (names) => this.#reconcile(names as ServerName[]),
+    })
     this.#reporter = new Reporter(options)
     options.upstreams.onChange((name) => this.#reconcile([name]))
     // Without names, a node's profile or the feature level has changed.

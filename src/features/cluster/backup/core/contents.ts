@@ -15,7 +15,8 @@ const tablesOf = {
 
 export function contentsOf(rows: readonly Row[]): BackupContents {
   const counts = Object.entries(tablesOf).map(
-    ([name, tables]) => [name, new Set(rows.filter(({ table }) => tables.includes(table)).map(({ key }) => key)).size] as const,
+    ([name, tables]) =>
+      [name, new Set(rows.filter(({ table }) => tables.includes(table)).map(({ key }) => key)).size] as const,
   )
   return Object.fromEntries(counts.filter(([, count]) => count > 0))
 }
