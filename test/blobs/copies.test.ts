@@ -100,9 +100,9 @@ async function simulate(seed) {
     for (const key of cluster.referenced.keys())
       if (cluster.holdersOf(key).length <= cluster.configuration.voters.length / 2) short.add(key)
   }
-  let isDone = false
+  const progress = { isDone: false }
   const write = async () => {
-    for (let layers = []; !isDone; await cluster.sleep(random.below(100))) {
+    for (let layers = []; !progress.isDone; await cluster.sleep(random.below(100))) {
       const replaces = random.below(6) === 0 ? layers : []
       const commitMs = random.below(random.below(8) === 0 ? 3000 : 20)
       const key = await cluster.write(pick(live()), { replaces, commitMs }).catch(() => null)
@@ -131,7 +131,7 @@ async function simulate(seed) {
     }
     while (cluster.configuration.voters.length > 1) await change('remove', pick(cluster.configuration.voters))
   }
-  await cluster.run(Promise.all([write(), write(), operate().finally(() => (isDone = true))]))
+  await cluster.run(Promise.all([write(), write(), operate().finally(() => (progress.isDone = true))]))
   expect(short, `seed ${seed}`).toEqual(new Set())
   return cluster.writes
 }

@@ -42,9 +42,9 @@ export class SimulatedMembers {
 
   /** Runs the cluster until the promise settles. */
   async run(promise) {
-    let isDone = false
-    void promise.catch(() => {}).finally(() => (isDone = true))
-    for (await settlePromises(); !isDone;) {
+    const progress = { isDone: false }
+    void promise.catch(() => {}).finally(() => (progress.isDone = true))
+    for (await settlePromises(); !progress.isDone;) {
       const timer = this.#timers.pop()
       if (timer.fire === null) continue
       this.now = timer.at
