@@ -5,7 +5,7 @@ import { quorumOf, serverState } from '../../src/dashboard/core/health.ts'
 import { patchOf } from '../../src/dashboard/core/merge-patch.ts'
 import { fieldsOf, startingEntries, valueOf } from '../../src/dashboard/core/schema-fields.ts'
 import { trendOf, weightedMean } from '../../src/dashboard/core/series.ts'
-import { serverEntryOf } from '../../src/dashboard/core/server-entry.ts'
+import { defaultIsolation, serverEntryOf } from '../../src/dashboard/core/server-entry.ts'
 import { decisionOf, tasksOf } from '../../src/dashboard/core/tasks.ts'
 import { nameIn, stepIn } from '../../src/dashboard/core/workflow-text.ts'
 
@@ -169,4 +169,15 @@ describe('editing', () => {
     const yaml = 'outputs:\n  a: 0\nsteps:\n  ab:\n    value: 1\n  a:\n    value: 2\nfinally:\n  z:\n    value: 3\n'
     expect([stepIn(yaml, 'a'), stepIn(yaml, 'z')]).toEqual(['a:\n  value: 2\n', 'z:\n  value: 3\n'])
   })
+})
+
+it.each([
+  [{ command: 'c' }, 4, { isolation: 'principal' }],
+  [{ command: 'c' }, 3, {}],
+  [{ command: 'c', volume: true }, 4, {}],
+  [{ command: 'c', placement: { exclusive: true } }, 4, {}],
+  [{ command: 'c', isolation: 'shared' }, 4, {}],
+  [{ url: 'u' }, 4, {}],
+])('isolates the principals of %j at feature level %i: %j', (entry, featureLevel, keys) => {
+  expect(defaultIsolation(entry, { featureLevel })).toEqual(keys)
 })

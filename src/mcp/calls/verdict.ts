@@ -16,7 +16,7 @@ export function verdictOf(call: Call, outcome: Outcome, durationMs: number, conf
     case 'error':
       return jsonScalarAt(outcome.error, 'code') === internalError ? 'provokable' : 'success'
     case 'unknown': {
-      if (isCausedByCaller(outcome) || outcome.error.details?.['wasSent'] === false) return 'neutral'
+      if (isCausedByCaller(outcome) || isLossNotice(outcome)) return 'neutral'
       return outcome.error.details?.['limit'] === 'queue-wait' || isShortenedTimeout(call, durationMs, configuredMs)
         ? 'provokable'
         : 'failure'
@@ -30,6 +30,11 @@ export function verdictOf(call: Call, outcome: Outcome, durationMs: number, conf
     case 'left':
       return 'neutral'
   }
+}
+
+/** The call was not sent, because its client first had to learn that its process was replaced. The same call may follow. */
+export function isLossNotice(outcome: Outcome): boolean {
+  return outcome.kind === 'unknown' && outcome.error.details?.['wasSent'] === false
 }
 
 /** Whether the call has used up a timeout that was shorter than the operator's. */

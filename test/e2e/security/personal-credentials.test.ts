@@ -182,6 +182,7 @@ it("stays within isolatedMax, and keeps one user's failure from the others", asy
   for (let turn = 0; turn < 6; turn += 1) expect(await accountOf('eve', 'search')).toBe('server-unavailable')
   expect(() => process.kill(evicted, 0)).toThrow('ESRCH')
   expect(await pidOf('bob')).toBe(kept)
+  expect((await call('ada', 'search__whoami')).body.error.details).toMatchObject({ stateLost: true })
   expect(await accountOf('ada', 'search')).toBe('ada')
 
   await set('bob', 'key', 'robert-planted-4')

@@ -172,6 +172,19 @@ describe('isolation: principal', () => {
     }
   })
 
+  it('spends no idempotency key on the notice, fails a step with it, and spares a principal that only read', async () => {
+    const reader = overHttp(n2, 'admin')
+    await reader('own__slow', { ms: 0 })
+    await update('own')
+    expect(await reader('own__slow', { ms: 0 })).toMatchObject({ count: 0 })
+    const keyed = () => send(n1, 'ada', 'POST /tools/own__count/call', { idempotencyKey: 'once' })
+    expect((await keyed()).text).toContain(lost)
+    expect((await keyed()).body.result.structuredContent.count).toBe(1)
+    const run = () => send(n3, 'ada', 'POST /workflows/counting/runs?wait=true', {})
+    expect((await run()).body).toMatchObject({ status: 'failed', error: { message: expect.stringContaining(lost) } })
+    expect((await run()).body.status).toBe('succeeded')
+  })
+
   it('ends the process of a revoked key, and gives a new key of that name its own', async () => {
     const create = async () => (await send(n1, 'admin', 'POST /keys', { name: 'temp', roles: ['client'] })).body.key
     const { pid } = await overHttp(n1, await create())('own__count')

@@ -1,3 +1,4 @@
+import { isLossNotice } from '../../../mcp/calls/verdict.ts'
 import type { Call, Caller, CallListener, Calls, Outcome } from '../../../mcp/calls/call.ts'
 import type { ResumableCalls } from '../../../mcp/calls/resumable-calls.ts'
 import { calledToolPolicy, isRepeatable } from '../../../mcp/routing/demand.ts'
@@ -156,7 +157,7 @@ export class KeyedCalls {
         return this.#send(request, stopped)
       },
       store: async (outcome) =>
-        outcome.kind === 'not-sent' || outcome.kind === 'rejected' ? null : answers.save(key, outcome),
+        outcome.kind === 'not-sent' || outcome.kind === 'rejected' || isLossNotice(outcome) ? null : answers.save(key, outcome),
       settle: (token, answer) => state.propose('settle', { key, token, answer: answer ?? notRun, ttlMs }),
     })
     const outcome = await within(work, { clock, ms: 2 * longestCallMs, cancelled })

@@ -46,6 +46,10 @@ export class ProcessLedger implements ProcessRecords {
     })
   }
 
+  has(server: string, owner: string): boolean {
+    return this.#recordOf(`${server}/${owner}`) !== undefined
+  }
+
   isBroken({ server, owner, client, process }: ProcessUse): boolean {
     const record = this.#recordOf(`${server}/${owner}`)
     return record !== undefined && (record.process !== process || record.behind.includes(client))

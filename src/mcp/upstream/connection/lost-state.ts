@@ -36,6 +36,7 @@ export type ProcessUse = {
 
 /** What the cluster knows about the processes of callers. No method waits. */
 export type ProcessRecords = Pick<Revocations, 'onRevoked'> & {
+  has(server: string, owner: string): boolean
   isBroken(use: ProcessUse): boolean
   follow(use: ProcessUse): boolean
   /** The owner whose process the client has used, if any. */
@@ -57,11 +58,13 @@ export function sessionContinuity(isContinued: boolean, appliesTo: Continuity['a
   return { appliesTo, isBroken, follow }
 }
 
+/** A caller that has only read has nothing to lose, so it gets no record until a call `mayWrite`. */
 export function callerContinuity(
   records: ProcessRecords,
   use: Omit<ProcessUse, 'process'>,
-  appliesTo: Continuity['appliesTo'],
-): Continuity {
+  { appliesTo, mayWrite }: Pick<Continuity, 'appliesTo'> & { readonly mayWrite: () => boolean },
+): Continuity | undefined {
+  if (!records.has(use.server, use.owner) && !mayWrite()) return undefined
   return {
     appliesTo,
     isBroken: (process) => records.isBroken({ ...use, process }),

@@ -7,8 +7,6 @@ import { notificationText } from '../../protocol/json-rpc.ts'
 import { isSubscribed } from '../connection/clients.ts'
 import type { LinkSource } from '../connection/link.ts'
 import {
-  callerContinuity,
-  clientKeyOf,
   dependsOnState,
   sessionContinuity,
   type Continuity,
@@ -27,8 +25,9 @@ export type OwnOptions = LoopSettings &
   Pick<ServerOptions, 'node' | 'clients' | 'serverRequests' | 'notifySession' | 'processes'> & {
     /** The links of processes that have this sandbox home. */
     linksWith(home: string): LinkSource
-    /** Whether the connections of sessions, and those of callers, may hold state that their clients rely on. */
-    readonly keepsState: Readonly<Record<'session' | 'caller', Continuity['appliesTo']>>
+    readonly keepsState: Continuity['appliesTo']
+    /** Undefined if nobody has to be told when this owner's process is replaced. */
+    continuityOf(owner: string, call: Call): Continuity | undefined
   }
 
 export type OwnEvents = Pick<LoopOptions, 'clearance' | 'hasSiblings'> & {
@@ -67,7 +66,7 @@ export class OwnConnection implements Member {
         ? new SharedSessions(ports, new LikelyClient(options.clients))
         : new SingleSession(ports, session, isContinued)
     this.shared = this.#audience instanceof SharedSessions ? this.#audience : null
-    if (session !== null) this.#continuity = sessionContinuity(isContinued, options.keepsState.session)
+    if (session !== null) this.#continuity = sessionContinuity(isContinued, options.keepsState)
     this.loop = new ConnectionLoop({
       ...options,
       ...events,
@@ -152,10 +151,7 @@ export class OwnConnection implements Member {
   }
 
   #continuityOf(call: Call): Continuity | undefined {
-    const { processes, server, keepsState } = this.#options
-    if (this.owner.kind !== 'caller' || processes === undefined) return this.#continuity
-    const use = { server: server.name, owner: this.key, client: clientKeyOf(call) }
-    return callerContinuity(processes, use, keepsState.caller)
+    return this.owner.kind === 'caller' ? this.#options.continuityOf(this.key, call) : this.#continuity
   }
 
   /** Names the principal whose roots the server gets. A connection that a subscription opened has none yet. */

@@ -6,6 +6,7 @@
  * does that through the `Connections` port.
  */
 import { nameOf } from '../../../model/caller.ts'
+import type { ToolPolicy } from '../../../model/configured-server.ts'
 import type { NodeId, SessionId } from '../../../model/ids.ts'
 import { isIsolated } from '../../../model/isolation.ts'
 import type { Offer } from '../../../model/offer.ts'
@@ -17,6 +18,7 @@ import type { Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
 import type { StreamAddress } from '../../calls/stateless.ts'
 import { notificationText } from '../../protocol/json-rpc.ts'
+import { toolNameOf } from '../../routing/demand.ts'
 import { writingTools } from '../../routing/writing-tools.ts'
 import { isSubscribed, type Clients } from '../connection/clients.ts'
 import type { LinkSource } from '../connection/link.ts'
@@ -25,6 +27,7 @@ import {
   clientKeyOf,
   dependsOnState,
   sessionKeyOf,
+  type Continuity,
   type ProcessRecords,
 } from '../connection/lost-state.ts'
 import type { McpConnection } from '../connection/mcp-connection.ts'
@@ -84,7 +87,7 @@ export class ServerUpstreams implements Connections {
   readonly #otherCalls = new Set<PendingCall>()
   /** The filtered listings. They are retained while the server is not ready. */
   #offer: Offer | null = null
-  #hasWritingTools: boolean | null = null
+  #writing: ReadonlySet<string> | null = null
   /** Whether the server has been ready since it was opened, which fixes its isolation. */
   #wasReady = false
   #wasOpened = false
@@ -114,7 +117,8 @@ export class ServerUpstreams implements Connections {
       ...options,
       main: this.#main,
       linksWith: (home) => links.over(given.linksWith(home)),
-      keepsState: { session: (connection) => this.#keepsState(connection), caller: this.#keepsCallerState },
+      keepsState: this.#keepsState,
+      continuityOf: (owner, call) => this.#continuityOf(owner, call),
       offered: () => this.#main.settled().then(() => this.#offer),
       allowed: (kind, list) => this.#listingFilter.listed(kind, list),
     })
@@ -253,13 +257,10 @@ export class ServerUpstreams implements Connections {
   }
 
   #callMain(call: Call, sending: Sending): Promise<Outcome> {
-    const { owner, processes, server } = this.#options
+    const { owner } = this.#options
     if (this.#soleUser !== null) this.#noteUser(call)
-    if (owner === undefined || processes === undefined || !dependsOnState(call))
-      return this.#main.sessions.call(call, sending)
-    const use = { server: server.name, owner, client: clientKeyOf(call) }
-    const continuity = callerContinuity(processes, use, this.#keepsCallerState)
-    return this.#main.sessions.call(call, { ...sending, continuity })
+    const continuity = owner !== undefined && dependsOnState(call) ? this.#continuityOf(owner, call) : undefined
+    return this.#main.sessions.call(call, continuity === undefined ? sending : { ...sending, continuity })
   }
 
   /** Null for the main connection. */
@@ -305,18 +306,29 @@ export class ServerUpstreams implements Connections {
    * Nearly every HTTP server issues sessions, and few keep anything in them, so there the operator has to say so. A process may keep
    * anything, unless all its tools are read-only.
    */
-  #keepsState({ hasSession }: McpConnection): boolean {
-    const { link, isolation, tools } = this.#options.server
+  readonly #keepsState = ({ hasSession }: McpConnection): boolean => {
+    const { link, isolation } = this.#options.server
     if (link.kind !== 'stdio') return isolation !== 'auto' && (hasSession || link.kind === 'in-process')
-    const policyOf = (tool: string): (typeof tools)[string] | undefined =>
-      Object.hasOwn(tools, tool) ? tools[tool] : undefined
-    return this.#isOfSessions || (this.#hasWritingTools ??= writingTools([{ offer: this.#offer }], policyOf).length > 0)
+    return this.#isOfSessions || this.#writingTools.size > 0
   }
 
-  /** Where calls without a session are balanced, every call may find another process. */
-  readonly #keepsCallerState = (connection: McpConnection): boolean => {
-    const { server } = this.#options
-    return (server.isolation === 'session' || effectiveAffinity(server) !== 'none') && this.#keepsState(connection)
+  get #writingTools(): ReadonlySet<string> {
+    const { tools } = this.#options.server
+    const policyOf = (tool: string): ToolPolicy | undefined => (Object.hasOwn(tools, tool) ? tools[tool] : undefined)
+    return (this.#writing ??= new Set(writingTools([{ offer: this.#offer }], policyOf)))
+  }
+
+  #continuityOf(owner: string, call: Call): Continuity | undefined {
+    const { processes, server } = this.#options
+    // Where calls without a session are balanced, every call may find another process.
+    if (processes === undefined || (server.isolation !== 'session' && effectiveAffinity(server) === 'none')) return undefined
+    const mayWrite = (): boolean => {
+      const tool = toolNameOf(call)
+      if (tool === null) return this.#isOfSessions || !dependsOnState(call)
+      return this.#isOfSessions || this.#writingTools.has(tool) || !this.#offer?.tools.includes(JSON.stringify(tool))
+    }
+    const use = { server: server.name, owner, client: clientKeyOf(call) }
+    return callerContinuity(processes, use, { appliesTo: this.#keepsState, mayWrite })
   }
 
   #noteUser(call: Call): void {
@@ -343,7 +355,7 @@ export class ServerUpstreams implements Connections {
   #publish(): void {
     const { offer } = this.#main.status
     this.#offer = offer && this.#listingFilter.offered(offer)
-    this.#hasWritingTools = null
+    this.#writing = null
     this.#options.onStatus(this.status)
   }
 

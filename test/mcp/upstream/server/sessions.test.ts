@@ -116,6 +116,25 @@ describe('a stdio server with isolation auto', () => {
   })
 })
 
+describe("the node's own process", () => {
+  it('steps aside for the only client, and returns after it', async () => {
+    const test = await start({}, { limits: { mainReturnMs: 10 } })
+    const a = addSession(test, 'a', askable)
+    const { pid } = await who(test, a)
+    expect(pids().filter((each) => isAlive(each))).toEqual([pid])
+    test.upstreams.sessionsEnded([a])
+    await waitFor('its return', () => pids().length === 3)
+    expect(test.statuses.map(({ status }) => status)).not.toContain('failed')
+  })
+
+  it('stays once a client may have left state in it', async () => {
+    const test = await start()
+    const { pid } = await who(test)
+    await who(test, addSession(test, 'a', askable))
+    expect((await who(test)).pid).toBe(pid)
+  })
+})
+
 describe('a per-session process', () => {
   it('ends with its session, and its calls have an unknown outcome', async () => {
     const test = await start({ isolation: 'session' })

@@ -1,0 +1,90 @@
+import { expect, it, onTestFinished } from 'vitest'
+import { ProcessLedger } from '../../../../src/features/servers/processes/process-ledger.ts'
+import { processesState } from '../../../../src/features/servers/processes/state.ts'
+import { OperatingError } from '../../../../src/model/operating-error.ts'
+import { Random } from '../../../../src/std/random.ts'
+import { countingClock } from '../../../counting-clock.ts'
+import { memoryState } from '../../../doubles/memory-state.ts'
+import { recordedLog } from '../../../mcp/upstream/upstreams-under-test.ts'
+import { waitFor } from '../../../wait.ts'
+
+/** Ledgers on one state. Each node can be cut off from the quorum, or kept below the feature level. */
+function cluster() {
+  const { handle } = memoryState(processesState, { now: Date.now })
+  const entries = new Map([['notes', {}]])
+  const listeners = []
+  const node = (name) => {
+    const link = { isUp: true, isEnabled: true }
+    const state = Object.create(handle, {
+      isEnabled: { get: () => link.isEnabled },
+      propose: {
+        value: (...command) =>
+          link.isUp ? handle.propose(...command) : Promise.reject(new OperatingError('no-leader', 'no quorum')),
+      },
+    })
+    const registry = { entries, onChange: (listener) => listeners.push(listener) }
+    const ports = { clock: countingClock(new Set()), random: new Random(1), log: recordedLog() }
+    const ledger = new ProcessLedger({ ...ports, node: name, state, registry, revocations: undefined })
+    const moved = []
+    ledger.onMoved((_, owner) => moved.push(owner))
+    onTestFinished(() => ledger.stop())
+    const call = (client, process) => ledger.follow({ server: 'notes', owner: 'ada', client, process })
+    return { ledger, link, moved, call }
+  }
+  const stored = (process) => waitFor('the record', () => handle.tables.records.get('notes/ada')?.process === process)
+  const remove = () => {
+    entries.clear()
+    for (const listener of listeners) listener()
+  }
+  return { node, stored, remove, handle }
+}
+
+it('tells each earlier client once, also after several replacements, and no client that came later', () => {
+  const { call } = cluster().node('a')
+  expect([call('api', 'p1'), call('editor', 'p1'), call('api', 'p1')]).toEqual([false, false, false])
+  expect([call('api', 'p2'), call('api', 'p2'), call('later', 'p2')]).toEqual([true, false, false])
+  expect([call('new', 'p3'), call('editor', 'p3'), call('editor', 'p3')]).toEqual([true, true, false])
+})
+
+it('tells a client on another node, and has the first node end its process', async () => {
+  const { node, stored } = cluster()
+  const [a, b] = [node('a'), node('b')]
+  a.call('api', 'p1')
+  await stored('p1')
+  expect(b.call('api', 'p2')).toBe(true)
+  await stored('p2')
+  expect([a.moved, b.moved]).toEqual([['ada'], []])
+})
+
+it('does not let a node that was cut off take a principal back', async () => {
+  const { node, stored, handle } = cluster()
+  const [a, b] = [node('a'), node('b')]
+  a.link.isUp = false
+  a.call('api', 'p1')
+  b.call('api', 'p2')
+  await stored('p2')
+  a.link.isUp = true
+  await waitFor('the end of its process', () => a.moved.length > 0)
+  expect(handle.tables.records.get('notes/ada')?.process).toBe('p2')
+})
+
+it('proposes nothing below its feature level, and still reports a replacement on the same node', async () => {
+  const { node, handle } = cluster()
+  const a = node('a')
+  a.link.isEnabled = false
+  expect([a.call('api', 'p1'), a.call('api', 'p2')]).toEqual([false, true])
+  await new Promise(setImmediate)
+  expect(handle.tables.records.size).toBe(0)
+})
+
+it('forgets a server that was removed', async () => {
+  const { node, stored, remove, handle } = cluster()
+  const a = node('a')
+  a.call('api', 'p1')
+  a.ledger.shared('notes')
+  await stored('p1')
+  await waitFor('the mark', () => handle.tables.servers.get('notes')?.isShared)
+  remove()
+  await stored(undefined)
+  expect([a.ledger.isShared('notes'), a.call('api', 'p2')]).toEqual([false, false])
+})
