@@ -172,6 +172,8 @@ it("tests policies on the caller's own list, and does not warn of tools that onl
   await set('ops', 'key', 'ops-planted-9')
   expect((await test()).body).toMatchObject({ decision: 'deny', policy: 'careful' })
   await send(n2, 'ops', 'DELETE /credentials/key?personal=true')
+  // The process of ops has taken the place of bob's.
+  expect(await accountOf('bob', 'search')).toBe('outcome-unknown')
   expect([await accountOf('bob', 'search'), await accountOf('ada', 'search')]).toEqual(['bob', 'ada'])
 })
 

@@ -117,7 +117,8 @@ export class MainConnection {
     const { clock, limits } = this.#options
     this.#returning?.cancel()
     this.#returning = clock.after(limits.mainReturnMs, () => {
-      if (!this.#options.hasSiblings()) void this.#loop.open()
+      if (this.#options.hasSiblings()) this.returnLater()
+      else void this.#loop.open()
     })
   }
 

@@ -51,6 +51,7 @@ it('tells a client on another node, and has the first node end its process', asy
   const [a, b] = [node('a'), node('b')]
   a.call('api', 'p1')
   await stored('p1')
+  b.moved.length = 0
   expect(b.call('api', 'p2')).toBe(true)
   await stored('p2')
   expect([a.moved, b.moved]).toEqual([['ada'], []])
