@@ -320,10 +320,25 @@ it('connects each caller with its own header to a server that needs one on initi
   await shown('tracker', ({ status }) => status === 'failed')
 })
 
+it('tells a principal whose node was drained', async () => {
+  await add('moving', { ...notebook, isolation: 'principal' })
+  const [{ node: host }] = (await shown('moving')).replicas
+  const other = cluster.nodes.find(({ id }) => id !== host)
+  const call = stateless(other, 'ada')
+  const { pid } = await call('moving__count')
+  await send(other, 'admin', `POST /nodes/${host}/drain?force=true`, {})
+  await waitFor('its end', () => !isAlive(pid), 90_000)
+  expect(await call('moving__count')).toContain(lost)
+  expect(await call('moving__count')).toMatchObject({ count: 1 })
+  expect((await send(other, 'admin', `DELETE /nodes/${host}/drain`)).status).toBeLessThan(300)
+  await shown('own', ({ replicas }) => replicas.filter(({ status }) => status === 'ready').length === 3)
+})
+
 it('tells the clients of a principal whose node has died', async () => {
   const hostOf = (pid) =>
     cluster.nodes.find((node) => readFileSync(`/proc/${pid}/status`, 'utf8').includes(`PPid:\t${node.pid}\n`))
-  const host = hostOf((await overHttp(n1, 'ada')('own__count')).pid)
+  // The drain may have moved its process.
+  const host = hostOf(await waitFor('a process', async () => (await overHttp(n1, 'ada')('own__count')).pid))
   const survivor = cluster.nodes.find((node) => node !== host)
   const calls = [overHttp(survivor, 'ada'), stateless(survivor, 'ada')]
   await calls[1]('own__count')

@@ -69,6 +69,8 @@ export function nodeIdentity(version: string): Identity {
 export type Audience = {
   notified(connection: McpConnection, notification: ServerNotification, on: InFlightCall | null): void
   asked(connection: McpConnection, request: ServerRequest, on: InFlightCall | null): void
+  /** The server has answered a call with this error. */
+  refused?(call: Call, error: JsonText): void
   /** Progress of a task whose originating call has already returned. */
   taskProgress(session: SessionId, message: JsonText): void
   /** Messages that belong to no request may have been missed. */

@@ -169,6 +169,7 @@ export class ConnectionLoop {
         const outcome = await connection.call(call, time, party, cancelled)
         if (outcome.kind === 'session-lost') continue
         if (outcome.kind === 'result') attempt.hasAnswered = true
+        if (outcome.kind === 'error') this.#options.audience.refused?.(call, outcome.error)
         if (outcome.kind !== 'unknown') return outcome
         attempt.monitor?.suspect()
         if (followed === undefined || attempt === this.#attempt || this.#isStopped) return outcome

@@ -93,7 +93,7 @@ export class SharedSessions implements Sessions {
       case 'tasks/list':
         return this.#listTasks(call, session, sending)
       default:
-        return this.#work(call, session, sending)
+        return this.#options.send(call, sending)
     }
   }
 
@@ -177,6 +177,10 @@ export class SharedSessions implements Sessions {
     })
   }
 
+  refused({ origin }: Call, error: JsonText): void {
+    if (origin !== null) this.#elicitations.refused(error, origin.session)
+  }
+
   taskProgress(session: SessionId, message: JsonText): void {
     this.#options.notifySession(session, message)
   }
@@ -227,12 +231,6 @@ export class SharedSessions implements Sessions {
     if (origin === null) return true
     const level = paramOf(notification, 'level')
     return !isLogLevel(level) || this.#levels.passes(origin.session, level, this.#level !== null)
-  }
-
-  async #work(call: Call, session: SessionId, sending: Sending): Promise<Outcome> {
-    const outcome = await this.#options.send(call, sending)
-    if (outcome.kind === 'error') this.#elicitations.refused(outcome.error, session)
-    return outcome
   }
 
   /**

@@ -3,6 +3,11 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { asJsonText } from '../../../../src/std/json-text.ts'
+import { ProcessLedger } from '../../../../src/features/servers/processes/process-ledger.ts'
+import { processesState } from '../../../../src/features/servers/processes/state.ts'
+import { Random } from '../../../../src/std/random.ts'
+import { countingClock } from '../../../counting-clock.ts'
+import { memoryState } from '../../../doubles/memory-state.ts'
 import type { UpstreamLimits } from '../../../../src/mcp/upstream/limits.ts'
 import type { ConfiguredServer } from '../../../../src/model/configured-server.ts'
 import type { ServerName, SessionId } from '../../../../src/model/ids.ts'
@@ -396,6 +401,32 @@ describe('a per-session process', () => {
       'roots/list',
     ])
   })
+})
+
+it("restores a session's subscription in its principal's process after an update, without a call", async () => {
+  const server = { ...stdioServer(name, { SESSIONS_RECORD: record }), isolation: 'principal' as const }
+  const test = await startUpstreams([], { exitGraceMs: 200 })
+  running.push(test)
+  const processes = new ProcessLedger({
+    node: testNode,
+    state: memoryState(processesState, { now: Date.now }).handle,
+    revocations: { onRevoked: () => () => undefined },
+    registry: { entries: new Map([[name, server]]), onChange: () => undefined },
+    clock: countingClock(new Set()),
+    random: new Random(1),
+    log: test.log,
+  })
+  test.upstreams.provide({ processes })
+  test.run(server)
+  await test.ready(name)
+  const a = addSession(test, 'a')
+  await test.call(name, '', {}, { session: a, method: 'resources/subscribe', params: '{"uri":"a://1"}' })
+  addSession(test, 'a', { subscriptions: subscriptionsTo('a://1'), ...pinned })
+  test.run({ ...server, timeoutMs: 20_000 })
+  await waitFor('a new main process, and then a new one of the principal', () => pids().length === 4)
+  await expectStateLoss(test, a)
+  expect((await who(test, a)).said).toEqual(['notifications/initialized', 'subscribe a://1'])
+  processes.stop()
 })
 
 describe('a log message on a shared process', () => {
