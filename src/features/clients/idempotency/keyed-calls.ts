@@ -157,7 +157,9 @@ export class KeyedCalls {
         return this.#send(request, stopped)
       },
       store: async (outcome) =>
-        outcome.kind === 'not-sent' || outcome.kind === 'rejected' || isLossNotice(outcome) ? null : answers.save(key, outcome),
+        outcome.kind === 'not-sent' || outcome.kind === 'rejected' || isLossNotice(outcome)
+          ? null
+          : answers.save(key, outcome),
       settle: (token, answer) => state.propose('settle', { key, token, answer: answer ?? notRun, ttlMs }),
     })
     const outcome = await within(work, { clock, ms: 2 * longestCallMs, cancelled })

@@ -57,7 +57,11 @@ export class ApprovalAnswers {
 
 /** Unlike an idempotency key, an approval also keeps a refusal, and stays open while the server asks for input. */
 function approvalPartsOf(outcome: Outcome): [Answer['kind'], string] {
-  if (outcome.kind === 'not-sent' || outcome.kind === 'rejected' || (outcome.kind === 'unknown' && isLossNotice(outcome)))
+  if (
+    outcome.kind === 'not-sent' ||
+    outcome.kind === 'rejected' ||
+    (outcome.kind === 'unknown' && isLossNotice(outcome))
+  )
     return ['refused', JSON.stringify({ code: outcome.error.code, message: outcome.error.message })]
   const asksForInput = outcome.kind === 'result' && resultTypeOf(outcome.result) === 'input_required'
   return asksForInput ? ['input', outcome.result] : partsOf(outcome)

@@ -1,3 +1,4 @@
+import { isLossNotice } from '../../calls/verdict.ts'
 import type { CallEvent, Caller, Flow, Outcome } from '../../calls/call.ts'
 import { cancellationOf } from '../../calls/cancellation.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
@@ -125,7 +126,8 @@ class SearchRun {
   #answered(probe: Probe, outcome: Outcome): void {
     if (!this.#open.delete(probe)) return
     const refusal = this.#found === probe ? null : refusalOf(outcome)
-    if (refusal === null || isCallerRefused(outcome)) return this.#settle(probe, outcome)
+    // A client hears of its lost state only once, so another server's result must not hide that.
+    if (refusal === null || isCallerRefused(outcome) || isLossNotice(outcome)) return this.#settle(probe, outcome)
     // A server's rate limit refunds the caller's permit.
     if (probe === this.#charged && outcome.kind === 'rejected' && outcome.error.code === 'rate-limited')
       this.#charged = null

@@ -6,11 +6,7 @@ import type { Call, Outcome } from '../../calls/call.ts'
 import { notificationText } from '../../protocol/json-rpc.ts'
 import { isSubscribed } from '../connection/clients.ts'
 import type { LinkSource } from '../connection/link.ts'
-import {
-  dependsOnState,
-  sessionContinuity,
-  type Continuity,
-} from '../connection/lost-state.ts'
+import { dependsOnState, sessionContinuity, type Continuity } from '../connection/lost-state.ts'
 import type { ListKind } from '../listings/listings.ts'
 import type { Listed } from '../listings/session-listings.ts'
 import { ConnectionLoop, type LoopOptions, type LoopSettings, type Sending } from './connection-loop.ts'

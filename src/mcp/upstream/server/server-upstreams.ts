@@ -321,7 +321,8 @@ export class ServerUpstreams implements Connections {
   #continuityOf(owner: string, call: Call): Continuity | undefined {
     const { processes, server } = this.#options
     // Where calls without a session are balanced, every call may find another process.
-    if (processes === undefined || (server.isolation !== 'session' && effectiveAffinity(server) === 'none')) return undefined
+    if (processes === undefined || (server.isolation !== 'session' && effectiveAffinity(server) === 'none'))
+      return undefined
     const mayWrite = (): boolean => {
       const tool = toolNameOf(call)
       if (tool === null) return this.#isOfSessions || !dependsOnState(call)
