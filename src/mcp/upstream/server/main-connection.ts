@@ -103,7 +103,9 @@ export class MainConnection {
   /** Ends the process if nobody relies on it. Returns the exits that another process should wait for. */
   stepAside(): readonly Promise<void>[] {
     const { status, reason } = this.#status
-    const isNeeded = this.#isUsed || this.#loop.callers > 0 || this.sessions.hasSubscribers
+    // Pinning must see a changed definition even if no client lists the tools.
+    const isWatched = (this.#options.server.pinning ?? 'off') !== 'off'
+    const isNeeded = isWatched || this.#isUsed || this.#loop.callers > 0 || this.sessions.hasSubscribers
     if (status === 'ready' && reason === '' && !isNeeded) {
       this.#disconnect()
       this.#isAside = true

@@ -132,6 +132,12 @@ describe("the node's own process", () => {
     expect(test.statuses.map(({ status }) => status)).not.toContain('failed')
   })
 
+  it('stays to watch the tools of a pinned server', async () => {
+    const test = await start({ pinning: 'report' })
+    await who(test, addSession(test, 'a', askable))
+    expect(pids().filter((each) => isAlive(each))).toHaveLength(2)
+  })
+
   it('stays once a client may have left state in it', async () => {
     const test = await start()
     const { pid } = await who(test)
