@@ -261,6 +261,8 @@ mcp:
   instructionsMax: 4096 # default: 4096; unit: characters
   # Built-in tools, published as the server `quorate`: off, read (monitoring only) or all (also management).
   builtinTools: all # default: off
+  # Adds draft_workflow, plan_workflow, list_workflows and, with `all`, execute_workflow.
+  planningTools: true # default: false
 
 # Limits on servers registered through the API. They do not apply to servers in this file.
 registry:

@@ -31,6 +31,8 @@ export function checkConfig(config: Config, source: Source): void {
   checkLabels(config, source)
   checkCapacity(config, source)
   warnOfEqualPriorities(config, source)
+  if (config.mcp.planningTools && config.mcp.builtinTools === 'off')
+    source.warn(['mcp', 'planningTools'], 'has no effect while mcp.builtinTools is off; set that to read or all')
   checkAuth(config.auth, source)
   checkGroups(config.groups, source)
   checkPolicies(config.policies ?? [], config.auth, source)

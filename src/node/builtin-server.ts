@@ -47,10 +47,10 @@ export function wireBuiltinServer(
     return resumableCalls.call(call, caller, server.maySuspend(call) ? stateless : server)
   }
 
-  const configure = ({ mcp: { builtinTools } }: NodeParts['config']): void => {
-    server = new BuiltinServer(builtinTools, options)
+  const configure = ({ mcp: { builtinTools, planningTools } }: NodeParts['config']): void => {
+    server = new BuiltinServer(builtinTools, options, { planningTools })
     catalog.setLocal(builtinTools === 'off' ? [] : [server.replica()])
   }
-  reloader.handle(['mcp.builtinTools'], (config) => () => configure(config))
+  reloader.handle(['mcp.builtinTools', 'mcp.planningTools'], (config) => () => configure(config))
   return { serveBuiltinTools, publish: () => configure(parts.config) }
 }

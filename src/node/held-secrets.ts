@@ -6,6 +6,7 @@ import type { StoredCall } from '../features/security/approvals/stored-call.ts'
 import { serverAdd } from '../features/servers/registry/operations.ts'
 import { splitSecrets } from '../features/workflows/definition/secret-inputs.ts'
 import { workflowRun } from '../features/workflows/operations.ts'
+import { runExecute } from '../features/workflows/planning/operations.ts'
 import type { WorkflowServices } from '../features/workflows/service/index.ts'
 import { parseObject } from '../mcp/protocol/json-rpc.ts'
 import type { Catalog } from '../mcp/routing/catalog.ts'
@@ -66,6 +67,8 @@ async function maskedForBuiltin(sources: SecretSources, own: string, given: unkn
     if (tool === undefined) return { shown: given, isComplete: false }
     return within('arguments', await maskedForTool(sources, { server: tool.server, own: tool.own }, given['arguments']))
   }
+  if (own === runExecute.tool?.name && 'inputs' in given)
+    return within('inputs', await maskedByDefinition(given['definition'], given['inputs']))
   if (own !== workflowRun.tool?.name || !('inputs' in given)) return { shown: given, isComplete: true }
   return within('inputs', await maskedInputs(sources, name, given['inputs']))
 }
@@ -74,6 +77,17 @@ function maskedInputs(sources: SecretSources, workflow: string, inputs: unknown)
   return unlessGone(inputs, async () => {
     const { definition } = (await sources.loadWorkflows()).runtime.definitions.current(workflow).compiled
     return { shown: splitSecrets(definition, inputs).shown, isComplete: true }
+  })
+}
+
+/** The definition has not been checked yet, and may be an object or text. */
+function maskedByDefinition(given: unknown, inputs: unknown): Promise<MaskedArguments> {
+  return unlessGone(inputs, async () => {
+    const { parseDocumentOffThread } = await import('../config/document/thread.ts')
+    const definition = typeof given === 'string' ? (await parseDocumentOffThread(given)).value : given
+    if (!isObject(definition)) return { shown: inputs, isComplete: false }
+    const schema = definition['inputs']
+    return { shown: isObject(schema) ? splitSecrets({ inputs: schema }, inputs).shown : inputs, isComplete: true }
   })
 }
 

@@ -65,7 +65,7 @@ function portsOf({ access, catalog, cluster, policies, servers, storedCredential
   const { grants } = cluster.module(credentialsState).tables
   const { volumes } = cluster.module(volumesState).tables
   const parsed = new Map<string, Uses>()
-  workflows.watch(({ keys }) => keys.workflows.size > 0 && parsed.clear())
+  workflows.watch(({ keys }) => keys.workflows.size + keys.definitions.size > 0 && parsed.clear())
   const usesIn = (digest = ''): Uses | undefined => {
     const text = tables.definitions.get(digest)
     if (text !== undefined && !parsed.has(digest)) parsed.set(digest, namesUsedBy(text))

@@ -12,6 +12,7 @@ export function wireInspector(parts: Parts<'access' | 'calls' | 'catalog' | 'clu
     visibleCatalog: (caller) => access.inventory(caller),
     mayCall: (context, server, name) =>
       access.mayCall({ server, method: 'tools/call', params: toJsonText({ name }), context }),
+    mayInvoke: (caller, operation) => access.mayInvoke(caller, operation),
     mayRead: (caller) => access.allows(caller, 'read'),
     servers: () => servers.registry.entries,
     replicasOf: (server) => [...(servers.replicas().get(server)?.values() ?? [])],

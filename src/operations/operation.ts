@@ -56,8 +56,8 @@ export type Operation<Input extends z.ZodType = z.ZodType, Output extends z.ZodT
   readonly drain?: 'wait' | 'refuse'
   /** A mutation that does not go through Raft, and so need not wait for a restarted node to catch up. */
   readonly worksWithoutLeader?: true
-  /** Also offers it as a built-in MCP tool when `mcp.builtinTools` is at least `tier`. */
-  readonly tool?: { readonly name: string; readonly tier: 'read' | 'all' }
+  /** Also offers it as a built-in MCP tool when `mcp.builtinTools` is at least `tier`. A planning tool also needs `mcp.planningTools`. */
+  readonly tool?: { readonly name: string; readonly tier: 'read' | 'all'; readonly isPlanning?: true }
   /** Whether the handler honours `context.idempotencyKey`. Otherwise a request with a key is refused. */
   readonly idempotencyKey?: boolean
   /** Ends the HTTP request after `context.timeoutMs`: with `outcome-unknown` if it mutates, otherwise with `timeout`. */

@@ -17,6 +17,7 @@ import { quoted } from '../../operations/validation.ts'
 import { keyMember } from '../../features/clients/idempotency/key.ts'
 import { toolCall } from '../../features/clients/tools/operations.ts'
 import { workflowRun } from '../../features/workflows/operations.ts'
+import { runExecute } from '../../features/workflows/planning/operations.ts'
 import type { ClientRequests } from '../../features/clients/sessions/client-requests.ts'
 import {
   operationInput,
@@ -37,9 +38,9 @@ export class BuiltinServer implements Upstreams {
   readonly #options: BuiltinOptions
   readonly #tools: ReadonlyMap<string, Operation>
 
-  constructor(tier: BuiltinTier, options: BuiltinOptions) {
+  constructor(tier: BuiltinTier, options: BuiltinOptions, { planningTools = false } = {}) {
     this.#options = options
-    this.#tools = toolsOfTier(options.operations.list(), tier)
+    this.#tools = toolsOfTier(options.operations.list(), tier, planningTools)
   }
 
   /** Whether the call may wait here for a stateless client's input. `call_tool` leaves that to the server that it calls. */
@@ -154,7 +155,7 @@ export class BuiltinServer implements Upstreams {
     // An operation calls what its caller names, so it gets no rights from a group that lists it.
     const { group: _, ...request }: RequestContext = call.context ?? { principal: null }
     // Dispatch does not deduplicate steps. Other writes get no key, because they would replay a conflict to every retry.
-    const isRunOfStep = request.workflow !== undefined && operation.name === workflowRun.name
+    const isRunOfStep = request.workflow !== undefined && [workflowRun.name, runExecute.name].includes(operation.name)
     const idempotencyKey = isRunOfStep ? (mcp.idempotencyKey ?? null) : null
     return { ...operationContext({ request, via: 'mcp', signal, progress, idempotencyKey }), mcp }
   }

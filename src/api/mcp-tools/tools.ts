@@ -14,10 +14,15 @@ import { patched, textAt } from '../../mcp/protocol/modern.ts'
 export type BuiltinTier = 'off' | 'read' | 'all'
 
 /** The operations that a tier offers, by tool name. */
-export function toolsOfTier(operations: readonly Operation[], tier: BuiltinTier): ReadonlyMap<string, Operation> {
+export function toolsOfTier(
+  operations: readonly Operation[],
+  tier: BuiltinTier,
+  hasPlanning: boolean,
+): ReadonlyMap<string, Operation> {
   return new Map(
     operations.flatMap((operation) => {
       const { tool } = operation
+      if (tool?.isPlanning && !hasPlanning) return []
       return tool !== undefined && (tier === 'all' || tier === tool.tier) ? [[tool.name, operation]] : []
     }),
   )

@@ -9,7 +9,7 @@ import type { Terminal } from '../printers/terminal.ts'
 import { parseExact } from '../../std/exact-json.ts'
 
 export type InputOptions = { readonly inputs?: string; readonly input?: readonly string[] }
-type GivenInputs = { readonly base: unknown; readonly pairs: readonly (readonly [name: string, text: string])[] }
+export type GivenInputs = { readonly base: unknown; readonly pairs: readonly (readonly [name: string, text: string])[] }
 
 export async function readInputs(
   terminal: Terminal,
@@ -30,9 +30,10 @@ export async function readInputs(
 }
 
 /** Text such as `1.10` is also JSON, so the workflow's schema decides which it is. */
-export async function typedInputs(client: ApiClient, workflow: string, { base, pairs }: GivenInputs): Promise<unknown> {
+export async function typedInputs({ base, pairs }: GivenInputs, inputSchema: () => Promise<unknown>): Promise<unknown> {
   if (!isObject(base)) return base
-  const schemas = pairs.some(([, text]) => isJson(text)) ? await inputSchemas(client, workflow) : {}
+  const schema = pairs.some(([, text]) => isJson(text)) ? await inputSchema() : undefined
+  const schemas = isObject(schema) && isObject(schema.properties) ? schema.properties : {}
   return { ...base, ...Object.fromEntries(pairs.map(([name, text]) => [name, valueOf(text, schemas[name])])) }
 }
 
@@ -45,13 +46,12 @@ function valueOf(text: string, schema: unknown): unknown {
   return isObject(schema) && schema.type === 'string' && typeof value !== 'string' ? text : value
 }
 
-async function inputSchemas(client: ApiClient, name: string): Promise<Readonly<Record<string, unknown>>> {
+export async function storedInputSchema(client: ApiClient, name: string): Promise<unknown> {
   try {
-    const { inputs } = (await client.call(workflowShow, { name })).definition
-    return isObject(inputs) && isObject(inputs.properties) ? inputs.properties : {}
+    return (await client.call(workflowShow, { name })).definition['inputs']
   } catch (error) {
     // A caller may be allowed to run a workflow but not to read it.
-    if (error instanceof OperatingError && error.code === 'denied') return {}
+    if (error instanceof OperatingError && error.code === 'denied') return undefined
     throw error
   }
 }

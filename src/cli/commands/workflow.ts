@@ -2,7 +2,8 @@
 import type { Command } from 'commander'
 import type { ApiClient } from '../../api/client/client.ts'
 import * as operations from '../../features/workflows/operations.ts'
-import type { PlanView, WorkflowView } from '../../features/workflows/schemas.ts'
+import { runExecute, workflowDraft } from '../../features/workflows/planning/operations.ts'
+import type { PlanView, RunSummary, WorkflowView } from '../../features/workflows/schemas.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { onward, printsJson, talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
@@ -10,13 +11,14 @@ import { printJson, printRows, timeText } from '../printers/printers.ts'
 import { watchRun } from './run-watch.ts'
 import { harmless, say, warn, type Terminal } from '../printers/terminal.ts'
 import { isFileArgument, readWorkflowFile } from './workflow-file.ts'
-import { readInputs, typedInputs, type InputOptions } from './workflow-inputs.ts'
+import { readInputs, storedInputSchema, typedInputs, type GivenInputs, type InputOptions } from './workflow-inputs.ts'
 import { printPlan, toMermaid } from '../printers/workflow-plan.ts'
 
 type PlanOptions = NodeOptions & { readonly mermaid?: boolean }
 type RunOptions = NodeOptions &
   InputOptions & {
     readonly detach?: boolean
+    readonly once?: boolean
     readonly idempotencyKey?: string
   }
 
@@ -73,12 +75,24 @@ export function addWorkflow(program: Command, context: CommandContext): void {
     .action((target: string, options: PlanOptions) =>
       remote(options, (client) => plan(terminal, client, target, options)),
     )
+  command('draft', 'print a workflow that calls a tool after the tools that it requires')
+    .requiredOption('--goal <tool>', 'the tool to reach')
+    .action((options: NodeOptions & { goal: string }) =>
+      remote(options, async (client) => {
+        const drafted = await client.call(workflowDraft, { goal: options.goal })
+        if (options.json === true) return printJson(terminal, drafted)
+        const { printDefinition } = await import('../../features/workflows/definition/print.ts')
+        terminal.stdout.write(harmless(terminal.stdout, printDefinition(drafted.definition)))
+        for (const warning of drafted.warnings) warn(terminal, warning)
+      }),
+    )
   command('run <name|file>', 'start a run and show its progress; a file is applied first')
     .option('--inputs <json>', 'inputs as JSON (- reads stdin)')
     .option('-i, --input <name=value>', 'one input, as JSON or text; repeatable', (pair, pairs?: string[]) => [
       ...(pairs ?? []),
       pair,
     ])
+    .option('--once', 'run the file without storing it')
     .option('-d, --detach', 'print the id of the run and return at once')
     .option('--idempotency-key <key>', 'repeating the command with this key returns the same run')
     .action((target: string, options: RunOptions) => context.run(() => run(context, target, options)))
@@ -180,17 +194,46 @@ async function planFile(terminal: Terminal, file: string): Promise<PlanView> {
   return { ...planOf(workflow, { latencyOf: () => null, lastRun: new Map() }), warnings }
 }
 
+type StartOptions = RunOptions & { readonly given: GivenInputs }
+
+async function startStored(
+  terminal: Terminal,
+  client: ApiClient,
+  target: string,
+  { given, idempotencyKey }: StartOptions,
+): Promise<RunSummary> {
+  const name = isFileArgument(target) ? (await apply(terminal, client, target)).name : target
+  const inputs = await typedInputs(given, () => storedInputSchema(client, name))
+  return client.call(operations.workflowRun, { name, inputs }, { idempotencyKey })
+}
+
+async function startOnce(
+  terminal: Terminal,
+  client: ApiClient,
+  file: string,
+  { given, idempotencyKey }: StartOptions,
+): Promise<RunSummary> {
+  if (!isFileArgument(file))
+    throw new OperatingError(
+      'bad-request',
+      `--once needs a file, such as ./${file}.yaml; omit it to run a stored workflow`,
+    )
+  const { text, workflow } = await readWorkflowFile(terminal, file)
+  const inputs = await typedInputs(given, async () => workflow.definition.inputs)
+  const started = await client.call(runExecute, { definition: text, inputs }, { idempotencyKey })
+  for (const warning of started.warnings) warn(terminal, warning)
+  return started
+}
+
 async function run(context: CommandContext, target: string, options: RunOptions): Promise<ExitCode> {
   const { terminal } = context
   const given = await readInputs(terminal, options)
   let exit: ExitCode = exitCodes.done
   await withClient(context, options, async (client) => {
-    const name = isFileArgument(target) ? (await apply(terminal, client, target)).name : target
-    const started = await client.call(
-      operations.workflowRun,
-      { name, inputs: await typedInputs(client, name, given) },
-      { idempotencyKey: options.idempotencyKey },
-    )
+    const started = await (options.once === true ? startOnce : startStored)(terminal, client, target, {
+      ...options,
+      given,
+    })
     if (options.detach !== true && started.deleted === true)
       throw new OperatingError(
         'not-found',

@@ -97,6 +97,8 @@ workflow delete report
 workflow pause report
 workflow resume report
 workflow plan report.yaml --mermaid
+workflow draft --goal ml__deploy > deploy.yaml
+workflow run deploy.yaml --once # Run the file without storing it
 workflow run report --input year=2026
 workflow run report.yaml --detach # Apply the file, start a run and print its id
 workflow lint report.yaml

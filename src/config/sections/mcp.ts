@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import { namings, type Naming } from '../../model/naming.ts'
 import { clientSessionsMax, sessionIdleMaxMs, sessionIdleMinMs } from '../../model/session-limits.ts'
-import { oneOf, text, textList, wholeNumber } from '../keys.ts'
+import { flag, oneOf, text, textList, wholeNumber } from '../keys.ts'
 
 export const mcpSection = z.strictObject({
   naming: text<Naming>({
@@ -37,4 +37,5 @@ export const mcpSection = z.strictObject({
     about: 'which built-in tools MCP clients get',
     ...oneOf(['off', 'read', 'all']),
   }),
+  planningTools: flag({ default: false, about: 'add the built-in tools that draft, plan and execute workflows' }),
 })

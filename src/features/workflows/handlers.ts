@@ -6,6 +6,7 @@ import type { Operation, OperationContext, View } from '../../operations/operati
 import { pageOf } from '../../operations/paging.ts'
 import type { OperationRegistry } from '../../operations/registry.ts'
 import * as declared from './operations.ts'
+import { runExecute, workflowDraft, workflowPreview } from './planning/operations.ts'
 import { invalidSignalUrl, isRestrictedRun, isRunOf, runNotFound } from './run-owner.ts'
 import type { WorkflowServices } from './service/index.ts'
 import type { WorkflowState } from './state/module.ts'
@@ -15,7 +16,8 @@ export function handleWorkflows(
   state: WorkflowState,
   load: () => Promise<WorkflowServices>,
   /** Starts a run once the policies allow it. */
-  startRun: WorkflowServices['runs']['start'] = async (...start) => (await load()).runs.start(...start),
+  startRun: (name: string, inputs: unknown, context: OperationContext) => Promise<string> = async (...start) =>
+    (await load()).runs.start(...start),
 ): void {
   async function catchUp(input: unknown, { timeoutMs }: OperationContext): Promise<void> {
     if ((input as { consistency?: Consistency }).consistency !== 'stale') await state.barrier(timeoutMs)
@@ -59,10 +61,12 @@ export function handleWorkflows(
   operations.register(declared.workflowSchema, async () =>
     (await import('./definition/schema.ts')).definitionJsonSchema(),
   )
-  operations.register(declared.workflowRun, async ({ name, inputs, wait }, context) => {
+  async function viewOfStarted(
+    { id, workflow, wait }: { id: string; workflow: string; wait: boolean },
+    context: OperationContext,
+  ): Promise<View<typeof declared.workflowRun.output>> {
     const { runs } = await load()
-    const id = await startRun(name, inputs ?? {}, context)
-    const expired = runs.expired(name, context)
+    const expired = runs.expired(workflow, context)
     if (expired !== undefined) return expired
     if (!wait) return runs.summary(id)
     await runs.settled(id, context)
@@ -72,7 +76,16 @@ export function handleWorkflows(
       const message = `run ${id} has started, but its result cannot be read (${error.message}); look it up by its id`
       throw new OperatingError('outcome-unknown', message, { details: { run: id } })
     })
+  }
+  operations.register(declared.workflowRun, async ({ name, inputs, wait }, context) =>
+    viewOfStarted({ id: await startRun(name, inputs ?? {}, context), workflow: name, wait }, context),
+  )
+  operations.register(runExecute, async ({ definition, inputs, wait }, context) => {
+    const { warnings, ...started } = await (await load()).planner.execute(definition, inputs ?? {}, context)
+    return { ...(await viewOfStarted({ ...started, wait }, context)), warnings }
   })
+  handle(workflowPreview, ({ planner }, input, { request }) => planner.plan(input, request))
+  handle(workflowDraft, ({ planner }, { goal }, { request }) => planner.draft(goal, request))
 
   handle(declared.workflowApply, ({ workflows }, input, context) => workflows.apply(input, context))
   handle(declared.workflowValidate, ({ workflows }, { name, definition }, { request }) =>

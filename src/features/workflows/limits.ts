@@ -38,3 +38,21 @@ export const limits = {
   toolTaskMs: 24 * 3_600_000,
   durationMs: 366 * 24 * 3_600_000,
 } as const
+
+/** The limits on the one-off runs of a principal that may not store workflows. */
+export const quota = {
+  definitionBytes: 64 * KiB,
+  steps: 200,
+  /** Steps that start a stored workflow. */
+  children: 10,
+  /** `retry.maxAttempts` of a compensation or a `finally` step. */
+  cleanupAttempts: 10,
+  inputBytes: MiB,
+  itemsPerRun: 1000,
+  /** Commits of one run. */
+  updates: 10_000,
+  /** Arguments and results of one run that are too large for the log. */
+  storedBytes: 32 * MiB,
+  unfinishedRuns: 10,
+  retainedRuns: 50,
+} as const

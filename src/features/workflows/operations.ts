@@ -56,6 +56,8 @@ export const workflowList = defineOperation({
   output: z.object({ workflows: z.array(workflowSummary), ...pageOutput }),
   permission: 'read',
   mutates: false,
+  description: 'These are the stored ones. plan_workflow shows the inputs of one, and run_workflow starts it.',
+  tool: { name: 'list_workflows', tier: 'read', isPlanning: true },
 })
 
 export const workflowShow = defineOperation({

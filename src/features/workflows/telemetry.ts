@@ -6,7 +6,7 @@ import { publicStatus } from './core/values.ts'
 import { Job } from './driver/job.ts'
 import type { RuntimeOptions } from './driver/options.ts'
 import type { WorkflowState } from './state/module.ts'
-import type { WorkflowTables } from './state/records.ts'
+import { isOneOff, oneOffPrefix, type WorkflowTables } from './state/records.ts'
 
 /** Counters grow on the owner of a run, so their sum over the nodes counts each run once. */
 export function workflowMetrics(metrics: Metrics, tables: WorkflowTables, clock: Clock): RuntimeOptions['committed'] {
@@ -29,11 +29,13 @@ export function workflowMetrics(metrics: Metrics, tables: WorkflowTables, clock:
     ...['queued', 'running', 'waiting', 'paused', 'compensating'].map((status): MetricRow => [status, 0]),
     ...tables.unfinished.keys().map((id): MetricRow => [tables.runs.get(id)?.progress.status ?? 'queued', 1]),
   ])
-  return ({ workflow, createdAt }, { tasks, progress }) => {
+  return (spec, { tasks, progress }) => {
+    // Callers choose the names of one-off runs, so those share one label.
+    const workflow = isOneOff(spec) ? oneOffPrefix : spec.workflow
     for (const [, { status, finishedAt }] of tasks) if (finishedAt !== undefined) steps.inc({ workflow, status })
     if (progress.phase !== 'done') return
     runs.inc({ workflow, status: progress.status })
-    duration.observe({ workflow }, Math.max(0, clock.now() - createdAt) / 1000)
+    duration.observe({ workflow }, Math.max(0, clock.now() - spec.createdAt) / 1000)
   }
 }
 

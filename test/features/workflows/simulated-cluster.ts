@@ -344,4 +344,10 @@ function newState() {
 }
 
 /** Every tool exists, has no schema and declares no resources. */
-const inspector = { toolsFor: () => ({ tool: () => ({}) }), obstaclesOf: () => [], resourcesOf: () => ({}) }
+const inspector = {
+  mayInvoke: ({ principal }, { permission }) => permission === 'use' || !principal?.roles.includes('client'),
+  mayCall: (_, tool) => tool !== 'missing',
+  toolsFor: () => ({ tool: () => ({}), toolNames: () => new Set() }),
+  obstaclesOf: () => [],
+  resourcesOf: () => ({}),
+}

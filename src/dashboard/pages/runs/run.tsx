@@ -57,7 +57,11 @@ function RunBody({ run }: { run: Run }): VNode {
       <div class="card padded">
         <Facts
           facts={{
-            Workflow: <a href={link('workflows', run.workflow)}>{run.workflow}</a>,
+            Workflow: run.workflow.startsWith('once:') ? (
+              run.workflow
+            ) : (
+              <a href={link('workflows', run.workflow)}>{run.workflow}</a>
+            ),
             Version: run.version,
             Started: formatTime(createdAt),
             Duration: formatDuration(finishedAt - createdAt),

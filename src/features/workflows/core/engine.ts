@@ -58,6 +58,7 @@ export class RunEngine {
       this.#consume(this.#events, (event) => this.#record(event)),
     )
     this.#checkTimeout()
+    this.#checkQuota()
     this.#advance()
 
     const status = this.#status()
@@ -163,6 +164,14 @@ export class RunEngine {
       draft.stop('failed', { code: 'timeout', message: `the run timed out after ${timeoutMs} ms` })
     if ((isOverdue || draft.hasTimedOut) && draft.counts.unknown > 0)
       this.#abandon(({ status }) => status === 'unknown')
+  }
+
+  /** A rollback goes on, because compensations neither poll nor fan out further. */
+  #checkQuota(): void {
+    const draft = this.#draft
+    if (draft.spec.quota === undefined || draft.progress.phase !== 'steps' || draft.isStopping) return
+    const message = draft.ports.quotaExceeded?.(draft.run) ?? null
+    if (message !== null) draft.stop('failed', { code: 'over-quota', message })
   }
 
   #abandon(isGivenUp: (task: Task) => boolean): void {

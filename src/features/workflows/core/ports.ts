@@ -8,6 +8,7 @@ import type {
   StepFile,
   Incarnation,
   NewRun,
+  Run,
   Payload,
   RunRequest,
   RunStatus,
@@ -32,6 +33,8 @@ export type EnginePorts = StoredValues & {
   cached(key: string, build: (values: StoredValues) => unknown): unknown
   route(action: ToolAction, preferred: NodeId | undefined): Route
   isIdempotent(tool: string): boolean
+  /** Why a run with a quota must stop, or null. */
+  quotaExceeded?(run: Run): string | null
   /** Whether a policy holds the task's call for a decision. */
   awaitsApproval?(task: string): boolean
   /** Throws ValueError. */

@@ -3,7 +3,7 @@ import { ValueError } from '../../../expressions/budget.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { durationHint, durationOfText } from '../definition/duration.ts'
 import { evaluateFileRequest, evaluateLocatedArguments, hasOtherInputs } from '../files/core/request.ts'
-import { limits } from '../limits.ts'
+import { limits, quota } from '../limits.ts'
 import type { Payload } from '../state/records.ts'
 import { taskKey } from '../state/task-key.ts'
 import { ExactNumber, stringifyExact } from '../../../std/exact-json.ts'
@@ -66,8 +66,9 @@ function start(draft: Draft, ref: TaskRef): void {
   const list = evaluate(draft, step.forEach, ref)
   if (!Array.isArray(list)) throw unexpected('forEach', 'a list', list)
   if (list.length > limits.items) throw new ValueError(`forEach has ${list.length} items; the limit is ${limits.items}`)
-  if (draft.counts.items + list.length > limits.itemsPerRun)
-    throw new ValueError(`the run would exceed the limit of ${limits.itemsPerRun} forEach items`)
+  const { itemsPerRun } = draft.spec.quota === undefined ? limits : quota
+  if (draft.counts.items + list.length > itemsPerRun)
+    throw new ValueError(`the run would exceed the limit of ${itemsPerRun} forEach items`)
   checkFinishedItems(draft, ref, list)
   draft.update(ref, { status: 'running', items: list.length, input: draft.ports.store(list), startedAt: draft.now })
 }

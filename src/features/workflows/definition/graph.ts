@@ -49,8 +49,13 @@ export function requirementsAmong(
   tools: ReadonlySet<string>,
   requires: (tool: string) => readonly string[],
 ): Requirements {
+  const known = new Map<string, readonly string[]>()
+  function requiresOnce(tool: string): readonly string[] {
+    if (!known.has(tool)) known.set(tool, requires(tool))
+    return known.get(tool) ?? []
+  }
   return [...tools].flatMap((tool) => {
-    const required = [...reachableFrom(tool, requires)].filter((other) => other !== tool && tools.has(other))
+    const required = [...reachableFrom(tool, requiresOnce)].filter((other) => other !== tool && tools.has(other))
     return required.length === 0 ? [] : [[tool, required] as const]
   })
 }
@@ -66,7 +71,9 @@ export function withRequirements(
 ): Edges {
   const result = new Map(edges)
   const dependents = reverseEdges(edges)
-  const callersOf = (tool: string): string[] => [...edges.keys()].filter((step) => toolOf(step) === tool)
+  const steps = new Map<string | undefined, string[]>(Array.from(edges.keys(), (step) => [toolOf(step), []]))
+  for (const step of edges.keys()) steps.get(toolOf(step))?.push(step)
+  const callersOf = (tool: string): string[] => steps.get(tool) ?? []
   for (const [tool, required] of requirements) {
     const providers = required.map(callersOf)
     for (const step of callersOf(tool)) {
@@ -75,7 +82,9 @@ export function withRequirements(
         const earlier = callers.filter((caller) => !later.has(caller))
         return earlier.length > 0 ? earlier : callers
       })
-      for (const caller of added) dependents.get(caller)?.push(step)
+      // An edge that others imply changes no order, and would only slow down the next search.
+      const earlier = reachableFrom(step, (name) => edges.get(name) ?? [])
+      for (const caller of added) if (!earlier.has(caller)) dependents.get(caller)?.push(step)
       result.set(step, [...new Set([...(edges.get(step) ?? []), ...added])])
     }
   }

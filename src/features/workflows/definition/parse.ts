@@ -15,6 +15,8 @@ type ParseOptions = {
   readonly requires?: (tool: string) => readonly string[]
   /** The text, if the caller has parsed it already. */
   readonly document?: ParsedDocument
+  /** False if the text was printed from an object, so that its lines mean nothing to the author. */
+  readonly hasLines?: boolean
 }
 
 const problemsShownMax = 20
@@ -22,7 +24,7 @@ const problemsShownMax = 20
 /** Throws `bad-request`, with `details.problems`. */
 export function parseWorkflow(
   text: string,
-  { name, requires = () => [], document }: ParseOptions = {},
+  { name, requires = () => [], document, hasLines = true }: ParseOptions = {},
 ): CompiledWorkflow {
   const parsed = document ?? parseDocument(text)
   const { value, problems } = parsed
@@ -48,8 +50,13 @@ export function parseWorkflow(
     return applyRequirements(workflow, requirementsAmong(workflow.tools, requires))
   } catch (error) {
     if (!(error instanceof DefinitionError)) throw error
-    throw invalid(error.problems.map((each) => ({ ...each, line: lineOf(parsed, each.path) })))
+    throw invalidDefinition(error.problems, hasLines ? parsed : undefined)
   }
+}
+
+/** Without the document, every problem has line 0, which the message leaves out. */
+export function invalidDefinition(problems: readonly Problem[], document: ParsedDocument | undefined): OperatingError {
+  return invalid(problems.map((each) => ({ ...each, line: document === undefined ? 0 : lineOf(document, each.path) })))
 }
 
 /** The line of a value, or of its nearest ancestor if it is absent. */
@@ -70,7 +77,9 @@ function invalid(all: readonly (Problem & { line: number })[]): OperatingError {
     .toSorted((left, right) => left.line - right.line)
     .slice(0, problemsShownMax)
     .map(({ line, path, message }) => ({ line, path: keyText(path), message: message.slice(0, limits.errorLength) }))
-  const lines = problems.map(({ line, path, message }) => `line ${line}: ${path === '' ? '' : `${path}: `}${message}`)
+  const lines = problems.map(
+    ({ line, path, message }) => `${line === 0 ? '' : `line ${line}: `}${path === '' ? '' : `${path}: `}${message}`,
+  )
   if (all.length > problems.length) lines.push(`and ${all.length - problems.length} more`)
   return new OperatingError('bad-request', ['invalid workflow:', ...lines].join(lines.length > 1 ? '\n  ' : ' '), {
     details: { problems },

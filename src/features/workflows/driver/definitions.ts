@@ -18,6 +18,14 @@ const cacheSize = 4 * 1024 * 1024
 /** A token of an expression becomes a syntax node of some hundred bytes. */
 const charactersPerToken = 8
 
+type PreparedRun = { readonly spec: Omit<RunSpec, 'inputs' | 'context'>; readonly inputs: unknown }
+
+type Runnable = {
+  readonly workflow: Pick<Workflow, 'name' | 'version' | 'digest'>
+  readonly requirements: Requirements
+  readonly compiled: CompiledWorkflow
+}
+
 export class Definitions {
   readonly #options: RuntimeOptions
   readonly #compiled = new ValueCache<CompiledWorkflow>(cacheSize)
@@ -57,8 +65,18 @@ export class Definitions {
   }
 
   /** Validates the inputs. The caller stores them and completes the spec. */
-  prepareRun(name: string, given: unknown): { spec: Omit<RunSpec, 'inputs' | 'context'>; inputs: unknown } {
-    const { workflow, requirements, compiled } = this.current(name)
+  prepareRun(name: string, given: unknown): PreparedRun {
+    return this.#prepare(this.current(name), given)
+  }
+
+  /** `prepareRun` for a definition that is not stored. `text` is its JSON. */
+  prepareOneOff(name: string, given: unknown, compiled: CompiledWorkflow, text: string): PreparedRun {
+    const workflow = { name, version: 1, digest: hashOf(text) }
+    return this.#prepare({ workflow, requirements: this.requirementsOf(compiled), compiled }, given)
+  }
+
+  #prepare({ workflow, requirements, compiled }: Runnable, given: unknown): PreparedRun {
+    const { name } = workflow
     const inputs = asBadRequest(name, () => compiled.checkInputs(given))
     const spec = {
       id: this.#options.newRunId(),

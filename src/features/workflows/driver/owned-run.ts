@@ -34,6 +34,7 @@ import type { Probation } from './probation.ts'
 import { RunClock } from './run-clock.ts'
 import { prepareRetry } from './retries.ts'
 import type { RunMasks } from './run-masks.ts'
+import { quotaExceeded } from './run-quota.ts'
 import { RunValues } from './run-values.ts'
 import type { RunWatchers } from './run-watchers.ts'
 import { signalUrl } from './signal-url.ts'
@@ -80,7 +81,7 @@ export class OwnedRun {
     this.#spec = spec
     this.#services = services
     this.#clock = new RunClock(services.options)
-    this.#values = new RunValues(spec.id, services)
+    this.#values = new RunValues(spec.id, services, { hasQuota: spec.quota !== undefined })
   }
 
   /**
@@ -190,6 +191,7 @@ export class OwnedRun {
       route: (action, preferred) => options.tools.route(action, preferred, affinity),
       awaitsApproval: (task) => options.awaitsApproval?.(spec.id, task) === true,
       isIdempotent: (tool) => options.tools.isIdempotent(tool),
+      quotaExceeded: (record) => quotaExceeded(tables, spec.id, record),
       prepareChild: (workflow, inputs) => this.#prepareChild(workflow, inputs),
       reopenChild: (child, kind) => this.#reopenChild(child, kind),
       needsRollback(child) {

@@ -27,8 +27,12 @@ function unlistedMatches(tool: string, servers: RegisteredServers): { server: Se
 /** `name` is a public name, `SERVER__TOOL`, or a tool of `home`. An unlisted tool yields every name that it may get. */
 function publicNamesOf(name: string, home: ServerName, listed: Listing): string[] {
   if (listed.find(name) !== undefined) return [name]
-  const entry = listed.entries.find(
-    ({ server, own }) => `${server}__${own}` === name || (server === home && own === name),
-  )
-  return entry === undefined ? [name, publicName(home, name), name.replace(/^.*?__/, '')] : [entry.name]
+  const names =
+    qualifiedNames.get(listed) ?? new Map(listed.entries.map((each) => [`${each.server}__${each.own}`, each.name]))
+  qualifiedNames.set(listed, names)
+  const found = names.get(name) ?? names.get(`${home}__${name}`)
+  return found === undefined ? [name, publicName(home, name), name.replace(/^.*?__/, '')] : [found]
 }
+
+/** Public names by `SERVER__TOOL`. */
+const qualifiedNames = new WeakMap<Listing, ReadonlyMap<string, string>>()

@@ -1,6 +1,6 @@
 /** Builds the plan of a retry from the replicated state, for an operator's request and for a parent that retries its child. */
 import { planRetry } from '../core/retry-plan.ts'
-import { tasksOf, type Payload, type RetryPlan, type Run, type RunSpec } from '../state/records.ts'
+import { isOneOff, tasksOf, type Payload, type RetryPlan, type Run, type RunSpec } from '../state/records.ts'
 import type { RunServices } from './owned-run.ts'
 
 export type RetryOptions = {
@@ -22,7 +22,7 @@ export function prepareRetry(
   { spec, run }: { spec: RunSpec; run: Run },
   { keep, latest }: RetryOptions,
 ): PreparedRetry {
-  const isNewer = latest !== null && definitions.find(spec.workflow).digest !== spec.digest
+  const isNewer = latest !== null && !isOneOff(spec) && definitions.find(spec.workflow).digest !== spec.digest
   const prepared = isNewer ? definitions.prepareRun(spec.workflow, latest.inputs) : undefined
   const before = definitions.compiled(spec)
   const after = prepared === undefined ? before : definitions.compiled(prepared.spec)

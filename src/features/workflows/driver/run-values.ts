@@ -8,8 +8,9 @@ import { toPayload, type RunBlobs } from '../blobs/run-blobs.ts'
 import type { StoredValues } from '../core/ports.ts'
 import { ValueReader } from '../core/value-reader.ts'
 import { outputOf } from '../core/values.ts'
-import { limits } from '../limits.ts'
+import { limits, quota } from '../limits.ts'
 import { blobKey, blobsOf, sizeOf, type Payload, type RunUpdate, type WorkflowTables } from '../state/records.ts'
+import { storedBytesOf, storedTooMuch } from './run-quota.ts'
 import type { ValueCache } from './value-cache.ts'
 
 type Shared = { readonly blobs: RunBlobs; readonly values: ValueCache<unknown>; readonly tables: WorkflowTables }
@@ -22,12 +23,14 @@ export class RunValues {
   unreadable: BlobKey | null = null
   readonly #run: string
   readonly #shared: Shared
+  readonly #hasQuota: boolean
   readonly #reader = new ValueReader(limits.readValues)
   readonly #unwritten = new Map<BlobKey, string>()
   readonly #lost = new Set<BlobKey>()
   readonly #cacheKeys = new Set<string>()
 
-  constructor(run: string, shared: Shared) {
+  constructor(run: string, shared: Shared, { hasQuota = false } = {}) {
+    this.#hasQuota = hasQuota
     this.#run = run
     this.#shared = shared
   }
@@ -53,6 +56,7 @@ export class RunValues {
     const payload = toPayload(text)
     if (typeof payload === 'string') return payload
     this.#reader.work += text.length / 8
+    if (this.#hasQuota) this.#checkQuota(payload.bytes)
     this.#unwritten.set(blobKey(run, payload), text)
     return payload
   }
@@ -114,6 +118,12 @@ export class RunValues {
   release(): void {
     for (const key of this.#cacheKeys) this.#shared.values.delete(key)
     this.#cacheKeys.clear()
+  }
+
+  #checkQuota(bytes: number): void {
+    const unwritten = [...this.#unwritten.values()].reduce((sum, { length }) => sum + length, bytes)
+    if (storedBytesOf(this.#shared.tables, this.#run) + unwritten > quota.storedBytes)
+      throw new ValueError(storedTooMuch)
   }
 
   #text(payload: Payload, run = this.#run): string {

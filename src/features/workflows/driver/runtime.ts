@@ -83,13 +83,19 @@ export class WorkflowRuntime implements RunServices {
     this.leadershipChanged()
   }
 
-  /** A node with nothing else to do owns the run itself, because it learns of its own commits first. */
-  async start(spec: RunSpec, timeoutMs: number | undefined): Promise<StartResult> {
-    const { state, self } = this.options
+  /** A node with nothing else to do owns the run itself, because it learns of its own commits first. `text` defines a one-off run. */
+  async start(spec: RunSpec, timeoutMs: number | undefined, text?: string): Promise<StartResult> {
+    const { state, self, retention } = this.options
     const isIdle = this.#starting === 0 && this.attempts.isIdle && this.committer.isIdle
     const owner = this.liveness.nextOwner(isIdle ? self.node : undefined)
     this.#starting += 1
     try {
+      if (text !== undefined)
+        return await state.propose(
+          'startOnce',
+          { spec, owner, text, keyTtlMs: retention.idempotencyTtlMs },
+          { timeoutMs },
+        )
       const update = isSameIncarnation(owner, self) ? await this.pacer.run(() => this.#prepare(spec)) : null
       if (update === null) return await state.propose('start', { spec, owner }, { timeoutMs })
       return await state.propose('startWithTurn', { spec, owner, update }, { timeoutMs })

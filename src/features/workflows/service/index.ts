@@ -1,6 +1,7 @@
 /** The runtime with the services on top of it. A node loads this module when it first meets a workflow. */
 import type { RuntimeOptions } from '../driver/options.ts'
 import { WorkflowRuntime } from '../driver/runtime.ts'
+import { Planner } from '../planning/planner.ts'
 import { RunControls } from './controls.ts'
 import { RunService, type RunAccess } from './runs.ts'
 import { RunSignals } from './signals.ts'
@@ -12,6 +13,7 @@ export type WorkflowServices = {
   readonly workflows: WorkflowService
   readonly runs: RunService
   readonly inspector: Inspector
+  readonly planner: Planner
   readonly controls: RunControls
   readonly signals: RunSignals
 }
@@ -19,11 +21,13 @@ export type WorkflowServices = {
 export function startServices(options: RuntimeOptions, access: RunAccess, inspector: Inspector): WorkflowServices {
   const runtime = new WorkflowRuntime(options)
   const runs = new RunService(runtime, access)
+  const workflows = new WorkflowService(runtime, inspector)
   return {
     runtime,
-    workflows: new WorkflowService(runtime, inspector),
+    workflows,
     runs,
     inspector,
+    planner: new Planner({ runtime, workflows, runs, inspector }),
     controls: new RunControls(runtime, runs),
     signals: new RunSignals(runtime, runs),
   }

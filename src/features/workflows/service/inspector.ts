@@ -5,18 +5,22 @@ import type { ServerName } from '../../../model/ids.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import { isSleeping, reasonForCallers, type Replica } from '../../../model/replica.ts'
 import type { Amounts } from '../../../model/routing-policy.ts'
+import type { Operation } from '../../../operations/operation.ts'
 import type { Surroundings } from '../warnings/warnings.ts'
 
 export type Inspector = {
   /** The tools that the caller can see. */
   toolsFor(caller: RequestContext): Pick<Surroundings, 'tool' | 'toolNames' | 'mayHideTools'>
+  mayInvoke(caller: RequestContext, operation: Pick<Operation, 'name' | 'permission'>): boolean
+  /** Whether the tool is listed, and the caller's roles allow it. */
+  mayCall(caller: RequestContext, tool: string): boolean
   /** Why a run that the caller starts now could not call the tool. */
   obstaclesOf(tool: string, caller: RequestContext): string[]
   /** The resources that the tool's server declares for a call. */
   resourcesOf(tool: string): Amounts
 }
 
-export type InspectorParts = {
+export type InspectorParts = Pick<Inspector, 'mayInvoke'> & {
   readonly catalog: () => Catalog
   readonly visibleCatalog: (caller: RequestContext) => Catalog
   readonly mayCall: (caller: RequestContext, server: ServerName, tool: string) => boolean
@@ -51,6 +55,11 @@ export function makeInspector(parts: InspectorParts): Inspector {
   }
 
   return {
+    mayInvoke: parts.mayInvoke,
+    mayCall(caller, tool) {
+      const entry = parts.visibleCatalog(caller).all.tools.find(tool)
+      return entry !== undefined && parts.mayCall(caller, entry.server, entry.own)
+    },
     toolsFor(caller) {
       const { tools } = parts.visibleCatalog(caller).all
       const parsed = new Map<string, object>()

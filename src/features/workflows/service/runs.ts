@@ -12,7 +12,8 @@ import type { Mask } from '../core/mask.ts'
 import { checkNesting } from '../core/nesting.ts'
 import type { WorkflowRuntime } from '../driver/runtime.ts'
 import { collectProgress } from '../driver/tool-progress.ts'
-import { limits } from '../limits.ts'
+import type { CompiledWorkflow } from '../definition/compile.ts'
+import { limits, quota } from '../limits.ts'
 import { isRestrictedRun, isRunOf, runNotFound } from '../run-owner.ts'
 import type { ReportView, RunSummary, RunView, TaskView } from '../schemas.ts'
 import { isFinished, tasksOf, type Run, type RunSpec, type RunStatus } from '../state/records.ts'
@@ -36,6 +37,15 @@ type RunFilter = {
   readonly limit: number
 }
 
+/** The definition of a one-off run. */
+export type OneOff = {
+  readonly compiled: CompiledWorkflow
+  readonly text: string
+  readonly quota: RunSpec['quota']
+  /** Throws `bad-request` if the run cannot start now. A repeated request still finds its run. */
+  readonly check: () => void
+}
+
 /** Sorting the members of larger inputs would block the node, so a repeat of them must keep their order. */
 const canonicalValuesMax = 200_000
 
@@ -49,7 +59,7 @@ export class RunService {
   }
 
   /** Returns the id of the run. The usual case costs one commit and no read barrier. */
-  async start(name: string, inputs: unknown, context: OperationContext): Promise<string> {
+  async start(name: string, inputs: unknown, context: OperationContext, oneOff?: OneOff): Promise<string> {
     const { pacer } = this.#runtime
     const values = await pacer.run(() => checkValue('inputs', inputs))
     const { request, idempotencyKey, timeoutMs } = context
@@ -60,11 +70,14 @@ export class RunService {
         : {
             key: runKey(request, name, idempotencyKey),
             inputsHash: await pacer.run(() =>
-              hashOf(printExact(() => (values > canonicalValuesMax ? JSON.stringify(inputs) : canonicalize(inputs)))),
+              hashOf(
+                (oneOff?.text ?? '') +
+                  printExact(() => (values > canonicalValuesMax ? JSON.stringify(inputs) : canonicalize(inputs))),
+              ),
             ),
           }
     try {
-      return await this.#start(name, inputs, idempotency, context)
+      return await this.#start(name, inputs, idempotency, context, oneOff)
     } catch (error) {
       if (!(error instanceof OperatingError) || !['not-found', 'bad-request', 'conflict'].includes(error.code))
         throw error
@@ -77,7 +90,7 @@ export class RunService {
     if (earlier !== undefined && earlier.idempotency?.inputsHash === idempotency?.inputsHash) return earlier.id
     const expired = idempotency && tables.expiredRuns.get(idempotency.key)
     if (expired !== undefined && expired.inputsHash === idempotency?.inputsHash) return expired.id
-    return this.#start(name, inputs, idempotency, context)
+    return this.#start(name, inputs, idempotency, context, oneOff)
   }
 
   /** What is left of the run of a repeated start, if retention has deleted it. */
@@ -106,16 +119,36 @@ export class RunService {
     given: unknown,
     idempotency: RunSpec['idempotency'],
     { request, timeoutMs }: OperationContext,
+    oneOff: OneOff | undefined,
   ): Promise<string> {
     const { definitions, blobs, pacer } = this.#runtime
-    const prepared = await pacer.run(() => definitions.prepareRun(name, given))
+    const prepared = await pacer.run(() => {
+      if (oneOff === undefined) return definitions.prepareRun(name, given)
+      oneOff.check()
+      return definitions.prepareOneOff(name, given, oneOff.compiled, oneOff.text)
+    })
     const text = await pacer.run(() => textWithinBudget('inputs', prepared.inputs))
     const inputs = await blobs.put(prepared.spec.id, text, prepared.spec.isSealed)
-    const spec = { ...prepared.spec, inputs, context: request, ...(idempotency && { idempotency }) }
-    const result = await this.#runtime.start(spec, timeoutMs)
+    const spec = {
+      ...prepared.spec,
+      inputs,
+      context: request,
+      ...(idempotency && { idempotency }),
+      ...(oneOff?.quota && { quota: oneOff.quota }),
+    }
+    const result = await this.#runtime.start(spec, timeoutMs, oneOff?.text)
     if ('id' in result) return result.id
     if (result.refused === 'key-reused')
-      throw new OperatingError('bad-request', 'the idempotency key was already used with different inputs')
+      throw new OperatingError(
+        'bad-request',
+        `the idempotency key was already used with different inputs${oneOff ? ' or steps' : ''}`,
+      )
+    if (result.refused === 'over-quota')
+      throw new OperatingError(
+        'overloaded',
+        `you have ${quota.unfinishedRuns} unfinished one-off runs, which is the limit; wait for one to end, or cancel one`,
+        { retry: 'after' },
+      )
     if (result.refused === 'definition-changed')
       throw new OperatingError('conflict', `workflow "${name}" changed while the run was starting; try again`)
     if (result.refused === 'too-many-keys')

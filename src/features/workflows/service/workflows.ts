@@ -1,4 +1,5 @@
 /** The operations on definitions and schedules. Reads use this node's state; the caller passes the read barrier first. */
+import type { ParsedDocument } from '../../../config/document/parse.ts'
 import { parseDocumentOffThread } from '../../../config/document/thread.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
@@ -12,8 +13,9 @@ import { hasSecretInputs } from '../definition/secret-inputs.ts'
 import { usesOf } from '../definition/uses.ts'
 import type { WorkflowRuntime } from '../driver/runtime.ts'
 import { limits } from '../limits.ts'
+import { workflowApply, workflowShow } from '../operations.ts'
 import type { PlanView, Validation, WorkflowView } from '../schemas.ts'
-import { tasksOf, type Workflow } from '../state/records.ts'
+import { tasksOf, type Task, type Workflow } from '../state/records.ts'
 import { defaultConcurrencyMax } from '../state/runs.ts'
 import { planOf } from '../views/plan.ts'
 import { workflowWarnings, type Surroundings } from '../warnings/warnings.ts'
@@ -47,8 +49,7 @@ export class WorkflowService {
     if (ifDigest !== undefined) await state.requireLevel(3, 'a conditional change of a workflow', timeoutMs)
     const [newest] = compiled.level3Uses
     if (newest !== undefined) await state.requireLevel(3, `a workflow with ${newest}`, timeoutMs)
-    const needsKey = usesSignalUrl(compiled) || (hasSecretInputs(compiled.definition) && state.featureLevel >= 3)
-    if (needsKey) await this.#runtime.options.sealer.prepare()
+    await this.prepareKey(compiled)
     const { description = '', concurrencyMax = defaultConcurrencyMax, expose = false, schedule } = compiled.definition
     const text = JSON.stringify(compiled.definition)
     const workflow = { name, digest: hashOf(text), description, steps: compiled.steps.size, concurrencyMax, expose }
@@ -61,6 +62,17 @@ export class WorkflowService {
       throw new OperatingError('conflict', `the limit of ${limits.workflows} workflows is reached; delete one`)
     const warnings = await findWarnings()
     return { ...this.#appliedView(stored, compiled), warnings }
+  }
+
+  /** Creates the cluster's data key if the definition's runs need it. */
+  async prepareKey(compiled: CompiledWorkflow): Promise<void> {
+    const { state, sealer } = this.#runtime.options
+    const needsKey = usesSignalUrl(compiled) || (hasSecretInputs(compiled.definition) && state.featureLevel >= 3)
+    if (needsKey) await sealer.prepare()
+  }
+
+  warningsOf(compiled: CompiledWorkflow, caller: RequestContext, written?: ParsedDocument): Promise<string[]> {
+    return this.#runtime.pacer.run(() => workflowWarnings(compiled, this.#surroundings(caller), written))
   }
 
   async validate(name: string, source: string, caller: RequestContext): Promise<Validation> {
@@ -81,9 +93,7 @@ export class WorkflowService {
     const compiled = await pacer.run(() =>
       parseWorkflow(source, { name, document, requires: (tool) => options.tools.requires(tool) }),
     )
-    const findWarnings = (): Promise<string[]> =>
-      pacer.run(() => workflowWarnings(compiled, this.#surroundings(caller), document))
-    return { compiled, findWarnings }
+    return { compiled, findWarnings: () => this.warningsOf(compiled, caller, document) }
   }
 
   #appliedView(workflow: Workflow, { definition }: CompiledWorkflow): WorkflowView {
@@ -121,15 +131,28 @@ export class WorkflowService {
   }
 
   async plan(name: string, caller: RequestContext): Promise<PlanView> {
-    const { definitions, tables, options } = this.#runtime
+    const { definitions, tables } = this.#runtime
     const { workflow, compiled } = definitions.current(name)
     const latest = tables.specs
       .values({ reverse: true, limit: historyMax })
       .find(({ id, digest }) => digest === workflow.digest && tables.runs.get(id)?.progress.status === 'succeeded')
     const lastRun = latest === undefined ? new Map() : tasksOf(tables, latest.id)
-    const plan = planOf(compiled, { latencyOf: (tool) => options.tools.latencyOf(tool), lastRun })
-    const warnings = await this.#runtime.pacer.run(() => workflowWarnings(compiled, this.#surroundings(caller)))
-    const obstacles = [...this.#toolsOf(name)].flatMap((tool) => this.#inspector.obstaclesOf(tool, caller))
+    return this.planCompiled(compiled, caller, { lastRun })
+  }
+
+  async planCompiled(
+    compiled: CompiledWorkflow,
+    caller: RequestContext,
+    { lastRun = new Map(), written }: { lastRun?: ReadonlyMap<string, Task>; written?: ParsedDocument | undefined },
+  ): Promise<PlanView> {
+    const { tools } = this.#runtime.options
+    const { tool: visible, mayHideTools } = this.#inspector.toolsFor(caller)
+    const latencyOf = (tool: string): number | null => (mayHideTools && !visible(tool) ? null : tools.latencyOf(tool))
+    const plan = planOf(compiled, { latencyOf, lastRun })
+    const warnings = await this.warningsOf(compiled, caller, written)
+    const obstacles = [...this.#toolsOf(compiled.definition)].flatMap((tool) =>
+      this.#inspector.obstaclesOf(tool, caller),
+    )
     return { ...plan, warnings: [...warnings, ...new Set(obstacles)] }
   }
 
@@ -146,10 +169,18 @@ export class WorkflowService {
   }
 
   #surroundings(caller: RequestContext): Surroundings {
+    const inspector = this.#inspector
+    const { tools, state } = this.#runtime.options
+    const visible = inspector.toolsFor(caller)
+    const isShown = (tool: string): boolean => visible.mayHideTools !== true || visible.tool(tool) !== undefined
+    const mayRead = [workflowShow, workflowApply].some((operation) => inspector.mayInvoke(caller, operation))
     return {
-      ...this.#inspector.toolsFor(caller),
-      requires: (tool) => this.#runtime.options.tools.requires(tool),
-      workflow: (name) => this.#definitionOf(name),
+      ...visible,
+      requires: (tool) => (isShown(tool) ? tools.requires(tool).filter(isShown) : []),
+      workflow(name) {
+        const text = state.tables.definitions.get(state.tables.workflows.get(name)?.digest ?? '')
+        return text === undefined ? undefined : mayRead ? (JSON.parse(text) as Definition) : { name, steps: {} }
+      },
     }
   }
 
@@ -160,11 +191,11 @@ export class WorkflowService {
   }
 
   /** The tools that a run can call, including those of compensations and child workflows. */
-  #toolsOf(workflow: string): Set<string> {
+  #toolsOf(definition: Definition): Set<string> {
     const tools = new Set<string>()
-    const workflows = new Set([workflow])
-    for (const name of workflows) {
-      const each = this.#definitionOf(name)
+    const workflows = new Set<string | Definition>([definition])
+    for (const workflow of workflows) {
+      const each = typeof workflow === 'string' ? this.#definitionOf(workflow) : workflow
       for (const { call } of each === undefined ? [] : usesOf(each)) {
         if (call.tool !== undefined) tools.add(call.tool)
         if (call.workflow !== undefined) workflows.add(call.workflow)

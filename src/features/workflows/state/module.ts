@@ -6,6 +6,7 @@ import { limits } from '../limits.ts'
 import { blobsOf, isFinished, tables as tableSpecs } from './records.ts'
 import type { Context, Incarnation, NewRun, RetryPlan, RunUpdate, Workflow } from './records.ts'
 import { expireRuns } from './expire.ts'
+import { startOnce } from './one-off.ts'
 import { probeRuns } from './probation.ts'
 import { requestRun } from './requests.ts'
 import {
@@ -33,6 +34,7 @@ export const workflowState = defineModule({
     fire,
     start: startRun,
     startWithTurn,
+    startOnce,
     request: requestRun,
     update: (context: Context, updates: readonly RunUpdate[]) => updates.map((update) => updateRun(context, update)),
     assign,
@@ -44,7 +46,16 @@ export const workflowState = defineModule({
     signal: signalRun,
     delete: (context: Context, ids: readonly string[]) => ids.filter((id) => deleteRun(context, id)).length,
   },
-  commandLevels: { startWithTurn: 3, defineIf: 3, probe: 3, retry: 3, terminate: 3, expire: 3, signal: 3 },
+  commandLevels: {
+    startWithTurn: 3,
+    defineIf: 3,
+    probe: 3,
+    retry: 3,
+    terminate: 3,
+    expire: 3,
+    signal: 3,
+    startOnce: 4,
+  },
   onRestore: pauseEverything,
 })
 

@@ -35,6 +35,8 @@ export const tables = {
   groupQueue: table<string>(),
   /** Level 3. Runs that retention deleted while their key still holds, by hashed idempotency key. */
   expiredRuns: table<ExpiredRun>({ expiresAt: ({ until }) => until }),
+  /** Level 4. Ids of the runs that count against a quota, by `QUOTA/RUN`. */
+  quotaRuns: table<string>(),
 }
 
 export type Context = ApplyContext<typeof tables>
@@ -105,7 +107,14 @@ export type RunSpec = {
   readonly isSealed?: true | undefined
   /** Level 3. `group` is a hash of the workflow's name and the key. */
   readonly concurrency?: { readonly group: string; readonly max: number } | undefined
+  /** Level 4. Set on a one-off run of a principal that may not store workflows: a hash of that principal. */
+  readonly quota?: string | undefined
 }
+
+/** Level 4. Starts the workflow name of a run whose definition is not stored. A stored workflow's name has no colon. */
+export const oneOffPrefix = 'once:'
+
+export const isOneOff = ({ workflow }: Pick<RunSpec, 'workflow'>): boolean => workflow.startsWith(oneOffPrefix)
 
 export const runStatuses = [
   'queued',

@@ -4,6 +4,7 @@ import { admitToGroup, awaitsAdmission, updateGroup } from './concurrency.ts'
 import {
   blobKey,
   isFinished,
+  isOneOff,
   type Context,
   type NewRun,
   type Payload,
@@ -14,7 +15,7 @@ import {
 
 export type StartResult =
   | { readonly id: string }
-  | { readonly refused: 'definition-changed' | 'key-reused' | 'too-many-runs' | 'too-many-keys' }
+  | { readonly refused: 'definition-changed' | 'key-reused' | 'too-many-runs' | 'too-many-keys' | 'over-quota' }
 
 export function startRun(context: Context, { spec, owner }: NewRun): StartResult {
   const { tables, time } = context
@@ -27,7 +28,8 @@ export function startRun(context: Context, { spec, owner }: NewRun): StartResult
   if (expired !== undefined)
     return expired.inputsHash === idempotency?.inputsHash ? { id: expired.id } : { refused: 'key-reused' }
   if (idempotency !== undefined && tables.expiredRuns.size >= limits.expiredRunKeys) return { refused: 'too-many-keys' }
-  if (tables.workflows.get(spec.workflow)?.digest !== spec.digest) return { refused: 'definition-changed' }
+  if (!isOneOff(spec) && tables.workflows.get(spec.workflow)?.digest !== spec.digest)
+    return { refused: 'definition-changed' }
   if (tables.unfinished.size >= limits.unfinishedRuns) return { refused: 'too-many-runs' }
 
   tables.specs.set(id, spec)
@@ -90,6 +92,7 @@ export function deleteRun(context: Context, id: string): boolean {
   for (const child of tables.children.values(range)) deleteRun(context, child)
   for (const owned of [tables.children, tables.tasks, tables.blobs, tables.files]) owned.clear(range)
   if (spec.idempotency !== undefined) tables.runKeys.delete(spec.idempotency.key)
+  if (spec.quota !== undefined) tables.quotaRuns.delete(`${spec.quota}/${id}`)
   tables.finished.delete(finishedKey(id, run))
   tables.specs.delete(id)
   tables.runs.delete(id)

@@ -1,0 +1,39 @@
+/** What a definition that runs once may not use. Each message gives the way out. */
+import type { Problem } from '../../definition/problems.ts'
+import type { Definition } from '../../definition/schema.ts'
+import { usesOf } from '../../definition/uses.ts'
+import { quota } from '../../limits.ts'
+
+export type Rights = {
+  /** The caller may not store workflows, so its runs get the quota. */
+  readonly hasQuota: boolean
+  readonly mayStartWorkflows: boolean
+}
+
+/** These outlast a run, or count other runs. */
+const storedOnlyKeys = ['schedule', 'expose', 'concurrency', 'concurrencyMax'] as const
+
+export function* restrictedUses(definition: Definition, { hasQuota, mayStartWorkflows }: Rights): Generator<Problem> {
+  for (const key of storedOnlyKeys)
+    if ((definition[key] ?? false) !== false)
+      yield { path: [key], message: 'applies only to a stored workflow; remove it, or use "workflow apply"' }
+  let children = 0
+  for (const { path, call } of usesOf(definition)) {
+    if (call.workflow !== undefined && !mayStartWorkflows)
+      yield { path: [...path, 'workflow'], message: 'your roles do not allow you to start stored workflows' }
+    if (!hasQuota) continue
+    // A direct call can neither choose its resources nor store files. Child runs pass no rate limit.
+    const keys = call.workflow === undefined ? (['resources', 'files'] as const) : (['forEach', 'retry'] as const)
+    for (const key of keys)
+      if (call[key] !== undefined)
+        yield { path: [...path, key], message: 'needs the right to store workflows on this kind of step; remove it' }
+    // The quota cannot stop a run that is already cleaning up, so that part must end by itself.
+    const isCleanup = path[0] === 'finally' || path.at(-1) === 'compensate'
+    if (isCleanup && call.until !== undefined)
+      yield { path: [...path, 'until'], message: 'needs the right to store workflows under "finally"; remove it' }
+    if (isCleanup && (call.retry?.maxAttempts ?? 0) > quota.cleanupAttempts)
+      yield { path: [...path, 'retry', 'maxAttempts'], message: `expected at most ${quota.cleanupAttempts}` }
+    if (call.workflow !== undefined && ++children === quota.children + 1)
+      yield { path: [...path, 'workflow'], message: `at most ${quota.children} steps may start a workflow` }
+  }
+}
