@@ -1,7 +1,7 @@
 /** A promise with its resolve and reject functions. Node 20 lacks Promise.withResolvers. */
 export type Deferred<T> = {
   readonly promise: Promise<T>
-  resolve(value: T): void
+  resolve(this: void, value: T): void
   reject(error: unknown): void
 }
 

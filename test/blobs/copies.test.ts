@@ -26,7 +26,7 @@ it.each([3, 4])('promotes a learner only once it has the blobs, at feature level
   const later = await cluster.run(cluster.write('n1'))
   learner.isFull = false
   await cluster.run(cluster.change('n1', 'promote', 'n2'))
-  expect([...learner.disk.keys()].sort()).toEqual([key, later].sort())
+  expect(new Set(learner.disk.keys())).toEqual(new Set([key, later]))
   expect([...cluster.methods].some((name) => name.startsWith('blobs.'))).toBe(level === 4)
 })
 

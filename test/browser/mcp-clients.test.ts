@@ -207,7 +207,7 @@ it('names the client as text, with its host and its reach, on a page that cannot
     code_challenge_method: 'S256',
     prompt: 'none',
   }
-  const address = `${url}/oauth/authorize?${new URLSearchParams({ client_id, resource: `${url}/mcp/search`, ...fields })}`
+  const address = `${url}/oauth/authorize?${new URLSearchParams({ client_id, resource: `${url}/mcp/search`, ...fields }).toString()}`
   const page = await open(address)
   await expectText(page.locator('h1'), 'Allow <img src=x> Helper to act as you?')
   await expectText(page.locator('dl'), /sent to app\.example\.org It will reach The server search/)

@@ -44,7 +44,9 @@ it.concurrent.each(seeds)('keeps the four promises with seed %i', async (seed) =
   if (COMBINATION_RELEASE && scenario.options.isolation === 'principal') scenario.options.isolation = 'session'
   const { broken, calls } = await play(scenario, cli)
   const events = broken.length > 0 && COMBINATION_SHRINK !== '0' ? await shortest(scenario) : scenario.events
-  expect(broken, `COMBINATION_SEEDS=${seed}: ${JSON.stringify({ ...scenario, events })}`).toEqual([])
+  expect(broken, `COMBINATION_SEEDS=${seed}: ${JSON.stringify({ ...scenario, events })}\n${broken.join('\n')}`).toEqual(
+    [],
+  )
   // A scenario in which every call fails keeps the promises trivially.
   expect(calls.filter(({ tool, error }) => tool === 'put' && !error)).not.toEqual([])
 })

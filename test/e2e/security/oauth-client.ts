@@ -46,7 +46,7 @@ export function oauthClient(nodes: () => readonly { url: string }[], base = publ
       resource: `${base}/mcp`,
       ...fields,
     })
-    return { ...(await openUrl(`/oauth/authorize?${query}`)), proof: { client_id, code_verifier } }
+    return { ...(await openUrl(`/oauth/authorize?${query.toString()}`)), proof: { client_id, code_verifier } }
   }
 
   async function openUrl(url: string) {

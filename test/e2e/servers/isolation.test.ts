@@ -282,7 +282,7 @@ describe('isolation: session', () => {
 })
 
 it('connects each caller with its own header to a server that needs one on initialize', async () => {
-  const tracker = createServer(async (request, response) => {
+  const answerAs = async (request, response) => {
     const token = request.headers.authorization
     const { id, method, params } = JSON.parse((await text(request)) || '{}')
     if (!['one', 'two'].includes(token)) return response.writeHead(401).end()
@@ -300,7 +300,8 @@ it('connects each caller with its own header to a server that needs one on initi
     return response
       .writeHead(200, { 'content-type': 'application/json' })
       .end(JSON.stringify({ jsonrpc: '2.0', id, ...answer }))
-  })
+  }
+  const tracker = createServer((request, response) => void answerAs(request, response))
   await new Promise((resolve) => tracker.listen(0, '127.0.0.1', resolve))
   try {
     const url = `http://127.0.0.1:${tracker.address().port}/mcp`

@@ -27,9 +27,9 @@ export type OwnOptions = LoopSettings &
   }
 
 export type OwnEvents = Pick<LoopOptions, 'clearance' | 'hasSiblings'> & {
-  opened(): void
-  closed(): void
-  listsChanged(kinds: readonly ListKind[]): void
+  readonly opened: () => void
+  readonly closed: () => void
+  readonly listsChanged: (kinds: readonly ListKind[]) => void
 }
 
 /** The connection of one session or one caller. It opens with a call, and after a loss also for a subscription. */

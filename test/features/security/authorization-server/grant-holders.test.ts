@@ -15,7 +15,7 @@ const jwt = { issuer: 'https://id.example.org', audience: 'cluster' }
 const written = { apiKeys: [{ name: 'ada', key: 'secret', roles: ['client'] }], jwt, authorizationServer: true }
 const id = grantIdOf('handle')
 
-async function setUp({ level = 4, claims = undefined } = {}) {
+async function setUp({ level = 4, claims } = {}) {
   const clock = { time: 0, now: () => clock.time }
   const [access, grants] = [memoryState(accessState), memoryState(authorizationState)]
   const { sealer } = grants
