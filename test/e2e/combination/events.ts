@@ -4,7 +4,7 @@
  */
 import { execFile } from 'node:child_process'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { editConfig } from '../server-api.ts'
+import { editConfig, joinThrough } from '../server-api.ts'
 import { policiesOf, staffKeys } from './world.ts'
 
 let versions = 1
@@ -34,6 +34,14 @@ function quorate(world, ...args) {
   return new Promise((resolve) => execFile(process.execPath, [world.cli, ...args], { env, timeout: 120_000 }, resolve))
 }
 
+async function addNode(world) {
+  const { nodes, joiners } = world.cluster
+  const node = joiners.find(({ pid }) => pid === 0)
+  editConfig(node, (config) => (config.policies = policiesOf(world.policy)))
+  await joinThrough(node, nodes, (await world.admin('POST /tokens', {})).token)
+  nodes.push(node)
+}
+
 export const events = {
   update: (world, step) => step(() => update(world, (versions += 1))),
   'bad-update': (world, step) => step(() => update(world, 'bad')),
@@ -49,6 +57,28 @@ export const events = {
     withoutHost(world, async (node) => {
       await step(() => node.kill('SIGKILL'))
       await step(() => node.restart())
+    }),
+
+  /** Two nodes, so that autopilot promotes them. */
+  grow: (world, step) => step(() => addNode(world).then(() => addNode(world))),
+
+  /** The server's node leaves. Three nodes remain, so that a later kill keeps the quorum. */
+  async shrink(world, step) {
+    const { nodes } = world.cluster
+    if (nodes.length === 3) await step(() => addNode(world))
+    await withoutHost(world, (node) =>
+      step(async () => {
+        const isRefused = await quorate(world, 'node', 'leave', node.id)
+        if (isRefused) await quorate(world, 'node', 'drain', node.id, '--cancel')
+        else await node.ended().then(() => nodes.splice(nodes.indexOf(node), 1))
+      }),
+    )
+  },
+
+  'stop-all': ({ cluster }, step) =>
+    step(async () => {
+      await Promise.all(cluster.nodes.map((node) => node.kill('SIGTERM')))
+      await Promise.all(cluster.nodes.map((node) => node.restart()))
     }),
 
   /** Somebody else gets a key with bob's name. */

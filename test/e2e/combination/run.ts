@@ -141,8 +141,10 @@ class Run {
   }
 
   async #approve() {
-    const { approvals = [] } = (await this.#world.send(staffKeys.admin, 'GET /approvals?status=pending')).body
-    for (const { id } of approvals) await this.#world.send(staffKeys.admin, `POST /approvals/${id}/approve`, {})
+    // An event may have stopped every node.
+    const send = (route, body?) => this.#world.send(staffKeys.admin, route, body).catch(() => ({ body: {} }))
+    const { approvals = [] } = (await send('GET /approvals?status=pending')).body
+    for (const { id } of approvals) await send(`POST /approvals/${id}/approve`, {})
   }
 
   /** Each user opens the lists that could show the other's calls. Runs belong to a name, so only ann lists those. */

@@ -35,6 +35,7 @@ export class World {
     this.policy = options.policy
     this.cluster = await startLocalCluster({
       nodes: 3,
+      joiners: 8,
       cli,
       envOf: (id) => ({ MACHINE: `machine-of-${id}` }),
       config: {
