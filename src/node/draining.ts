@@ -36,6 +36,12 @@ export function wireDraining(
       known = { index, untilMs: nowMs + holdCacheMs, isHeld: parts().drains.holds(node).length > 0 }
     return known.isHeld
   }
+  let leaveBlocker = ''
+  const publishLeaveBlocker = (text: string): void => {
+    if (text === leaveBlocker || cluster.state.featureLevel < 4) return
+    leaveBlocker = text
+    parts().peers.gossip.setState(leaveBlockerKey, text.slice(0, stateValueBytesMax))
+  }
   return new Draining({
     node,
     limitMs: config.node.drainTimeoutMs,
@@ -52,6 +58,7 @@ export function wireDraining(
     successors: () => leadership.successors((other) => drainingMembers.has(other)),
     handOver: (to) => leadership.transfer(to, changeMs),
     publish(how) {
+      publishLeaveBlocker('')
       parts().selfReport.draining(how)
       events.drainingChanged(node, how)
     },
@@ -70,8 +77,7 @@ export function wireDraining(
       try {
         await parts().nodeCommands.leaveConfiguration(changeMs, isForced)
       } catch (error) {
-        const blocker = error instanceof CopiesMissing ? error.message.slice(0, stateValueBytesMax) : ''
-        if (cluster.state.featureLevel >= 4) parts().peers.gossip.setState(leaveBlockerKey, blocker)
+        publishLeaveBlocker(error instanceof CopiesMissing ? error.message : '')
         throw error
       }
     },

@@ -16,7 +16,15 @@ it('reports a voter that lacks a volume, and lets no other go until it has it', 
   onTestFinished(() => cluster.stop())
   const [n1, n2, n3] = cluster.nodes
   const until = (route, condition, body?) =>
-    waitFor(route, () => api(n1, route, body).then((answer) => condition(answer) && answer, () => false), 90_000)
+    waitFor(
+      route,
+      () =>
+        api(n1, route, body).then(
+          (answer) => condition(answer) && answer,
+          () => false,
+        ),
+      90_000,
+    )
   const atRisk = ({ alerts }) => alerts.filter(({ rule }) => rule === 'data_at_risk').map(({ subject }) => subject)
 
   // A file in place of the folder makes every write of a blob fail.
