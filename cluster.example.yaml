@@ -198,6 +198,11 @@ alerts:
       forMs: 0 # default: 0; unit: ms
       ignore: [] # default: []
       thresholdPercent: 90 # default: 90; unit: percent
+    # A server's volume cannot store writes for another reason, such as a file that the node cannot read.
+    volume_failing:
+      enabled: true # default: true
+      forMs: 0 # default: 0; unit: ms
+      ignore: [] # default: []
     # The rollback of a run is incomplete, and nobody has retried, resolved, terminated or deleted the run.
     compensation_failed:
       enabled: true # default: true
@@ -383,7 +388,8 @@ mcpServers:
     # Confines the command with bubblewrap: true, or a map such as
     # { read: [./notes], write: [./scratch], allowHosts: [api.example.org], memory: 512MiB }. See docs/servers/sandbox.md.
     sandbox: # default: none
-    # A replicated directory at ${QUORATE_VOLUME} that follows the server: true, or { bytesMax: 256MiB }. See docs/servers/volumes.md.
+    # A replicated directory at ${QUORATE_VOLUME} that follows the server: true, or
+    # { bytesMax: 256MiB, home: true, exclude: ['cache/**'] }. With home, it is the server's $HOME. See docs/servers/volumes.md.
     volume: # default: none
     # A disabled server is not started, and its variables may be unset.
     disabled: false # default: false

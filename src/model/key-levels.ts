@@ -24,7 +24,7 @@ const keysByLevel: Readonly<Record<number, readonly NewKey[]>> = {
     'link.oauth.revocationUrl',
     'link.oauth.clientAuthMethod',
   ],
-  4: [
+  4: ['volume.home', 'volume.exclude', 
     ['isolation', (value) => value === 'principal'],
     ['forwardHeaders', isObject],
   ],

@@ -18,7 +18,7 @@ import { SharedConditions } from '../features/observability/alerts/shared-condit
 import type { Usage } from '../features/observability/history/process-usage.ts'
 import { pendingApprovals } from '../features/security/approvals/core/notifications.ts'
 import { serverViews } from '../features/servers/registry/views.ts'
-import { volumesFull } from '../features/observability/alerts/core/full-volumes.ts'
+import { volumesFailing, volumesFull } from '../features/observability/alerts/core/full-volumes.ts'
 import { volumesState } from '../features/servers/volumes/state.ts'
 import { volumeView } from '../features/servers/volumes/views.ts'
 import { workflowState } from '../features/workflows/state/module.ts'
@@ -90,6 +90,7 @@ export function startAlerts(
         ...membershipConditions(parts),
         ...serversDown(serverViews(views), (server) => down.has(server)),
         ...volumesFull(volumeViews(), rules.volume_full.thresholdPercent),
+        ...volumesFailing(volumeViews()),
         ...stuckRuns.conditions(clock.now(), rules.run_stuck.thresholdMs),
         ...stuckRuns.failedCompensations(),
         ...pendingApprovals(parts.policies.approvals.all).map((each) => ({

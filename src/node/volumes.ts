@@ -21,13 +21,15 @@ export function wireVolumes(
     state,
     blobs,
     placement,
+    rpc: peers.rpc,
+    reachable: (id) => peers.reachable(id),
     restart: (server) => upstreams.get(server)?.command({ kind: 'restart' }),
     clock,
     random,
     log,
   })
   upstreams.provide({ volumes })
-  void consensus.regained.then(() => stops.isRunning || volumes.start())
+  void Promise.all([consensus.regained, upstreams.reaped]).then(() => stops.isRunning || volumes.start())
   handleVolumes(operations, {
     state,
     blobs,

@@ -11,6 +11,7 @@ import type { ConnectionProviders, Upstreams } from '../mcp/upstream/upstreams.t
 import type { ConfiguredServer } from '../model/configured-server.ts'
 import type { NodeId, ServerName, SessionId } from '../model/ids.ts'
 import type { Offer } from '../model/offer.ts'
+import { deferred } from '../std/deferred.ts'
 import type { KnownSecrets } from '../std/log/known-secrets.ts'
 import type { Signal } from '../std/signal.ts'
 import { statusOf, type ReplicaStatus } from './model.ts'
@@ -28,6 +29,7 @@ export class LocalReplicas {
   readonly #changeListeners: ReplicaOptions['onChange'][] = []
   readonly #endpointListeners: ReplicaOptions['onEndpoint'][] = []
   readonly #messageListeners: ControlSink['sendControl'][] = []
+  readonly #reaped = deferred<void>()
   #isStopped = false
 
   constructor(options: LocalReplicasOptions) {
@@ -41,7 +43,12 @@ export class LocalReplicas {
 
   /** Terminates the orphans of an earlier run of this node. No replica may run before that. */
   start(): Promise<void> {
-    return this.#options.upstreams.reap()
+    return this.#options.upstreams.reap().then(this.#reaped.resolve)
+  }
+
+  /** Resolves once `start` has. */
+  get reaped(): Promise<void> {
+    return this.#reaped.promise
   }
 
   async stop(): Promise<void> {

@@ -5,6 +5,7 @@
  * The result is handed to the connections, which spawn the process or dial the URL, shake hands and fetch the listings. A
  * restart after a crash, and a waking, repeat only that, so they run exactly what the first start ran.
  */
+import { homeOf } from '../mcp/upstream/sandbox/homes.ts'
 import { SandboxRefusal, type SandboxHost } from '../mcp/upstream/sandbox/host.ts'
 import type { TokenSource } from '../mcp/upstream/http/token-source.ts'
 import type { AttachedVolume, VolumeProvider } from '../mcp/upstream/stdio/volume-link.ts'
@@ -62,11 +63,13 @@ function fencingToken(launch: Launch, { spec: { epoch } }: StartContext): Launch
 
 /** Every process of the server first waits until its directory holds the newest checkpoint. */
 function volume(launch: Launch, context: StartContext): Launch {
-  const { name, volume: settings } = launch.server
-  const { volumes } = context
+  const { name, volume: settings, sandbox: isSandboxed } = launch.server
+  const { volumes, sandboxHost } = context
   if (!settings) return launch
   assert(volumes !== undefined, 'a server with a volume runs only on a node')
-  const attach = (): Promise<AttachedVolume> => context.fetching('its volume', volumes.attach(name, settings))
+  // The volume replaces the sandbox's home, so it starts with what the server has stored there.
+  const seed = settings.home && isSandboxed && sandboxHost ? homeOf(sandboxHost.dataDir, launch.server) : undefined
+  const attach = (): Promise<AttachedVolume> => context.fetching('its volume', volumes.attach(name, settings, seed))
   return { ...launch, volume: { directory: volumes.directoryOf(name), attach } }
 }
 

@@ -24,7 +24,7 @@ export function readProc(file: string): string {
 }
 
 /** The kernel lists a child under the thread that started it. */
-function threadsOf(pid: number): string[] {
+export function threadsOf(pid: number): string[] {
   try {
     return readdirSync(`/proc/${pid}/task`)
   } catch {

@@ -2,6 +2,7 @@ import { expect, it } from 'vitest'
 import { parseServerEntry } from '../../src/config/server-entry.ts'
 import { levelNeededBy } from '../../src/model/key-levels.ts'
 import { toPolicy } from '../../src/model/server-policy.ts'
+import { defaultVolume } from '../../src/model/volume.ts'
 
 const parse = (entry) => parseServerEntry('s', { command: 'x', ...entry }).server
 
@@ -18,7 +19,25 @@ it('gives a server with a volume one exclusive replica, and keeps references to 
   expect(toPolicy(parse({ volume: false }))).not.toHaveProperty('volume')
 })
 
+it('needs level 4 for a home or exclusions, and for nothing else', () => {
+  const server = parse({ volume: { home: true, exclude: ['cache/**'] } })
+  expect(levelNeededBy(server)).toEqual({ level: 4, keys: ['volume.home', 'volume.exclude'] })
+  expect(parse({ volume: { home: false, exclude: [] } }).volume).toStrictEqual({ bytesMax: 256 * 2 ** 20 })
+})
+
 it.each([
+  [[{ command: 'x', args: ['a'] }], 4, { home: true }],
+  [[{ command: 'x' }], 3, true],
+  [[{ env: { A: '${env:QUORATE_VOLUME}/a' } }], 4, true],
+  [[{}, { cwd: '${QUORATE_VOLUME}' }], 4, true],
+  [[{ env: { HOME: '/srv' } }], 4, true],
+])('gives %j at level %i the volume %j', (entries, level, volume) => {
+  expect(defaultVolume(entries, level)).toEqual(volume)
+})
+
+it.each([
+  [{ volume: { home: true }, env: { HOME: '/srv' } }, 'remove one of the two keys'],
+  ...['/cache', '../a', '!keep', '*.{a,b}', 'a**', '~/.cache', ''].map((pattern) => [{ volume: { exclude: [pattern] } }, 'volume.exclude']),
   [{ args: ['${QUORATE_VOLUME}'] }, 'add "volume: true"'],
   [{ volume: true, command: '${QUORATE_VOLUME}/x' }, 'only in the args, env and cwd'],
   [{ volume: true, command: null, url: 'http://127.0.0.1/mcp' }, 'needs a server with a command'],

@@ -63,7 +63,7 @@ groups:
           summary: 'Server {{ $labels.server }} has no healthy replica; run quorate server show {{ $labels.server }}'
 
       - alert: QuorateWarning
-        expr: max by (job, rule) (quorate_alerts_firing{rule=~"high_latency|resource_exhaustion|run_stuck|run_failed|compensation_failed|volume_full"}) > 0
+        expr: max by (job, rule) (quorate_alerts_firing{rule=~"high_latency|resource_exhaustion|run_stuck|run_failed|compensation_failed|volume_full|volume_failing"}) > 0
         for: 1m
         labels: { severity: warning }
         annotations:

@@ -1,15 +1,20 @@
-/** `quorate server volume`. */
+/** `quorate server volume`, and the `--volume` option. */
 import { createReadStream } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import type { Command } from 'commander'
 import type { ApiClient } from '../../api/client/client.ts'
+import { clusterStatus } from '../../features/observability/status/operations.ts'
+import { serverShow } from '../../features/servers/registry/operations.ts'
 import { sizeText } from '../../features/servers/volumes/core/image.ts'
 import { volumeDelete, volumeExport, volumeImport, volumeList } from '../../features/servers/volumes/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
+import { defaultVolume } from '../../model/volume.ts'
+import { isObject } from '../../std/is-object.ts'
 import { talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
 import { printJson, printRows, timeText } from '../printers/printers.ts'
 import { withProgressLine } from '../printers/progress-line.ts'
 import { say, type Terminal } from '../printers/terminal.ts'
+import type { EntryOptions } from './server-entry.ts'
 import { counted, saveDownload, transfer } from './transfer.ts'
 
 type Options = NodeOptions & { readonly force?: boolean }
@@ -90,4 +95,21 @@ async function remove({ terminal, client, options, name }: Invocation): Promise<
   const body = await client.call(volumeDelete, { name })
   if (options.json) printJson(terminal, body)
   else say(terminal, `deleted the volume of server ${name}`)
+}
+
+/** The entry or patch with the key that `--volume` stands for. Settings that the volume already has are kept. */
+export async function withVolumeKey<Entry extends Readonly<Record<string, unknown>>>(
+  { client, terminal, name, options }: Pick<Invocation, 'client' | 'terminal' | 'name' | 'options'>,
+  entry: Entry,
+  verb: 'add' | 'update',
+): Promise<Entry> {
+  const given = isObject(entry['volume']) ? entry['volume'] : {}
+  if (!(options as EntryOptions).volume || !entry['volume'] || 'home' in given) return entry
+  const stored = (verb === 'update' ? (await client.call(serverShow, { name })).definition : null) ?? {}
+  // A role that may not read the level learns from the refusal of an older cluster.
+  const { featureLevel } = await client.call(clusterStatus, {}).catch(() => ({ featureLevel: Infinity }))
+  const key = defaultVolume([entry, stored], featureLevel)
+  if (key === true) return isObject(stored['volume']) ? { ...entry, volume: given } : entry
+  say(terminal, `the volume is the $HOME of server ${name}; to keep its usual home, use --set volume.home=false`)
+  return { ...entry, volume: { ...given, ...key } }
 }

@@ -42,7 +42,7 @@ import {
 } from '../printers/server-printers.ts'
 import { say, warn, type Terminal } from '../printers/terminal.ts'
 import { addLoginVerbs } from './server-login.ts'
-import { addVolumeVerbs } from './server-volume.ts'
+import { addVolumeVerbs, withVolumeKey } from './server-volume.ts'
 import { addPinVerbs } from './server-pins.ts'
 import { addRolloutVerbs, followRollout } from './server-rollout.ts'
 import { printPlan } from '../printers/rollout-printers.ts'
@@ -134,7 +134,7 @@ async function headroom({ terminal, client, options }: Invocation): Promise<void
 
 async function add(invocation: Invocation): Promise<void> {
   const { terminal, client, name } = invocation
-  const input = await inputOf(invocation)
+  const input = await withVolumeKey(invocation, await inputOf(invocation), 'add')
   const single = withOneReplica(input)
   const isolation = await defaultIsolation(client, input)
   const added = await client.call(serverAdd, { ...(single ?? input), ...isolation, name })
@@ -147,7 +147,7 @@ async function add(invocation: Invocation): Promise<void> {
 async function update(invocation: Invocation): Promise<void> {
   const { terminal, client, options, name } = invocation
   const { dryRun, force } = options
-  const input = await inputOf(invocation)
+  const input = await withVolumeKey(invocation, await inputOf(invocation), 'update')
   const isolation = await isolationWithVolume(invocation, input)
   const changed = await client.call(serverUpdate, { ...isolation, ...input, dryRun, force })
   // An older node's answer has no `rolloutId`.

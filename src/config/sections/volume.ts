@@ -1,23 +1,42 @@
 /** The `volume` key of a stdio server, and what it implies for the other keys. */
 import { z } from 'zod'
-import { volumeReference, volumeVariable } from '../../model/volume.ts'
-import { optionalBytes, structure } from '../keys.ts'
+import { volumeReference, volumeVariable, type VolumeSettings } from '../../model/volume.ts'
+import { flag, optionalBytes, structure, textList } from '../keys.ts'
 import type { ServerConfig } from '../server-schema.ts'
 import type { Source } from '../source.ts'
 
 const bytesMaxDefault = 256 * 2 ** 20
+const patternsMax = 64
 
 const settings = z.strictObject({
   bytesMax: optionalBytes({ min: 1024, max: 16 * 2 ** 30, about: "limit on the size of the volume's files" }).transform(
     (bytes) => bytes ?? bytesMaxDefault,
   ),
+  home: flag({ default: false, about: "make the volume the server's $HOME" }),
+  exclude: textList({
+    about: 'paths in the volume that are not stored, such as caches',
+    expected: 'a relative path in which *, ? and ** are wildcards, such as cache/** or **/*.log',
+    test: isPattern,
+  }),
 })
+
+/** Refuses the syntax of other pattern languages, which would silently match nothing. */
+function isPattern(text: string): boolean {
+  const names = text.replace(/\/$/, '').split('/')
+  const isName = (name: string): boolean => name === '**' || !/^\.{0,2}$|\*\*/.test(name)
+  return text.length <= 256 && !/^[!~]|[[\]{}\\]/.test(text) && names.every(isName)
+}
+
+/** An entry without the newer keys must yield what earlier releases derive from it. */
+function withoutUnset({ bytesMax, home, exclude }: z.output<typeof settings>): VolumeSettings {
+  return { bytesMax, ...(home && { home }), ...(exclude.length > 0 && { exclude }) }
+}
 
 const fromFlag = (value: unknown): unknown => (value === true ? {} : value === false ? null : value)
 
-export const volumeKey = structure(z.preprocess(fromFlag, settings.nullable()).default(null), {
+export const volumeKey = structure(z.preprocess(fromFlag, settings.transform(withoutUnset).nullable()).default(null), {
   about: `a replicated directory, at ${volumeReference}, that follows the server from node to node`,
-  expected: 'true, false or a map such as {bytesMax: 256MiB}, with a size from 1KiB to 16GiB',
+  expected: 'true, false or a map such as {bytesMax: 256MiB, home: true, exclude: [cache/**]}, with a size from 1KiB to 16GiB',
 })
 
 /** Whether a value of the configuration may refer to the volume. */
@@ -34,6 +53,10 @@ export function checkVolume(path: readonly string[], server: ServerConfig, sourc
     return
   }
   if (command === null) return source.reject([...path, 'volume'], 'needs a server with a command; remove it')
+  if (volume.home && 'HOME' in env)
+    source.reject([...path, 'env', 'HOME'], 'volume.home makes the volume the home; remove one of the two keys')
+  if ((volume.exclude?.length ?? 0) > patternsMax)
+    source.reject([...path, 'volume', 'exclude'], `has more than ${patternsMax} patterns; combine them with wildcards`)
   if ((placement.replicas ?? 1) !== 1)
     source.reject([...path, 'placement', 'replicas'], 'a server with a volume has one replica; remove this key')
   if (isolation === 'session' || isolation === 'principal')

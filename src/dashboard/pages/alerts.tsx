@@ -62,6 +62,7 @@ function subjectLink({ rule, subject }: Alert): string {
     resource_exhaustion: link('nodes', subject.split('/')[0]),
     approval_pending: link('approvals', subject),
     volume_full: link('servers', subject),
+    volume_failing: link('servers', subject),
     compensation_failed: link('runs', subject),
     run_failed: link('runs', undefined, { workflow: subject }),
     run_stuck: link('runs', subject),

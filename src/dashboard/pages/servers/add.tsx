@@ -1,6 +1,7 @@
 /** The dialog that registers a server. */
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
+import { defaultVolume } from '../../../model/volume.ts'
 import { ActionButton, Field, Segments, type FormValues } from '../../components/forms.tsx'
 import { defaultIsolation, serverEntryOf } from '../../core/server-entry.ts'
 import type { Input } from '../../client/operations.ts'
@@ -13,12 +14,13 @@ const stdioReplicasHint =
   'One by default, because replicas do not share their state. A number, or "all" for every eligible node.'
 
 const volumeHint =
-  'Tell the server to keep its files in ${QUORATE_VOLUME}, in an argument or a variable. A server with a volume has one replica.'
+  'The volume is the server’s home, unless an argument or a variable names ${QUORATE_VOLUME}. A server with a volume has one replica.'
 
 async function entryOf({ name = '', ...fields }: FormValues): Promise<Input<'server.add'>> {
   const entry = serverEntryOf(fields)
   const isolation = identity.value?.authentication ? defaultIsolation(entry, await call('cluster.status', {})) : {}
-  return { ...entry, ...isolation, name: name.trim() }
+  const volume = fields['volume'] && { volume: defaultVolume([entry], (await call('cluster.status', {})).featureLevel) }
+  return { ...entry, ...isolation, ...volume, name: name.trim() }
 }
 
 export function AddServer(): VNode {

@@ -11,6 +11,7 @@ const rule = z.enum([
   'high_latency',
   'run_stuck',
   'volume_full',
+  'volume_failing',
   'approval_pending',
   'compensation_failed',
   'run_failed',

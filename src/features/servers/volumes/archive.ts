@@ -7,11 +7,13 @@ import { Pax } from 'tar/pax'
 import type { ReadEntry } from 'tar/read-entry'
 import type { Parts } from '../../../blobs/keys.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { chunkBytes, overflowOf, parentOf, pathProblem, quotedPath } from './core/image.ts'
+import { chunkBytes, dataBytesOf, holeHash, limits, overflowOf, parentOf, pathProblem, quotedPath } from './core/image.ts'
 import type { Entry, FileEntry } from './core/image.ts'
+import { hasRawBytes, systemName } from './core/names.ts'
 import { chunkHash, type Chunk, type LayerSource } from './layers.ts'
 
 const blockBytes = 512
+const zeros = Buffer.alloc(chunkBytes)
 const paddingOf = (bytes: number): number => (blockBytes - (bytes % blockBytes)) % blockBytes
 
 /** `time` is the modification time of directories and links, which a volume does not record. */
@@ -43,7 +45,48 @@ function headerOf(path: string, entry: Entry, time: number): Buffer {
   else Object.assign(data, { type: 'File', size: entry.bytes, mode: entry.mode, mtime: new Date(entry.mtimeMs) })
   const block = Buffer.alloc(blockBytes)
   const needsPax = new Header(data).encode(block)
+  if (needsRawPax(path) || needsRawPax(data.linkpath ?? '')) return Buffer.concat([rawPaxOf(data), block])
   return needsPax ? Buffer.concat([new Pax(data).encode(), block]) : block
+}
+
+/** The tar library reads bytes that are not UTF-8 as this character. */
+const replacement = '\uFFFD'
+const needsRawPax = (name: string): boolean => hasRawBytes(name) || name.includes(replacement)
+const namesComment = 'quorate-names='
+
+/** An extended header with the names as bytes, for other programs, and again as a comment in ASCII, for an import. */
+function rawPaxOf({ path = '', linkpath, size = 0 }: HeaderData): Buffer {
+  const comment = namesComment + Buffer.from(JSON.stringify([path, linkpath ?? ''])).toString('base64')
+  const values = { comment, path, ...(linkpath !== undefined && { linkpath }), size: String(size) }
+  const records = Object.entries(values).map(([key, value]) => {
+    const rest = Buffer.from(systemName(` ${key}=${value}\n`))
+    // A record's length includes its own digits.
+    const length = rest.length + String(rest.length + String(rest.length).length).length
+    return Buffer.concat([Buffer.from(String(length)), rest])
+  })
+  const body = Buffer.concat(records)
+  const block = Buffer.alloc(blockBytes)
+  new Header({ path: 'PaxHeader', type: 'ExtendedHeader', size: body.length, mode: 0o644 }).encode(block)
+  return Buffer.concat([block, body, Buffer.alloc(paddingOf(body.length))])
+}
+
+function namesOf({ path, linkpath = '', extended }: ReadEntry): readonly [path: string, linkpath: string] {
+  if (extended?.comment?.startsWith(namesComment)) {
+    const names = parseNames(Buffer.from(extended.comment.slice(namesComment.length), 'base64').toString())
+    if (names === null) throw invalid('it is damaged')
+    return names
+  }
+  if (!(path + linkpath).includes(replacement)) return [path, linkpath]
+  throw invalid(`${quotedPath(path)} has a name that is not UTF-8, which only an exported volume can carry; rename it`)
+}
+
+function parseNames(text: string): [string, string] | null {
+  try {
+    const [path, linkpath] = JSON.parse(text) as unknown[]
+    return typeof path === 'string' && typeof linkpath === 'string' ? [path, linkpath] : null
+  } catch {
+    return null
+  }
 }
 
 /** Reads a tar stream, which may be compressed with gzip, into a layer that replaces all others. */
@@ -56,9 +99,10 @@ export async function* fromArchive(archive: AsyncIterable<Uint8Array>, bytesMax:
   function* cut(): Generator<Chunk> {
     if (length === 0) return
     const data = buffer.subarray(0, length)
-    const hash = chunkHash(data)
+    const hash = zeros.equals(data) ? holeHash : chunkHash(data)
     length = 0
     chunks.push(hash)
+    if (hash !== holeHash) tree.count(data.length)
     if (!stored.has(hash)) yield { hash, data }
     stored.add(hash)
   }
@@ -91,17 +135,24 @@ class ImportedTree {
 
   /** `chunks` is filled later, as the file's data arrives. */
   add(member: ReadEntry, chunks: readonly string[]): void {
-    const path = normalized(member.path)
+    const [name, linkpath] = namesOf(member)
+    const path = normalized(name)
     if (path === '' && member.type === 'Directory') return
     const problem = pathProblem(path)
     if (problem !== null) throw invalid(`${quotedPath(member.path)} ${problem}`)
     this.#addParents(path)
-    const entry = this.#entryOf(member, chunks)
+    const entry = this.#entryOf(member, linkpath, chunks)
     const before = this.entries.get(path)
     if (before?.kind === 'directory' && entry.kind !== 'directory')
       throw invalid(`${quotedPath(path)} is both a directory and a ${entry.kind}`)
     this.entries.set(path, entry)
-    this.#bytes += (entry.kind === 'file' ? entry.bytes : 0) - (before?.kind === 'file' ? before.bytes : 0)
+    if (entry.kind === 'file' && entry.bytes > limits.fileBytes) throw invalid(`${quotedPath(path)} is too long`)
+    // The data of a file is counted as it arrives, and a hard link has none of its own.
+    this.count((member.type === 'Link' ? dataBytesOf(entry) : 0) - (before === undefined ? 0 : dataBytesOf(before)))
+  }
+
+  count(bytes: number): void {
+    this.#bytes += bytes
     const overflow = overflowOf({ bytes: this.#bytes, entries: this.entries.size }, this.#bytesMax)
     if (overflow !== null) throw new OperatingError('too-large', `the archive does not fit in the volume: ${overflow}`)
   }
@@ -116,7 +167,7 @@ class ImportedTree {
   }
 
   /** The owner always gets read access, which checkpoints need. */
-  #entryOf({ type, path, mode = 0o644, size, mtime, linkpath = '' }: ReadEntry, chunks: readonly string[]): Entry {
+  #entryOf({ type, path, mode = 0o644, size, mtime }: ReadEntry, linkpath: string, chunks: readonly string[]): Entry {
     if (type === 'Directory') return { kind: 'directory', mode: (mode & 0o777) | 0o500 }
     if (type === 'File' || type === 'OldFile' || type === 'ContiguousFile')
       return { kind: 'file', mode: (mode & 0o777) | 0o400, mtimeMs: mtime?.getTime() || 0, bytes: size, chunks }
@@ -156,7 +207,7 @@ async function* parse(archive: AsyncIterable<Uint8Array>, bytesMax: number): Asy
   for await (const part of decompressed(archive)) {
     if (bytes === 0 && isGzip(part)) throw invalid('it is compressed twice')
     bytes += part.length
-    if (bytes > bytesMax + headerBytesMax)
+    if (bytes > bytesMax + headerBytesMax + limits.fileBytes)
       throw new OperatingError('too-large', 'the archive is larger than the volume')
     if (!isComplete) parser.write(Buffer.from(part.buffer, part.byteOffset, part.length))
     for (const event of events.splice(0)) {

@@ -1,16 +1,22 @@
-/** Reads what has changed in a volume's directory, as it was at one instant. */
+/**
+ * Reads what has changed in a volume's directory, as it was at one instant.
+ *
+ * No call is writing, but the server may write in the background, so its processes are frozen meanwhile. A second scan confirms
+ * that nothing changed during the read. It fails only if a writer was not frozen, such as one in a container, and then the capture
+ * reads again. The result is what a kill of the server at that instant would have left.
+ */
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
 import { sameValue } from '../../../std/same-value.ts'
-import { overflowOf, quotedPath, usageOf, type Entry, type Image, type Usage } from './core/image.ts'
-import type { Found, FoundFile, VolumeDirectory } from './directory.ts'
-import { chunkHash, type Chunk, type LayerSource } from './layers.ts'
-
-export type Directory = Pick<VolumeDirectory, keyof VolumeDirectory>
-
-/** The stamp of each path when it matched the image. An empty stamp matches nothing. */
-export type Stamps = ReadonlyMap<string, string>
+import type { ChunkHashes } from './chunk-hashes.ts'
+import { chunkBytes, dataBytesOf, limits, overflowOf, quotedPath, sizeText } from './core/image.ts'
+import type { Entry, Image, Usage } from './core/image.ts'
+import { hasRawBytes } from './core/names.ts'
+import { isFile, type Found } from './directory.ts'
+import type { Chunk, LayerSource } from './layers.ts'
+import type { Processes } from './server-processes.ts'
+import { changedBetween, type Differences, type Directory, type Known, type Survey } from './survey.ts'
 
 export class VolumeFull extends OperatingError {
   readonly usage: Usage
@@ -21,43 +27,32 @@ export class VolumeFull extends OperatingError {
   }
 }
 
-export class DirectoryLost extends OperatingError {
-  constructor() {
-    super('storage-failed', 'the directory of the volume was removed or replaced')
-  }
-}
-
 type CaptureOptions = {
   readonly directory: Directory
+  readonly survey: Survey
   readonly image: Image
-  readonly stamps: Stamps
+  readonly hashes: ChunkHashes
+  /** Null if no process is running. */
+  readonly processes: Processes | null
   readonly bytesMax: number
+  /** The size of the newest checkpoint. A volume whose limit was lowered may keep it, or shrink. */
+  readonly storedBytes: number
+  readonly allowsRawNames: boolean
   readonly clock: Clock
 }
 
+type Read = Known & { readonly found: Found; readonly entry: Entry }
+
 const attemptsMax = 20
+/** A first read that takes longer lets the server answer meanwhile. Only a server that then writes is frozen for all of the next. */
+const firstFreezeMs = 2000
 
-export function matches(listing: readonly Found[] | null, stamps: Stamps): boolean {
-  return listing?.length === stamps.size && listing.every(({ path, stamp }) => stamps.get(path) === stamp)
-}
-
-/** The stamps of a directory that was just restored. */
-export async function stampsOf(directory: Directory): Promise<Stamps> {
-  const listing = (await directory.scan()) ?? []
-  const tick = await directory.settle(listing.filter(isFile))
-  return new Map(listing.map((found) => [found.path, trustedStamp(found, tick)]))
-}
-
-/**
- * No call is writing, but the server may still write in the background. The directory is therefore scanned again after it was
- * read, until two scans agree. The result is what a power cut at that instant would have left.
- */
 export class Capture {
   /** Both are final once `changes` has returned. */
-  stamps: Stamps = new Map()
+  known: Differences<Known> = new Map()
   usage: Usage = { bytes: 0, entries: 0 }
   readonly #options: CaptureOptions
-  readonly #read = new Map<string, { readonly found: Found; readonly entry: Entry; readonly stamp: string }>()
+  readonly #read = new Map<string, Read>()
   readonly #yielded = new Set<string>()
   #yieldedBytes = 0
 
@@ -65,85 +60,108 @@ export class Capture {
     this.#options = options
   }
 
-  async *changes(first: readonly Found[] | null): LayerSource {
-    const { directory, image, stamps, bytesMax, clock } = this.#options
-    let listing = this.#checked(first)
+  async *changes(): LayerSource {
+    const { processes, clock, image } = this.#options
+    const lapse = clock.after(firstFreezeMs, () => processes?.thaw())
+    let differences: Differences
+    try {
+      differences = yield* this.#readInstant(() => lapse.cancel())
+    } finally {
+      lapse.cancel()
+      processes?.thaw()
+    }
+    const reads = [...differences].map(([path, found]) => [path, found && (this.#read.get(path) as Read)] as const)
+    this.known = new Map(reads.map(([path, read]) => [path, read && { stamp: read.stamp, dataBytes: read.dataBytes }]))
+    this.usage = this.#checkedUsage(this.known)
+    return reads
+      .map(([path, read]) => [path, read?.entry ?? null] as const)
+      .filter(([path, entry]) => !sameValue(image.entries.get(path) ?? null, entry))
+  }
+
+  async *#readInstant(firstFailed: () => void): AsyncGenerator<Chunk, Differences> {
+    const { directory, survey, processes, bytesMax, clock } = this.#options
+    let moving: string[] = []
     for (let attempt = 1; ; attempt += 1) {
-      const stale = this.#staleIn(listing)
+      await processes?.freeze()
+      const differences = await survey.differences()
+      this.#checkedUsage(differences)
+      const unread = (): Found[] =>
+        [...differences.values()].filter(
+          (found): found is Found => found !== null && this.#read.get(found.path)?.found.stamp !== found.stamp,
+        )
+      const stale = unread()
       const files = stale.filter(isFile)
-      const tick = files.length > 0 ? await directory.settle(files) : 0n
+      const tick = files.length > 0 ? await directory.settle(files, processes?.mappedInodes()) : 0n
       for (const found of stale) yield* this.#readEntry(found, tick)
-      const next = this.#checked(await directory.scan())
-      if (this.#staleIn(listing).length === 0 && (await this.#onlyGrew(listing, next))) break
-      if (attempt === attemptsMax || this.#yieldedBytes > 2 * bytesMax) {
-        const [{ path } = { path: '.' }] = this.#staleIn(next)
-        throw new OperatingError('conflict', `the server keeps changing ${quotedPath(path)} outside of calls`)
-      }
+      const next = await survey.differences()
+      const wasMoving = moving
+      moving = changedBetween(differences, next)
+      const isSteady = moving.length === 0 || (sameValue(moving, wasMoving) && (await this.#onlyGrew(moving, stale, next)))
+      if (isSteady && unread().length === 0) return differences
+      if (attempt === attemptsMax || this.#yieldedBytes > 2 * bytesMax)
+        throw new OperatingError('conflict', `the server keeps changing ${quotedPath(moving[0] ?? '.')} outside of calls`)
+      firstFailed()
       // Catch up at once with a writer that changes little; otherwise wait for a pause.
       if (attempt % 2 === 0) await pause(5 * attempt, { clock })
-      listing = attempt % 2 === 0 ? this.#checked(await directory.scan()) : next
     }
-    this.stamps = new Map(listing.map(({ path }) => [path, this.#read.get(path)?.stamp ?? stamps.get(path) ?? '']))
-    this.usage = usageOf(listing)
-    const entryOf = (path: string): Entry => (this.#read.get(path)?.entry ?? image.entries.get(path)) as Entry
-    return image.changesTo(new Map(listing.map(({ path }) => [path, entryOf(path)])))
   }
 
-  #checked(listing: readonly Found[] | null): readonly Found[] {
-    if (listing === null) throw new DirectoryLost()
-    const { bytesMax, image } = this.#options
-    const usage = usageOf(listing)
+  #checkedUsage(changes: Differences<Pick<Known, 'dataBytes'>>): Usage {
+    const { survey, bytesMax, storedBytes } = this.#options
+    const usage = survey.usageWith(changes)
     const overflow = overflowOf(usage, bytesMax)
-    // A volume whose limit was lowered may keep its size or shrink.
-    if (overflow !== null && overflowOf(usage, usageOf(image.entries.values()).bytes) !== null)
-      throw new VolumeFull(overflow, usage)
-    return listing
+    if (overflow !== null && overflowOf(usage, storedBytes) !== null) throw new VolumeFull(overflow, usage)
+    return usage
   }
 
-  #staleIn(listing: readonly Found[]): Found[] {
-    const { stamps } = this.#options
-    return listing.filter(({ path, stamp }) => stamp !== (this.#read.get(path)?.found.stamp ?? stamps.get(path)))
-  }
-
-  /** Whether `next` differs from what was read only by data at the end of files, as when a server appends to a log. */
-  async #onlyGrew(listing: readonly Found[], next: readonly Found[]): Promise<boolean> {
-    const paths = new Set(listing.map(({ path }) => path))
-    if (next.length !== paths.size || !next.every(({ path }) => paths.has(path))) return false
-    for (const found of this.#staleIn(next)) {
-      const { found: before, entry } = this.#read.get(found.path) ?? {}
-      if (found.kind !== 'file' || before?.kind !== 'file' || entry?.kind !== 'file') return false
-      if (found.inode !== before.inode || found.bytes <= before.bytes) return false
-      const hashes: string[] = []
-      for await (const data of this.#options.directory.read(found.path, before.bytes)) hashes.push(chunkHash(data))
-      if (!sameValue(hashes, entry.chunks)) return false
-    }
-    return true
+  /**
+   * Whether one file is all that changed since the previous attempt, and only by data at its end, as a log does. Its earlier
+   * content and the other files were then current together. That does not hold for two files, which are read one after the other.
+   */
+  async #onlyGrew([path = '', ...others]: readonly string[], stale: readonly Found[], next: Differences): Promise<boolean> {
+    const { directory, hashes, bytesMax } = this.#options
+    const found = next.get(path)
+    const { found: before, entry } = this.#read.get(path) ?? {}
+    if (others.length > 0 || stale.some((each) => each.path !== path)) return false
+    if (found?.kind !== 'file' || before?.kind !== 'file' || entry?.kind !== 'file') return false
+    if (found.inode !== before.inode || found.bytes <= before.bytes) return false
+    const chunks: string[] = []
+    for await (const span of directory.read(path, before.bytes)) chunks.push(...hashes.of(span, bytesMax))
+    return sameValue(chunks, entry.chunks)
   }
 
   /** Records nothing for a file that changed its size meanwhile. */
   async *#readEntry(found: Found, tick: bigint): AsyncGenerator<Chunk> {
-    const { directory, image } = this.#options
-    const record = (entry: Entry): unknown =>
-      this.#read.set(found.path, { found, entry, stamp: trustedStamp(found, tick) })
+    const { directory, image, hashes, bytesMax, allowsRawNames } = this.#options
+    const refusal = (problem: string): OperatingError =>
+      new OperatingError('storage-failed', `the path ${quotedPath(found.path)} ${problem}`)
+    if (!allowsRawNames && hasRawBytes(found.kind === 'link' ? found.path + found.target : found.path))
+      throw refusal('is not valid UTF-8, which can be stored once every node is upgraded')
+    const record = (entry: Entry): unknown => this.#read.set(found.path, { found, entry, ...knownOf(found, entry, tick) })
     if (found.kind === 'link') record({ kind: 'link', target: found.target })
     if (found.kind === 'directory') record({ kind: 'directory', mode: found.mode })
     if (found.kind !== 'file') return
+    if (found.bytes > limits.fileBytes)
+      throw refusal(`is longer than ${sizeText(limits.fileBytes)}, with its holes; shorten it, or list it in volume.exclude`)
     const chunks: string[] = []
     let bytes = 0
-    for await (const data of directory.read(found.path, found.bytes)) {
-      const hash = chunkHash(data)
-      chunks.push(hash)
-      bytes += data.length
-      if (this.#yielded.has(hash) || image.locate(hash) !== undefined) continue
-      this.#yielded.add(hash)
-      this.#yieldedBytes += data.length
-      yield { hash, data }
+    for await (const span of directory.read(found.path, found.bytes)) {
+      bytes += span.length
+      for (const [at, hash] of hashes.of(span, bytesMax).entries()) {
+        chunks.push(hash)
+        if (this.#yielded.has(hash) || image.locate(hash) !== undefined) continue
+        const data = span.subarray(at * chunkBytes, (at + 1) * chunkBytes)
+        this.#yielded.add(hash)
+        this.#yieldedBytes += data.length
+        yield { hash, data }
+      }
     }
     if (bytes === found.bytes) record({ kind: 'file', mode: found.mode, mtimeMs: found.mtimeMs, bytes, chunks })
   }
 }
 
-const isFile = (found: Found): found is Found & FoundFile => found.kind === 'file'
-
-const trustedStamp = (found: Found, tick: bigint): string =>
-  isFile(found) && found.ctimeNs === tick ? '' : found.stamp
+/** `tick` comes from `settle`. A file system that compresses reports fewer blocks than the data needs. */
+export function knownOf(found: Found, entry: Entry, tick: bigint): Known {
+  const stamp = isFile(found) && found.ctimeNs === tick ? '' : found.stamp
+  return { stamp, dataBytes: Math.max(found.dataBytes, dataBytesOf(entry)) }
+}

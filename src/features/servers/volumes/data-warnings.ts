@@ -26,7 +26,7 @@ export async function dataWarning(parts: DataWarningParts, server: ServerName, n
   const isVolumeUsed = Boolean(policy.volume) && (volumes.get(server)?.entries ?? 0) > 0
   const seen = await rpc.request(node, readFiles, { server, isVolumeUsed }, { timeoutMs }).catch(asNull)
   if (seen === null) return null
-  const remedy = `tell it to keep its data in ${volumeReference}, in an argument or a variable`
+  const remedy = `tell it to keep its data in ${volumeReference}, in an argument or a variable${policy.volume?.home ? '' : ', or set volume.home if it writes to its home'}`
   if (seen.files.length > 0) {
     const where = `it writes files outside ${policy.volume ? 'its' : 'a'} volume, which stay on ${node} when it moves (${seen.files.join(', ')})`
     return `${where}; ${policy.volume ? remedy : `give it a volume and ${remedy}`}`
@@ -49,7 +49,7 @@ export type LocalFileParts = {
 /** Answers other nodes' questions about the files of this node's servers. */
 export function serveStrayFiles({ rpc, dataDir, definition, processes }: LocalFileParts): void {
   rpc.handle(readFiles, async ({ server: name, isVolumeUsed }) => {
-    const { link, sandbox } = definition(name) ?? {}
+    const { link, sandbox, volume: settings } = definition(name) ?? {}
     if (link?.kind !== 'stdio') return { files: [], defaults: null }
     const { findStrayFiles } = await import('./stray-files.ts')
     const pids = [...processes()].flatMap(([pid, server]) => (server === name ? [pid] : []))
@@ -59,7 +59,7 @@ export function serveStrayFiles({ rpc, dataDir, definition, processes }: LocalFi
       (text) => text.includes(volume) || text.includes(volumeReference),
     )
     // A sandbox leaves no other place to write to, so there the search is conclusive.
-    if (refers || sandbox) return { files, defaults: null }
+    if (refers || sandbox || settings?.home) return { files, defaults: null }
     const home = 'HOME' in env ? 'its home' : `its home (${homedir()})`
     const cwd = link.cwd ? 'its working directory' : `its working directory (${path.resolve()})`
     return { files, defaults: `${home} or ${cwd}` }

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto'
 import { partBytes } from '../../../blobs/files.ts'
 import type { BlobStore } from '../../../blobs/store.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { Image, type ChunkPlace, type Layer, type LayerIndex } from './core/image.ts'
+import { chunkBytes, holeHash, Image, type ChunkPlace, type Layer, type LayerIndex } from './core/image.ts'
 
 export type Chunk = { readonly hash: string; readonly data: Uint8Array }
 
@@ -82,6 +82,8 @@ export async function loadImage(blobs: BlobStore, layers: readonly Layer[]): Pro
   return image
 }
 
+const hole = new Uint8Array(chunkBytes)
+
 /** Reads verified chunks. It reads ahead, because the chunks of neighbouring files are usually adjacent. */
 export class ChunkReader {
   readonly #blobs: BlobStore
@@ -94,7 +96,7 @@ export class ChunkReader {
   }
 
   async *contentOf({ chunks }: { readonly chunks: readonly string[] }): AsyncGenerator<Uint8Array> {
-    for (const hash of chunks) yield await this.read(hash)
+    for (const hash of chunks) yield hash === holeHash ? hole : await this.read(hash)
   }
 
   async read(hash: string): Promise<Uint8Array> {

@@ -2,15 +2,17 @@
 import { readdirSync } from 'node:fs'
 import path from 'node:path'
 import type { AttachedVolume, VolumeProvider } from '../../../mcp/upstream/stdio/volume-link.ts'
-import { isServerName, type ServerName } from '../../../model/ids.ts'
+import { isServerName, type NodeId, type ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { VolumeSettings } from '../../../model/volume.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
+import { deferred } from '../../../std/deferred.ts'
 import type { placementState } from '../placement/state.ts'
+import { awaitHandOver, handOverLevel, serveHandOver, type HandOverParts } from './hand-over.ts'
 import { mayBeCommitted, volumeOfGroup } from './state.ts'
 import type { Volume, VolumeOptions } from './volume.ts'
 
-export type LocalVolumesOptions = Pick<VolumeOptions, 'node' | 'state' | 'blobs' | 'clock' | 'random' | 'log'> & {
+export type LocalVolumesOptions = Pick<VolumeOptions, 'node' | 'state' | 'blobs' | 'clock' | 'random' | 'log'> & HandOverParts & {
   readonly dataDir: string
   readonly placement: ModuleHandle<typeof placementState>
   readonly restart: (server: ServerName) => void
@@ -22,6 +24,9 @@ export class LocalVolumes implements VolumeProvider {
   readonly #volumes = new Map<string, Promise<Volume>>()
   /** The servers that have a directory here. */
   readonly #present = new Set<ServerName>()
+  /** Those that are not placed here, and whose directory holds changes that could not be stored yet. */
+  readonly #kept = new Set<ServerName>()
+  readonly #started = deferred<void>()
 
   constructor(options: LocalVolumesOptions) {
     const { state, blobs, dataDir } = options
@@ -31,17 +36,30 @@ export class LocalVolumes implements VolumeProvider {
     state.watch(({ keys }) => {
       changed(keys.blobs)
       for (const name of keys.volumes) void this.#volumes.get(name)?.then((volume) => volume.recordChanged())
+      for (const server of this.#kept) {
+        const record = state.tables.volumes.get(server)
+        if (record?.node !== options.node || record.writer === 0) this.#remove(server)
+      }
+    })
+    serveHandOver(options, async (server) => {
+      await this.#started.promise
+      const volume = await this.#volumes.get(server)
+      // A process that still runs has not stopped cleanly, and the claim will fence it.
+      if (volume?.isRunning === false) await volume.handOver()
     })
   }
 
-  /** From now on, deletes the directories of servers that are not placed here. Call it once the stored state is loaded. */
+  /** From now on, deletes the directories of servers that are not placed here. Call it once the stored state is loaded, and no process of an earlier run is left. */
   start(): void {
     for (const folder of foldersIn(this.#root)) {
       const name = folder.replaceAll(/\+([a-z])/g, (_, letter: string) => letter.toUpperCase())
-      if (isServerName(name)) this.#present.add(name)
+      if (!isServerName(name)) continue
+      this.#present.add(name)
+      void this.of(name)
     }
     this.#options.placement.watch(() => this.#removeUnused())
     this.#removeUnused()
+    this.#started.resolve()
   }
 
   /** Names that differ only in case must not share a directory on any file system. */
@@ -52,10 +70,11 @@ export class LocalVolumes implements VolumeProvider {
     )
   }
 
-  async attach(server: ServerName, { bytesMax }: VolumeSettings): Promise<AttachedVolume> {
+  async attach(server: ServerName, settings: VolumeSettings, seed?: string): Promise<AttachedVolume> {
     this.#present.add(server)
+    this.#kept.delete(server)
     try {
-      return await (await this.of(server)).attach(bytesMax)
+      return await (await this.of(server)).attach(settings, seed)
     } catch (error) {
       if (!(error instanceof OperatingError) || error.code !== 'not-found') throw error
       throw new OperatingError(
@@ -72,12 +91,15 @@ export class LocalVolumes implements VolumeProvider {
   }
 
   async #load(name: ServerName): Promise<Volume> {
-    const [{ Volume }, { VolumeDirectory }] = await Promise.all([import('./volume.ts'), import('./directory.ts')])
-    const { restart, log } = this.#options
+    const [{ Volume }, { VolumeDirectory }, { NoteFile }] = await Promise.all([import('./volume.ts'), import('./directory.ts'), import('./copy-note.ts')])
+    const { restart, log, state } = this.#options
     return new Volume({
       ...this.#options,
       name,
       directory: new VolumeDirectory(this.directoryOf(name)),
+      notes: new NoteFile(this.directoryOf(name)),
+      awaitHandOver: (from) =>
+        state.featureLevel < handOverLevel ? Promise.resolve() : awaitHandOver(this.#options, name, from as NodeId),
       epoch: () => this.#epochOf(name),
       restart: () => restart(name),
       log: log.child({ server: name }),
@@ -92,13 +114,18 @@ export class LocalVolumes implements VolumeProvider {
   }
 
   #removeUnused(): void {
-    for (const server of this.#present) {
-      if (this.#epochOf(server) !== null) continue
-      this.#present.delete(server)
-      this.of(server)
-        .then((volume) => volume.removeDirectory())
-        .catch((error: unknown) => this.#options.log.warn('volume-directory-not-removed', { server, error }))
-    }
+    for (const server of [...this.#present, ...this.#kept]) if (this.#epochOf(server) === null) this.#remove(server)
+  }
+
+  #remove(server: ServerName): void {
+    this.#present.delete(server)
+    this.#kept.delete(server)
+    this.of(server)
+      .then((volume) => volume.removeDirectory())
+      .catch((error: unknown) => {
+        this.#kept.add(server)
+        this.#options.log.warn('volume-directory-not-removed', { server, error })
+      })
   }
 }
 

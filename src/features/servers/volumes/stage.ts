@@ -39,7 +39,8 @@ export function storeVolumeChanges({ volumes, leases, runningOf, policyOf, catal
     if (!server?.volume) return next(call, listener, cancelled)
     const writes = call.method === 'tools/call' && !isReadOnly(call, server)
     if (!writes && !taskResults.has(call.method)) return next(call, listener, cancelled)
-    const gated = { run: () => next(call, listener, cancelled), writes, timeoutMs: timeOf(call, server), cancelled }
+    const tool = writes ? (toolNameOf(call) ?? '') : null
+    const gated = { run: () => next(call, listener, cancelled), tool, timeoutMs: timeOf(call, server), cancelled }
     return volumes.of(call.server).then((volume) => volume.call(gated))
   }
 

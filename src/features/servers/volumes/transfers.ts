@@ -3,6 +3,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { ByteSource } from '../../../operations/streams.ts'
 import { fromArchive, toArchive } from './archive.ts'
 import { usageOf } from './core/image.ts'
+import { hasRawBytes, rawNamesLevel } from './core/names.ts'
 import { ChunkReader, loadImage, replicateLayer, writeLayer } from './layers.ts'
 import { layerPrefix, nonceLimit, type VolumeRecord } from './state.ts'
 import type { CopyOptions } from './working-copy.ts'
@@ -32,6 +33,8 @@ export async function importVolume(
   const { layer, index } = await writeLayer(blobs, prefix, fromArchive(archive, bytesMax))
   const unpin = blobs.pin([layer.key])
   try {
+    if (index.changes.some(([path, entry]) => hasRawBytes(entry?.kind === 'link' ? path + entry.target : path)))
+      await state.requireLevel(rawNamesLevel, 'a file name that is not UTF-8')
     await replicateLayer(blobs, layer)
     const usage = usageOf(index.changes.flatMap(([, entry]) => entry ?? []))
     if ((await state.propose('replace', { name, id, layer, usage })) === 'not-found')

@@ -1,282 +1,187 @@
 /**
- * One volume on this node. It restores the directory before a process starts, and holds back the result of each writing call
- * until the changes are committed.
+ * One volume on this node. It prepares the directory before a process starts, and holds back the result of each writing call until
+ * the changes are committed. `Session` schedules the checkpoints of one process, `WorkingCopy` commits them, and `Capture` reads them.
  *
- * Invariant: a result is released only if a committed checkpoint was read after the call had ended, from the directory that the
- * call wrote to.
+ * Invariants:
+ * - The result of a call that changed files is released only if a committed checkpoint was read after the call had ended, from the
+ *   directory that the call wrote to.
+ * - A checkpoint is one instant at which no writing call was in the process.
+ * - A directory that is newer than the checkpoint is replaced only if it holds an unfinished call, is far over its limit, may have
+ *   suffered a power cut, or if another node or an import has taken the volume since.
  */
-import pLimit from 'p-limit'
 import type { Outcome } from '../../../mcp/calls/call.ts'
 import type { AttachedVolume } from '../../../mcp/upstream/stdio/volume-link.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { Timer } from '../../../std/clock.ts'
+import type { VolumeSettings } from '../../../model/volume.ts'
 import { deferred, type Deferred } from '../../../std/deferred.ts'
-import type { Log } from '../../../std/log/log.ts'
-import { sameValue } from '../../../std/same-value.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
-import { DirectoryLost, VolumeFull } from './capture.ts'
-import { limits } from './core/image.ts'
-import type { VolumeProblem } from './state.ts'
-import { Fenced, WorkingCopy, type CopyOptions } from './working-copy.ts'
+import { ServerProcesses } from './server-processes.ts'
+import { isLocal, reasonOf, Session, slowCallMs, type Claim, type SessionOptions } from './session.ts'
+import type { VolumeRecord } from './state.ts'
+import { Fenced, isCurrent, WorkingCopy } from './working-copy.ts'
 import { WriteGate } from './write-gate.ts'
 
-export type VolumeOptions = CopyOptions & {
-  readonly node: string
+export type VolumeOptions = SessionOptions & {
   /** The placement epoch of this node's replica; null if the server is not placed here. */
   readonly epoch: () => number | null
-  /** Stops the server's process and starts another. */
-  readonly restart: () => void
-  readonly log: Log
+  /** Lets the node that used the volume last store what it still holds. Never rejects. */
+  readonly awaitHandOver: (from: string) => Promise<void>
 }
 
 export type GatedCall = {
   readonly run: () => Promise<Outcome>
-  /** False for a request that only collects the result of earlier work. */
-  readonly writes: boolean
+  /** The tool that may write. Null for a request that only collects the result of earlier work. */
+  readonly tool: string | null
   /** Limits the wait before the call, and again the wait for its checkpoint. */
   readonly timeoutMs: number
   readonly cancelled: Signal
 }
 
-/** One process and its claim. */
-type Session = {
-  readonly writer: number
-  readonly bytesMax: number
-  readonly copy: WorkingCopy
-  readonly detached: Deferred<void>
-  /** `stopped`: the process was asked to end. `abandoned`: it crashed, or its changes must not be kept. */
-  state: 'running' | 'stopped' | 'abandoned'
-  /** Ends a checkpoint's wait for writing calls, which may be queued for the next process. */
-  stopWaiting: (() => void) | null
-  /** Calls that ended without a response, and that the process may still be working on. */
-  interrupted: number
-  /** The checkpoint that has not begun to read yet, which later calls can share. */
-  next: Promise<boolean> | null
-  timer: Timer | null
-}
-
-export const checkpointIntervalMs = 5000
-/** A call that timed out or was cancelled still counts as writing for this long. */
-const interruptedMs = 1000
-/** A full volume may exceed its limit by this much, or by its limit again, before its changes are discarded. */
-const overdraftBytes = 256 * 1024 * 1024
-
 export class Volume {
   readonly #options: VolumeOptions
   readonly #gate = new WriteGate()
-  /** Runs checkpoints and merges one at a time. */
-  readonly #serially = pLimit(1)
+  /** The calls that have passed the gate and have no outcome yet. */
+  readonly #writing = new Set<GatedCall>()
   /** Resolves when the directory is free, so that two processes never share it. */
   #released: Promise<void> = Promise.resolve()
   #session: Session | null = null
   /** Kept between processes, so that a restart need not restore the directory. */
   #copy: WorkingCopy | null = null
-  /** Replaced whenever uncommitted changes are discarded. */
+  /** Replaced whenever a process ends with changes that are not committed. */
   #lastLoss: { readonly reason: string } | null = null
 
   constructor(options: VolumeOptions) {
     this.#options = options
   }
 
-  async attach(bytesMax: number): Promise<AttachedVolume> {
-    const detached = await this.#acquire()
+  get isRunning(): boolean {
+    return this.#session?.isRunning === true
+  }
+
+  /** `seed` is a directory whose files a new volume starts with. */
+  async attach(settings: VolumeSettings, seed?: string): Promise<AttachedVolume> {
+    const released = await this.#acquire()
     try {
-      const claimed = await this.#claim()
-      const session: Session = { ...claimed, bytesMax, detached, ...startingSession }
+      const session = new Session(this.#options, await this.#claim(settings, seed), this.#gate)
       this.#session = session
-      this.#scheduleCheckpoint(session)
+      void session.detached.promise.then(released.resolve)
       return {
-        processEnded: (wasStopped) => this.#end(session, wasStopped ? 'stopped' : 'abandoned'),
+        processStarted: (pid) => void (session.isRunning && session.copy.follow(new ServerProcesses(pid))),
+        callSent: (tool) => (this.#isWriting(tool) ? session.callSent() : null),
+        processEnded: () => session.end(),
         detach: () => this.#detach(session),
       }
     } catch (error) {
-      detached.resolve()
+      released.resolve()
       throw error
     }
   }
 
-  /** Deletes the directory once no process uses it, unless the server is placed here again by then. */
+  /** Once no process uses the directory, commits what an earlier one has left in it. */
+  async handOver(): Promise<void> {
+    const released = await this.#acquire()
+    await this.#storeKept().finally(released.resolve)
+  }
+
+  /** Deletes the directory once no process uses it, unless the server is placed here again by then. Rejects if it must be kept. */
   async removeDirectory(): Promise<void> {
-    const removed = await this.#acquire()
+    const { epoch, directory, notes } = this.#options
+    const released = await this.#acquire()
     try {
-      if (this.#options.epoch() !== null) return
+      if (epoch() !== null) return
+      await this.#storeKept()
       this.#copy = null
-      await this.#options.directory.remove()
+      notes.write(null)
+      await directory.remove()
+      notes.remove()
     } finally {
-      removed.resolve()
+      released.resolve()
     }
   }
 
   /** The replicated record has changed. */
   recordChanged(): void {
-    const { state, name } = this.#options
-    const session = this.#session
-    if (session !== null && state.tables.volumes.get(name)?.writer !== session.writer) this.#abandon(session)
+    if (this.#record?.writer !== this.#session?.writer) this.#session?.abandon()
   }
 
-  async call({ run, writes, timeoutMs, cancelled }: GatedCall): Promise<Outcome> {
+  async call(call: GatedCall): Promise<Outcome> {
     const { name, clock } = this.#options
-    const refusal = writes ? await this.#enter(timeoutMs, cancelled) : null
-    if (refusal !== null) return refusal
-    const lastLoss = this.#lastLoss
-    const outcome = await run()
-    if (writes) this.#leave(outcome)
-    if (outcome.kind !== 'result' && outcome.kind !== 'error') return outcome
-    let reason: string
-    try {
-      const stored = await within(this.#flush(), { clock, ms: timeoutMs, cancelled })
-      if (stored !== 'late' && this.#lastLoss === lastLoss) return outcome
-      if (cancelled.aborted) return { kind: 'cancelled' }
-      const late = this.#gate.hasWriters ? 'another call was still writing' : 'the checkpoint was not finished'
-      reason = stored === 'late' ? `${late} after ${timeoutMs} ms` : (this.#lastLoss?.reason ?? '')
-    } catch (error) {
-      reason = this.#reasonOf(error)
-    }
-    const message = `server ${name} handled the call, but its changes were not stored and may be lost: ${reason}`
-    return { kind: 'unknown', error: new OperatingError('outcome-unknown', message, { details: { volume: name } }) }
-  }
-
-  async #enter(timeoutMs: number, cancelled: Signal): Promise<Outcome | null> {
-    const { name, clock } = this.#options
+    const { run, tool, timeoutMs, cancelled } = call
     const deadline = clock.monotonic() + timeoutMs
-    for (let reopened = this.#gate.tryEnter(); reopened !== null; reopened = this.#gate.tryEnter()) {
-      if ((await within(reopened, { clock, ms: deadline - clock.monotonic(), cancelled })) !== 'late') continue
+    while (tool !== null && this.#gate.reopened !== null) {
+      if ((await within(this.#gate.reopened, { clock, ms: deadline - clock.monotonic(), cancelled })) !== 'late') continue
       if (cancelled.aborted) return { kind: 'cancelled' }
       const message = `server ${name} waited ${timeoutMs} ms for a writing call to end, so that its volume can be stored`
       return { kind: 'rejected', error: new OperatingError('overloaded', message, { retry: 'after' }) }
     }
-    return null
-  }
-
-  #leave({ kind }: Outcome): void {
-    const session = this.#session
-    if (session === null || (kind !== 'unknown' && kind !== 'cancelled')) return this.#gate.leave()
-    session.interrupted += 1
-    this.#options.clock.after(interruptedMs, () => {
-      if (session.state === 'running') session.interrupted -= 1
-      this.#gate.leave()
-    })
-  }
-
-  /** Resolves once everything written so far is committed or recorded in `#lastLoss`. */
-  async #flush(): Promise<void> {
-    const session = this.#session
-    if (session === null) return
-    // A call that changed nothing need not wait for other calls or for a merge.
-    const isBusy = this.#gate.hasWriters || this.#serially.activeCount > 0
-    if (isBusy && session.state === 'running' && (await session.copy.isClean())) return
-    if (!(await this.#checkpoint(session))) await session.detached.promise
-  }
-
-  /** Resolves to false if the process ended first. */
-  #checkpoint(session: Session): Promise<boolean> {
-    const { copy, writer } = session
-    return (session.next ??= this.#serially(async () => {
-      try {
-        if (!(await this.#awaitIdle(session).finally(() => (session.next = null)))) return false
-        const hasChanged = await copy.checkpoint(writer, session.bytesMax, () => this.#gate.open())
-        if (hasChanged) void this.#serially(() => this.#merge(session))
-        this.#report(session, null)
-        return true
-      } catch (error) {
-        this.#failed(session, error)
-        throw error
-      } finally {
-        this.#gate.open()
-      }
-    }))
-  }
-
-  async #awaitIdle(session: Session): Promise<boolean> {
-    const isRunning = (): boolean => session.state === 'running'
-    if (isRunning()) await session.copy.settle()
-    if (isRunning())
-      await new Promise<void>((resolve) => {
-        session.stopWaiting = resolve
-        void this.#gate.close().then(resolve)
-      })
-    return isRunning()
-  }
-
-  async #merge({ copy, writer, state }: Session): Promise<void> {
-    if (state !== 'running') return
-    await copy
-      .settle()
-      .then(() => copy.merge(writer))
-      .catch((error: unknown) => this.#options.log.warn('volume-merge-failed', { error }))
-  }
-
-  #scheduleCheckpoint(session: Session): void {
-    const check = async (): Promise<void> => {
-      if (this.#gate.hasWriters) return
-      if (await session.copy.isClean().catch(() => false)) this.#report(session, null)
-      else if (!this.#gate.hasWriters) await this.#checkpoint(session)
+    const [session, lastLoss] = [this.#session, this.#lastLoss]
+    // Only if a checkpoint may be held up is it worth knowing whether this call changed anything.
+    const mayBeHeldUp = session?.isRunning === true && (session.isFailing || this.#gate.hasWriters)
+    const leave = tool === null ? null : this.#gate.enter(clock.monotonic())
+    let outcome: Outcome
+    let isUnchanged: boolean
+    this.#writing.add(call)
+    try {
+      const mark = mayBeHeldUp && tool !== null ? await session.copy.mark().catch(() => null) : null
+      outcome = await run()
+      if (outcome.kind !== 'result' && outcome.kind !== 'error') return outcome
+      isUnchanged = mark !== null && (await mark().catch(() => false)) && session?.isRunning === true
+    } finally {
+      this.#writing.delete(call)
+      leave?.()
     }
-    if (session.state !== 'running') return
-    session.timer = this.#options.clock.after(checkpointIntervalMs, () => {
-      // A failed checkpoint has reported its cause.
-      void Promise.allSettled([check()]).then(() => this.#scheduleCheckpoint(session))
-    })
+    const reason = (await this.#store(call, isUnchanged)) ?? (this.#lastLoss === lastLoss ? null : this.#lastLoss?.reason)
+    if (reason === null) return outcome
+    if (cancelled.aborted) return { kind: 'cancelled' }
+    const message = `server ${name} handled the call, but its changes were not stored and may be lost: ${reason}`
+    return { kind: 'unknown', error: new OperatingError('outcome-unknown', message, { details: { volume: name } }) }
   }
 
-  #failed(session: Session, error: unknown): void {
-    const { bytesMax } = session
-    const usage = error instanceof VolumeFull ? error.usage : null
-    const isOverdrawn =
-      usage !== null &&
-      (usage.bytes > bytesMax + Math.max(bytesMax, overdraftBytes) || usage.entries > 2 * limits.entries)
-    if (isOverdrawn || error instanceof Fenced || error instanceof DirectoryLost) this.#abandon(session)
-    // Without a quorum nothing can be reported, and that has an alert of its own.
-    const isLocal =
-      !(error instanceof OperatingError) || ['too-large', 'storage-failed', 'conflict'].includes(error.code)
-    if (isLocal) this.#report(session, { isFull: usage !== null, message: this.#reasonOf(error) })
-    else this.#options.log.warn('volume-checkpoint-failed', { error })
+  get #record(): VolumeRecord | undefined {
+    return this.#options.state.tables.volumes.get(this.#options.name)
   }
 
-  #report({ writer }: Session, problem: VolumeProblem | null): void {
-    const { state, name, log } = this.#options
-    if (sameValue(state.tables.volumes.get(name)?.problem ?? null, problem)) return
-    if (problem !== null) log.warn('volume-checkpoint-failed', { reason: problem.message })
-    // The next checkpoint reports again.
-    state.propose('report', { name, writer, problem }).catch(() => undefined)
+  #isWriting(tool: string): boolean {
+    for (const call of this.#writing) if (call.tool === tool) return true
+    return false
   }
 
-  #abandon(session: Session): void {
-    if (session.state !== 'running') return
-    this.#end(session, 'abandoned')
-    this.#options.restart()
+  /**
+   * Returns why the directory is not stored, or null. A call that changed nothing may have seen the changes of others, so it waits
+   * for their checkpoint too, but not behind a slow call, and not in a volume that cannot store them.
+   */
+  async #store({ timeoutMs, cancelled }: GatedCall, isUnchanged: boolean): Promise<string | null> {
+    const { clock } = this.#options
+    const session = this.#session
+    const isExcused = (): boolean => isUnchanged && this.#gate.busySince <= clock.monotonic() - slowCallMs
+    if (session === null || isExcused() || (isUnchanged && session.isFailing)) return null
+    const deadline = clock.monotonic() + timeoutMs
+    const flushed = session.flush()
+    try {
+      for (let ms = timeoutMs; ms > 0 && !cancelled.aborted; ms = deadline - clock.monotonic()) {
+        const stored = await within(flushed, { clock, ms: isUnchanged ? Math.min(ms, slowCallMs) : ms, cancelled })
+        if (stored !== 'late' || isExcused()) return null
+        if (!isUnchanged) break
+      }
+    } catch (error) {
+      return isUnchanged && isLocal(error) && session.isRunning ? null : reasonOf(error, this.#options)
+    } finally {
+      flushed.catch(() => undefined)
+    }
+    return `${this.#gate.hasWriters ? 'another call was still writing' : 'the checkpoint was not finished'} after ${timeoutMs} ms`
   }
 
-  #end(session: Session, state: 'stopped' | 'abandoned'): void {
-    if (session.state !== 'running') return
-    session.state = state
-    session.timer?.cancel()
-    session.stopWaiting?.()
-  }
-
-  /** A process that ended in the middle of a write may have left a torn file, so only a clean stop gets a last checkpoint. */
   async #detach(session: Session): Promise<void> {
-    const { copy, writer, bytesMax } = session
-    this.#end(session, 'abandoned')
-    await this.#serially(async () => {
-      let reason: string | null = null
-      try {
-        await copy.settle()
-        if (session.state === 'stopped' && session.interrupted === 0) {
-          copy.distrustStamps()
-          await copy.checkpoint(writer, bytesMax, () => undefined)
-        } else if (!(await copy.isClean())) reason = 'its process ended before a checkpoint'
-      } catch (error) {
-        reason = this.#reasonOf(error)
-      }
-      if (reason !== null) {
-        this.#options.log.warn('volume-changes-discarded', { reason })
-        this.#lastLoss = { reason }
-        this.#copy = null
-      }
-      this.#session = null
-    })
+    const unstored = await session.finish()
+    if (unstored !== null) {
+      const { reason, isKept } = unstored
+      this.#options.log.warn(isKept ? 'volume-changes-kept' : 'volume-changes-discarded', { reason })
+      this.#lastLoss = { reason }
+      this.#copy = null
+    }
+    if (unstored?.isKept !== true) session.copy.vouch(false)
+    this.#session = null
     session.detached.resolve()
   }
 
@@ -288,29 +193,67 @@ export class Volume {
   }
 
   /** The claim precedes the restore, so the directory includes everything that any earlier process will ever commit. */
-  async #claim(): Promise<Pick<Session, 'writer' | 'copy'>> {
-    const { state, name, node, log } = this.#options
+  async #claim(settings: VolumeSettings, seed?: string): Promise<Claim> {
+    const { state, name, node, notes, awaitHandOver } = this.#options
     for (;;) {
+      const holder = this.#record?.node ?? null
+      if (holder !== node && notes.read() !== null) notes.write(null)
+      if (holder !== node && holder !== null) await awaitHandOver(holder)
       const epoch = this.#options.epoch()
       const writer = epoch === null ? 'fenced' : await state.propose('claim', { name, node, epoch })
       if (writer === 'fenced') throw new OperatingError('conflict', 'the server is now placed on another node')
-      const record = state.tables.volumes.get(name)
+      const record = this.#record
       if (record?.writer !== writer) continue
-      if (this.#copy === null || !this.#copy.isAt(record) || !(await this.#copy.isClean().catch(() => false))) {
-        this.#copy = null
-        this.#copy = await WorkingCopy.restore(this.#options, record)
-        log.info('volume-restored', { bytes: record.bytes, entries: record.entries, epoch })
-      }
+      const claim = await this.#prepare(record, settings, seed)
+      this.#copy = claim.copy
       // An import may have arrived meanwhile.
-      if (state.tables.volumes.get(name)?.writer === writer) return { writer, copy: this.#copy }
+      if (this.#record?.writer === writer) return claim
     }
   }
 
-  #reasonOf(error: unknown): string {
-    if (error instanceof OperatingError) return error.message
-    this.#options.log.error('volume-failed', { error })
-    return `an internal error; see "volume-failed" in the log of node ${this.#options.node}`
+  async #prepare(record: VolumeRecord, settings: VolumeSettings, seed?: string): Promise<Claim> {
+    const { writer } = record
+    const { directory, notes, log } = this.#options
+    let copy = this.#copy
+    this.#copy = null
+    if (copy?.isAt(record) && (await copy.isClean().catch(() => false))) {
+      copy.configure(settings)
+      return { writer, copy }
+    }
+    const isKept = isCurrent(notes.read(), record) && directory.exists()
+    copy = await (isKept ? WorkingCopy.adopt(this.#options, record) : WorkingCopy.restore(this.#options, record))
+    log.info(isKept ? 'volume-kept' : 'volume-restored', { bytes: record.bytes, entries: record.entries, epoch: record.epoch })
+    copy.configure(settings)
+    const isSeeded = !isKept && record.sequence === 0 && seed !== undefined && (await directory.copyFrom(seed))
+    try {
+      // Otherwise a crash in the first call would discard these files.
+      if (isKept || isSeeded) await copy.checkpoint(writer)
+      return { writer, copy }
+    } catch (failure) {
+      // The server starts anyway, because its tools may be needed to make room.
+      if (isLocal(failure)) return { writer, copy, failure }
+      throw failure
+    }
+  }
+
+  /** A new claim of the same epoch fences this node's own unfinished commits, and fails if another node has taken over. */
+  async #storeKept(): Promise<void> {
+    const { state, name, node, notes, directory, log } = this.#options
+    const note = notes.read()
+    if (note === null || !directory.exists()) return
+    await state.barrier()
+    const last = this.#record
+    if (last?.node !== node || !isCurrent(note, last)) return
+    const writer = await state.propose('claim', { name, node, epoch: last.epoch })
+    const record = this.#record
+    if (writer === 'fenced' || record?.writer !== writer || !isCurrent(note, record)) return
+    const copy = await WorkingCopy.adopt(this.#options, record)
+    copy.configure(note.settings)
+    try {
+      if (await copy.checkpoint(writer)) log.info('volume-kept', { epoch: record.epoch })
+      copy.vouch(false)
+    } catch (error) {
+      if (!(error instanceof Fenced) || this.#record?.node === node) throw error
+    }
   }
 }
-
-const startingSession = { state: 'running', stopWaiting: null, interrupted: 0, next: null, timer: null } as const

@@ -1,21 +1,35 @@
-/** A volume's directory together with the checkpoint that it last matched. Its methods must not run concurrently. */
+/**
+ * A volume's directory together with the checkpoint that it descends from. Checkpoints, merges and `settle` must not run
+ * concurrently.
+ */
 import type { BlobStore } from '../../../blobs/store.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import type { VolumeSettings } from '../../../model/volume.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Clock } from '../../../std/clock.ts'
+import type { Log } from '../../../std/log/log.ts'
 import type { Random } from '../../../std/random.ts'
-import { Capture, matches, stampsOf, type Directory, type Stamps } from './capture.ts'
-import type { Image, Usage } from './core/image.ts'
+import { Capture, knownOf } from './capture.ts'
+import { ChunkHashes } from './chunk-hashes.ts'
+import type { Note, Notes } from './copy-note.ts'
+import { exclusionOf } from './core/exclusions.ts'
+import { dataBytesOf, type Image, type Usage } from './core/image.ts'
+import { rawNamesLevel } from './core/names.ts'
+import { isFile } from './directory.ts'
 import { ChunkReader, loadImage, replicateLayer, writeLayer, type LayerSource, type WrittenLayer } from './layers.ts'
+import type { Processes } from './server-processes.ts'
 import { layerPrefix, nonceLimit, type VolumeRecord, type volumesState } from './state.ts'
+import { areSame, Survey, type Differences, type Directory, type Known } from './survey.ts'
 
 export type CopyOptions = {
   readonly name: string
   readonly directory: Directory
+  readonly notes: Notes
   readonly state: ModuleHandle<typeof volumesState>
   readonly blobs: BlobStore
   readonly clock: Clock
   readonly random: Random
+  readonly log: Log
 }
 
 export class Fenced extends OperatingError {
@@ -28,77 +42,159 @@ type Proposal = WrittenLayer & {
   readonly writer: number
   readonly keep: number
   readonly usage: Usage | null
-  readonly stamps: Stamps
+  readonly known: Differences<Known>
+}
+
+/** Whether the record's content is the one that the note's directory descends from. */
+export function isCurrent(note: Note | null, { id, sequence, layers }: VolumeRecord): note is Note {
+  if (note?.id !== id) return false
+  return note.sequence === sequence || (note.sequence + 1 === sequence && note.proposed === layers.at(-1)?.key)
 }
 
 export class WorkingCopy {
   readonly #options: CopyOptions
   readonly #id: number
   readonly #image: Image
+  readonly #survey: Survey
+  readonly #hashes = new ChunkHashes()
   #sequence: number
-  #stamps: Stamps
+  #storedBytes: number
+  #settings: VolumeSettings = { bytesMax: 0 }
+  #processes: Processes | null = null
   /** A commit whose outcome is not known yet. Nothing else can be committed before it is. */
   #proposed: Proposal | null = null
   /** True from the start of a capture until it is committed or given up. */
   #isCapturing = false
+  /** How far the note on disk vouches for the directory. */
+  #noted: 'not' | 'unsynced' | 'synced' = 'not'
 
-  private constructor(options: CopyOptions, { id, sequence }: VolumeRecord, image: Image, stamps: Stamps) {
+  private constructor(options: CopyOptions, { id, sequence, bytes }: VolumeRecord, image: Image) {
     this.#options = options
     this.#id = id
     this.#sequence = sequence
+    this.#storedBytes = bytes
     this.#image = image
-    this.#stamps = stamps
+    this.#survey = new Survey(options)
+    this.#survey.accept(Array.from(image.entries, ([path, entry]) => [path, { stamp: '', dataBytes: dataBytesOf(entry) }]))
   }
 
   /** Leaves the directory as it is until this node has every layer. */
   static async restore(options: CopyOptions, record: VolumeRecord): Promise<WorkingCopy> {
-    const { blobs, directory } = options
+    const { blobs, directory, notes } = options
     const unpin = blobs.pin(record.layers.map(({ key }) => key))
     try {
       const image = await loadImage(blobs, record.layers)
       const reader = new ChunkReader(blobs, image)
+      notes.write(null)
       await directory.replace(image.sorted(), (file) => reader.contentOf(file))
-      return new WorkingCopy(options, record, image, await stampsOf(directory))
+      const copy = new WorkingCopy(options, record, image)
+      const listing = (await directory.scan()) ?? []
+      const tick = await directory.settle(listing.filter(isFile))
+      copy.#survey.accept(
+        listing.flatMap((found) => {
+          const entry = image.entries.get(found.path)
+          return entry === undefined ? [] : [[found.path, knownOf(found, entry, tick)] as const]
+        }),
+      )
+      return copy
     } finally {
       unpin()
     }
+  }
+
+  /** Takes the directory as an earlier run has left it. Its first checkpoint reads every file. */
+  static async adopt(options: CopyOptions, record: VolumeRecord): Promise<WorkingCopy> {
+    const copy = new WorkingCopy(options, record, await loadImage(options.blobs, record.layers))
+    copy.#noted = 'unsynced'
+    return copy
+  }
+
+  get settings(): VolumeSettings {
+    return this.#settings
   }
 
   isAt({ id, sequence }: VolumeRecord): boolean {
     return id === this.#id && sequence === this.#sequence && this.#proposed === null
   }
 
-  /** Whether the directory matches the newest checkpoint. Unlike the other methods, it may be called at any time. */
-  async isClean(): Promise<boolean> {
-    const stamps = this.#stamps
-    // Deleting a file that a commit in progress has just added would look like no change.
-    const isSettled = (): boolean =>
-      !this.#isCapturing && (this.#proposed?.usage ?? null) === null && this.#stamps === stamps
-    return isSettled() && matches(await this.#options.directory.scan(), stamps) && isSettled()
+  /** No process may be running. */
+  configure(settings: VolumeSettings): void {
+    this.#settings = settings
+    this.#survey.exclude(exclusionOf(settings.exclude))
   }
 
-  /** Makes the next checkpoint read every file. Writes through a memory map may not have changed any stamp. */
+  /** Names the processes that write to the directory from now on. */
+  follow(processes: Processes | null): void {
+    this.#processes?.release()
+    this.#processes = processes
+    this.#survey.follow(processes)
+  }
+
+  /** Says whether a later run of the node may keep the directory as it is now. */
+  vouch(isKeepable: boolean): void {
+    this.#noted = isKeepable ? 'unsynced' : 'not'
+    this.#writeNote()
+  }
+
+  /** Makes the directory outlive a restart of the machine. No process may be running. */
+  async sync(): Promise<void> {
+    if (this.#noted === 'synced') return
+    await this.#options.directory.sync(exclusionOf(this.#settings.exclude))
+    this.#noted = 'synced'
+    this.#writeNote()
+  }
+
+  /** Whether the directory matches the newest checkpoint. It may be called at any time. */
+  async isClean(): Promise<boolean> {
+    const { revision } = this.#survey
+    // Deleting a file that a commit in progress has just added would look like no change.
+    const isSettled = (): boolean =>
+      !this.#isCapturing && (this.#proposed?.usage ?? null) === null && this.#survey.revision === revision
+    return isSettled() && (await this.#survey.differences()).size === 0 && isSettled()
+  }
+
+  /** Returns a function that tells whether the directory has certainly not changed since. It may be called at any time. */
+  async mark(): Promise<() => Promise<boolean>> {
+    const survey = this.#survey
+    const before = await survey.differences()
+    const { revision } = survey
+    const files = [...before.values()].filter(isFile)
+    const tick = files.length > 0 ? await this.#options.directory.settle(files, this.#processes?.mappedInodes()) : null
+    const isTrusted = files.every(({ ctimeNs }) => ctimeNs !== tick)
+    return async () => isTrusted && areSame(before, await survey.differences()) && survey.revision === revision
+  }
+
+  /** Makes the next checkpoint read every file. On some file systems, a write through a memory map changes no stamp. */
   distrustStamps(): void {
-    this.#stamps = new Map([...this.#stamps.keys()].map((path) => [path, '']))
+    this.#survey.distrust()
   }
 
   /** Commits the directory's changes, and returns whether there were any. `captured` is called once writing may go on. */
-  async checkpoint(writer: number, bytesMax: number, captured: () => void): Promise<boolean> {
-    const { directory, blobs, clock } = this.#options
-    const listing = await directory.scan()
-    if (matches(listing, this.#stamps)) return false
-    const capture = new Capture({ directory, image: this.#image, stamps: this.#stamps, bytesMax, clock })
+  async checkpoint(writer: number, captured?: () => void): Promise<boolean> {
+    const { directory, blobs, clock, state } = this.#options
+    if ((await this.#survey.differences()).size === 0) return false
+    const capture = new Capture({
+      directory,
+      survey: this.#survey,
+      image: this.#image,
+      hashes: this.#hashes,
+      processes: this.#processes,
+      bytesMax: this.#settings.bytesMax,
+      storedBytes: Math.max(this.#storedBytes, this.#survey.usageWith(new Map()).bytes),
+      allowsRawNames: state.featureLevel >= rawNamesLevel,
+      clock,
+    })
     async function* source(): LayerSource {
-      const changes = yield* capture.changes(listing)
-      captured()
+      const changes = yield* capture.changes()
+      captured?.()
       return changes
     }
     this.#isCapturing = true
     try {
       const written = await writeLayer(blobs, this.#newPrefix(), source(), true)
-      const { stamps, usage } = capture
-      if (written === null) this.#stamps = stamps
-      else await this.#commit({ ...written, writer, keep: this.#image.layers.length, usage, stamps })
+      const { known, usage } = capture
+      if (written === null) this.#survey.accept(known)
+      else await this.#commit({ ...written, writer, keep: this.#image.layers.length, usage, known })
       return written !== null
     } finally {
       this.#isCapturing = false
@@ -116,26 +212,34 @@ export class WorkingCopy {
       return changes
     }
     const written = await writeLayer(this.#options.blobs, this.#newPrefix(), source())
-    await this.#commit({ ...written, writer, keep, usage: null, stamps: this.#stamps })
+    await this.#commit({ ...written, writer, keep, usage: null, known: new Map() })
   }
 
   /** Repeats a commit whose outcome is not known. Must succeed before a checkpoint or a merge. */
   async settle(): Promise<void> {
     if (this.#proposed === null) return
     const { name, state } = this.#options
-    const { writer, keep, layer, index, usage, stamps } = this.#proposed
+    const { writer, keep, layer, index, usage, known } = this.#proposed
     const result = await state.propose('commit', { name, writer, sequence: this.#sequence, keep, layer, usage })
     if (result === 'fenced') throw new Fenced()
     this.#image.push(layer, index, keep)
     this.#sequence += 1
-    this.#stamps = stamps
+    this.#storedBytes = usage?.bytes ?? this.#storedBytes
+    if (known.size > 0) this.#survey.accept(known)
     this.#proposed = null
   }
 
   async #commit(proposal: Proposal): Promise<void> {
     await replicateLayer(this.#options.blobs, proposal.layer)
     this.#proposed = proposal
+    if (this.#noted !== 'not') this.#writeNote()
     await this.settle()
+  }
+
+  #writeNote(): void {
+    const proposed = this.#proposed?.layer.key ?? null
+    const note = { id: this.#id, sequence: this.#sequence, proposed, settings: this.#settings }
+    this.#options.notes.write(this.#noted === 'not' ? null : note, this.#noted === 'synced')
   }
 
   #newPrefix(): string {

@@ -2,33 +2,42 @@
 import { deferred, type Deferred } from '../../../std/deferred.ts'
 
 export class WriteGate {
-  #writers = 0
-  /** Set while the gate is closed. */
+  /** Oldest first. */
+  readonly #writers = new Set<{ readonly since: number; readonly left: Deferred<void> }>()
   #reopened: Deferred<void> | null = null
-  #idle: Deferred<void> | null = null
 
   get hasWriters(): boolean {
-    return this.#writers > 0
+    return this.#writers.size > 0
   }
 
-  /** Returns null if the caller may write now, and must call `leave` later. Otherwise: when to try again. */
-  tryEnter(): Promise<void> | null {
-    if (this.#reopened !== null) return this.#reopened.promise
-    this.#writers += 1
-    return null
+  /** When the oldest writer began. Infinity if there is none. */
+  get busySince(): number {
+    return this.#writers.values().next().value?.since ?? Infinity
   }
 
-  leave(): void {
-    this.#writers -= 1
-    if (this.#writers === 0) this.#idle?.resolve()
+  /** Null while the gate is open. */
+  get reopened(): Promise<void> | null {
+    return this.#reopened?.promise ?? null
   }
 
-  /** Holds new writers back. Resolves when the last one has left. */
-  close(): Promise<void> {
+  /** Adds a writer, even if the gate is closed. Returns the function that removes it. */
+  enter(since: number): () => void {
+    const writer = { since, left: deferred<void>() }
+    this.#writers.add(writer)
+    return () => {
+      this.#writers.delete(writer)
+      writer.left.resolve()
+    }
+  }
+
+  /** Resolves when the present writers have left. */
+  passed(): Promise<unknown> {
+    return Promise.all(Array.from(this.#writers, ({ left }) => left.promise))
+  }
+
+  /** Asks new writers to wait. */
+  close(): void {
     this.#reopened ??= deferred()
-    this.#idle = deferred()
-    if (this.#writers === 0) this.#idle.resolve()
-    return this.#idle.promise
   }
 
   open(): void {

@@ -24,6 +24,8 @@ export type Link = {
    * stream. No further event has this id.
    */
   abandon(id: number, cancelText: string): 'withdrawn' | 'sent'
+  /** Takes back a request that has not been sent, and returns whether it could. The server learns nothing either way. */
+  withdraw?(id: number): boolean
   /** Pauses or resumes reading the request's stream, if it has its own. */
   setHeld(id: number, isHeld: boolean): void
   /** Frees the resources of a request that has its response. */
@@ -59,6 +61,8 @@ export type LinkEvents = {
   failed(requestId: number, failure: LinkFailure): void
   /** Messages that belong to no request may have been missed. */
   missed(): void
+  /** The link has started a process, which leads its own process group. */
+  spawned?(pid: number): void
   /** Called once, when the link can no longer carry new requests. */
   ended(end: LinkEnd): void
 }

@@ -10,6 +10,7 @@ import { sharedLookup } from '../../../std/shared-lookup.ts'
 import type { ChildOptions, Confinement } from '../stdio/child-process.ts'
 import type { Environment } from '../../../net/http-client/proxy-settings.ts'
 import { childEnvironment } from '../stdio/environment.ts'
+import { launcherHome } from '../stdio/launcher-home.ts'
 import { LogBudget } from '../stdio/log-budget.ts'
 import { signalGroup } from '../stdio/process-group.ts'
 import { spawnIsolated } from '../stdio/spawn-isolated.ts'
@@ -102,7 +103,7 @@ export class Sandbox implements Confinement {
       tmpBytes: memory ?? tmpBytesDefault,
       cwd,
       command: [link.command, ...link.args],
-      env: { ...inheritedEnvironment(hasProxy), HOME: home, TMPDIR: '/tmp', ...launcher.env, ...link.env },
+      env: { ...inheritedEnvironment(hasProxy), ...(server.volume?.home && launcherHome({ HOME: home })), HOME: home, TMPDIR: '/tmp', ...launcher.env, ...link.env },
     })
     this.#watchMasks(mounts)
     const limit = (this.#memory = memory === null ? null : new MemoryLimit(memory))

@@ -36,7 +36,7 @@ export function connectionOptions(
   const onStderr = (text: string): void => stderr.forEach((tail) => tail.add(text, host.clock.now(), mask))
   let links = given
   if (link.kind === 'stdio')
-    links = withVolume(server.name, link, volume, (filled) => stdioLinks({ ...common, link: filled, onStderr }))
+    links = withVolume(server, link, volume, (filled) => stdioLinks({ ...common, link: filled, onStderr }))
   if (link.kind === 'http') links = httpLinks({ ...common, link })
   assert(links !== undefined, 'an in-process server comes with its links')
   const own = links

@@ -83,6 +83,11 @@ export class Child {
     this.#watch()
   }
 
+  /** Undefined if the spawn failed. */
+  get pid(): number | undefined {
+    return this.#process.pid
+  }
+
   /** Returns false if the caller must wait for `drained` before writing again. */
   write(text: string): boolean {
     return this.#process.stdin?.write(text) ?? true

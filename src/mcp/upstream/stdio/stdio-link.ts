@@ -113,6 +113,7 @@ class StdioLink implements Link {
     } catch (error) {
       return this.#failStart(error)
     }
+    if (this.#child.pid !== undefined) this.#events.spawned?.(this.#child.pid)
     return drained()
   }
 
@@ -138,15 +139,18 @@ class StdioLink implements Link {
   }
 
   abandon(id: number, cancelText: string): 'withdrawn' | 'sent' {
+    if (this.withdraw(id)) return 'withdrawn'
+    // Cancellations bypass the queue limit: they are small, and each sent request has at most one.
+    if (!this.#hasEnded) this.#push(null, cancelText)
+    return 'sent'
+  }
+
+  withdraw(id: number): boolean {
     const waiting = this.#queue.findIndex((message) => message.id === id)
-    if (waiting === -1) {
-      // Cancellations bypass the queue limit: they are small, and each sent request has at most one.
-      if (!this.#hasEnded) this.#push(null, cancelText)
-      return 'sent'
-    }
+    if (waiting === -1) return false
     const [message] = this.#queue.splice(waiting, 1)
     this.#queueBytes -= message?.bytes ?? 0
-    return 'withdrawn'
+    return true
   }
 
   setHeld(): void {

@@ -1,22 +1,41 @@
-/** Runs each process of a stdio server between the attachment and the detachment of its volume. */
+/**
+ * Runs each process of a stdio server between the attachment and the detachment of its volume, and tells the volume which writing
+ * calls are in the process.
+ *
+ * Such a call is never cancelled at the server. A server does not answer a cancelled request, although its tool may go on, so
+ * nothing would show when the files are whole again.
+ */
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import { describeError } from '../../../model/operating-error.ts'
 import { volumeReference, volumeVariable, type VolumeSettings } from '../../../model/volume.ts'
+import { jsonScalarAt } from '../../../std/json-text.ts'
+import { readServerMessages } from '../../protocol/server-messages.ts'
 import type { Link, LinkEvents, LinkSource } from '../connection/link.ts'
 import { notSent } from '../connection/unanswered.ts'
+import { launcherHome } from './launcher-home.ts'
 
 export type VolumeProvider = {
   directoryOf(server: ServerName): string
-  /** Resolves once the previous process has detached, and the directory holds the newest checkpoint. */
-  attach(server: ServerName, settings: VolumeSettings): Promise<AttachedVolume>
+  /** Resolves once the previous process has detached, and the directory holds the newest checkpoint. A new volume starts with the files in `seed`. */
+  attach(server: ServerName, settings: VolumeSettings, seed?: string): Promise<AttachedVolume>
 }
 
 export type AttachedVolume = {
-  /** Called before the calls in flight learn that the process is ending. `wasStopped` is false after a crash. */
-  processEnded(wasStopped: boolean): void
+  processStarted(pid: number): void
+  /** Called before the process can see a call of the tool. Null if the tool is read-only. */
+  callSent(tool: string): SentCall | null
+  /** Called before the calls in flight learn that the process is ending. */
+  processEnded(): void
   /** Called once the process is gone. Never rejects. */
   detach(): Promise<void>
+}
+
+export type SentCall = {
+  /** Its client has given up, and the process may still be working on it. */
+  abandoned(): void
+  /** The process has answered it, or never received it. */
+  answered(): void
 }
 
 type StdioDefinition = Extract<ConfiguredServer['link'], { kind: 'stdio' }>
@@ -26,7 +45,7 @@ export type ServerVolume = { readonly directory: string; readonly attach: () => 
 
 /** `linksOf` gets the definition with the volume's directory filled in. */
 export function withVolume(
-  name: ServerName,
+  { name, sandbox, volume: settings }: ConfiguredServer,
   link: StdioDefinition,
   volume: ServerVolume | undefined,
   linksOf: (link: StdioDefinition) => LinkSource,
@@ -35,10 +54,12 @@ export function withVolume(
   const { directory, attach } = volume
   const fill = (text: string): string => text.replaceAll(volumeReference, () => directory)
   const env = Object.fromEntries(Object.entries(link.env).map(([variable, value]) => [variable, fill(value)]))
+  // A sandbox has its own place for what launchers download.
+  const home = settings?.home && { ...(!sandbox && launcherHome(process.env)), HOME: directory }
   const links = linksOf({
     ...link,
     args: link.args.map(fill),
-    env: { ...env, [volumeVariable]: directory },
+    env: { ...home, ...env, [volumeVariable]: directory },
     cwd: link.cwd && fill(link.cwd),
   })
   return {
@@ -55,6 +76,7 @@ class VolumeLink implements Link {
   readonly #attaching: Promise<void>
   /** The requests of the handshake, until the process starts. */
   readonly #waiting = new Map<number, string>()
+  readonly #calls = new Map<number, SentCall>()
   #volume: AttachedVolume | null = null
   #process: Link | null = null
   #hasEnded = false
@@ -69,7 +91,7 @@ class VolumeLink implements Link {
   }
 
   request(id: number, text: string): void {
-    if (this.#process !== null) this.#process.request(id, text)
+    if (this.#process !== null) this.#send(this.#process, id, text)
     else if (this.#hasEnded) this.#events.failed(id, notSent(this.#server, 'stopped before the call was sent'))
     else this.#waiting.set(id, text)
   }
@@ -84,7 +106,14 @@ class VolumeLink implements Link {
 
   abandon(id: number, cancelText: string): 'withdrawn' | 'sent' {
     this.#waiting.delete(id)
-    return this.#process?.abandon(id, cancelText) ?? 'withdrawn'
+    const call = this.#calls.get(id)
+    if (call === undefined) return this.#process?.abandon(id, cancelText) ?? 'withdrawn'
+    if (this.#process?.withdraw?.(id) !== true) {
+      call.abandoned()
+      return 'sent'
+    }
+    this.#answered(id)
+    return 'withdrawn'
   }
 
   setHeld(id: number, isHeld: boolean): void {
@@ -108,7 +137,7 @@ class VolumeLink implements Link {
   }
 
   async close(): Promise<void> {
-    this.#volume?.processEnded(true)
+    this.#volume?.processEnded()
     if (this.#process === null) this.#endUnstarted('was stopped')
     else await this.#process.close()
     await this.#attaching
@@ -120,16 +149,37 @@ class VolumeLink implements Link {
     if (this.#hasEnded) return
     const events = this.#events
     this.#process = links.open({
-      message: (text, requestId) => events.message(text, requestId),
-      failed: (requestId, failure) => events.failed(requestId, failure),
+      message: (text, requestId) => {
+        if (this.#calls.size > 0)
+          for (const message of readServerMessages(text))
+            if (message.kind !== 'request' && 'id' in message) this.#answered(message.id)
+        events.message(text, requestId)
+      },
+      failed: (requestId, failure) => {
+        this.#answered(requestId)
+        events.failed(requestId, failure)
+      },
+      spawned: (pid) => volume.processStarted(pid),
       missed: () => events.missed(),
       ended(end) {
-        volume.processEnded(false)
+        volume.processEnded()
         events.ended(end)
       },
     })
-    for (const [id, text] of this.#waiting) this.#process.request(id, text)
+    for (const [id, text] of this.#waiting) this.#send(this.#process, id, text)
     this.#waiting.clear()
+  }
+
+  #send(link: Link, id: number, text: string): void {
+    const isCall = jsonScalarAt(text, 'method') === 'tools/call'
+    const call = isCall ? this.#volume?.callSent(String(jsonScalarAt(text, 'params', 'name') ?? '')) : null
+    if (call) this.#calls.set(id, call)
+    link.request(id, text)
+  }
+
+  #answered(id: number): void {
+    this.#calls.get(id)?.answered()
+    this.#calls.delete(id)
   }
 
   #endUnstarted(reason: string): void {

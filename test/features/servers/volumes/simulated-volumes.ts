@@ -5,7 +5,7 @@
  */
 import { setImmediate as settlePromises } from 'node:timers/promises'
 import { BlobStore } from '../../../../src/blobs/store.ts'
-import { chunkBytes } from '../../../../src/features/servers/volumes/core/image.ts'
+import { spanBytes } from '../../../../src/features/servers/volumes/core/image.ts'
 import { registerVolumeBlobs } from '../../../../src/features/servers/volumes/local-volumes.ts'
 import { volumesState } from '../../../../src/features/servers/volumes/state.ts'
 import { Volume } from '../../../../src/features/servers/volumes/volume.ts'
@@ -20,12 +20,14 @@ export class SimulatedVolumes {
   now = 0
   lossPercent = 0
   committed = memoryState(volumesState)
-  nodes = ['n1', 'n2', 'n3'].map((id) => ({ id, disk: new Map(), isCut: false, process: null }))
+  nodes = ['n1', 'n2', 'n3'].map((id) => ({ id, disk: new Map(), working: emptyWorking(), isCut: false, process: null }))
   /** For each acknowledged write, the list as the server held it afterwards. */
   acknowledged = []
   violations = []
-  counts = { unknown: 0, fenced: 0, merges: 0, starts: 0 }
+  counts = { unknown: 0, fenced: 0, merges: 0, starts: 0, keptAtExit: 0 }
   random
+  /** What a server saved at its exit. The next process must find it, unless another node claims the volume or the disk fails. */
+  #saved = null
   #log = []
   #timers = []
   #lastEpoch = 0
@@ -58,6 +60,36 @@ export class SimulatedVolumes {
 
   kill = (node) => void (node.process = null)
 
+  /** The node loses its disk. */
+  wipe(node) {
+    node.disk.clear()
+    this.#loseWorking(node, emptyWorking())
+    this.boot(node)
+  }
+
+  /** Unless the working copy was synced, the machine comes back with a torn one. */
+  cutPower(node) {
+    this.kill(node)
+    if (!node.working.isSynced) this.#loseWorking(node, { ...emptyWorking(), files: new Map([['list', { data: Buffer.alloc(0), stamp: '0' }]]) })
+  }
+
+  /** Every node stops at once, so the last checkpoint finds no majority. */
+  stopAll() {
+    for (const node of this.nodes) {
+      const { process } = node
+      node.isCut = true
+      if (process) process.epoch = null
+      this.stopServer(node, true)
+      this.after(3000, () => (this.random.below(2) === 0 ? this.kill(node) : this.cutPower(node)))
+      this.after(4000, () => ((node.isCut = false), this.boot(node)))
+    }
+  }
+
+  #loseWorking(node, working) {
+    node.working = working
+    if (this.#saved?.node === node) this.#saved = null
+  }
+
   /** Assigns the server to the node under a new epoch. */
   place(node) {
     const { process } = node
@@ -71,11 +103,17 @@ export class SimulatedVolumes {
     if (node.process?.epoch) void this.#startServer(node.process)
   }
 
-  stopServer({ process }, wasStopped) {
+  stopServer({ process }, savesAtExit) {
     const server = process?.server
     if (!server) return
     process.server = null
-    server.attached.processEnded(wasStopped)
+    server.attached.processEnded()
+    if (savesAtExit) {
+      const text = String(++this.#lastWrite)
+      process.directory.put('at-exit', text)
+      const isOwner = this.committed.tables.volumes.get('s').node === process.node.id && !server.isReplaced
+      if (isOwner && server.calls.size === 0) this.#saved = { node: process.node, text }
+    }
     for (const interrupt of server.calls) interrupt()
     process.after(this.#delay(), () => ((process.isRunning = false), void server.attached.detach()))
   }
@@ -88,23 +126,27 @@ export class SimulatedVolumes {
         const { server, directory } = process
         if (!server) return resolve({ kind: 'not-sent' })
         const interrupt = () => resolve({ kind: 'unknown' })
+        const sent = server.attached.callSent('write')
+        // The client of a slow call gives up, and the server goes on.
+        const isSlow = this.random.below(150) === 0
+        if (isSlow) process.after(50, () => (sent.abandoned(), interrupt()))
         server.calls.add(interrupt)
         server.list.push(++this.#lastWrite)
         const list = [...server.list]
         server.writing += 1
         directory.put('list', '')
         directory.put(`dir-${this.random.below(5)}`, this.random.below(3) === 0 ? null : String(this.#lastWrite))
-        process.after(this.#delay(), () => {
+        process.after(isSlow ? 7000 : this.#delay(), () => {
           if (process.server !== server) return
           if (--server.writing === 0) directory.put('list', JSON.stringify(server.list))
           server.calls.delete(interrupt)
           // Like a server with a lock, it answers only once the file is whole.
-          server.finished.push(() => resolve({ kind: 'result', list }))
+          server.finished.push(() => (server.calls.delete(interrupt), sent.answered(), resolve({ kind: 'result', list })))
           if (server.writing === 0) for (const answer of server.finished.splice(0)) answer()
           else server.calls.add(interrupt)
         })
       })
-    const outcome = await process.volume.call({ run, writes: true, timeoutMs: 8000, cancelled: new LightSignal() })
+    const outcome = await process.volume.call({ run, tool: 'write', timeoutMs: 8000, cancelled: new LightSignal() })
     if (process.node.process !== process) return
     if (outcome.kind === 'result') this.acknowledged.push(outcome.list)
     if (outcome.kind === 'unknown') this.counts.unknown += 1
@@ -115,7 +157,7 @@ export class SimulatedVolumes {
     const process = { node, replica, applied: 0, waiting: new Map(), handlers: new Map(), epoch: null, server: null }
     node.process = process
     process.after = (ms, fire) => this.after(ms, () => node.process === process && fire())
-    process.directory = memoryDirectory(() => new Promise((resolve) => process.after(this.random.below(3), resolve)))
+    process.directory = memoryDirectory(node.working, () => new Promise((resolve) => process.after(this.random.below(3), resolve)))
     const state = Object.assign(Object.create(replica.handle), {
       propose: (name, input) => this.#propose(process, name, input),
     })
@@ -144,8 +186,10 @@ export class SimulatedVolumes {
       barrier: () => this.#propose(process, null, null),
     })
     const { directory } = process
-    const placement = { epoch: () => process.epoch, restart: () => this.restartServer(node) }
-    process.volume = new Volume({ ...ports, ...placement, name: 's', directory, state, blobs })
+    const placement = { epoch: () => process.epoch, restart: () => this.restartServer(node), awaitHandOver: async () => undefined }
+    const { working } = node
+    const notes = { read: () => working.note, write: (note, isSynced) => node.process === process && Object.assign(working, { note, isSynced }) }
+    process.volume = new Volume({ ...ports, ...placement, name: 's', directory, notes, state, blobs })
     // A node loads its stored state before it serves.
     this.#catchUp(process)
     const changed = registerVolumeBlobs(blobs, state)
@@ -157,7 +201,7 @@ export class SimulatedVolumes {
   async #startServer(process) {
     const start = (process.lastStart = {})
     const required = this.acknowledged.length
-    const attached = await process.volume.attach(2 ** 20).catch((error) => {
+    const attached = await process.volume.attach({ bytesMax: 2 ** 20 }).catch((error) => {
       if (!(error instanceof OperatingError)) this.violations.push(error.stack)
       if (error.code !== 'conflict')
         process.after(500, () => process.lastStart === start && this.restartServer(process.node))
@@ -170,6 +214,10 @@ export class SimulatedVolumes {
     const list = JSON.parse(text)
     const lost = this.acknowledged.slice(0, required).find((seen) => seen.some((item, at) => list[at] !== item))
     if (lost) this.violations.push(`write ${lost.at(-1)} was lost`)
+    if (this.#saved?.node === process.node) {
+      if (Number(process.directory.get('at-exit') ?? 0) < Number(this.#saved.text)) this.violations.push('what a server saved at exit was lost')
+      this.counts.keptAtExit += 1
+    }
     this.counts.starts += 1
     process.isRunning = true
     process.server = { attached, list, writing: 0, calls: new Set(), finished: [] }
@@ -192,6 +240,8 @@ export class SimulatedVolumes {
     this.#log.push(Object.assign(entry, { time: this.now }))
     const result = name && this.committed.apply(name, input, entry.time)
     if (name === 'claim' && result !== 'fenced') {
+      if (this.#saved?.node.id !== input.node) this.#saved = null
+      for (const { id, process } of this.nodes) if (id !== input.node && process?.server) process.server.isReplaced = true
       this.#claims.set(result, input.epoch)
       this.#claimedEpoch = Math.max(this.#claimedEpoch, input.epoch)
     }
@@ -236,25 +286,28 @@ export class SimulatedVolumes {
   }
 }
 
+const emptyWorking = () => ({ files: new Map(), version: 0, note: null, isSynced: false })
+
 /** Flat text files. Each access takes time, so that calls can interleave with a checkpoint. */
-function memoryDirectory(delay) {
-  const files = new Map()
-  let version = 0
+function memoryDirectory(working, delay) {
+  const { files } = working
   const put = (path, text) =>
-    text === null ? files.delete(path) : files.set(path, { data: Buffer.from(text), stamp: `${++version}` })
+    text === null ? files.delete(path) : files.set(path, { data: Buffer.from(text), stamp: `${++working.version}` })
   return {
     put,
     get: (path) => files.get(path)?.data.toString(),
+    exists: () => true,
+    sync: delay,
     async scan() {
       await delay()
       const common = { kind: 'file', mode: 0o600, mtimeMs: 0, inode: 0n, ctimeNs: 1n }
-      return [...files].map(([path, { data, stamp }]) => ({ ...common, path, stamp, bytes: data.length }))
+      return [...files].map(([path, { data, stamp }]) => ({ ...common, path, stamp, bytes: data.length, dataBytes: data.length }))
     },
     async *read(path, bytes) {
-      for (let offset = 0; offset < bytes; offset += chunkBytes) {
+      for (let offset = 0; offset < bytes; offset += spanBytes) {
         const data = files.get(path)?.data
         if (!(data?.length >= bytes)) return
-        yield data.subarray(offset, Math.min(bytes, offset + chunkBytes))
+        yield data.subarray(offset, Math.min(bytes, offset + spanBytes))
       }
     },
     settle: () => delay().then(() => 0n),

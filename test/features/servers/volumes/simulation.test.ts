@@ -18,19 +18,32 @@ async function simulate(seed) {
     (node) => cluster.restartServer(node),
     (node) => (cluster.stopServer(node, false), cluster.restartServer(node)),
     (node) => (cluster.kill(node), cluster.after(random.below(3000), () => node.process ?? cluster.boot(node))),
+    // The server exits by itself, perhaps while its node has no majority.
+    (node) => {
+      node.isCut ||= random.below(2) === 0
+      cluster.stopServer(node, true)
+      cluster.after(1000, () => ((node.isCut = false), cluster.restartServer(node)))
+    },
+    // All nodes stop together, once the calls have ended, and the server returns to its node.
+    async (node) => {
+      await cluster.advance(1000)
+      cluster.stopAll()
+      await cluster.advance(4500)
+      cluster.place(node)
+    },
+    (node) => (cluster.cutPower(node), cluster.after(random.below(3000), () => node.process ?? cluster.boot(node))),
     (node) => ((node.isCut = true), cluster.after(random.below(5000), () => (node.isCut = false))),
     // One disk at a time, with time for repair in between.
     (node) => {
       if (cluster.now - lastWipeAt < 20_000 || !nodes.every((other) => other === node || hasAllLayers(other))) return
       lastWipeAt = cluster.now
-      node.disk.clear()
-      cluster.boot(node)
+      cluster.wipe(node)
     },
   ]
   cluster.lossPercent = random.below(8)
   cluster.place(nodes[0])
   for (let step = 0; step < 600; step++) {
-    if (random.below(25) === 0) pick(faults)(pick(serving().length > 0 ? serving() : nodes))
+    if (random.below(25) === 0) await pick(faults)(pick(serving().length > 0 ? serving() : nodes))
     if (serving().length === 0 && random.below(15) === 0) cluster.place(pick())
     for (const node of serving()) if (random.below(3) > 0) void cluster.write(node)
     await cluster.advance(random.below(200))
@@ -39,8 +52,7 @@ async function simulate(seed) {
   await cluster.advance(30_000)
   // The last process starts on an empty disk, and checks every acknowledged write.
   const last = pick()
-  last.disk.clear()
-  cluster.boot(last)
+  cluster.wipe(last)
   cluster.place(last)
   await cluster.advance(20_000)
   const before = cluster.acknowledged.length
@@ -55,10 +67,10 @@ async function simulate(seed) {
 }
 
 it(
-  'loses no acknowledged write and never lets two writers commit',
+  'loses no acknowledged write and nothing saved at exit, and never lets two writers commit',
   { timeout: bySuite(120_000, 1_800_000) },
   async () => {
-    const totals = { acknowledged: 0, unknown: 0, fenced: 0, merges: 0, starts: 0 }
+    const totals = { acknowledged: 0, unknown: 0, fenced: 0, merges: 0, starts: 0, keptAtExit: 0 }
     for (const seed of seeds) {
       const { counts, acknowledged } = await simulate(seed)
       for (const [name, count] of Object.entries({ ...counts, acknowledged: acknowledged.length }))

@@ -2,85 +2,15 @@ import { execFileSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import fs from 'node:fs'
 import path from 'node:path'
-import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { gzipSync } from 'node:zlib'
 import { Header } from 'tar/header'
 import { describe, expect, it, vi } from 'vitest'
 import { chunkBytes, sizeText } from '../../../../src/features/servers/volumes/core/image.ts'
-import { VolumeDirectory } from '../../../../src/features/servers/volumes/directory.ts'
-import { volumesState } from '../../../../src/features/servers/volumes/state.ts'
-import { exportVolume, importVolume } from '../../../../src/features/servers/volumes/transfers.ts'
-import { checkpointIntervalMs, Volume } from '../../../../src/features/servers/volumes/volume.ts'
+import { checkpointIntervalMs } from '../../../../src/features/servers/volumes/session.ts'
 import { deferred } from '../../../../src/std/deferred.ts'
-import { silentLog } from '../../../../src/std/log/log.ts'
-import { Random } from '../../../../src/std/random.ts'
-import { LightSignal } from '../../../../src/std/signal.ts'
-import { blobCluster } from '../../../blobs/blob-cluster.ts'
-import { memoryState } from '../../../doubles/memory-state.ts'
-
-const MiB = 2 ** 20
-const result = { kind: 'result', result: '{}' }
-
-/** Real directories and blob stores. `start` places the server on a node, under a new epoch. */
-function setUp() {
-  const cluster = blobCluster()
-  const { handle: state, tables } = memoryState(volumesState)
-  const random = new Random(1)
-  let epochs = 0
-  async function start(at = 0, bytesMax = 64 * MiB) {
-    const { node, store: blobs, dataDir } = cluster.nodes[at]
-    const epoch = ++epochs
-    const dir = path.join(dataDir, 'volumes', `s${epoch}`)
-    const [directory, restart] = [new VolumeDirectory(dir), vi.fn<() => void>()]
-    const ports = { clock: cluster.clock, random, log: silentLog }
-    const volume = new Volume({ ...ports, name: 's', node, directory, state, blobs, epoch: () => epoch, restart })
-    const server = {
-      volume,
-      directory,
-      dir,
-      restart,
-      attached: await volume.attach(bytesMax),
-      file: (name) => path.join(dir, name),
-      call: (work, timeoutMs = 60_000) =>
-        volume.call({
-          run: async () => (await work()) ?? result,
-          writes: true,
-          timeoutMs,
-          cancelled: new LightSignal(),
-        }),
-      write: (name, data) => server.call(() => fs.writeFileSync(server.file(name), data)),
-      end: (wasStopped) => (server.attached.processEnded(wasStopped), server.attached.detach()),
-    }
-    return server
-  }
-  const parts = { state, blobs: cluster.nodes[2].store, random }
-  return {
-    ...cluster,
-    start,
-    state,
-    record: () => tables.volumes.get('s'),
-    moved: async () => contentOf((await start(1)).dir),
-    download: async () => exportVolume(parts, tables.volumes.get('s')),
-    upload: (data, bytesMax = 64 * MiB) => {
-      const pieces = [data.subarray(0, 1), data.subarray(1, 700), data.subarray(700)]
-      return importVolume(parts, { name: 's', archive: Readable.from(pieces), bytesMax })
-    },
-  }
-}
-
-function contentOf(dir, prefix = '') {
-  const entries = fs.readdirSync(dir).flatMap((name) => {
-    const at = path.join(dir, name)
-    const stats = fs.lstatSync(at)
-    const mode = (stats.mode & 0o7777).toString(8)
-    if (stats.isSymbolicLink()) return [[prefix + name, `-> ${fs.readlinkSync(at)}`]]
-    if (stats.isDirectory()) return [[`${prefix}${name}/`, mode], ...Object.entries(contentOf(at, `${prefix}${name}/`))]
-    return stats.isFile() ? [[prefix + name, `${mode} ${fs.readFileSync(at, 'latin1')}`]] : []
-  })
-  return Object.fromEntries(entries)
-}
+import { contentOf, MiB, result, setUp } from './volume-harness.ts'
 
 function fillWithEveryKind({ file }) {
   fs.mkdirSync(file(`deep/${'ü'.repeat(100)}/${'n'.repeat(200)}`), { recursive: true })
@@ -149,7 +79,7 @@ describe('a volume', () => {
         fs.writeFileSync(server.file(`f${count}`), randomBytes(count % 4 === 0 ? 2 * MiB : 100))
         fs.rmSync(server.file(`f${count - 3}`), { force: true })
       })
-    await server.end(true)
+    await server.end()
     expect(record().layers.length).toBeLessThanOrEqual(16)
     expect(record().layers.reduce((sum, { bytes }) => sum + bytes, 0)).toBeLessThan(15 * MiB)
     expect(await moved()).toEqual(contentOf(server.dir))
@@ -206,7 +136,7 @@ describe('a volume', () => {
     const { start, moved } = setUp()
     const server = await start()
     const scan = server.directory.scan.bind(server.directory)
-    server.directory.scan = () => (fs.appendFileSync(server.file('log'), 'line\n'), scan())
+    server.directory.scan = (options) => (fs.appendFileSync(server.file('log'), 'line\n'), scan(options))
     expect(await server.write('a', 'kept')).toBe(result)
     expect((await moved()).a).toMatch(/kept$/)
   })
@@ -223,9 +153,9 @@ describe('a volume', () => {
     await start(2)
     expect((await server.write('a', '2')).error.message).toContain('moved to another node')
     expect(server.restart).toHaveBeenCalledOnce()
-    await server.end(true)
+    await server.end()
     expect(await moved()).toEqual({})
-    await expect(server.volume.attach(MiB)).rejects.toThrow('placed on another node')
+    await expect(server.attach()).rejects.toThrow('placed on another node')
   })
 
   it('stores changes between calls periodically and at a stop', async () => {
@@ -234,20 +164,17 @@ describe('a volume', () => {
     fs.writeFileSync(server.file('periodic'), '')
     await until(() => expect(record().entries).toBe(1), checkpointIntervalMs)
     fs.writeFileSync(server.file('at-stop'), '')
-    await server.end(true)
+    await server.end()
     expect(Object.keys(await moved())).toEqual(['at-stop', 'periodic'])
   })
 
-  it.each([
-    ['crashes', false],
-    ['is stopped during a call', true],
-  ])('returns to the last checkpoint if the server %s', async (_, wasStopped) => {
+  it('returns to the last checkpoint if the server ends during a call', async () => {
     const { start } = setUp()
     const server = await start()
     await server.write('a', 'whole')
     await server.call(() => (fs.truncateSync(server.file('a')), { kind: 'unknown' }))
-    await server.end(wasStopped)
-    await server.volume.attach(MiB)
+    await server.end()
+    await server.attach()
     expect(fs.readFileSync(server.file('a'), 'utf8')).toBe('whole')
   })
 
@@ -255,22 +182,22 @@ describe('a volume', () => {
     const server = await setUp().start()
     const outcome = await server.call(async () => {
       fs.writeFileSync(server.file('a'), '1')
-      await server.end(false)
-      await server.volume.attach(MiB)
+      await server.end()
+      await server.attach()
     })
     expect(outcome.error.message).toContain('its process ended before a checkpoint')
   })
 
   it('refuses writes while it is full, and recovers when files are deleted', async () => {
     const { start, record } = setUp()
-    const server = await start(0, MiB)
+    const server = await start(0, { bytesMax: MiB })
     const { error } = await server.write('big', randomBytes(2 * MiB))
     expect(error.message).toContain('the volume is full: its files take 2 MiB, and volume.bytesMax is 1 MiB')
     await vi.waitFor(() => expect(record().problem?.isFull).toBe(true))
     expect(await server.call(() => fs.rmSync(server.file('big')))).toBe(result)
     await vi.waitFor(() => expect(record().problem).toBeNull())
     expect(server.restart).not.toHaveBeenCalled()
-    await server.call(() => (fs.writeFileSync(server.file('huge'), ''), fs.truncateSync(server.file('huge'), 2 ** 30)))
+    await server.call(() => fs.writeFileSync(server.file('huge'), Buffer.alloc(258 * MiB, 1)))
     expect(server.restart).toHaveBeenCalledOnce()
   })
 
@@ -328,7 +255,8 @@ describe('an archive', () => {
     ],
     ['a hard link to the outside', archive({ path: 'l', type: 'Link', linkpath: '../b' }), 'of type Link'],
     ['a device', archive({ path: 'd', type: 'CharacterDevice' }), 'of type CharacterDevice'],
-    ['too much data', archive({ path: 'big', size: 2 * MiB }), 'does not fit'],
+    ['too much data', Buffer.concat([member({ path: 'big', size: 2 * MiB }), Buffer.alloc(2 * MiB, 1), archive()]), 'does not fit'],
+    ['a name that cannot be read', archive({ path: 'caf\uFFFD' }), 'is not UTF-8'],
     ['a missing end', member({ path: 'a' }), 'incomplete'],
     ['a cut file', archive({ path: 'a', size: 5000 }), 'incomplete'],
     ['cut gzip data', gzipSync(archive({ path: 'a' })).subarray(0, 30), 'gzip data'],

@@ -1,4 +1,4 @@
-/** The `volume_full` alert rule. */
+/** The `volume_full` and `volume_failing` alert rules. */
 import type { Condition } from './tracker.ts'
 import type { VolumeView } from '../../../servers/volumes/operations.ts'
 import { limits, sizeText } from '../../../servers/volumes/core/image.ts'
@@ -18,4 +18,12 @@ export function volumesFull(
     if (entries * 100 < limits.entries * thresholdPercent) return []
     return alert(`has ${entries} of at most ${limits.entries} files in its volume`)
   })
+}
+
+export function volumesFailing(volumes: readonly (readonly [string, VolumeView])[]): Condition[] {
+  return volumes.flatMap(([server, { bytesMax, full, problem }]): Condition[] =>
+    bytesMax === null || full || problem === null
+      ? []
+      : [{ rule: 'volume_failing', subject: server, message: `server ${server} cannot store writes: ${problem}` }],
+  )
 }

@@ -2,19 +2,25 @@
  * The content of a volume at one checkpoint. Files are cut into chunks that are named by their hash. Each layer is one blob: the
  * chunks that older layers lack, followed by a JSON index with the entries that changed.
  */
-import { sameValue } from '../../../../std/same-value.ts'
+import { byteLengthOf } from './names.ts'
 
 export const chunkBytes = 64 * 1024
+/** Files are read in pieces of this size. */
+export const spanBytes = 16 * chunkBytes
+/** The hash of a chunk of zeros, which is what a hole in a file reads as. */
+export const holeHash = '3i8lYGSgr3l3R8K5dQXcC5898N5PSJ6scxwjrpypzDE'
 
 export const limits = {
   /** Files, directories and links. */
   entries: 100_000,
+  /** The length of one file, with its holes. */
+  fileBytes: 16 * 2 ** 30,
   pathBytes: 2048,
   nameBytes: 255,
   depth: 128,
 } as const
 
-/** Paths are relative and use `/`. */
+/** Paths are relative and use `/`. They and the targets of links hold bytes as `names.ts` describes. */
 export type Entry = FileEntry | { kind: 'directory'; mode: number } | { kind: 'link'; target: string }
 export type FileEntry = { kind: 'file'; mode: number; mtimeMs: number; bytes: number; chunks: readonly string[] }
 
@@ -39,6 +45,8 @@ const slackBytes = 8 * 1024 * 1024
 export class Image {
   readonly #entries = new Map<string, Entry>()
   readonly #stack: Stacked[] = []
+  /** An upper estimate of the size of one layer that holds everything. */
+  #neededBytes = 0
 
   get entries(): ReadonlyMap<string, Entry> {
     return this.#entries
@@ -57,6 +65,7 @@ export class Image {
       offset += bytes
     }
     for (const [path, entry] of index.changes) {
+      this.#neededBytes += layerBytesOf(path, entry) - layerBytesOf(path, this.#entries.get(path) ?? null)
       if (entry === null) this.#entries.delete(path)
       else this.#entries.set(path, entry)
     }
@@ -72,16 +81,6 @@ export class Image {
     return [...this.#entries].sort(([left], [right]) => (left < right ? -1 : 1))
   }
 
-  /** What turns this image into `next`. */
-  changesTo(next: ReadonlyMap<string, Entry>): LayerIndex['changes'] {
-    const deleted = [...this.#entries.keys()].filter((path) => !next.has(path))
-    const isChanged = ([path, entry]: [string, Entry]): boolean => {
-      const before = this.#entries.get(path)
-      return before !== entry && !sameValue(before, entry)
-    }
-    return [...deleted.map((path) => [path, null] as const), ...[...next].filter(isChanged)]
-  }
-
   /**
    * The layer that should replace all but the `keep` oldest ones, or null. Small layers merge with those of a similar size, and
    * everything is rewritten once half of the stored data is obsolete. A byte is therefore copied only a few times.
@@ -93,7 +92,7 @@ export class Image {
   } | null {
     const sizes = this.layers.map(({ bytes }) => bytes)
     const sumFrom = (start: number): number => sizes.slice(start).reduce((sum, bytes) => sum + bytes, 0)
-    const isWasteful = sumFrom(0) > slackBytes && sumFrom(0) > slackBytes + 2 * this.#neededBytes()
+    const isWasteful = sumFrom(0) > slackBytes && sumFrom(0) > slackBytes + 2 * this.#neededBytes
     if (!isWasteful && sizes.length < layersMax) return null
     let keep = isWasteful ? 0 : layersMax / 2
     while (keep > 0 && (sizes[keep - 1] ?? 0) <= 2 * sumFrom(keep)) keep -= 1
@@ -104,34 +103,37 @@ export class Image {
     const used = new Set(changes.flatMap(([, entry]) => (entry?.kind === 'file' ? entry.chunks : [])))
     return { keep, changes, hashes: [...used].filter((hash) => this.locate(hash, keep) === undefined) }
   }
-
-  /** An upper estimate of the size of one layer that holds everything. */
-  #neededBytes(): number {
-    let bytes = 0
-    for (const [path, entry] of this.#entries)
-      bytes += 200 + 3 * path.length + (entry.kind === 'file' ? entry.bytes + 110 * entry.chunks.length : 0)
-    return bytes
-  }
 }
 
-export function usageOf(entries: Iterable<{ readonly kind: string; readonly bytes?: number }>): Usage {
-  const usage = { bytes: 0, entries: 0 }
-  for (const { bytes = 0 } of entries) {
-    usage.bytes += bytes
-    usage.entries += 1
-  }
-  return usage
+function layerBytesOf(path: string, entry: Entry | null): number {
+  if (entry === null) return 0
+  return 200 + 3 * path.length + dataBytesOf(entry) + (entry.kind === 'file' ? 110 * entry.chunks.length : 0)
+}
+
+/** The size of a file without its holes. */
+export function dataBytesOf(entry: Entry): number {
+  if (entry.kind !== 'file') return 0
+  return entry.chunks.reduce((bytes, hash) => (hash === holeHash ? bytes - chunkBytes : bytes), entry.bytes)
+}
+
+export function usageOf(entries: readonly Entry[]): Usage {
+  return { bytes: entries.reduce((bytes, entry) => bytes + dataBytesOf(entry), 0), entries: entries.length }
 }
 
 export const parentOf = (path: string): string => path.slice(0, Math.max(0, path.lastIndexOf('/')))
+
+export function isBelowAny(path: string, directories: ReadonlySet<string>): boolean {
+  for (let parent = parentOf(path); parent !== ''; parent = parentOf(parent)) if (directories.has(parent)) return true
+  return false
+}
 
 /** Why a path cannot be part of a volume, or null. */
 export function pathProblem(path: string): string | null {
   const names = path.split('/')
   if (path.includes('\0') || names.some((name) => name === '' || name === '.' || name === '..'))
     return 'is not a relative path inside the volume'
-  if (Buffer.byteLength(path) > limits.pathBytes) return `is longer than ${limits.pathBytes} bytes`
-  if (names.some((name) => Buffer.byteLength(name) > limits.nameBytes))
+  if (byteLengthOf(path) > limits.pathBytes) return `is longer than ${limits.pathBytes} bytes`
+  if (names.some((name) => byteLengthOf(name) > limits.nameBytes))
     return `has a name of more than ${limits.nameBytes} bytes`
   return names.length > limits.depth ? `is more than ${limits.depth} levels deep` : null
 }

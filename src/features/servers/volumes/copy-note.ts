@@ -1,0 +1,70 @@
+/**
+ * The note beside a volume's directory. It tells a later run of the node that the directory descends from a checkpoint and holds
+ * no unfinished call, so that it can be kept. Without a valid note, the directory is restored.
+ *
+ * While a server runs, neither the note nor the files are synced. Both are then trusted only until the machine restarts.
+ */
+import fs from 'node:fs'
+import path from 'node:path'
+import type { VolumeSettings } from '../../../model/volume.ts'
+import { readProc } from '../../../std/process-tree.ts'
+
+export type Note = {
+  readonly id: number
+  readonly sequence: number
+  /** The key of a layer that was proposed at this sequence, and may have been committed. */
+  readonly proposed: string | null
+  readonly settings: VolumeSettings
+}
+
+export type Notes = Pick<NoteFile, keyof NoteFile>
+
+type Stored = Note & { readonly bootId: string; readonly isSynced: boolean }
+
+const { O_WRONLY, O_CREAT } = fs.constants
+
+export class NoteFile {
+  readonly #file: string
+  readonly #bootId = readProc('sys/kernel/random/boot_id').trim()
+  /** A synced note would outlive a power cut, so the write that replaces it must be synced too. */
+  #mayBeSynced = true
+
+  constructor(directory: string) {
+    this.#file = path.join(path.dirname(directory), `.${path.basename(directory)}.note`)
+  }
+
+  read(): Note | null {
+    try {
+      const note = JSON.parse(fs.readFileSync(this.#file, 'utf8').split('\n')[0] ?? '') as Stored | null
+      return note !== null && (note.isSynced || (note.bootId !== '' && note.bootId === this.#bootId)) ? note : null
+    } catch {
+      return null
+    }
+  }
+
+  /** Null withdraws the note. With `isSynced`, the caller has synced the directory. */
+  write(note: Note | null, isSynced = false): void {
+    const stored: Stored | null = note && { ...note, bootId: this.#bootId, isSynced }
+    try {
+      // One write in place is all that a call pays. Only the first line counts.
+      const descriptor = fs.openSync(this.#file, O_WRONLY | O_CREAT, 0o600)
+      try {
+        fs.writeFileSync(descriptor, `${JSON.stringify(stored)}\n`)
+        if (isSynced || this.#mayBeSynced) fs.fsyncSync(descriptor)
+        this.#mayBeSynced = isSynced
+      } finally {
+        fs.closeSync(descriptor)
+      }
+    } catch {
+      this.remove()
+    }
+  }
+
+  remove(): void {
+    try {
+      fs.unlinkSync(this.#file)
+    } catch {
+      // It is missing, or the disk takes no changes, and then the directory takes none either.
+    }
+  }
+}

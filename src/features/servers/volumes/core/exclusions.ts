@@ -1,0 +1,38 @@
+/** The patterns of `volume.exclude`. Each starts at the volume's root. `*` and `?` match within a name, and `**` any depth. */
+export type Exclusion = (path: string) => boolean
+
+/** A path is also excluded if a directory above it is. */
+export function exclusionOf(patterns: readonly string[] = []): Exclusion {
+  if (patterns.length === 0) return () => false
+  // A final `**` means the content of a directory, so the directory itself is kept.
+  const parsed = patterns.map((pattern) => {
+    const names = pattern.replace(/\/$/, '').replace(/(?<=^|\/)\*\*$/, '*').split('/')
+    return [...names, '**']
+  })
+  return (path) => {
+    const names = path.split('/')
+    return parsed.some((pattern) => matches(pattern, names, '**', matchesName))
+  }
+}
+
+const matchesName = (pattern: string, name: string): boolean =>
+  matches(pattern, name, '*', (expected, actual) => expected === '?' || expected === actual)
+
+/** Returns only to the latest wildcard, so that no name can make a match slow. */
+function matches(
+  pattern: ArrayLike<string>,
+  items: ArrayLike<string>,
+  wildcard: string,
+  accepts: (expected: string, actual: string) => boolean,
+): boolean {
+  let [position, at, resumePosition, resumeAt] = [0, 0, -1, 0]
+  while (at < items.length) {
+    const expected = pattern[position]
+    if (expected === wildcard) [resumePosition, resumeAt] = [++position, at]
+    else if (expected !== undefined && accepts(expected, items[at] ?? '')) [position, at] = [position + 1, at + 1]
+    else if (resumePosition === -1) return false
+    else [position, at] = [resumePosition, ++resumeAt]
+  }
+  while (pattern[position] === wildcard) position += 1
+  return position === pattern.length
+}

@@ -1,0 +1,279 @@
+/**
+ * One process of a server, from its claim of the volume to its last checkpoint. The session decides when a checkpoint may be read:
+ * only while no writing call is in the process, including calls whose clients have given up.
+ */
+import pLimit from 'p-limit'
+import type { SentCall } from '../../../mcp/upstream/stdio/volume-link.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { Timer } from '../../../std/clock.ts'
+import { deferred } from '../../../std/deferred.ts'
+import { sameValue } from '../../../std/same-value.ts'
+import { LightSignal } from '../../../std/signal.ts'
+import { within } from '../../../std/within.ts'
+import { VolumeFull } from './capture.ts'
+import { limits } from './core/image.ts'
+import type { VolumeProblem } from './state.ts'
+import { DirectoryLost } from './survey.ts'
+import { Fenced, type CopyOptions, type WorkingCopy } from './working-copy.ts'
+import type { WriteGate } from './write-gate.ts'
+
+export type SessionOptions = CopyOptions & {
+  readonly node: string
+  /** Stops the server's process and starts another. */
+  readonly restart: () => void
+}
+
+export type Claim = {
+  readonly writer: number
+  readonly copy: WorkingCopy
+  /** Why the files that the directory already had could not be stored. */
+  readonly failure?: unknown
+}
+
+/** Why the last changes of a process are not in a checkpoint, and whether the directory still holds them. */
+export type Unstored = { readonly reason: string; readonly isKept: boolean }
+
+export const checkpointIntervalMs = 5000
+/** A call that takes longer than this is slow: no call that changes nothing waits for it. */
+export const slowCallMs = 250
+/** How long a call may outlive its client while other changes wait for it, and how long in any case. */
+export const abandonedMs = { blocking: 10_000, atMost: 300_000 } as const
+/** A full volume may exceed its limit by this much, or by its limit again, before its changes are discarded. */
+const overdraftBytes = 256 * 1024 * 1024
+/** A last checkpoint that takes longer may never finish, because the other nodes are stopping too. */
+const syncAfterMs = 500
+
+export class Session {
+  readonly writer: number
+  readonly copy: WorkingCopy
+  /** Resolved by the owner, once the directory is free. */
+  readonly detached = deferred<void>()
+  readonly #options: SessionOptions
+  readonly #gate: WriteGate
+  /** Runs checkpoints and merges one at a time. */
+  readonly #serially = pLimit(1)
+  readonly #ending = new LightSignal()
+  readonly #ended = deferred<void>()
+  /** Writing calls that the process has received and not answered. Those whose clients have given up have a function that frees the gate. */
+  readonly #calls = new Map<object, (() => void) | null>()
+  /** The checkpoint that has not begun to read yet, which later calls can share. */
+  #next: Promise<boolean> | null = null
+  #isFinished = false
+  #timer: Timer | null = null
+  #problem: VolumeProblem | null = null
+  /** Why the directory's changes must not be kept. */
+  #ruin: string | null = null
+
+  constructor(options: SessionOptions, { writer, copy, failure }: Claim, gate: WriteGate) {
+    this.#options = options
+    this.writer = writer
+    this.copy = copy
+    this.#gate = gate
+    copy.vouch(true)
+    if (failure !== undefined) this.#failed(failure)
+    this.#scheduleCheckpoint()
+  }
+
+  get isRunning(): boolean {
+    return !this.#ending.aborted
+  }
+
+  /** Whether the last checkpoint failed for a reason that lies in the directory, such as its size. */
+  get isFailing(): boolean {
+    return this.#problem !== null
+  }
+
+  callSent(): SentCall | null {
+    if (this.#isFinished) return null
+    const call = {}
+    if (this.#calls.size === 0) this.copy.vouch(false)
+    this.#calls.set(call, null)
+    return {
+      abandoned: () => void (this.#calls.get(call) === null && this.#calls.set(call, this.#outlive())),
+      answered: () => {
+        this.#calls.get(call)?.()
+        if (this.#calls.delete(call) && this.#calls.size === 0 && this.#ruin === null) this.copy.vouch(true)
+      },
+    }
+  }
+
+  /** Resolves once everything written so far is committed, or the session is detached. */
+  async flush(): Promise<void> {
+    // A call that changed nothing need not wait for other calls or for a merge.
+    const isBusy = this.#gate.hasWriters || this.#serially.activeCount > 0
+    if (isBusy && this.isRunning && (await this.copy.isClean())) return
+    if (!(await this.#checkpoint())) await this.detached.promise
+  }
+
+  /** The process is ending. */
+  end(): void {
+    if (!this.isRunning) return
+    this.#ending.abort()
+    this.#ended.resolve()
+    this.#timer?.cancel()
+    this.copy.follow(null)
+  }
+
+  abandon(): void {
+    if (!this.isRunning) return
+    this.end()
+    this.#options.restart()
+  }
+
+  /** Takes the last checkpoint, once the process is gone. Never rejects. */
+  finish(): Promise<Unstored | null> {
+    this.end()
+    this.#isFinished = true
+    for (const leave of this.#calls.values()) leave?.()
+    const ruin = this.#ruin ?? (this.#calls.size > 0 ? 'its process ended before a checkpoint' : null)
+    this.#calls.clear()
+    return ruin === null ? this.#storeLast() : this.#serially(() => this.#discard(ruin))
+  }
+
+  /** A process that ended in the middle of a call may have left a torn file. */
+  async #discard(reason: string): Promise<Unstored | null> {
+    const isClean = await this.copy
+      .settle()
+      .then(() => this.copy.isClean())
+      .catch(() => false)
+    return isClean ? null : { reason, isKept: false }
+  }
+
+  async #storeLast(): Promise<Unstored | null> {
+    const { copy } = this
+    const { clock, log } = this.#options
+    let syncing: Promise<void> | undefined
+    const sync = (): Promise<void> =>
+      (syncing ??= copy.sync().catch((error: unknown) => log.warn('volume-sync-failed', { error })))
+    const timer = clock.after(syncAfterMs, () => void sync())
+    try {
+      await this.#serially(async () => {
+        await copy.settle()
+        copy.distrustStamps()
+        await copy.checkpoint(this.writer)
+      })
+      return null
+    } catch (error) {
+      const isKept = !(error instanceof DirectoryLost) && !this.#isOverdrawn(error)
+      if (isKept) await sync()
+      return { reason: reasonOf(error, this.#options), isKept }
+    } finally {
+      timer.cancel()
+      await syncing
+    }
+  }
+
+  /** Keeps checkpoints away from a call that its client has given up. Only a restart ends one that never answers. */
+  #outlive(): () => void {
+    const { clock, log } = this.#options
+    const since = clock.monotonic()
+    const leave = this.#gate.enter(-Infinity)
+    const review = (): void => {
+      const afterMs = Math.round(clock.monotonic() - since)
+      if (this.#next === null && afterMs < abandonedMs.atMost) return void (timer = clock.after(1000, review))
+      if (this.isRunning) log.warn('volume-call-stuck', { afterMs })
+      this.abandon()
+    }
+    let timer = clock.after(abandonedMs.blocking, review)
+    return () => {
+      timer.cancel()
+      leave()
+    }
+  }
+
+  /** Resolves to false if the process ended first. */
+  #checkpoint(): Promise<boolean> {
+    return (this.#next ??= this.#serially(async () => {
+      try {
+        if (!(await this.#awaitIdle().finally(() => (this.#next = null)))) return false
+        const hasChanged = await this.copy.checkpoint(this.writer, () => this.#gate.open())
+        if (hasChanged) void this.#serially(() => this.#merge())
+        this.#report(null)
+        return true
+      } catch (error) {
+        this.#failed(error)
+        throw error
+      } finally {
+        this.#gate.open()
+      }
+    }))
+  }
+
+  /**
+   * Leaves the gate closed and empty. New calls are let in while a slow one runs. Each round holds them back for longer, so that
+   * overlapping slow calls cannot put the checkpoint off for good.
+   */
+  async #awaitIdle(): Promise<boolean> {
+    const gate = this.#gate
+    const { clock } = this.#options
+    if (this.isRunning) await this.copy.settle()
+    for (let ms = slowCallMs; this.isRunning; ms *= 2) {
+      gate.close()
+      if (gate.hasWriters) await within(gate.passed(), { clock, ms, cancelled: this.#ending })
+      if (!gate.hasWriters) break
+      gate.open()
+      await Promise.race([gate.passed(), this.#ended.promise])
+    }
+    return this.isRunning
+  }
+
+  async #merge(): Promise<void> {
+    if (!this.isRunning) return
+    await this.copy
+      .settle()
+      .then(() => this.copy.merge(this.writer))
+      .catch((error: unknown) => this.#options.log.warn('volume-merge-failed', { error }))
+  }
+
+  #scheduleCheckpoint(): void {
+    const check = async (): Promise<void> => {
+      if (this.#gate.hasWriters) return
+      if (await this.copy.isClean().catch(() => false)) this.#report(null)
+      else if (!this.#gate.hasWriters) await this.#checkpoint()
+    }
+    if (!this.isRunning) return
+    this.#timer = this.#options.clock.after(checkpointIntervalMs, () => {
+      // A failed checkpoint has reported its cause.
+      void Promise.allSettled([check()]).then(() => this.#scheduleCheckpoint())
+    })
+  }
+
+  #isOverdrawn(error: unknown): boolean {
+    if (!(error instanceof VolumeFull)) return false
+    const { bytes, entries } = error.usage
+    const { bytesMax } = this.copy.settings
+    return bytes > bytesMax + Math.max(bytesMax, overdraftBytes) || entries > 2 * limits.entries
+  }
+
+  #failed(error: unknown): void {
+    const reason = reasonOf(error, this.#options)
+    if (this.#isOverdrawn(error) || error instanceof DirectoryLost) {
+      this.#ruin = reason
+      this.copy.vouch(false)
+    }
+    if (this.#ruin !== null || error instanceof Fenced) this.abandon()
+    // Without a quorum nothing can be reported, and that has an alert of its own.
+    if (isLocal(error)) this.#report({ isFull: error instanceof VolumeFull, message: reason })
+    else this.#options.log.warn('volume-checkpoint-failed', { error })
+  }
+
+  #report(problem: VolumeProblem | null): void {
+    const { state, name, log } = this.#options
+    this.#problem = problem
+    if (sameValue(state.tables.volumes.get(name)?.problem ?? null, problem)) return
+    if (problem !== null) log.warn('volume-checkpoint-failed', { reason: problem.message })
+    // The next checkpoint reports again.
+    state.propose('report', { name, writer: this.writer, problem }).catch(() => undefined)
+  }
+}
+
+/** Whether a checkpoint failed because of this node or its directory, and not for lack of a majority. */
+export function isLocal(error: unknown): boolean {
+  return !(error instanceof OperatingError) || ['too-large', 'storage-failed', 'conflict'].includes(error.code)
+}
+
+export function reasonOf(error: unknown, { log, node }: Pick<SessionOptions, 'log' | 'node'>): string {
+  if (error instanceof OperatingError) return error.message
+  log.error('volume-failed', { error })
+  return `an internal error; see "volume-failed" in the log of node ${node}`
+}

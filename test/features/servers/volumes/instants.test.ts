@@ -1,0 +1,166 @@
+/** A checkpoint is one instant, and never the middle of a call. */
+import { spawn } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
+import fs from 'node:fs'
+import path from 'node:path'
+import { build } from 'esbuild'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
+import { loadImage } from '../../../../src/features/servers/volumes/layers.ts'
+import { abandonedMs, checkpointIntervalMs, slowCallMs } from '../../../../src/features/servers/volumes/session.ts'
+import { withVolume } from '../../../../src/mcp/upstream/stdio/volume-link.ts'
+import { deferred } from '../../../../src/std/deferred.ts'
+import { readProc } from '../../../../src/std/process-tree.ts'
+import { waitFor } from '../../../wait.ts'
+import { MiB, result, setUp } from './volume-harness.ts'
+
+const timedOut = { kind: 'unknown' }
+
+describe('a call whose client has given up', () => {
+  it('is not stored until the server has answered it', async () => {
+    const { start, record, clock, until, moved } = setUp()
+    const server = await start()
+    await server.write('a', 'old')
+    await server.call(() => (fs.writeFileSync(server.file('a'), 'ha'), timedOut))
+    for (let round = 0; round < 10; round++) {
+      clock.advance(checkpointIntervalMs)
+      expect(await server.call(() => undefined)).toBe(result)
+    }
+    expect([record().sequence, server.restart.mock.calls.length]).toEqual([1, 0])
+    fs.writeFileSync(server.file('a'), 'whole')
+    server.sent.answered()
+    await until(() => expect(record().sequence).toBe(2))
+    expect((await moved()).a).toMatch(/ whole$/)
+  })
+
+  it('is ended by a restart once it has held up another write for long', async () => {
+    const { start, until, clock } = setUp()
+    const server = await start()
+    await server.write('a', 'old')
+    await server.call(() => (fs.writeFileSync(server.file('a'), 'ha'), timedOut))
+    const other = server.write('b', '1')
+    await until(() => expect(server.restart).toHaveBeenCalledOnce())
+    expect(clock.monotonic()).toBeGreaterThanOrEqual(abandonedMs.blocking)
+    await server.end()
+    expect((await other).kind).toBe('unknown')
+    await server.attach()
+    expect(fs.readFileSync(server.file('a'), 'utf8')).toBe('old')
+  })
+
+  it('is not cancelled at the server, so that its answer shows when it has ended', async () => {
+    const sent = { abandoned: vi.fn<() => void>(), answered: vi.fn<() => void>() }
+    const attached = { callSent: (tool) => (tool === 'write' ? sent : null) }
+    const inner = { request() {}, withdraw: () => false, abandon: vi.fn<(id: number) => string>(() => 'sent') }
+    const opened = deferred()
+    const source = withVolume({ name: 's' }, { args: [], env: {} }, { directory: '/v', attach: async () => attached }, () => ({
+      open: (events) => (opened.resolve(events), inner),
+    }))
+    const link = source.open({ message() {} })
+    const events = await opened.promise
+    for (const [id, name] of ['write', 'read'].entries()) {
+      link.request(id + 1, JSON.stringify({ id: id + 1, method: 'tools/call', params: { name } }))
+      expect(link.abandon(id + 1, 'cancel')).toBe('sent')
+    }
+    expect(inner.abandon.mock.calls).toEqual([[2, 'cancel']])
+    events.message('{"jsonrpc":"2.0","id":1,"method":"ping"}', null)
+    expect([sent.abandoned.mock.calls.length, sent.answered.mock.calls.length]).toEqual([1, 0])
+    events.message('{"jsonrpc":"2.0","id":1,"result":{}}', null)
+    expect(sent.answered).toHaveBeenCalledOnce()
+  })
+})
+
+describe('a call that changes nothing', () => {
+  it('succeeds in a full volume, also after a restart', async () => {
+    const server = await setUp().start(0, { bytesMax: MiB })
+    expect((await server.write('big', randomBytes(2 * MiB))).kind).toBe('unknown')
+    expect(await server.call(() => undefined)).toBe(result)
+    expect((await server.write('small', '1')).kind).toBe('unknown')
+    await server.end()
+    await server.attach({ bytesMax: MiB })
+    expect(await server.call(() => undefined)).toBe(result)
+  })
+
+  it('waits neither for a slow call nor for the write behind it', async () => {
+    const { start, until } = setUp()
+    const server = await start()
+    const slow = deferred()
+    const calls = [server.call(() => slow.promise), server.write('a', '1')]
+    await vi.waitFor(() => expect(fs.readdirSync(server.dir)).toEqual(['a']))
+    for (let round = 0; round < 3; round++) {
+      const answered = vi.fn<() => void>()
+      void server.call(() => undefined).then(answered)
+      await until(() => expect(answered).toHaveBeenCalledWith(result), slowCallMs / 5)
+    }
+    slow.resolve()
+    expect(await Promise.all(calls)).toEqual([result, result])
+  })
+})
+
+describe.runIf(process.platform === 'linux')('a background writer', () => {
+  const writer = `const fs = require('fs')
+    fs.writeFileSync('m-filler', Buffer.alloc(4e6, 1))
+    const filler = fs.openSync('m-filler', 'r+')
+    for (let count = 0; ; count++) {
+      fs.appendFileSync('a-data', 'x')
+      fs.writeSync(filler, String(count), 0)
+      fs.appendFileSync('z-index', 'x')
+      if (count === 0) fs.writeSync(1, 'ready')
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 0.2)
+    }`
+  const inOwnSession = `const child = require('child_process').spawn(process.execPath, ['-e', ${JSON.stringify(
+    writer.replace('if (count', 'if (!fs.existsSync(`/proc/${process.argv[1]}/fd/0`)) break; if (count'),
+  )}, process.pid], { detached: true, stdio: 'inherit' })`
+
+  it.each([
+    ['in the server', writer],
+    ['outside its process group', inOwnSession],
+  ])('%s fails no write, and its files are stored as of one instant', async (_, code) => {
+    const { start, nodes, state } = setUp()
+    const server = await start()
+    await server.spawn(process.execPath, '-e', code)
+    for (let round = 0; round < 5; round++) {
+      expect(await server.write('call', String(round))).toBe(result)
+      const { entries } = await loadImage(nodes[0].store, state.tables.volumes.get('s').layers)
+      expect([0, 1]).toContain(entries.get('a-data').bytes - entries.get('z-index').bytes)
+    }
+    const { size } = fs.statSync(server.file('a-data'))
+    await waitFor('the writer to go on', () => fs.statSync(server.file('a-data')).size > size)
+  })
+
+  it('that cannot be frozen never has two growing files stored out of step', async () => {
+    const { start, record, until } = setUp()
+    const server = await start()
+    const scan = server.directory.scan.bind(server.directory)
+    server.directory.scan = (options) => {
+      for (const name of ['a-data', 'z-index']) fs.appendFileSync(server.file(name), 'x')
+      return scan(options)
+    }
+    const answered = vi.fn<() => void>()
+    void server.call(() => undefined).then(answered)
+    await until(() => expect(answered).toHaveBeenCalled(), 100)
+    expect(record().sequence).toBe(0)
+    await vi.waitFor(() => expect(record().problem?.message).toContain('keeps changing'))
+  })
+
+  it('goes on if its node dies while it is frozen', async () => {
+    const server = spawn('sleep', ['600'], { detached: true, stdio: 'ignore' })
+    onTestFinished(() => void server.kill('SIGKILL'))
+    const { outputFiles } = await build({
+      stdin: {
+        contents: `import { ServerProcesses } from './server-processes.ts'
+          new ServerProcesses(${server.pid}).freeze().then(() => console.log('frozen'))`,
+        resolveDir: path.resolve('src/features/servers/volumes'),
+      },
+      bundle: true,
+      platform: 'node',
+      write: false,
+    })
+    const node = spawn(process.execPath, ['-e', outputFiles[0].text], { stdio: ['ignore', 'pipe', 'inherit'] })
+    onTestFinished(() => void node.kill('SIGKILL'))
+    await once(node.stdout, 'data')
+    const isStopped = () => readProc(`${server.pid}/stat`).includes(') T ')
+    expect(isStopped()).toBe(true)
+    node.kill('SIGKILL')
+    await waitFor('the server to go on', () => !isStopped())
+  })
+})

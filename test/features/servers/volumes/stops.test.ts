@@ -1,0 +1,84 @@
+/** A working copy that is newer than the checkpoint is kept until another node takes over. */
+import { randomBytes } from 'node:crypto'
+import fs from 'node:fs'
+import path from 'node:path'
+import { expect, it } from 'vitest'
+import { MiB, setUp } from './volume-harness.ts'
+
+/** The server saves a file as it exits, when the other nodes have already stopped. */
+async function stoppedTogether() {
+  const cluster = setUp()
+  const server = await cluster.start()
+  await server.write('a', 'old')
+  cluster.down.add('n2').add('n3')
+  server.attached.processEnded()
+  fs.writeFileSync(server.file('a'), 'saved')
+  await server.attached.detach()
+  return { ...cluster, server }
+}
+
+const textOf = (server) => fs.readFileSync(server.file('a'), 'utf8')
+
+function restartMachine({ dir }) {
+  const file = path.join(path.dirname(dir), `.${path.basename(dir)}.note`)
+  fs.writeFileSync(file, fs.readFileSync(file, 'utf8').replace('"bootId":"', '"bootId":"earlier'))
+}
+
+it('keeps what a server saved while all nodes stopped, and stores it before the next process starts', async () => {
+  const { server, boot, down, moved } = await stoppedTogether()
+  restartMachine(server)
+  down.clear()
+  expect(textOf(await boot(0, server.dir).attach())).toBe('saved')
+  expect((await moved()).a).toMatch(/ saved$/)
+})
+
+it.each(['handOver', 'removeDirectory'])('stores it on %s, if the server is now placed elsewhere', async (step) => {
+  const { server, boot, down, moved } = await stoppedTogether()
+  const restarted = Object.assign(boot(0, server.dir), { epoch: null })
+  await expect(restarted.volume[step]()).rejects.toThrow('only 1 of 3')
+  expect(textOf(server)).toBe('saved')
+  down.clear()
+  await restarted.volume[step]()
+  expect((await moved()).a).toMatch(/ saved$/)
+})
+
+it.each([
+  ['has taken over', (other) => other.end()],
+  ['has written', (other) => other.write('b', '1')],
+])('gives it up once another node %s', async (_, act) => {
+  const { server, boot, start, down } = await stoppedTogether()
+  down.clear()
+  await act(await start(1))
+  expect(textOf(await boot(0, server.dir).attach())).toBe('old')
+})
+
+it('stores what a server saved before it exited by itself', async () => {
+  const { start, moved } = setUp()
+  const server = await start()
+  await server.write('a', 'old')
+  fs.writeFileSync(server.file('a'), 'saved')
+  await server.end()
+  expect((await moved()).a).toMatch(/ saved$/)
+})
+
+it.runIf(process.platform === 'linux').each([
+  ['between calls', 'newer', () => undefined],
+  ['during a call', 'old', (server) => server.call(() => ({ kind: 'unknown' }))],
+  ['by a power cut', 'old', restartMachine],
+])('after a node was killed %s, has the %s file', async (_, expected, act) => {
+  const { start, boot } = setUp()
+  const server = await start()
+  await server.write('a', 'old')
+  fs.writeFileSync(server.file('a'), 'newer')
+  await act(server)
+  expect(textOf(await boot(0, server.dir).attach())).toBe(expected)
+})
+
+it('stores the refused writes of a full volume once its limit is raised', async () => {
+  const { start, record } = setUp()
+  const server = await start(0, { bytesMax: MiB })
+  await server.write('big', randomBytes(2 * MiB))
+  await server.end()
+  await server.attach({ bytesMax: 4 * MiB })
+  expect(record()).toMatchObject({ bytes: 2 * MiB, problem: null })
+})
