@@ -15,7 +15,7 @@ export const volumeReference = `\${${volumeVariable}}`
 const homeLevel = 4
 
 /**
- * The `volume` key that the CLI and the dashboard write when a user asks for a volume. A server that is never told of the directory
+ * The `volume` key that `--volume` writes. A server that is never told of the directory
  * gets it as its home. `entries` are the new entry, and the one that it changes.
  */
 export function defaultVolume(entries: readonly Readonly<Record<string, unknown>>[], featureLevel: number): true | { home: true } {

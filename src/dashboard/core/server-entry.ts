@@ -38,7 +38,14 @@ export function defaultIsolation(entry: JsonObject, { featureLevel }: { readonly
   return applies ? { isolation: 'principal' } : {}
 }
 
+/** A server that is never told of its volume gets it as its home. */
+export function defaultVolume({ args, env }: JsonObject, { featureLevel }: { readonly featureLevel: number }): JsonObject {
+  const isTold = /QUORATE_VOLUME|"HOME":/.test(JSON.stringify([args, env]))
+  return { volume: isTold || featureLevel < volumeHomeLevel ? true : { home: true } }
+}
+
 const principalIsolationLevel = 4
+const volumeHomeLevel = 4
 
 export function placementOf(replicas: string): JsonObject | undefined {
   if (replicas.toLowerCase() === 'all') return undefined

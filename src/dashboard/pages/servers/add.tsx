@@ -1,9 +1,8 @@
 /** The dialog that registers a server. */
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { defaultVolume } from '../../../model/volume.ts'
 import { ActionButton, Field, Segments, type FormValues } from '../../components/forms.tsx'
-import { defaultIsolation, serverEntryOf } from '../../core/server-entry.ts'
+import { defaultIsolation, defaultVolume, serverEntryOf } from '../../core/server-entry.ts'
 import type { Input } from '../../client/operations.ts'
 import { call } from '../../client/api.ts'
 import { identity } from '../../client/session.ts'
@@ -19,7 +18,7 @@ const volumeHint =
 async function entryOf({ name = '', ...fields }: FormValues): Promise<Input<'server.add'>> {
   const entry = serverEntryOf(fields)
   const isolation = identity.value?.authentication ? defaultIsolation(entry, await call('cluster.status', {})) : {}
-  const volume = fields['volume'] && { volume: defaultVolume([entry], (await call('cluster.status', {})).featureLevel) }
+  const volume = fields['volume'] && defaultVolume(entry, await call('cluster.status', {}))
   return { ...entry, ...isolation, ...volume, name: name.trim() }
 }
 

@@ -19,6 +19,7 @@ import { memoryState } from '../../../doubles/memory-state.ts'
 export class SimulatedVolumes {
   now = 0
   lossPercent = 0
+  slowPerMille = 0
   committed = memoryState(volumesState)
   nodes = ['n1', 'n2', 'n3'].map((id) => ({ id, disk: new Map(), working: emptyWorking(), isCut: false, process: null }))
   /** For each acknowledged write, the list as the server held it afterwards. */
@@ -128,7 +129,7 @@ export class SimulatedVolumes {
         const interrupt = () => resolve({ kind: 'unknown' })
         const sent = server.attached.callSent('write')
         // The client of a slow call gives up, and the server goes on.
-        const isSlow = this.random.below(150) === 0
+        const isSlow = this.random.below(1000) < this.slowPerMille
         if (isSlow) process.after(50, () => (sent.abandoned(), interrupt()))
         server.calls.add(interrupt)
         server.list.push(++this.#lastWrite)

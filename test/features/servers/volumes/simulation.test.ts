@@ -41,6 +41,7 @@ async function simulate(seed) {
     },
   ]
   cluster.lossPercent = random.below(8)
+  cluster.slowPerMille = 7
   cluster.place(nodes[0])
   for (let step = 0; step < 600; step++) {
     if (random.below(25) === 0) await pick(faults)(pick(serving().length > 0 ? serving() : nodes))
@@ -48,7 +49,7 @@ async function simulate(seed) {
     for (const node of serving()) if (random.below(3) > 0) void cluster.write(node)
     await cluster.advance(random.below(200))
   }
-  cluster.lossPercent = 0
+  cluster.lossPercent = cluster.slowPerMille = 0
   await cluster.advance(30_000)
   // The last process starts on an empty disk, and checks every acknowledged write.
   const last = pick()

@@ -122,6 +122,7 @@ describe('a volume', () => {
     expect(await server.call(() => undefined)).toBe(result)
     fs.writeFileSync(server.file('slow'), 'half')
     const quickCall = server.write('quick', 'q')
+    await vi.waitFor(() => expect(fs.readdirSync(server.dir)).toContain('quick'))
     for (let turn = 0; turn < 50; turn++) await nextTurn()
     const lateCall = server.call(late)
     await nextTurn()

@@ -2,8 +2,6 @@
  * File names are bytes. A name that is valid UTF-8 is held as its text. In any other name, each byte above 127 is held as a lone
  * surrogate from U+DC80 to U+DCFF, which no valid name can produce.
  */
-import { isUtf8 } from 'node:buffer'
-
 const escapedByte = /([\uDC80-\uDCFF])/u
 const escapeBase = 0xdc00
 
@@ -13,7 +11,8 @@ export const rawNamesLevel = 4
 export const hasRawBytes = (name: string): boolean => escapedByte.test(name)
 
 export function nameOf(bytes: Buffer): string {
-  if (isUtf8(bytes)) return bytes.toString()
+  const text = bytes.toString()
+  if (Buffer.from(text).equals(bytes)) return text
   return String.fromCharCode(...Array.from(bytes, (byte) => (byte < 0x80 ? byte : escapeBase + byte)))
 }
 
