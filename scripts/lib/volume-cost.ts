@@ -1,9 +1,13 @@
-/** Measures what a volume adds to a call: the same server runs on one node with and without one, and the calls alternate. */
+/**
+ * Measures what a volume adds to a call: the same server runs on one node with and without one, and the calls alternate.
+ * Then measures the CPU time of all nodes per small write, as the volume grows.
+ */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { startLocalCluster } from './local-cluster.ts'
+import { startLocalCluster, type LocalNode } from './local-cluster.ts'
 import { repositoryRoot } from './node-process.ts'
+import { cpuMs, descendantsOf } from './processes.ts'
 import { median, quantile } from './table.ts'
 import { untilHealthy } from './unreliable-servers.ts'
 import { api } from './workflow-api.ts'
@@ -26,29 +30,81 @@ const createDatabase = `
   execute('SELECT 1')`
 const insertRow = `execute('INSERT INTO t VALUES (randomblob(100))')`
 
-export async function volumeCost(): Promise<[measure: string, result: string, target: string][]> {
-  const folder = mkdtempSync(path.join(tmpdir(), 'quorate-volume-cost-'))
-  const server = {
-    command: process.execPath,
-    args: [path.join(repositoryRoot, 'test/fixtures/volume-server.mjs')],
-    placement: { where: { node: 'n1' } },
+const smallWrite = `fs.writeFileSync(dir + '/small', String(Math.random()))`
+const manyFiles = `for (let count = 0; count < 20_000; count++) {
+  if (count % 200 === 0) fs.mkdirSync(dir + '/d' + count / 200)
+  fs.writeFileSync(dir + '/d' + Math.floor(count / 200) + '/' + count, String(count))
+}`
+const largeFile = `fs.writeFileSync(dir + '/large', (await import('node:crypto')).randomBytes(100e6))`
+/** As SQLite commits a row: a journal, the header and one page. */
+const changePages = `
+  fs.writeFileSync(dir + '/large-journal', Buffer.alloc(8192, 1))
+  const file = fs.openSync(dir + '/large', 'r+')
+  for (const at of [24, Math.floor(Math.random() * 99e6)]) fs.writeSync(file, String(Math.random()), at)
+  fs.closeSync(file)
+  fs.rmSync(dir + '/large-journal')`
+
+type Row = [measure: string, result: string, target: string]
+
+const server = {
+  command: process.execPath,
+  args: [path.join(repositoryRoot, 'test/fixtures/volume-server.mjs')],
+  placement: { where: { node: 'n1' } },
+}
+
+async function timed(node: LocalNode, name: string, code: string): Promise<number> {
+  const startedAt = performance.now()
+  const route = `POST /v1/tools/${name}__write/call`
+  const { result } = await api<{ result: { isError?: boolean } }>(node, route, { arguments: { code } })
+  if (result.isError === true) throw new Error(JSON.stringify(result))
+  return performance.now() - startedAt
+}
+
+export async function volumeCost(): Promise<Row[]> {
+  return [...(await addedTime()), ...(await cpuPerWrite())]
+}
+
+export async function cpuPerWrite(): Promise<Row[]> {
+  const stored = { ...server, volume: true, timeoutMs: 120_000 }
+  const cluster = await startLocalCluster({ nodes: 3, servers: { empty: stored, files: stored, large: stored } })
+  const node = cluster.node('n1')
+  const writes = { empty: ['', smallWrite], files: [manyFiles, smallWrite], large: [largeFile, changePages] } as const
+  const used = { empty: 0, files: 0, large: 0 }
+  const [rounds, batch] = [3, 16]
+  try {
+    for (const [name, [fill, write]] of Object.entries(writes)) {
+      await untilHealthy(node, name, 1)
+      for (const code of [fill, ...Array<string>(batch).fill(write)]) await timed(node, name, code)
+    }
+    const pids = cluster.nodes.flatMap(({ pid }) => [pid, ...descendantsOf(pid).map((child) => child.pid)])
+    const totalMs = (): number => pids.reduce((sum, pid) => sum + (cpuMs(pid) ?? 0), 0)
+    for (let round = 0; round < rounds; round++)
+      for (const name of ['empty', 'files', 'large'] as const) {
+        const before = totalMs()
+        for (let count = 0; count < batch; count++) await timed(node, name, writes[name][1])
+        used[name] += (totalMs() - before) / (rounds * batch)
+      }
+    const ratio = (ms: number): string => `${(ms / used.empty).toFixed(1)} times (${ms.toFixed(0)} ms)`
+    return [
+      ['CPU of all nodes and servers per small write to an empty volume', `${used.empty.toFixed(0)} ms`, ''],
+      ['  beside 20,000 files', ratio(used.files), '< 3 times'],
+      ['  to two pages of a 100 MB file', ratio(used.large), '< 5 times'],
+    ]
+  } finally {
+    await cluster.stop()
   }
+}
+
+async function addedTime(): Promise<Row[]> {
+  const folder = mkdtempSync(path.join(tmpdir(), 'quorate-volume-cost-'))
   const servers = { plain: { ...server, env: { QUORATE_VOLUME: folder } }, stored: { ...server, volume: true } }
   const cluster = await startLocalCluster({ nodes: 3, servers })
   const node = cluster.node('n1')
 
-  async function timed(name: string, code: string): Promise<number> {
-    const startedAt = performance.now()
-    const route = `POST /v1/tools/${name}__write/call`
-    const { result } = await api<{ result: { isError?: boolean } }>(node, route, { arguments: { code } })
-    if (result.isError === true) throw new Error(JSON.stringify(result))
-    return performance.now() - startedAt
-  }
-
   async function added(code: string, rounds: number): Promise<string> {
     const times = { plain: [] as number[], stored: [] as number[] }
     for (let round = 0; round < rounds; round++)
-      for (const name of ['plain', 'stored'] as const) times[name].push(await timed(name, code))
+      for (const name of ['plain', 'stored'] as const) times[name].push(await timed(node, name, code))
     const [plain, stored] = [median(times.plain), median(times.stored)]
     const tail = quantile(times.stored, 0.95) - quantile(times.plain, 0.95)
     return `${(stored - plain).toFixed(2)} ms to ${plain.toFixed(2)} ms (p95: ${tail.toFixed(2)} ms)`
@@ -57,7 +113,7 @@ export async function volumeCost(): Promise<[measure: string, result: string, ta
   try {
     for (const name of Object.keys(servers)) {
       await untilHealthy(node, name, 1)
-      await timed(name, createDatabase)
+      await timed(node, name, createDatabase)
     }
     return [
       ['a volume adds to a small write to 10 MiB of SQLite', await added(insertRow, 100), '< 50 ms'],

@@ -37,5 +37,5 @@ it('shows the plan before a drain, and afterwards why a server does not serve', 
   for (const [label, value] of Object.entries(fields)) await dialog.getByLabel(label, { exact: true }).fill(value)
   await dialog.getByLabel('Volume', { exact: true }).selectOption('true')
   await button(dialog, 'Add server').click()
-  await expectText(page.locator('main'), 'its volume is empty and its entry does not refer to it')
+  await expectText(page.locator('main'), /"?home"?: true/)
 })
