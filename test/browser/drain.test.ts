@@ -37,5 +37,6 @@ it('shows the plan before a drain, and afterwards why a server does not serve', 
   for (const [label, value] of Object.entries(fields)) await dialog.getByLabel(label, { exact: true }).fill(value)
   await dialog.getByLabel('Volume', { exact: true }).selectOption('true')
   await button(dialog, 'Add server').click()
-  await expectText(page.locator('main'), /"?home"?: true/)
+  await page.waitForURL(/servers\/stored/)
+  expect((await (await fetch(`${url}/v1/servers/stored`)).json()).definition.volume).toEqual({ home: true })
 })
