@@ -37,7 +37,10 @@ it.each([
 
 it.each([
   [{ volume: { home: true }, env: { HOME: '/srv' } }, 'remove one of the two keys'],
-  ...['/cache', '../a', '!keep', '*.{a,b}', 'a**', '~/.cache', ''].map((pattern) => [{ volume: { exclude: [pattern] } }, 'volume.exclude']),
+  ...['/cache', '../a', '!keep', '*.{a,b}', 'a**', '~/.cache', ''].map((pattern) => [
+    { volume: { exclude: [pattern] } },
+    'volume.exclude',
+  ]),
   [{ args: ['${QUORATE_VOLUME}'] }, 'add "volume: true"'],
   [{ volume: true, command: '${QUORATE_VOLUME}/x' }, 'only in the args, env and cwd'],
   [{ volume: true, command: null, url: 'http://127.0.0.1/mcp' }, 'needs a server with a command'],

@@ -31,7 +31,10 @@ export function takesEntry(command: Command): Command {
     .option('--where <label=value>', 'label that a node must have (repeatable)', collect)
     .option('--spread <label>', 'node label to spread the replicas over')
     .option('--exclusive', 'stop a replica before starting its replacement')
-    .option('--volume', 'keep its files when it moves to another node: those in ${QUORATE_VOLUME} if the entry names it, else its $HOME')
+    .option(
+      '--volume',
+      'keep its files when it moves to another node: those in ${QUORATE_VOLUME} if the entry names it, else its $HOME',
+    )
     .option('--domain <name>', 'subject area, for discovery (repeatable)', collect)
     .option('--set <key=value>', 'any other key, such as timeoutMs=5000; null removes it (repeatable)', collect)
 }

@@ -36,7 +36,8 @@ const fromFlag = (value: unknown): unknown => (value === true ? {} : value === f
 
 export const volumeKey = structure(z.preprocess(fromFlag, settings.transform(withoutUnset).nullable()).default(null), {
   about: `a replicated directory, at ${volumeReference}, that follows the server from node to node`,
-  expected: 'true, false or a map such as {bytesMax: 256MiB, home: true, exclude: [cache/**]}, with a size from 1KiB to 16GiB',
+  expected:
+    'true, false or a map such as {bytesMax: 256MiB, home: true, exclude: [cache/**]}, with a size from 1KiB to 16GiB',
 })
 
 /** Whether a value of the configuration may refer to the volume. */

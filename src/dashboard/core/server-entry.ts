@@ -39,7 +39,10 @@ export function defaultIsolation(entry: JsonObject, { featureLevel }: { readonly
 }
 
 /** A server that is never told of its volume gets it as its home. */
-export function defaultVolume({ args, env }: JsonObject, { featureLevel }: { readonly featureLevel: number }): JsonObject {
+export function defaultVolume(
+  { args, env }: JsonObject,
+  { featureLevel }: { readonly featureLevel: number },
+): JsonObject {
   const isTold = /QUORATE_VOLUME|"HOME":/.test(JSON.stringify([args, env]))
   return { volume: isTold || featureLevel < volumeHomeLevel ? true : { home: true } }
 }

@@ -20,7 +20,8 @@ beforeAll(async () => {
 afterAll(() => cluster?.stop())
 
 const ask = (route, body) => api(cluster.nodes[0], route, body)
-const cli = (...args) => promisify(execFile)(process.execPath, [builtCli, ...args], { env: { QUORATE_URL: cluster.nodes[0].url } })
+const cli = (...args) =>
+  promisify(execFile)(process.execPath, [builtCli, ...args], { env: { QUORATE_URL: cluster.nodes[0].url } })
 const call = async (tool, code, more = {}) =>
   (await ask(`POST /v1/tools/${tool}/call`, { arguments: { code }, ...more })).result.structuredContent
 /** Waits until the server answers. */
@@ -44,7 +45,10 @@ it('stores nothing of a call that timed out until the server has finished it', a
 })
 
 it('keeps what a server saves before it exits by itself', async () => {
-  const pid = await read('notes', `setTimeout(() => (fs.writeFileSync('a', 'own exit'), process.exit(0)), 200); return process.pid`)
+  const pid = await read(
+    'notes',
+    `setTimeout(() => (fs.writeFileSync('a', 'own exit'), process.exit(0)), 200); return process.pid`,
+  )
   await waitFor('a new process', async () => (await read('notes', 'return process.pid')) !== pid)
   expect(await read('notes', `return fs.readFileSync('a', 'utf8')`)).toBe('own exit')
 })
@@ -59,16 +63,26 @@ it('keeps what a server saves at exit when all nodes stop together', async () =>
   expect(await stored('notes', 'a')).toBe('all stopped')
 }, 180_000)
 
-it.runIf(hasSandbox)("makes a sandboxed server's home its volume with --volume, and freezes its background writer", async () => {
-  await ask('POST /v1/servers', { name: 'homely', ...scripted, sandbox: true, placement: { replicas: 1 }, rollout: { healthyMs: 0 } })
-  await read('homely', `fs.writeFileSync(process.env.HOME + '/earlier', 'kept')`)
-  expect((await cli('server', 'update', 'homely', '--volume')).stderr).toContain('the volume is the $HOME')
-  const busy = `process.chdir(process.env.HOME)
+it.runIf(hasSandbox)(
+  "makes a sandboxed server's home its volume with --volume, and freezes its background writer",
+  async () => {
+    await ask('POST /v1/servers', {
+      name: 'homely',
+      ...scripted,
+      sandbox: true,
+      placement: { replicas: 1 },
+      rollout: { healthyMs: 0 },
+    })
+    await read('homely', `fs.writeFileSync(process.env.HOME + '/earlier', 'kept')`)
+    expect((await cli('server', 'update', 'homely', '--volume')).stderr).toContain('the volume is the $HOME')
+    const busy = `process.chdir(process.env.HOME)
     setInterval(() => { for (const name of ['a-data', 'z-index']) fs.appendFileSync(name, 'x') }, 1)
     for (let count = 0; count < 300; count++) fs.writeFileSync('f' + count, '')`
-  await waitFor('the new home', () => read('homely', 'return process.env.HOME === dir'))
-  await call('homely__write', busy)
-  for (const text of ['1', '2', '3']) await call('homely__write', `fs.writeFileSync('later', '${text}')`)
-  expect([await stored('homely', 'earlier'), await stored('homely', 'later')]).toEqual(['kept', '3'])
-  expect(await ask('GET /v1/servers/homely')).toMatchObject({ definition: { volume: { home: true } }, warnings: [] })
-}, 120_000)
+    await waitFor('the new home', () => read('homely', 'return process.env.HOME === dir'))
+    await call('homely__write', busy)
+    for (const text of ['1', '2', '3']) await call('homely__write', `fs.writeFileSync('later', '${text}')`)
+    expect([await stored('homely', 'earlier'), await stored('homely', 'later')]).toEqual(['kept', '3'])
+    expect(await ask('GET /v1/servers/homely')).toMatchObject({ definition: { volume: { home: true } }, warnings: [] })
+  },
+  120_000,
+)

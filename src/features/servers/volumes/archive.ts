@@ -7,7 +7,16 @@ import { Pax } from 'tar/pax'
 import type { ReadEntry } from 'tar/read-entry'
 import type { Parts } from '../../../blobs/keys.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { chunkBytes, dataBytesOf, holeHash, limits, overflowOf, parentOf, pathProblem, quotedPath } from './core/image.ts'
+import {
+  chunkBytes,
+  dataBytesOf,
+  holeHash,
+  limits,
+  overflowOf,
+  parentOf,
+  pathProblem,
+  quotedPath,
+} from './core/image.ts'
 import type { Entry, FileEntry } from './core/image.ts'
 import { hasRawBytes, systemName } from './core/names.ts'
 import { chunkHash, type Chunk, type LayerSource } from './layers.ts'

@@ -96,10 +96,14 @@ export class Capture {
       const next = await survey.differences()
       const wasMoving = moving
       moving = changedBetween(differences, next)
-      const isSteady = moving.length === 0 || (sameValue(moving, wasMoving) && (await this.#onlyGrew(moving, stale, next)))
+      const isSteady =
+        moving.length === 0 || (sameValue(moving, wasMoving) && (await this.#onlyGrew(moving, stale, next)))
       if (isSteady && unread().length === 0) return differences
       if (attempt === attemptsMax || this.#yieldedBytes > 2 * bytesMax)
-        throw new OperatingError('conflict', `the server keeps changing ${quotedPath(moving[0] ?? '.')} outside of calls`)
+        throw new OperatingError(
+          'conflict',
+          `the server keeps changing ${quotedPath(moving[0] ?? '.')} outside of calls`,
+        )
       firstFailed()
       // Catch up at once with a writer that changes little; otherwise wait for a pause.
       if (attempt % 2 === 0) await pause(5 * attempt, { clock })
@@ -118,7 +122,11 @@ export class Capture {
    * Whether one file is all that changed since the previous attempt, and only by data at its end, as a log does. Its earlier
    * content and the other files were then current together. That does not hold for two files, which are read one after the other.
    */
-  async #onlyGrew([path = '', ...others]: readonly string[], stale: readonly Found[], next: Differences): Promise<boolean> {
+  async #onlyGrew(
+    [path = '', ...others]: readonly string[],
+    stale: readonly Found[],
+    next: Differences,
+  ): Promise<boolean> {
     const { directory, hashes, bytesMax } = this.#options
     const found = next.get(path)
     const { found: before, entry } = this.#read.get(path) ?? {}
@@ -137,12 +145,15 @@ export class Capture {
       new OperatingError('storage-failed', `the path ${quotedPath(found.path)} ${problem}`)
     if (!allowsRawNames && hasRawBytes(found.kind === 'link' ? found.path + found.target : found.path))
       throw refusal('is not valid UTF-8, which can be stored once every node is upgraded')
-    const record = (entry: Entry): unknown => this.#read.set(found.path, { found, entry, ...knownOf(found, entry, tick) })
+    const record = (entry: Entry): unknown =>
+      this.#read.set(found.path, { found, entry, ...knownOf(found, entry, tick) })
     if (found.kind === 'link') record({ kind: 'link', target: found.target })
     if (found.kind === 'directory') record({ kind: 'directory', mode: found.mode })
     if (found.kind !== 'file') return
     if (found.bytes > limits.fileBytes)
-      throw refusal(`is longer than ${sizeText(limits.fileBytes)}, with its holes; shorten it, or list it in volume.exclude`)
+      throw refusal(
+        `is longer than ${sizeText(limits.fileBytes)}, with its holes; shorten it, or list it in volume.exclude`,
+      )
     const chunks: string[] = []
     let bytes = 0
     for await (const span of directory.read(found.path, found.bytes)) {

@@ -16,7 +16,17 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { noFollowReadFlags, openDirectoryNoFollow, type OpenDirectory } from '../../../std/no-follow.ts'
 import { ChangeTracker, type Scope } from './change-tracker.ts'
 import type { Exclusion } from './core/exclusions.ts'
-import { chunkBytes, isBelowAny, limits, parentOf, pathProblem, quotedPath, spanBytes, type Entry, type FileEntry } from './core/image.ts'
+import {
+  chunkBytes,
+  isBelowAny,
+  limits,
+  parentOf,
+  pathProblem,
+  quotedPath,
+  spanBytes,
+  type Entry,
+  type FileEntry,
+} from './core/image.ts'
 import { nameOf, systemName } from './core/names.ts'
 import type { Processes } from './server-processes.ts'
 
@@ -310,7 +320,7 @@ async function writeFile(at: string | Buffer, { mode, mtimeMs, bytes }: FileEntr
   try {
     let offset = 0
     for await (const part of content) {
-      for (let written = zeros.equals(part) ? part.length : 0; written < part.length; )
+      for (let written = zeros.equals(part) ? part.length : 0; written < part.length;)
         written += fs.writeSync(descriptor, part, written, part.length - written, offset + written)
       offset += part.length
     }

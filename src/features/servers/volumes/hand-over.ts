@@ -30,7 +30,11 @@ export function serveHandOver({ rpc, clock }: HandOverParts, store: (server: Ser
   })
 }
 
-export async function awaitHandOver({ rpc, reachable, clock }: HandOverParts, server: ServerName, from: NodeId): Promise<void> {
+export async function awaitHandOver(
+  { rpc, reachable, clock }: HandOverParts,
+  server: ServerName,
+  from: NodeId,
+): Promise<void> {
   const deadline = clock.monotonic() + waitMs
   while (reachable(from) && clock.monotonic() < deadline) {
     if ((await rpc.request(from, handOver, { server }, { timeoutMs }).catch(() => null)) !== 'busy') return

@@ -12,11 +12,12 @@ import { awaitHandOver, handOverLevel, serveHandOver, type HandOverParts } from 
 import { mayBeCommitted, volumeOfGroup } from './state.ts'
 import type { Volume, VolumeOptions } from './volume.ts'
 
-export type LocalVolumesOptions = Pick<VolumeOptions, 'node' | 'state' | 'blobs' | 'clock' | 'random' | 'log'> & HandOverParts & {
-  readonly dataDir: string
-  readonly placement: ModuleHandle<typeof placementState>
-  readonly restart: (server: ServerName) => void
-}
+export type LocalVolumesOptions = Pick<VolumeOptions, 'node' | 'state' | 'blobs' | 'clock' | 'random' | 'log'> &
+  HandOverParts & {
+    readonly dataDir: string
+    readonly placement: ModuleHandle<typeof placementState>
+    readonly restart: (server: ServerName) => void
+  }
 
 export class LocalVolumes implements VolumeProvider {
   readonly #options: LocalVolumesOptions
@@ -91,7 +92,11 @@ export class LocalVolumes implements VolumeProvider {
   }
 
   async #load(name: ServerName): Promise<Volume> {
-    const [{ Volume }, { VolumeDirectory }, { NoteFile }] = await Promise.all([import('./volume.ts'), import('./directory.ts'), import('./copy-note.ts')])
+    const [{ Volume }, { VolumeDirectory }, { NoteFile }] = await Promise.all([
+      import('./volume.ts'),
+      import('./directory.ts'),
+      import('./copy-note.ts'),
+    ])
     const { restart, log, state } = this.#options
     return new Volume({
       ...this.#options,

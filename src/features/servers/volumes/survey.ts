@@ -141,7 +141,8 @@ export class Survey {
     const hadChildren = [...(scope?.trees ?? [])].some((path) => this.#mayBeDirectory(path))
     const inspected = scope === null || hadChildren ? this.#known.keys() : [...scope.paths, ...scope.trees]
     for (const path of inspected)
-      if (!present.has(path) && this.#known.has(path) && (scope === null || isIn(scope, path))) differences.set(path, null)
+      if (!present.has(path) && this.#known.has(path) && (scope === null || isIn(scope, path)))
+        differences.set(path, null)
     return differences
   }
 
@@ -164,7 +165,8 @@ export class Survey {
   }
 }
 
-const isIn = ({ paths, trees }: Scope, path: string): boolean => paths.has(path) || trees.has(path) || isBelowAny(path, trees)
+const isIn = ({ paths, trees }: Scope, path: string): boolean =>
+  paths.has(path) || trees.has(path) || isBelowAny(path, trees)
 
 /** Whether two results of `differences` describe the same directory. */
 export function areSame(left: Differences, right: Differences): boolean {
@@ -172,6 +174,7 @@ export function areSame(left: Differences, right: Differences): boolean {
 }
 
 export function changedBetween(left: Differences, right: Differences): string[] {
-  const stampIn = (side: Differences, path: string): string | null | undefined => side.get(path) && side.get(path)?.stamp
+  const stampIn = (side: Differences, path: string): string | null | undefined =>
+    side.get(path) && side.get(path)?.stamp
   return [...new Set([...left.keys(), ...right.keys()])].filter((path) => stampIn(left, path) !== stampIn(right, path))
 }

@@ -110,7 +110,8 @@ export class Volume {
     const { run, tool, timeoutMs, cancelled } = call
     const deadline = clock.monotonic() + timeoutMs
     while (tool !== null && this.#gate.reopened !== null) {
-      if ((await within(this.#gate.reopened, { clock, ms: deadline - clock.monotonic(), cancelled })) !== 'late') continue
+      if ((await within(this.#gate.reopened, { clock, ms: deadline - clock.monotonic(), cancelled })) !== 'late')
+        continue
       if (cancelled.aborted) return { kind: 'cancelled' }
       const message = `server ${name} waited ${timeoutMs} ms for a writing call to end, so that its volume can be stored`
       return { kind: 'rejected', error: new OperatingError('overloaded', message, { retry: 'after' }) }
@@ -131,7 +132,8 @@ export class Volume {
       this.#writing.delete(call)
       leave?.()
     }
-    const reason = (await this.#store(call, isUnchanged)) ?? (this.#lastLoss === lastLoss ? null : this.#lastLoss?.reason)
+    const reason =
+      (await this.#store(call, isUnchanged)) ?? (this.#lastLoss === lastLoss ? null : this.#lastLoss?.reason)
     if (reason === null) return outcome
     if (cancelled.aborted) return { kind: 'cancelled' }
     const message = `server ${name} handled the call, but its changes were not stored and may be lost: ${reason}`
@@ -222,7 +224,11 @@ export class Volume {
     }
     const isKept = isCurrent(notes.read(), record) && directory.exists()
     copy = await (isKept ? WorkingCopy.adopt(this.#options, record) : WorkingCopy.restore(this.#options, record))
-    log.info(isKept ? 'volume-kept' : 'volume-restored', { bytes: record.bytes, entries: record.entries, epoch: record.epoch })
+    log.info(isKept ? 'volume-kept' : 'volume-restored', {
+      bytes: record.bytes,
+      entries: record.entries,
+      epoch: record.epoch,
+    })
     copy.configure(settings)
     const isSeeded = !isKept && record.sequence === 0 && seed !== undefined && (await directory.copyFrom(seed))
     try {

@@ -75,7 +75,9 @@ export class WorkingCopy {
     this.#storedBytes = bytes
     this.#image = image
     this.#survey = new Survey(options)
-    this.#survey.accept(Array.from(image.entries, ([path, entry]) => [path, { stamp: '', dataBytes: dataBytesOf(entry) }]))
+    this.#survey.accept(
+      Array.from(image.entries, ([path, entry]) => [path, { stamp: '', dataBytes: dataBytesOf(entry) }]),
+    )
   }
 
   /** Leaves the directory as it is until this node has every layer. */

@@ -103,7 +103,14 @@ export class Sandbox implements Confinement {
       tmpBytes: memory ?? tmpBytesDefault,
       cwd,
       command: [link.command, ...link.args],
-      env: { ...inheritedEnvironment(hasProxy), ...(server.volume?.home && launcherHome({ HOME: home })), HOME: home, TMPDIR: '/tmp', ...launcher.env, ...link.env },
+      env: {
+        ...inheritedEnvironment(hasProxy),
+        ...(server.volume?.home && launcherHome({ HOME: home })),
+        HOME: home,
+        TMPDIR: '/tmp',
+        ...launcher.env,
+        ...link.env,
+      },
     })
     this.#watchMasks(mounts)
     const limit = (this.#memory = memory === null ? null : new MemoryLimit(memory))

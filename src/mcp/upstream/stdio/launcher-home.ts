@@ -30,7 +30,9 @@ const settings = {
 /** The variables that point launchers at the home in `env`. */
 export function launcherHome({ HOME: home = homedir() }: Environment): Record<string, string> {
   const found = Object.entries(settings).filter(([, file]) => existsSync(path.join(home, file)))
-  return Object.fromEntries([...Object.entries(downloads), ...found].map(([name, file]) => [name, path.join(home, file)]))
+  return Object.fromEntries(
+    [...Object.entries(downloads), ...found].map(([name, file]) => [name, path.join(home, file)]),
+  )
 }
 
 /** `file` is relative to a home. */

@@ -32,7 +32,8 @@ it.runIf(process.platform === 'linux')('stores names as bytes, and raises an ale
   const namesIn = (dir) => fs.readdirSync(dir, 'latin1').sort()
   const expectSame = (dir) => {
     expect(namesIn(dir)).toEqual(namesIn(server.dir))
-    for (const file of [latin1(dir, 'é', 'café'), path.join(dir, 'link')]) expect(fs.readFileSync(file, 'utf8')).toBe('raw')
+    for (const file of [latin1(dir, 'é', 'café'), path.join(dir, 'link')])
+      expect(fs.readFileSync(file, 'utf8')).toBe('raw')
   }
   expectSame((await start(1)).dir)
   const exported = await buffer((await download()).parts)

@@ -52,9 +52,14 @@ describe('a call whose client has given up', () => {
     const attached = { callSent: (tool) => (tool === 'write' ? sent : null) }
     const inner = { request() {}, withdraw: () => false, abandon: vi.fn<(id: number) => string>(() => 'sent') }
     const opened = deferred()
-    const source = withVolume({ name: 's' }, { args: [], env: {} }, { directory: '/v', attach: async () => attached }, () => ({
-      open: (events) => (opened.resolve(events), inner),
-    }))
+    const source = withVolume(
+      { name: 's' },
+      { args: [], env: {} },
+      { directory: '/v', attach: async () => attached },
+      () => ({
+        open: (events) => (opened.resolve(events), inner),
+      }),
+    )
     const link = source.open({ message() {} })
     const events = await opened.promise
     for (const [id, name] of ['write', 'read'].entries()) {

@@ -21,7 +21,13 @@ export class SimulatedVolumes {
   lossPercent = 0
   slowPerMille = 0
   committed = memoryState(volumesState)
-  nodes = ['n1', 'n2', 'n3'].map((id) => ({ id, disk: new Map(), working: emptyWorking(), isCut: false, process: null }))
+  nodes = ['n1', 'n2', 'n3'].map((id) => ({
+    id,
+    disk: new Map(),
+    working: emptyWorking(),
+    isCut: false,
+    process: null,
+  }))
   /** For each acknowledged write, the list as the server held it afterwards. */
   acknowledged = []
   violations = []
@@ -71,7 +77,8 @@ export class SimulatedVolumes {
   /** Unless the working copy was synced, the machine comes back with a torn one. */
   cutPower(node) {
     this.kill(node)
-    if (!node.working.isSynced) this.#loseWorking(node, { ...emptyWorking(), files: new Map([['list', { data: Buffer.alloc(0), stamp: '0' }]]) })
+    if (!node.working.isSynced)
+      this.#loseWorking(node, { ...emptyWorking(), files: new Map([['list', { data: Buffer.alloc(0), stamp: '0' }]]) })
   }
 
   /** Every node stops at once, so the last checkpoint finds no majority. */
@@ -142,7 +149,9 @@ export class SimulatedVolumes {
           if (--server.writing === 0) directory.put('list', JSON.stringify(server.list))
           server.calls.delete(interrupt)
           // Like a server with a lock, it answers only once the file is whole.
-          server.finished.push(() => (server.calls.delete(interrupt), sent.answered(), resolve({ kind: 'result', list })))
+          server.finished.push(
+            () => (server.calls.delete(interrupt), sent.answered(), resolve({ kind: 'result', list })),
+          )
           if (server.writing === 0) for (const answer of server.finished.splice(0)) answer()
           else server.calls.add(interrupt)
         })
@@ -158,7 +167,10 @@ export class SimulatedVolumes {
     const process = { node, replica, applied: 0, waiting: new Map(), handlers: new Map(), epoch: null, server: null }
     node.process = process
     process.after = (ms, fire) => this.after(ms, () => node.process === process && fire())
-    process.directory = memoryDirectory(node.working, () => new Promise((resolve) => process.after(this.random.below(3), resolve)))
+    process.directory = memoryDirectory(
+      node.working,
+      () => new Promise((resolve) => process.after(this.random.below(3), resolve)),
+    )
     const state = Object.assign(Object.create(replica.handle), {
       propose: (name, input) => this.#propose(process, name, input),
     })
@@ -187,9 +199,16 @@ export class SimulatedVolumes {
       barrier: () => this.#propose(process, null, null),
     })
     const { directory } = process
-    const placement = { epoch: () => process.epoch, restart: () => this.restartServer(node), awaitHandOver: async () => undefined }
+    const placement = {
+      epoch: () => process.epoch,
+      restart: () => this.restartServer(node),
+      awaitHandOver: async () => undefined,
+    }
     const { working } = node
-    const notes = { read: () => working.note, write: (note, isSynced) => node.process === process && Object.assign(working, { note, isSynced }) }
+    const notes = {
+      read: () => working.note,
+      write: (note, isSynced) => node.process === process && Object.assign(working, { note, isSynced }),
+    }
     process.volume = new Volume({ ...ports, ...placement, name: 's', directory, notes, state, blobs })
     // A node loads its stored state before it serves.
     this.#catchUp(process)
@@ -216,7 +235,8 @@ export class SimulatedVolumes {
     const lost = this.acknowledged.slice(0, required).find((seen) => seen.some((item, at) => list[at] !== item))
     if (lost) this.violations.push(`write ${lost.at(-1)} was lost`)
     if (this.#saved?.node === process.node) {
-      if (Number(process.directory.get('at-exit') ?? 0) < Number(this.#saved.text)) this.violations.push('what a server saved at exit was lost')
+      if (Number(process.directory.get('at-exit') ?? 0) < Number(this.#saved.text))
+        this.violations.push('what a server saved at exit was lost')
       this.counts.keptAtExit += 1
     }
     this.counts.starts += 1
@@ -242,7 +262,8 @@ export class SimulatedVolumes {
     const result = name && this.committed.apply(name, input, entry.time)
     if (name === 'claim' && result !== 'fenced') {
       if (this.#saved?.node.id !== input.node) this.#saved = null
-      for (const { id, process } of this.nodes) if (id !== input.node && process?.server) process.server.isReplaced = true
+      for (const { id, process } of this.nodes)
+        if (id !== input.node && process?.server) process.server.isReplaced = true
       this.#claims.set(result, input.epoch)
       this.#claimedEpoch = Math.max(this.#claimedEpoch, input.epoch)
     }
@@ -302,7 +323,13 @@ function memoryDirectory(working, delay) {
     async scan() {
       await delay()
       const common = { kind: 'file', mode: 0o600, mtimeMs: 0, inode: 0n, ctimeNs: 1n }
-      return [...files].map(([path, { data, stamp }]) => ({ ...common, path, stamp, bytes: data.length, dataBytes: data.length }))
+      return [...files].map(([path, { data, stamp }]) => ({
+        ...common,
+        path,
+        stamp,
+        bytes: data.length,
+        dataBytes: data.length,
+      }))
     },
     async *read(path, bytes) {
       for (let offset = 0; offset < bytes; offset += spanBytes) {

@@ -2,7 +2,9 @@
 import { randomBytes } from 'node:crypto'
 import fs from 'node:fs'
 import path from 'node:path'
-import { expect, it } from 'vitest'
+import { expect, it, vi } from 'vitest'
+import { awaitHandOver, serveHandOver } from '../../../../src/features/servers/volumes/hand-over.ts'
+import { deferred } from '../../../../src/std/deferred.ts'
 import { MiB, setUp } from './volume-harness.ts'
 
 /** The server saves a file as it exits, when the other nodes have already stopped. */
@@ -81,4 +83,19 @@ it('stores the refused writes of a full volume once its limit is raised', async 
   await server.end()
   await server.attach({ bytesMax: 4 * MiB })
   expect(record()).toMatchObject({ bytes: 2 * MiB, problem: null })
+})
+
+it('lets an heir wait for the previous node only while that node answers', async () => {
+  const { nodes, clock, until, down, replies } = setUp()
+  const partsOf = ({ rpc }) => ({ rpc, clock, reachable: () => true })
+  const [stored, done] = [deferred(), vi.fn<() => void>()]
+  const store = vi.fn<() => Promise<unknown>>(() => stored.promise)
+  serveHandOver(partsOf(nodes[0]), store)
+  void awaitHandOver(partsOf(nodes[1]), 's', 'n1').then(done)
+  await until(() => expect(replies.length).toBeGreaterThan(2), 100)
+  expect([store.mock.calls.length, done.mock.calls.length]).toEqual([1, 0])
+  stored.resolve()
+  await until(() => expect(done).toHaveBeenCalled(), 100)
+  down.add('n1')
+  await awaitHandOver(partsOf(nodes[1]), 's', 'n1')
 })

@@ -100,7 +100,8 @@ describe.runIf(has('perl'))('a large volume', () => {
     const script = `import mmap, sys\nm = f = None\nprint(flush=True)\nfor line in sys.stdin:
       f = f or open('d/1', 'r+b'); m = m if m is not None else mmap.mmap(f.fileno(), 0); m[0] = ord(line[0]); ${afterwards}; print(flush=True)`
     const { server, child, expectStored } = await large(['python3', '-c', script])
-    for (const letter of 'abcd') await server.call(async () => void (await (child.stdin.write(`${letter}\n`), once(child.stdout, 'data'))))
+    for (const letter of 'abcd')
+      await server.call(async () => void (await (child.stdin.write(`${letter}\n`), once(child.stdout, 'data'))))
     expect(fs.readFileSync(server.file('d/1'), 'utf8')).toBe('dext')
     await expectStored()
   })

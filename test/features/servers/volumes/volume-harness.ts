@@ -107,4 +107,3 @@ export function contentOf(dir, prefix = '') {
   })
   return Object.fromEntries(entries)
 }
-

@@ -256,7 +256,11 @@ describe('an archive', () => {
     ],
     ['a hard link to the outside', archive({ path: 'l', type: 'Link', linkpath: '../b' }), 'of type Link'],
     ['a device', archive({ path: 'd', type: 'CharacterDevice' }), 'of type CharacterDevice'],
-    ['too much data', Buffer.concat([member({ path: 'big', size: 2 * MiB }), Buffer.alloc(2 * MiB, 1), archive()]), 'does not fit'],
+    [
+      'too much data',
+      Buffer.concat([member({ path: 'big', size: 2 * MiB }), Buffer.alloc(2 * MiB, 1), archive()]),
+      'does not fit',
+    ],
     ['a name that cannot be read', archive({ path: 'caf\uFFFD' }), 'is not UTF-8'],
     ['a missing end', member({ path: 'a' }), 'incomplete'],
     ['a cut file', archive({ path: 'a', size: 5000 }), 'incomplete'],

@@ -6,7 +6,10 @@ export function exclusionOf(patterns: readonly string[] = []): Exclusion {
   if (patterns.length === 0) return () => false
   // A final `**` means the content of a directory, so the directory itself is kept.
   const parsed = patterns.map((pattern) => {
-    const names = pattern.replace(/\/$/, '').replace(/(?<=^|\/)\*\*$/, '*').split('/')
+    const names = pattern
+      .replace(/\/$/, '')
+      .replace(/(?<=^|\/)\*\*$/, '*')
+      .split('/')
     return [...names, '**']
   })
   return (path) => {

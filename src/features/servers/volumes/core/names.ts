@@ -20,7 +20,9 @@ export function nameOf(bytes: Buffer): string {
 export function systemName(name: string): string | Buffer {
   if (!hasRawBytes(name)) return name
   const parts = name.split(escapedByte)
-  return Buffer.concat(parts.map((part, at) => (at % 2 ? Buffer.of(part.charCodeAt(0) - escapeBase) : Buffer.from(part))))
+  return Buffer.concat(
+    parts.map((part, at) => (at % 2 ? Buffer.of(part.charCodeAt(0) - escapeBase) : Buffer.from(part))),
+  )
 }
 
 export const byteLengthOf = (name: string): number => Buffer.byteLength(systemName(name))
