@@ -37,6 +37,8 @@ export class Survey {
   readonly #options: SurveyOptions
   readonly #serially = pLimit(1)
   readonly #known = new Map<string, Known>()
+  /** The scan that has not begun yet, which concurrent calls share. */
+  #next: Promise<Differences> | null = null
   #bytes = 0
   /** Counts the changes of `#known`. */
   #revision = 0
@@ -98,14 +100,15 @@ export class Survey {
 
   /** Includes every change that was made before this call. */
   differences(): Promise<Differences> {
-    return this.#serially(async () => {
+    return (this.#next ??= this.#serially(async () => {
+      this.#next = null
       for (;;) {
         const revision = this.#revision
         const differences = await this.#scan()
         for (const path of differences.keys()) this.#pending.add(path)
         if (revision === this.#revision) return differences
       }
-    })
+    }))
   }
 
   async #scan(): Promise<Differences> {

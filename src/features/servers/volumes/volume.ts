@@ -109,7 +109,7 @@ export class Volume {
     const { name, clock } = this.#options
     const { run, tool, timeoutMs, cancelled } = call
     const deadline = clock.monotonic() + timeoutMs
-    while (tool !== null && this.#gate.reopened !== null) {
+    while (call.tool !== null && this.#gate.reopened !== null) {
       if ((await within(this.#gate.reopened, { clock, ms: deadline - clock.monotonic(), cancelled })) !== 'late')
         continue
       if (cancelled.aborted) return { kind: 'cancelled' }

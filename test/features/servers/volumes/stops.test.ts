@@ -88,14 +88,14 @@ it('stores the refused writes of a full volume once its limit is raised', async 
 it('lets an heir wait for the previous node only while that node answers', async () => {
   const { nodes, clock, until, down, replies } = setUp()
   const partsOf = ({ rpc }) => ({ rpc, clock, reachable: () => true })
-  const [stored, done] = [deferred(), vi.fn<() => void>()]
+  const [stored, waited] = [deferred(), vi.fn<() => void>()]
   const store = vi.fn<() => Promise<unknown>>(() => stored.promise)
   serveHandOver(partsOf(nodes[0]), store)
-  void awaitHandOver(partsOf(nodes[1]), 's', 'n1').then(done)
+  void awaitHandOver(partsOf(nodes[1]), 's', 'n1').then(waited)
   await until(() => expect(replies.length).toBeGreaterThan(2), 100)
-  expect([store.mock.calls.length, done.mock.calls.length]).toEqual([1, 0])
+  expect([store.mock.calls.length, waited.mock.calls.length]).toEqual([1, 0])
   stored.resolve()
-  await until(() => expect(done).toHaveBeenCalled(), 100)
+  await until(() => expect(waited).toHaveBeenCalled(), 100)
   down.add('n1')
   await awaitHandOver(partsOf(nodes[1]), 's', 'n1')
 })
