@@ -40,7 +40,8 @@ export class EraLinks implements LinkSource {
 
   constructor(source: LinkSource, options: EraOptions) {
     this.#options = options
-    this.open = this.over(source).open
+    const links = this.over(source)
+    this.open = (events) => links.open(events)
     this.close = () => source.close()
     if (source.check !== undefined) this.check = source.check.bind(source)
   }

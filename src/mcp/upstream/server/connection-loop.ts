@@ -37,7 +37,7 @@ export type LoopOptions = LoopSettings &
     /** The exits that a new process must wait for. */
     clearance(): readonly Promise<void>[]
     /** Whether another connection to the server is open on this node. */
-    hasSiblings(): boolean
+    readonly hasSiblings: () => boolean
     /** Runs between the handshake and the first call. Resolves with a function to call once the connection accepts calls. */
     prepare(connection: McpConnection, initialize: JsonText): Promise<() => void>
     /** An attempt or a connection has ended, other than by `close`. */

@@ -34,7 +34,7 @@ export type MainOptions = LoopSettings &
     /** Calls that reach the same server over other connections. */
     readonly otherCalls: ReadonlySet<PendingCall>
     /** Whether a client's own connection has a process or a socket. */
-    hasSiblings(): boolean
+    readonly hasSiblings: () => boolean
     /** `offer` is not filtered yet. */
     onStatus(status: ConnectionStatus): void
   }
