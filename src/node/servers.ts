@@ -158,6 +158,7 @@ function serveOperations(
     | 'peers'
     | 'calls'
     | 'trust'
+    | 'access'
   >,
 ): void {
   const { generation, operations, peers, sessions, events, reloader, clock } = parts
@@ -180,7 +181,7 @@ function serveOperations(
     definition: (server) => parts.servers.upstreams.definition(server),
     processes: () => parts.servers.upstreams.processes(),
   })
-  handleServers(operations, queries)
+  handleServers(operations, queries, (request) => parts.access.allows(request, 'operate'))
   handleServerChanges(operations, {
     changes: new RegistryChanges(registry, views.replicas, parts.trust),
     queries,

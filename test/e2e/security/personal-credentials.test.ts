@@ -45,7 +45,7 @@ async function login(who, account, finisher = who) {
 beforeAll(async () => {
   hosted = await startHosted()
   issuer = await startSignInIssuer(() => ['client'])
-  const apiKeys = apiKeysOf({ admin: 'admin', ops: 'operator', ada: 'client', bob: 'narrow', eve: 'client' })
+  const apiKeys = apiKeysOf({ admin: 'admin', ops: 'operator', vic: 'viewer', ada: 'client', bob: 'narrow', eve: 'client' })
   cluster = await startLocalCluster({
     nodes: 2,
     config: {
@@ -262,6 +262,14 @@ it("runs steps with their principal's account, which a later key of that name do
   expect((await runWhen((run) => run.status === 'failed')).steps.after.error.code).toBe('credential-required')
   const snapshot = async () => (await send(n1, 'admin', 'GET /snapshot')).text
   await waitFor('the deletion', async () => (await snapshot()).match(/"principal":"key:ci","version"/g).length === 1)
+})
+
+it("shows the stderr of a principal's own process to operators, but not to viewers", async () => {
+  await set('ada', 'key', 'ada-planted-1')
+  await accountOf('ada', 'search')
+  const linesFor = async (who) => (await send(n2, who, 'GET /servers/search/logs')).body.lines
+  expect(await linesFor('ops')).toContainEqual(expect.objectContaining({ text: expect.stringContaining('starting with') }))
+  expect(await linesFor('vic')).toEqual([])
 })
 
 it('keeps values, tokens and personal lists out of answers, logs, audit records and stored state', async () => {

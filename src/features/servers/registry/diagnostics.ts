@@ -17,11 +17,12 @@ export class Diagnostics {
   constructor(options: DiagnosticsOptions) {
     this.#options = options
     const { rpc, upstreams, generation } = options
-    rpc.handle(readStderr, ({ server, limit, cursor }) => {
+    rpc.handle(readStderr, ({ server, limit, cursor, hidesPrivate }) => {
       const lines = upstreams.stderr(server, cursor?.generation === generation ? cursor.sequence : 0)
+      const shown = lines.flatMap(({ isPrivate, ...line }) => (isPrivate && hidesPrivate ? [] : [line]))
       return {
         generation,
-        lines: lines.slice(Math.max(0, lines.length - limit)),
+        lines: shown.slice(Math.max(0, shown.length - limit)),
         sequence: lines.at(-1)?.sequence ?? null,
       }
     })
@@ -33,10 +34,10 @@ export class Diagnostics {
 
   /** The last `limit` lines over all nodes, oldest first. A later read with the same `cursors` returns only new lines. */
   async stderr(server: ServerName, query: StderrQuery): Promise<{ lines: LogLine[]; unreachable: NodeId[] }> {
-    const { nodes, limit, cursors, timeoutMs = requestTimeoutMs } = query
+    const { nodes, limit, cursors, showsPrivate = false, timeoutMs = requestTimeoutMs } = query
     const unreachable: NodeId[] = []
     const read = async (node: NodeId): Promise<LogLine[]> => {
-      const input = { server, limit, cursor: cursors?.get(node) ?? null }
+      const input = { server, limit, cursor: cursors?.get(node) ?? null, hidesPrivate: !showsPrivate }
       const answer = await this.#options.rpc.request(node, readStderr, input, { timeoutMs }).catch(asNull)
       if (answer === null) unreachable.push(node)
       else if (answer.sequence !== null)
@@ -105,7 +106,7 @@ export class Diagnostics {
     const lines = (failure && replica.trafficOf(failure.instance).stderr?.after(0)) ?? []
     return {
       state: trial === null ? settled : trial.failure === null ? 'starting' : 'failed',
-      failure: failure && { reason: failure.reason, stderr: lastDistinctLines(lines.map(({ text }) => text)) },
+      failure: failure && { reason: failure.reason, stderr: lastDistinctLines(lines.flatMap(({ text, isPrivate }) => (isPrivate ? [] : [text]))) },
     }
   }
 
@@ -130,12 +131,14 @@ type StderrQuery = {
   readonly nodes: readonly NodeId[]
   readonly limit: number
   readonly cursors?: Map<NodeId, StderrCursor>
+  /** Includes the lines of processes that belong to one principal. */
+  readonly showsPrivate?: boolean
   readonly timeoutMs?: number
 }
 type Definition = Readonly<Record<string, unknown>> | null
 
 const readStderr: RpcMethod<
-  { server: ServerName; limit: number; cursor: StderrCursor | null },
+  { server: ServerName; limit: number; cursor: StderrCursor | null; hidesPrivate?: boolean },
   { generation: number; sequence: number | null; lines: readonly StderrLine[] }
 > = { name: 'servers.stderr' }
 const readDefinition: RpcMethod<{ server: string }, Definition> = { name: 'servers.definition' }

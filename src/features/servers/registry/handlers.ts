@@ -6,19 +6,20 @@ import { EventStream } from '../../../operations/streams.ts'
 import { planUpdate } from '../rollout/dry-run.ts'
 import { historyView } from '../rollout/history.ts'
 import { serverHistory } from '../rollout/operations.ts'
+import type { RequestContext } from '../../../model/principal.ts'
 import { notFound, type RegistryChanges } from './changes.ts'
 import { isSettled, serverAdd, serverRemove, serverRestart, serverUpdate, type ServerView } from './operations.ts'
 import { serverFollow, serverList, serverLogs, serverMatrix, serverRollback, serverShow } from './operations.ts'
 import type { ServerQueries } from './queries.ts'
 import type { ServerViewParts } from './views.ts'
 
-/** Handles the operations that inspect servers. */
-export function handleServers(operations: OperationRegistry, queries: ServerQueries): void {
+/** Handles the operations that inspect servers. Only an operator reads the stderr of a principal's own process. */
+export function handleServers(operations: OperationRegistry, queries: ServerQueries, isOperator: (request: RequestContext) => boolean): void {
   operations.register(serverList, async (filter) => ({ servers: await queries.list(filter) }))
   operations.register(serverShow, ({ name }) => show(queries, name))
   operations.register(serverMatrix, () => queries.matrix())
-  operations.register(serverLogs, (query) => queries.logs(query))
-  operations.register(serverFollow, async (query) => EventStream.from(await queries.follow(query)))
+  operations.register(serverLogs, (query, { request }) => queries.logs({ ...query, showsPrivate: isOperator(request) }))
+  operations.register(serverFollow, async (query, { request }) => EventStream.from(await queries.follow({ ...query, showsPrivate: isOperator(request) })))
 }
 
 /** Handles the operations that change the registry. */

@@ -107,7 +107,7 @@ export class ServerQueries {
   }
 
   async logs(query: LogQuery, cursors = new Map<NodeId, StderrCursor>()): Promise<View<typeof serverLogs.output>> {
-    const { name, node, limit } = query
+    const { name, node, limit, showsPrivate } = query
     const { diagnostics, nodes, replicas, placementOf } = this.#parts
     if ((await this.find(name)) === undefined) throw notFound(name)
     if (node !== undefined && !nodes().some(({ id }) => id === node))
@@ -115,7 +115,7 @@ export class ServerQueries {
     const failed = placementOf(name)?.failures.map((failure) => failure.node) ?? []
     const tried = this.#parts.registry.entries.get(name)?.rollout?.steps.map((step) => step.node) ?? []
     const hosts = node === undefined ? new Set([...(replicas().get(name)?.keys() ?? []), ...failed, ...tried]) : [node]
-    return diagnostics.stderr(name as ServerName, { nodes: [...hosts] as NodeId[], limit, cursors })
+    return diagnostics.stderr(name as ServerName, { nodes: [...hosts] as NodeId[], limit, cursors, showsPrivate })
   }
 
   /** Reads once before it returns, so that a wrong name is an ordinary error. The stream follows replicas that move. */
@@ -166,7 +166,7 @@ export type QueryParts = ServerViewParts & {
   readonly clock: Clock
 }
 
-type LogQuery = View<typeof serverLogs.input>
+type LogQuery = View<typeof serverLogs.input> & { readonly showsPrivate: boolean }
 
 const followIntervalMs = 250
 const replicasAskedMax = 5

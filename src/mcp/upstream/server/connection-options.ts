@@ -18,13 +18,15 @@ export type ConnectionHost = Omit<HttpServerOptions, 'server' | 'link' | 'tokens
   Pick<Parameters<typeof stdioLinks>[0], 'records' | 'startQueue' | 'confine'> & {
     readonly volume?: ServerVolume | undefined
     readonly stderr: readonly StderrTail[]
+    /** Every process runs with one principal's credentials. */
+    readonly isOwnAccount?: boolean
     /** Those of an in-process server. */
     readonly links: LinkSource | undefined
   }
 
 export function connectionOptions(
   { server, secrets, tokens }: ConnectionCredentials,
-  { volume, stderr, links: given, ...host }: ConnectionHost,
+  { volume, stderr, links: given, isOwnAccount = false, ...host }: ConnectionHost,
 ): ConnectionOptions {
   const { link, endpoints } = server
   const mask = makeMask(link, process.env, {
@@ -33,7 +35,9 @@ export function connectionOptions(
     credentials: secrets,
   })
   const common = { ...host, server, mask, tokens }
-  const onStderr = (text: string): void => stderr.forEach((tail) => tail.add(text, host.clock.now(), mask))
+  const recorder = (isPrivate: boolean) => (text: string) =>
+    stderr.forEach((tail) => tail.add(text, host.clock.now(), mask, isPrivate))
+  const onStderr = recorder(isOwnAccount)
   let links = given
   if (link.kind === 'stdio')
     links = withVolume(server, link, volume, (filled) => stdioLinks({ ...common, link: filled, onStderr }))
@@ -41,6 +45,6 @@ export function connectionOptions(
   assert(links !== undefined, 'an in-process server comes with its links')
   const own = links
   const linksWith = (account: string): LinkSource =>
-    link.kind === 'stdio' ? stdioLinks({ ...common, server: { ...server, account }, link, onStderr }) : own
+    link.kind === 'stdio' ? stdioLinks({ ...common, server: { ...server, account }, link, onStderr: recorder(true) }) : own
   return { server, links, linksWith, mask, tokens }
 }

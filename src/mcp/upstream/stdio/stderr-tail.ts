@@ -5,9 +5,9 @@ export class StderrTail {
   #sequence = 0
 
   /** Masking waits until a line is read: a noisy server's lines mostly never are. */
-  add(text: string, at: number, mask: Mask): void {
+  add(text: string, at: number, mask: Mask, isPrivate = false): void {
     this.#sequence += 1
-    this.#lines.push({ sequence: this.#sequence, at, text, mask })
+    this.#lines.push({ sequence: this.#sequence, at, text, mask, ...(isPrivate && { isPrivate }) })
     this.#characters += text.length
     while (this.#lines.length > stderrLinesMax || this.#characters > charactersMax)
       this.#characters -= this.#lines.shift()?.text.length ?? 0
@@ -22,7 +22,13 @@ export class StderrTail {
 
 type Mask = (text: string) => string
 
-export type StderrLine = { readonly sequence: number; readonly at: number; readonly text: string }
+export type StderrLine = {
+  readonly sequence: number
+  readonly at: number
+  readonly text: string
+  /** The process belongs to one principal, so the line may quote its calls or its account. */
+  readonly isPrivate?: true
+}
 
 export const stderrLinesMax = 1000
 const charactersMax = 256 * 1024
