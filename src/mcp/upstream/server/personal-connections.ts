@@ -3,6 +3,9 @@
  * at once, with a placeholder for its listings. Each account gets a complete `ServerUpstreams` from the pool. It opens with the
  * account's first call, and closes when it is idle, when its credentials change, or when `isolatedMax` needs the room. No call ever
  * uses another account's.
+ *
+ * The status therefore rests on indirect evidence. The server fails if its program is missing from the node. It is unhealthy while
+ * the latest starts of several principals have failed and nobody is connected. One principal's failure may be its own wrong key.
  */
 import { randomUUID } from 'node:crypto'
 import { callerKeys } from '../../../model/caller.ts'
@@ -10,6 +13,7 @@ import type { SessionId } from '../../../model/ids.ts'
 import type { Offer } from '../../../model/offer.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isSessionOf } from '../../../model/session-owner.ts'
+import type { Timer } from '../../../std/clock.ts'
 import { deferred } from '../../../std/deferred.ts'
 import { toJsonText } from '../../../std/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
@@ -19,7 +23,7 @@ import { toolNameOf } from '../../routing/demand.ts'
 import { connectTool, placeholderOffer } from '../../routing/personal-servers.ts'
 import { ownListMethod, refreshListMethod } from '../listings/listings.ts'
 import type { Mask } from '../mask.ts'
-import { findOnPath } from '../sandbox/support.ts'
+import { foreseeSpawnFailure } from '../stdio/spawn-failure.ts'
 import type { Account, Accounts, AccountUser, ConnectionCredentials } from './accounts.ts'
 import { timeOf } from './call-time.ts'
 import type { ConnectionOptions } from './connection-options.ts'
@@ -35,15 +39,24 @@ export type PersonalOptions = Omit<ServerOptions, keyof ConnectionOptions> &
   }
 
 export class PersonalConnections implements Connections {
-  readonly listProblems: readonly string[] = []
   readonly #options: PersonalOptions
   readonly #instance = randomUUID()
   readonly #pool: ConnectionPool<AccountConnections>
+  /** Principals whose start has failed since the last one that succeeded. */
+  readonly #unconnected = new Set<string>()
+  #offer: Offer | null = null
+  #forgetting: Timer | null = null
+  /** The reason that was last reported with `ready`. Null while the server is not ready. */
+  #reason: string | null = null
   #unsubscribe: (() => void) | null = null
 
   constructor(options: PersonalOptions) {
     this.#options = options
     this.#pool = new ConnectionPool(options)
+  }
+
+  get listProblems(): readonly string[] {
+    return this.#unconnected.size > 0 && !this.#isAnyConnected ? [`${noAccount}; ${whereToLook}`] : []
   }
 
   get perSessionCount(): number {
@@ -58,29 +71,29 @@ export class PersonalConnections implements Connections {
     return offer
   }
 
-  /** Nobody's account may be used for a check, so a rollout catches only a mistyped command. */
+  /** Nobody's account may be used for a check. */
   checkHealth(): Promise<string | null> {
-    const { name, link } = this.#options.server
-    if (link.kind !== 'stdio' || process.platform === 'win32') return Promise.resolve(null)
-    const program = findOnPath(link.command, link.env['PATH'] ?? process.env['PATH'] ?? '', link.cwd ?? process.cwd())
-    return Promise.resolve(program === null ? `server ${name} cannot start: its command was not found` : null)
+    return Promise.resolve(this.#missingProgram())
   }
 
   open(): void {
-    const { accounts, server, onStatus } = this.#options
-    this.#unsubscribe ??= accounts.onChanged(() => this.#closeOutdated())
-    // Whether the server keeps state for a session is known only to each connection, so sessions stay on their node.
-    const isolation = server.isolation === 'shared' ? 'shared' : 'session'
-    onStatus({ status: 'ready', reason: '', offer: placeholderOffer(server.name, this.#instance), isolation })
+    this.#unsubscribe ??= this.#options.accounts.onChanged(() => this.#closeOutdated())
+    this.#forgetFailures()
+    const missing = this.#missingProgram()
+    this.#report(missing === null ? 'ready' : 'failed', missing ?? '')
   }
 
   closeIfUnused(): boolean {
     for (const own of this.#pool.members)
       if (!this.#pool.isBusy(own) && !own.upstream.holdsState) this.#pool.remove(own)
-    return this.#pool.members.length === 0
+    if (this.#pool.members.length > 0) return false
+    this.#reason = null
+    return true
   }
 
   stop(): Promise<void> {
+    this.#reason = null
+    this.#forgetFailures()
     this.#unsubscribe?.()
     return this.#pool.stop()
   }
@@ -196,7 +209,57 @@ export class PersonalConnections implements Connections {
       own.failure = reason
       this.#pool.remove(own)
     }
+    if (status === 'ready') this.#forgetFailures()
+    else this.#noteFailure(own)
+    this.#judge()
     own.opened.resolve()
+  }
+
+  /** A process that has exited counts once its restart has failed too, which the next call finds out. */
+  #noteFailure({ account, offer }: AccountConnections): void {
+    if (offer !== null) return
+    if (this.#unconnected.size < principalsToFail) this.#unconnected.add(account.principal?.id ?? '')
+    this.#forgetting?.cancel()
+    // An unhealthy replica gets few calls, so no start may come to clear it.
+    this.#forgetting = this.#options.clock.after(failureMemoryMs, () => {
+      this.#forgetFailures()
+      this.#judge()
+    })
+  }
+
+  #forgetFailures(): void {
+    this.#forgetting?.cancel()
+    this.#unconnected.clear()
+  }
+
+  /** The reason quotes no account's words, because every reader of the status sees it. */
+  #judge(): void {
+    if (this.#reason === null) return
+    const isInDoubt = this.#unconnected.size > 0 && !this.#isAnyConnected
+    const missing = isInDoubt ? this.#missingProgram() : null
+    if (missing !== null) return this.#report('failed', missing)
+    const isUnhealthy = isInDoubt && this.#unconnected.size >= principalsToFail
+    const reason = isUnhealthy ? `${noAccount}, for several principals; ${whereToLook}` : ''
+    if (reason !== this.#reason) this.#report('ready', reason)
+  }
+
+  get #isAnyConnected(): boolean {
+    return this.#pool.members.some(({ upstream }) => upstream.status.status === 'ready')
+  }
+
+  #missingProgram(): string | null {
+    const { name, link } = this.#options.server
+    const failure = link.kind === 'stdio' && process.platform !== 'win32' ? foreseeSpawnFailure(link) : null
+    return failure && `server ${name} ${failure}`
+  }
+
+  #report(status: 'ready' | 'failed', reason: string): void {
+    const { server, onStatus } = this.#options
+    this.#reason = status === 'ready' ? reason : null
+    // Whether the server keeps state for a session is known only to each connection, so sessions stay on their node.
+    const isolation = server.isolation === 'shared' ? 'shared' : 'session'
+    const offer = status === 'ready' ? (this.#offer ??= placeholderOffer(server.name, this.#instance)) : this.#offer
+    onStatus({ status, reason, offer, isolation })
   }
 
   #closeOutdated(): void {
@@ -277,6 +340,10 @@ function isListingPing({ method, origin }: Call): boolean {
 
 const emptyResult: Outcome = { kind: 'result', result: toJsonText({}) }
 
+const noAccount = 'no account is connected, and the latest attempt to connect one failed'
+const whereToLook = 'for the cause, run "quorate call list"'
+const principalsToFail = 2
+const failureMemoryMs = 300_000
 const httpIdleMs = 1_800_000
 /** Its end costs the caller the process's state, and a call. */
 const processIdleMs = 86_400_000

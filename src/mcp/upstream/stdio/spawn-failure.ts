@@ -2,6 +2,7 @@ import { accessSync, constants, existsSync, statSync } from 'node:fs'
 import path from 'node:path'
 import { describeError } from '../../../model/operating-error.ts'
 import { SandboxRefusal } from '../sandbox/host.ts'
+import { findOnPath } from '../sandbox/support.ts'
 
 /**
  * Explains why a stdio server could not be spawned. The system reports a missing command, working directory and script
@@ -16,6 +17,29 @@ export function describeSpawnFailure(error: unknown, link: Spawned): string {
 /** Explains why a server did not get as far as its spawn. */
 export function describeStartFailure(error: unknown): string {
   return `cannot be started${error instanceof SandboxRefusal ? ' in its sandbox' : ''}: ${describeError(error)}`
+}
+
+/** Explains why a spawn would fail, as far as the node's files show it without one. Null if they show nothing. */
+export function foreseeSpawnFailure(link: Spawned & { readonly args: readonly string[] }): string | null {
+  const { command, args, cwd, env } = link
+  const searchPath = env['PATH'] ?? process.env['PATH'] ?? ''
+  if (`${command}${searchPath}${cwd}`.includes('${')) return null
+  const isFound = findOnPath(command, searchPath, cwd ?? process.cwd()) !== null
+  const cause =
+    directoryProblem(cwd) ??
+    (isFound ? scriptProblem(command, args[0] ?? '', cwd) : commandProblem(codeOfMissing(link), link))
+  return cause === null ? null : `cannot be started: ${cause}`
+}
+
+function codeOfMissing({ command, cwd }: Spawned): string {
+  return command.includes('/') && existsSync(path.resolve(cwd ?? '', command)) ? 'EACCES' : 'ENOENT'
+}
+
+/** Only for interpreters that take their first argument as an exact path. */
+function scriptProblem(command: string, script: string, cwd: string | null): string | null {
+  if (!/^(?:node|nodejs|python[\d.]*)$/.test(path.basename(command))) return null
+  if (!/^[^-][^$]*\.(?:[cm]?[jt]s|py)$/.test(script) || existsSync(path.resolve(cwd ?? '', script))) return null
+  return `script ${JSON.stringify(script)} does not exist`
 }
 
 type Spawned = { readonly command: string; readonly cwd: string | null; readonly env: Readonly<Record<string, string>> }
