@@ -33,7 +33,7 @@ describe('node drain', () => {
       code: 0,
       stdout: '',
       stderr:
-        'n2 is draining; waiting for calls in flight\n' +
+        'n2 is draining; waiting for its servers to move and its calls to finish\n' +
         'n2 is drained and stays drained across restarts; next: stop or upgrade it, or quorate node drain n2 --cancel\n',
     })
     expect(node.seen.filter(({ url: path }) => path === '/v1/members')).toHaveLength(3)

@@ -62,7 +62,7 @@ function drain(context: CommandContext, id: string, options: DrainOptions): Prom
       return tell(context, { options, body, text: `${how}; next: ${onward(terminal, options, 'node list')}` })
     }
     if (!isAwaited) return tell(context, { options, body, text: `${id} is draining; to cancel: ${again}` })
-    say(terminal, `${id} is draining; waiting for calls in flight`)
+    say(terminal, `${id} is draining; waiting for its servers to move and its calls to finish`)
     const progress = new DrainRequest({
       id,
       what: 'drain',

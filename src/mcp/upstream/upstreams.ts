@@ -116,7 +116,8 @@ export class Upstreams {
       ...(lookup && { lookup }),
     }
     const host = { ...common, records: this.#records, startQueue: this.#startQueue, stderr, links, volume, confine }
-    const connect = (credentials: ConnectionCredentials): ConnectionOptions => connectionOptions(credentials, { ...host, isOwnAccount: isPersonal(server) })
+    const connect = (credentials: ConnectionCredentials): ConnectionOptions =>
+      connectionOptions(credentials, { ...host, isOwnAccount: isPersonal(server) })
     const roots = rootsOf?.(server.name)
     const options = {
       ...common,

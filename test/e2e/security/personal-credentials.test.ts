@@ -45,7 +45,14 @@ async function login(who, account, finisher = who) {
 beforeAll(async () => {
   hosted = await startHosted()
   issuer = await startSignInIssuer(() => ['client'])
-  const apiKeys = apiKeysOf({ admin: 'admin', ops: 'operator', vic: 'viewer', ada: 'client', bob: 'narrow', eve: 'client' })
+  const apiKeys = apiKeysOf({
+    admin: 'admin',
+    ops: 'operator',
+    vic: 'viewer',
+    ada: 'client',
+    bob: 'narrow',
+    eve: 'client',
+  })
   cluster = await startLocalCluster({
     nodes: 2,
     config: {
@@ -268,7 +275,9 @@ it("shows the stderr of a principal's own process to operators, but not to viewe
   await set('ada', 'key', 'ada-planted-1')
   await accountOf('ada', 'search')
   const linesFor = async (who) => (await send(n2, who, 'GET /servers/search/logs')).body.lines
-  expect(await linesFor('ops')).toContainEqual(expect.objectContaining({ text: expect.stringContaining('starting with') }))
+  expect(await linesFor('ops')).toContainEqual(
+    expect.objectContaining({ text: expect.stringContaining('starting with') }),
+  )
   expect(await linesFor('vic')).toEqual([])
 })
 

@@ -106,7 +106,10 @@ export class Diagnostics {
     const lines = (failure && replica.trafficOf(failure.instance).stderr?.after(0)) ?? []
     return {
       state: trial === null ? settled : trial.failure === null ? 'starting' : 'failed',
-      failure: failure && { reason: failure.reason, stderr: lastDistinctLines(lines.flatMap(({ text, isPrivate }) => (isPrivate ? [] : [text]))) },
+      failure: failure && {
+        reason: failure.reason,
+        stderr: lastDistinctLines(lines.flatMap(({ text, isPrivate }) => (isPrivate ? [] : [text]))),
+      },
     }
   }
 

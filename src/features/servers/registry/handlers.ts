@@ -14,12 +14,18 @@ import type { ServerQueries } from './queries.ts'
 import type { ServerViewParts } from './views.ts'
 
 /** Handles the operations that inspect servers. Only an operator reads the stderr of a principal's own process. */
-export function handleServers(operations: OperationRegistry, queries: ServerQueries, isOperator: (request: RequestContext) => boolean): void {
+export function handleServers(
+  operations: OperationRegistry,
+  queries: ServerQueries,
+  isOperator: (request: RequestContext) => boolean,
+): void {
   operations.register(serverList, async (filter) => ({ servers: await queries.list(filter) }))
   operations.register(serverShow, ({ name }) => show(queries, name))
   operations.register(serverMatrix, () => queries.matrix())
   operations.register(serverLogs, (query, { request }) => queries.logs({ ...query, showsPrivate: isOperator(request) }))
-  operations.register(serverFollow, async (query, { request }) => EventStream.from(await queries.follow({ ...query, showsPrivate: isOperator(request) })))
+  operations.register(serverFollow, async (query, { request }) =>
+    EventStream.from(await queries.follow({ ...query, showsPrivate: isOperator(request) })),
+  )
 }
 
 /** Handles the operations that change the registry. */

@@ -45,6 +45,8 @@ export function connectionOptions(
   assert(links !== undefined, 'an in-process server comes with its links')
   const own = links
   const linksWith = (account: string): LinkSource =>
-    link.kind === 'stdio' ? stdioLinks({ ...common, server: { ...server, account }, link, onStderr: recorder(true) }) : own
+    link.kind === 'stdio'
+      ? stdioLinks({ ...common, server: { ...server, account }, link, onStderr: recorder(true) })
+      : own
   return { server, links, linksWith, mask, tokens }
 }

@@ -182,3 +182,14 @@ describe('a drain', () => {
     )
   })
 })
+
+it('does not say that a server waits to be placed once its replacement is ready', () => {
+  const w = world(['a', 'b'], [server('s')])
+  const [from] = w.serving('s')
+  w.node(from).status = 'draining'
+  const reasons = () => drainHolds(w, from).map(({ reason }) => reason)
+  expect(reasons()).toEqual(['waiting for it to be placed'])
+  w.planOnce()
+  w.runOn(from === 'a' ? 'b' : 'a')
+  expect(reasons()).toEqual(['waiting for it to stop'])
+})

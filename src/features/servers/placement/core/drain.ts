@@ -113,8 +113,10 @@ class Drain {
     const own = assignments.find(({ node }) => node === this.#node)
     const successors = assignments.filter((each) => each !== own && isCounted(each) && !input.isReady(name, each.node))
     const starting = successors.filter(({ state }) => state === 'active').map(({ node }) => node)
-    const progress =
-      starting.length > 0 ? `waiting for it to start on ${starting.join(', ')}` : 'waiting for it to be placed'
+    const isReplaced =
+      successors.length === 0 && assignments.filter(isCounted).filter((each) => each !== own).length >= server.replicas
+    const next = isReplaced ? 'waiting for it to stop' : 'waiting for it to be placed'
+    const progress = starting.length > 0 ? `waiting for it to start on ${starting.join(', ')}` : next
     if (own?.state === 'stopping') return waiting('waiting for it to stop')
     if (own !== undefined && own.state !== 'stranded') return waiting(progress)
 
