@@ -35,6 +35,7 @@ export function startServers(
     | 'peers'
     | 'calls'
     | 'trust'
+    | 'access'
   >,
 ): void {
   const { node, generation, consensus, cluster, draining, reloader, stops } = parts
