@@ -1,14 +1,18 @@
 import type { Config } from './schema.ts'
 import type { Source } from './source.ts'
+import { valueAt } from './values.ts'
 
-/** Warns where only their names would decide between two servers of one domain. */
+/** Warns where only their names would decide between two servers of one domain, or two without domains that were given a priority. */
 export function warnOfEqualPriorities({ mcpServers }: Config, source: Source): void {
   const ties = new Map<string, string[]>()
-  for (const [name, { disabled, domains, priority }] of Object.entries(mcpServers))
-    for (const domain of disabled ? [] : new Set(domains)) {
-      const tie = `the same priority (${priority}) in domain ${JSON.stringify(domain)}`
+  for (const [name, { disabled, domains, priority }] of Object.entries(mcpServers)) {
+    const isRanked = valueAt(source.values, ['mcpServers', name, 'priority']) !== undefined
+    const scopes = domains.length === 0 && isRanked ? [''] : domains.map((each) => ` in domain ${JSON.stringify(each)}`)
+    for (const scope of disabled ? [] : new Set(scopes)) {
+      const tie = `the same priority (${priority})${scope}`
       ties.set(tie, [...(ties.get(tie) ?? []), name])
     }
+  }
   for (const [tie, names] of ties)
     if (names.length > 1)
       source.warn(

@@ -5,6 +5,7 @@ import { isServerName, reservedServerNames } from '../model/ids.ts'
 import { checkPersonalServer } from './credential-references.ts'
 import { legalServerName } from './dialects/normalize.ts'
 import { checkCallerHeaders } from './sections/caller-headers.ts'
+import { checkCapabilities } from './sections/capabilities.ts'
 import type { OrchestrationConfig } from './sections/orchestration.ts'
 import { checkVolume } from './sections/volume.ts'
 import type { ServerConfig } from './server-schema.ts'
@@ -34,6 +35,17 @@ export function checkServer(name: string, server: ServerConfig, defaults: Orches
   checkVolume(path, server, source)
   checkPersonalServer(path, server, source)
   checkCallerHeaders(path, server, source)
+  checkCapabilities(path, server, source)
+  checkFallback(name, server, source)
+}
+
+function checkFallback(name: string, { fallback }: ServerConfig, source: Source): void {
+  for (const [index, other] of fallback?.entries() ?? []) {
+    const path = ['mcpServers', name, 'fallback', index]
+    if (other === name) source.reject(path, 'a server cannot be its own fallback; use retry instead')
+    else if (reservedServerNames.includes(other)) source.reject(path, `${other} is not an MCP server of the cluster`)
+    else if (fallback?.indexOf(other) !== index) source.reject(path, `${other} is listed twice; keep one`)
+  }
 }
 
 function checkTransport(path: readonly string[], server: ServerConfig, source: Source): void {

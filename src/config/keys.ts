@@ -46,7 +46,7 @@ export function oneOf(values: readonly string[]): { expected: string; test: (val
   return { expected: `one of ${values.join(', ')}`, test: (value) => values.includes(value) }
 }
 
-/** A number, or text with a unit of 1024s. */
+/** A number, or text with a unit such as GiB or GB. */
 export function optionalBytes(
   rule: { readonly about: string } & Omit<NumberRule, 'unit'>,
 ): z.ZodDefault<z.ZodType<number | null, unknown>> {
@@ -123,6 +123,15 @@ export function amount(about: string): z.ZodType<number> {
   })
 }
 
+/** An amount of a node's capacity, or a list that names its units. */
+export function amountOrUnits(counted: z.ZodType<number | null, unknown>): z.ZodDefault<z.ZodType<number | string[] | null, unknown>> {
+  const name = z.union([z.string().regex(/^[^\s,\0]{1,128}$/), z.int().min(0).transform(String)])
+  const names = z.array(name).max(1024).refine((list) => new Set(list).size === list.length)
+  const note = noteOf(counted) as KeyNote
+  const expected = `${note.expected}, or a list of distinct names without commas or spaces, for example ['0', '1']`
+  return noted(z.union([names, counted]).default(null), { ...note, expected })
+}
+
 /** A nested value, such as a list of objects, that counts as one key. `schema` must supply its own default. */
 export function structure<S extends z.ZodType>(
   schema: S,
@@ -149,8 +158,9 @@ function noted<S extends z.ZodType>(schema: S, note: KeyNote): S {
 }
 
 function bytesOf(value: unknown): unknown {
-  const [, digits, unit] = (typeof value === 'string' ? /^(\d+(?:\.\d+)?) ?([KMGT])iB?$/.exec(value) : null) ?? []
-  return digits === undefined ? value : Math.round(Number(digits) * 1024 ** ('KMGT'.indexOf(unit ?? '') + 1))
+  const [, digits, unit = '', suffix] = (typeof value === 'string' ? /^(\d+(?:\.\d+)?) ?([KkMGT])(iB?|B)$/.exec(value) : null) ?? []
+  const base = suffix === 'B' ? 1000 : 1024
+  return digits === undefined ? value : Math.round(Number(digits) * base ** ('KMGT'.indexOf(unit.toUpperCase()) + 1))
 }
 
 function numberText(rule: NumberRule): string {

@@ -4,12 +4,14 @@
  */
 import { z } from 'zod'
 import { affinities, endpointTiers, type Affinity, type EndpointTier } from '../model/configured-server.ts'
+import { isServerName } from '../model/ids.ts'
 import {
   amount,
   filled,
   flag,
   labels,
   oneOf,
+  optionalFlag,
   optionalText,
   optionalWholeNumber,
   overridesOf,
@@ -209,10 +211,15 @@ export const serverSchema = z.strictObject({
     about: 'free-form capabilities for discovery',
     expected: 'a map, or a list of names',
   }),
+  enforceCapabilities: optionalFlag('offer only the tools, resources and prompts that capabilities declares'),
   metadata: structure(jsonMap.default({}), { about: 'free-form data', expected: 'a map of JSON values' }),
   tools: structure(z.record(z.string(), tool).default({}), {
     about: 'per-tool settings',
     expected: 'a map from tool names to settings, for example {search: {readOnly: true}}',
+  }),
+  fallback: structure(z.array(z.string().refine(isServerName)).max(8).nullable().default(null), {
+    about: 'servers with the same tools that take a call if this one cannot, in order',
+    expected: 'a list of at most 8 server names, for example [secondary]',
   }),
   loadBalancing: overridesOf(policies.loadBalancing, 'overrides orchestration.loadBalancing'),
   healthCheck: overridesOf(policies.healthCheck, 'overrides orchestration.healthCheck'),

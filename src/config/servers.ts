@@ -3,6 +3,7 @@ import { withCredentialUse } from '../model/credential-references.ts'
 import { compareIds, isServerName } from '../model/ids.ts'
 import { assert } from '../std/assert.ts'
 import type { Config } from './schema.ts'
+import { enforcedFilters } from './sections/capabilities.ts'
 import type { OrchestrationConfig } from './sections/orchestration.ts'
 import type { ServerConfig, ServerType } from './server-schema.ts'
 
@@ -54,6 +55,7 @@ export function resolveServer(name: string, server: ServerConfig, defaults: Orch
   if (link.kind === 'stdio' && healthCheck.method === 'http') healthCheck.method = 'ping'
   return withCredentialUse({
     ...settings,
+    ...(server.enforceCapabilities === true && enforcedFilters(server)),
     name,
     link,
     priority: defaults.priorityOrder === 'lowest-first' ? 0 - server.priority : server.priority,

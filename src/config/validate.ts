@@ -8,6 +8,7 @@ import { fromText } from './override.ts'
 import { configSchema, namesUnder, schemaAt, type Config } from './schema.ts'
 import { isSecretPath, masked } from './secret-keys.ts'
 import type { Source } from './source.ts'
+import { lineInsteadOf } from './dialects/foreign-keys.ts'
 import { deleteAt, valueAt } from './values.ts'
 
 /** Reports every issue, then parses again without the rejected values so that cross-key rules can run on the rest. */
@@ -36,7 +37,7 @@ function validateWith<Parsed>(schema: z.ZodType<Parsed>, source: Source): Parsed
     const rejected = parsed.error.issues.flatMap((issue) => {
       const path = issue.path.map((step) => (typeof step === 'number' ? step : String(step)))
       if (issue.code === 'unrecognized_keys')
-        return issue.keys.map((name) => ({ path: [...path, name], text: unknownKey(path, name) }))
+        return issue.keys.map((name) => ({ path: [...path, name], text: unknownKey(path, name, valueAt(source.values, [...path, name])) }))
       return [{ path, text: issue.message || wrongValue(source, path) }]
     })
     for (const { path, text } of rejected) {
@@ -47,7 +48,9 @@ function validateWith<Parsed>(schema: z.ZodType<Parsed>, source: Source): Parsed
   return null
 }
 
-function unknownKey(section: Path, name: string): string {
+function unknownKey(section: Path, name: string, value: unknown): string {
+  const instead = lineInsteadOf(name, value, section.at(-1))
+  if (instead !== undefined) return `unknown key; ${instead}`
   const pasted = pastedHint(name)
   if (pasted !== '') return `unknown key${pasted}`
   const names = namesUnder(section)

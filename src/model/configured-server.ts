@@ -56,6 +56,10 @@ export type ConfiguredServer = {
   readonly placement: PlacementPolicy
   /** Unset means the defaults; read it with `rolloutSettingsOf`. */
   readonly rollout?: RolloutSettings | null
+  /** The servers that take a call in its place, in order. */
+  readonly fallback?: readonly string[] | null
+  /** `allow` and `deny` include what `capabilities` declare. */
+  readonly enforceCapabilities?: boolean | null
   readonly domains: readonly string[]
   /** Free-form, as configured: a list of names or a map. */
   readonly capabilities: readonly string[] | Readonly<Record<string, unknown>>
@@ -129,7 +133,7 @@ export type HealthCheckPolicy = {
   readonly intervalMs: number
   readonly timeoutMs: number
   readonly failureThreshold: number
-  readonly method: 'ping' | 'list' | 'http'
+  readonly method: 'ping' | 'list' | 'resources' | 'http'
   readonly path: string | null
   readonly logLevel: 'debug' | 'info' | 'warn' | 'error'
 }

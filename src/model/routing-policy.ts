@@ -18,6 +18,7 @@ export type RoutingPolicy = Pick<
   readonly leaseMs: number
   /** `auto` remains only where it can apply: on a stdio server without its own `loadBalancing`. */
   readonly affinity: Affinity
+  readonly fallback: readonly ServerName[]
 }
 
 /** Amounts by resource name. `memory` is in bytes. */
@@ -42,6 +43,7 @@ export const defaultRoutingPolicy: RoutingPolicy = {
   isRescheduled: false,
   leaseMs: 0,
   affinity: 'none',
+  fallback: [],
   isolation: 'auto',
 }
 
@@ -59,6 +61,7 @@ export function routingPolicyOf(server: ServerPolicy | ConfiguredServer): Routin
     isRescheduled: server.placement.replicas !== null,
     leaseMs: server.placement.exclusive ? server.placement.leaseMs : 0,
     affinity: effectiveAffinity(server),
+    fallback: (server.fallback ?? []) as readonly ServerName[],
     isolation: server.isolation,
   }
 }

@@ -18,6 +18,7 @@ import type { AuditRecorder } from '../features/security/audit/recorder.ts'
 import { addConnectLinks } from '../features/security/credentials/personal/connect-links.ts'
 import { attachForwardedHeaders, attachSubjectToken } from '../features/security/identity/stages.ts'
 import { batchOutcomes } from '../mcp/calls/batched-outcomes.ts'
+import { fallBack, isListed } from '../mcp/calls/fallback.ts'
 import { guarding, observing, type CallEnd, type Execute, type Receive } from '../mcp/calls/stages.ts'
 import type { Invoke } from '../operations/registry.ts'
 import type { Stage } from '../std/stage.ts'
@@ -105,6 +106,13 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     keyed.deduplicate,
     // The node's own tools have no replicas. Each invokes an operation.
     serveBuiltinTools,
+    // After deduplication, so that one key covers every server. The call to a fallback passes this list again.
+    fallBack({
+      policyOf: (server) => calls.router.of(server).policy,
+      offers: (call) => isListed(parts.storedCredentials.listings.catalogOf(call.context), call),
+      receive: calls.receive,
+      clock: parts.clock,
+    }),
     // Last, so that no stage that records or holds a call sees the token.
     attachSubjectToken(servers.policyOf, parts.consensus.sealer),
   ]

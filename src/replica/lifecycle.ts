@@ -150,7 +150,7 @@ export class Lifecycle {
   /** A rollback returns to the old process if that still runs, so that its sessions lose nothing. */
   #reinstate(spec: ReplicaSpec): boolean {
     const { server, epoch } = spec
-    if (this.current === null || epoch > 0 || runsAlike(this.current.spec.server, server)) return false
+    if (this.current === null || epoch > 0 || spec.units !== undefined || runsAlike(this.current.spec.server, server)) return false
     const old = this.draining.find((instance) => isReady(instance) && runsAlike(instance.spec.server, server))
     if (old === undefined) return false
     this.#log('info', 'replica-reinstated')
@@ -417,8 +417,9 @@ function succession(old: ReplicaSpec | undefined, next: ReplicaSpec): Succession
   return { graceMs: mayWait ? rolloutSettingsOf(next.server).drainMs : 0, mayOverlap: false }
 }
 
+/** Named units pass from the old process to the new one, so those never overlap either. */
 function isExclusive(old: ReplicaSpec | undefined, next: ReplicaSpec): boolean {
-  return next.epoch > 0 || (old?.epoch ?? 0) > 0
+  return next.epoch > 0 || (old?.epoch ?? 0) > 0 || (next.units ?? old?.units) !== undefined
 }
 
 /** A replacement that needs longer than this is published as `starting`, and calls go to other replicas. */

@@ -20,7 +20,7 @@ import type { JsonText } from '../std/json-text.ts'
 import type { Log } from '../std/log/log.ts'
 import type { Random } from '../std/random.ts'
 import { sameValue } from '../std/same-value.ts'
-import type { Signal } from '../std/signal.ts'
+import { LightSignal, type Signal } from '../std/signal.ts'
 import { within } from '../std/within.ts'
 import { Lifecycle } from './lifecycle.ts'
 import { isReady, type Command, type Effect, type Instance, type Observation, type ReplicaStatus } from './model.ts'
@@ -50,6 +50,7 @@ export class Replica {
   readonly #options: ReplicaOptions
   readonly #lifecycle: Lifecycle
   readonly #traffic = new WeakMap<Instance, Traffic>()
+  readonly #stopSignals = new WeakMap<Instance, LightSignal>()
   /** Effects can cause events, whose own effects queue up behind them. */
   readonly #effects: Effect[] = []
   #isPerforming = false
@@ -199,8 +200,8 @@ export class Replica {
         if (instance.phase === 'serving' && connections?.closeIfUnused()) this.#observe({ kind: 'slept', instance })
         return
       case 'stop':
-        if (connections === null) return this.#observe({ kind: 'stopped', instance })
-        return void connections.stop().finally(() => this.#observe({ kind: 'stopped', instance }))
+        if (connections === null) return this.#onStopped(instance)
+        return void connections.stop().finally(() => this.#onStopped(instance))
       case 'kill':
         return this.#options.upstreams.kill(name)
       case 'hand-over':
@@ -209,6 +210,17 @@ export class Replica {
       default:
         return unreachable(kind)
     }
+  }
+
+  #onStopped(instance: Instance): void {
+    this.#stopSignalOf(instance).abort()
+    this.#observe({ kind: 'stopped', instance })
+  }
+
+  #stopSignalOf(instance: Instance): LightSignal {
+    const signal = this.#stopSignals.get(instance) ?? new LightSignal()
+    this.#stopSignals.set(instance, signal)
+    return signal
   }
 
   /** Runs the start steps of an instance that has no connections yet. */
@@ -228,7 +240,8 @@ export class Replica {
       return work
     }
     try {
-      const launch = prepareLaunch({ ...this.#options.providers, spec: instance.launched, fetching })
+      const stopped = (): Signal => this.#stopSignalOf(instance)
+      const launch = prepareLaunch({ ...this.#options.providers, spec: instance.launched, stopped, fetching })
       if (launch instanceof Promise) launch.then((prepared) => this.#connect(instance, prepared)).catch(fail)
       else this.#connect(instance, launch)
     } catch (error) {

@@ -2,6 +2,7 @@
 import type { LookupFunction } from 'node:net'
 import type { LinkSource } from '../mcp/upstream/connection/link.ts'
 import type { ConfiguredServer } from '../model/configured-server.ts'
+import type { Amounts } from '../model/routing-policy.ts'
 import { sameValue } from '../std/same-value.ts'
 
 /** Everything that decides whether a running process can stay. */
@@ -17,6 +18,8 @@ export type ReplicaSpec = {
   readonly rolledAt: number
   /** 0 unless the replica is exclusive. */
   readonly epoch: number
+  /** What it reserves of the resources whose units this node names. Undefined: nothing. */
+  readonly units?: Amounts | undefined
 }
 
 /** The spec of a server that runs outside a cluster. */
@@ -27,7 +30,7 @@ export function standalone(server: ConfiguredServer): ReplicaSpec {
 /** Whether a process that was started for `current` needs no restart to match `wanted`. */
 export function satisfies(current: ReplicaSpec, wanted: ReplicaSpec): boolean {
   if (wanted.restartedAt > current.restartedAt || wanted.rolledAt > current.rolledAt) return false
-  const isSameOrigin = current.epoch === wanted.epoch && current.links === wanted.links
+  const isSameOrigin = current.epoch === wanted.epoch && current.links === wanted.links && sameValue(current.units, wanted.units)
   return isSameOrigin && current.source === wanted.source && runsAlike(current.server, wanted.server)
 }
 
@@ -40,6 +43,7 @@ const liveSettings = {
   retry: null,
   rollout: null,
   affinity: null,
+  fallback: null,
 }
 
 export function runsAlike(a: ConfiguredServer, b: ConfiguredServer): boolean {

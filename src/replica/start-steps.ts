@@ -6,6 +6,7 @@
  * restart after a crash, and a waking, repeat only that, so they run exactly what the first start ran.
  */
 import { homeOf } from '../mcp/upstream/sandbox/homes.ts'
+import { unitVariables, type NamedUnits, type UnitNames } from '../mcp/calls/named-units.ts'
 import { SandboxRefusal, type SandboxHost } from '../mcp/upstream/sandbox/host.ts'
 import type { TokenSource } from '../mcp/upstream/http/token-source.ts'
 import type { AttachedVolume, VolumeProvider } from '../mcp/upstream/stdio/volume-link.ts'
@@ -13,9 +14,10 @@ import type { Launch } from '../mcp/upstream/upstreams.ts'
 import type { ConfiguredServer } from '../model/configured-server.ts'
 import { isPersonal, withCredentialValues } from '../model/credential-references.ts'
 import { assert } from '../std/assert.ts'
+import type { Signal } from '../std/signal.ts'
 import type { ReplicaSpec } from './spec.ts'
 
-const startSteps: readonly StartStep[] = [credentials, fencingToken, volume, sandbox]
+const startSteps: readonly StartStep[] = [credentials, fencingToken, devices, volume, sandbox]
 
 /** A step that does not concern the server returns the launch at once, so that it costs other servers nothing. */
 type StartStep = (launch: Launch, context: StartContext) => Launch | Promise<Launch>
@@ -24,12 +26,15 @@ export type StartContext = StartProviders & {
   readonly spec: ReplicaSpec
   /** Shows the replica as `fetching` until `work` has ended. `what` completes "is fetching". */
   fetching<Result>(what: string, work: Promise<Result>): Promise<Result>
+  /** Aborts once the instance has stopped and its processes are gone. */
+  stopped(): Signal
 }
 
 /** What the steps need from the node's features. */
 export type StartProviders = {
   readonly tokensOf?: (server: ConfiguredServer) => TokenSource | undefined
   readonly volumes?: VolumeProvider
+  readonly units?: NamedUnits | undefined
   /** Without it, a server with `sandbox` fails to start. */
   readonly sandboxHost?: SandboxHost
 }
@@ -59,6 +64,21 @@ function fencingToken(launch: Launch, { spec: { epoch } }: StartContext): Launch
   const env = { ...link.env, QUORATE_PLACEMENT_EPOCH: String(epoch) }
   const fenced = { isolation: isolation === 'auto' ? 'shared' : isolation, link: { ...link, env } } as const
   return { ...launch, server: { ...launch.server, ...fenced } }
+}
+
+/** Holds the replica's named units until it has stopped, also while it sleeps or restarts, and tells its processes. */
+function devices(launch: Launch, context: StartContext): Launch | Promise<Launch> {
+  const { name, link } = launch.server
+  const { units: amounts } = context.spec
+  if (amounts === undefined) return launch
+  assert(context.units !== undefined, 'only a node that names units gives a replica some')
+  const told = (names: UnitNames): Launch =>
+    link.kind === 'stdio'
+      ? { ...launch, server: { ...launch.server, link: { ...link, env: { ...link.env, ...unitVariables(names) } } } }
+      : launch
+  const held = context.units.holdForReplica(name, amounts, context.stopped())
+  if (!(held instanceof Promise)) return told(held)
+  return context.fetching(`its ${Object.keys(amounts).join(' and ')}, which others still hold`, held).then(told)
 }
 
 /** Every process of the server first waits until its directory holds the newest checkpoint. */

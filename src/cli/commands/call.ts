@@ -61,7 +61,7 @@ const columns: readonly Column<CallView>[] = [
   { title: 'ID', text: ({ id }) => id, max: 100 },
   { title: 'PRINCIPAL', text: ({ principal }) => principal ?? '-' },
   { title: 'TARGET', text: ({ target, server, method }) => target ?? `${server} ${method}` },
-  { title: 'REPLICA', text: ({ replica }) => replica ?? '-' },
+  { title: 'REPLICA', text: ({ replica, answeredBy }) => (replica ?? '-') + (answeredBy ? ` (${answeredBy})` : '') },
   { title: 'OUTCOME', text: ({ outcome }) => outcome },
   { title: 'MS', text: ({ durationMs }) => String(Math.round(durationMs)) },
   { title: 'ERROR', text: errorOf, max: 100 },
@@ -103,9 +103,9 @@ async function list(terminal: Terminal, client: ApiClient, options: ListOptions)
 async function show(terminal: Terminal, client: ApiClient, id: string, { json }: NodeOptions): Promise<void> {
   const call = await client.call(callShow, { id })
   if (json === true) return printJson(terminal, call)
-  const attempts = call.attempts.map(({ replica, outcome, code, error }, index): [string, string] => [
+  const attempts = call.attempts.map(({ replica, server, outcome, code, error }, index): [string, string] => [
     `attempt ${index + 1}`,
-    `${replica}: ${[outcome, error ?? code].filter((part) => part !== null).join(': ')}`,
+    `${server === undefined ? '' : `${server} on `}${replica}: ${[outcome, error ?? code].filter((part) => part !== null).join(': ')}`,
   ])
   const pairs: [string, string | null | undefined][] = [
     ['id', call.id],
@@ -113,6 +113,7 @@ async function show(terminal: Terminal, client: ApiClient, id: string, { json }:
     ['principal', call.principal],
     ['node', call.node],
     ['server', call.server],
+    ['answered by', call.answeredBy],
     ['method', call.method],
     ['target', call.target],
     ['outcome', call.outcome],

@@ -6,6 +6,7 @@ import { passThrough } from '../pass-through.ts'
 import { namesUnder } from '../schema.ts'
 import { clientOAuthKeys, clientServerKeys, isCommentKey, signInKeys } from './client-keys.ts'
 import type { MapEditor } from './editor.ts'
+import { normalizeServerPolicies } from './orchestration.ts'
 import { translateToolFilters } from './restrictions.ts'
 import { translateSandbox } from './sandbox.ts'
 
@@ -47,6 +48,7 @@ export function normalizeServer(server: MapEditor, root?: MapEditor): void {
   translateVariableNames(server)
   translateToolFilters(server)
   translateOAuth(server)
+  normalizeServerPolicies(server)
   translateSandbox(server, root?.child('sandbox') ?? root?.child('mcp')?.child('sandbox'))
   for (const name of ['args', 'env', 'headers']) stringifyScalars(server, name)
 

@@ -3,6 +3,7 @@ import { z } from 'zod'
 import { isNodeId, type NodeId } from '../../model/ids.ts'
 import {
   amount,
+  amountOrUnits,
   filled,
   flag,
   labels,
@@ -31,10 +32,10 @@ export const nodeSection = z.strictObject({
   capacity: z
     .strictObject({
       cpu: optionalWholeNumber({ unit: 'cores', min: 1, max: 65_536, about: 'cores that the node may use' }),
-      gpu: optionalWholeNumber({ unit: 'devices', min: 0, max: 65_536, about: 'GPUs that the node may use' }),
+      gpu: amountOrUnits(optionalWholeNumber({ unit: 'devices', min: 0, max: 65_536, about: 'GPUs that the node may use' })),
       memory: optionalBytes({ min: 1, max: 1_125_899_906_842_624, about: 'memory that the node may use' }),
     })
-    .catchall(amount('amount of a custom resource that the node provides') as z.ZodType<number | null>)
+    .catchall(amountOrUnits(amount('amount of a custom resource that the node provides')) as z.ZodType<number | string[] | null>)
     .prefault({}),
   drainTimeoutMs: wholeNumber({
     default: 30_000,

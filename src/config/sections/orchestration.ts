@@ -29,7 +29,7 @@ export const policies = {
     method: text<HealthCheckPolicy['method']>({
       default: 'ping',
       about: 'how health is checked',
-      ...oneOf(['ping', 'list', 'http']),
+      ...oneOf(['ping', 'list', 'resources', 'http']),
     }),
     path: optionalText({
       about: 'path requested by the http method',

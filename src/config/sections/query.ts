@@ -1,6 +1,6 @@
 /** The `gather`, `llm` and `query` sections. */
 import { z } from 'zod'
-import { filled, flag, optionalText, structure, textList, textMap, wholeNumber } from '../keys.ts'
+import { filled, flag, oneOf, optionalText, structure, textList, textMap, wholeNumber } from '../keys.ts'
 import { targetHeaders } from './http-target.ts'
 
 const duration = { unit: 'ms', min: 1, max: 3_600_000 }
@@ -26,6 +26,10 @@ export const llmSection = z
       about: 'base URL of an OpenAI-compatible API',
       expected: 'an http or https URL without credentials, for example http://127.0.0.1:11434/v1',
       test: (url) => /^https?:\/\/[^/@]+(?:\/|$)/i.test(url) && URL.canParse(url),
+    }),
+    api: optionalText<'chat-completions' | 'responses'>({
+      about: 'the API to use; chat-completions unless baseUrl ends in /responses',
+      ...oneOf(['chat-completions', 'responses']),
     }),
     model: optionalText({ about: 'name of the model', ...filled }),
     apiKey: optionalText({

@@ -138,8 +138,10 @@ export const run = runSummary.extend({
 const usage = z.object({
   calls: z.int(),
   retries: z.int(),
-  bytesSent: z.int(),
-  bytesReceived: z.int(),
+  bytesSent: z.int().describe('Arguments and input files.'),
+  bytesReceived: z.int().describe('Results and output files.'),
+  fileBytesSent: z.int().describe('The input files that steps were given.'),
+  fileBytesReceived: z.int().describe('The output files that steps stored.'),
   callMs: z.number(),
   resourceSeconds: z
     .record(z.string(), z.number())

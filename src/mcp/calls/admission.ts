@@ -3,10 +3,13 @@ import type { NodeId, ServerName } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Amounts, RoutingPolicy } from '../../model/routing-policy.ts'
 import type { Clock } from '../../std/clock.ts'
+import { jsonAt, toJsonText } from '../../std/json-text.ts'
 import type { Signal } from '../../std/signal.ts'
+import { withMeta } from '../protocol/modern.ts'
 import { AdmissionQueue, type Claim, type Waiter } from '../routing/admission-queue.ts'
 import { calledToolPolicy, demandOf, isWork, shortfallOf } from '../routing/demand.ts'
 import type { Call, CallListener, Outcome } from './call.ts'
+import type { CallUnits, NamedUnits } from './named-units.ts'
 import { isShortenedTimeout } from './verdict.ts'
 import type { Stage } from '../../std/stage.ts'
 import type { Execute } from './stages.ts'
@@ -18,6 +21,8 @@ import type { Execute } from './stages.ts'
 export class Admission {
   readonly #options: AdmissionOptions
   readonly #queue: AdmissionQueue<QueuedCall>
+  /** The units that steps hold between their calls. */
+  readonly #reservedUnits = new Set<{ readonly step: string | null; readonly units: CallUnits }>()
   #refused = 0
 
   constructor(options: AdmissionOptions) {
@@ -32,7 +37,9 @@ export class Admission {
     const { clock, policyOf } = this.#options
     const policy = policyOf(call.server)
     const tool = calledToolPolicy(policy, call)
-    const claim: Claim = { server: call.server, concurrencyMax: policy.concurrencyMax, demand: demandOf(call, tool) }
+    const demand = demandOf(call, tool)
+    const units = this.#unitsFor(call, demand)
+    const claim: CallClaim = { server: call.server, concurrencyMax: policy.concurrencyMax, demand, units }
     let admitted = call
     if (!this.#queue.tryAcquire(claim)) {
       const queuedAt = clock.monotonic()
@@ -42,9 +49,10 @@ export class Admission {
         admitted = { ...call, timeoutMs: Math.max(1, Math.ceil(call.timeoutMs - (clock.monotonic() - queuedAt))) }
     }
     try {
-      if (admitted === call) return await next(call, listener, cancelled)
+      const told = this.#options.units === undefined ? admitted : this.#withUnits(admitted, units)
+      if (admitted === call) return await next(told, listener, cancelled)
       const sentAt = clock.monotonic()
-      const outcome = await next(admitted, listener, cancelled)
+      const outcome = await next(told, listener, cancelled)
       const isCutShort = isShortenedTimeout(admitted, clock.monotonic() - sentAt, tool?.timeoutMs ?? policy.timeoutMs)
       return outcome.kind === 'unknown' && isCutShort ? timedOutAfterQueueing(outcome.error) : outcome
     } finally {
@@ -59,22 +67,35 @@ export class Admission {
    */
   async reserve(call: Call, cancelled: Signal): Promise<(() => void) | Outcome> {
     const policy = this.#options.policyOf(call.server)
-    const claim = {
-      server: reservations,
-      concurrencyMax: Infinity,
-      demand: demandOf(call, calledToolPolicy(policy, call)),
-    }
+    const demand = demandOf(call, calledToolPolicy(policy, call))
+    const units = this.#unitsFor(call, demand)
+    const claim = { server: reservations, concurrencyMax: Infinity, demand, units }
     const refusal = this.#queue.tryAcquire(claim) ? null : await this.#wait(call, claim, policy, cancelled)
     if (refusal !== null) return refusal
+    const reserved = units && { step: stepOf(call), units }
+    if (reserved) this.#reservedUnits.add(reserved)
     let isHeld = true
     return () => {
+      if (reserved) this.#reservedUnits.delete(reserved)
       if (isHeld) this.#queue.release(claim)
       isHeld = false
       this.#admitQueued()
     }
   }
 
-  /** Applies each server's current `concurrencyMax` to its queued calls. */
+  #unitsFor({ server }: Call, demand: Amounts | null): CallUnits | undefined {
+    return demand === null ? undefined : this.#options.units?.claimForCall(server, demand)
+  }
+
+  /** Tells the server the call's units. A caller cannot name units itself. */
+  #withUnits(call: Call, own: CallUnits | undefined): Call {
+    const step = stepOf(call)
+    const units = own ?? (step === null ? undefined : [...this.#reservedUnits].find((each) => each.step === step)?.units)
+    if (units === undefined && jsonAt(call.params, ['_meta', unitsMember]) === undefined) return call
+    return { ...call, params: withMeta(call.params, { [unitsMember]: units && toJsonText(units.names) }) }
+  }
+
+  /** Applies each server's current `concurrencyMax`, and the units that have become free, to the queued calls. */
   policiesChanged(): void {
     for (const waiter of this.#queue.waiting)
       if (waiter.server !== reservations)
@@ -93,16 +114,17 @@ export class Admission {
     }
   }
 
-  #refusal(call: Call, { demand }: Claim): Outcome | null {
+  #refusal(call: Call, { demand, units }: CallClaim): Outcome | null {
     const { node, capacity } = this.#options
     const shortfall = demand && shortfallOf(demand, capacity)
+    if (shortfall === null && units?.obstacle) return this.#overloaded(call, 'units', units.obstacle)
     if (shortfall === null) return call.skipsQueue === true ? this.#overloaded(call, 'slots', 'no slot is free') : null
     const message = `cannot call server ${call.server}: node ${node} ${shortfall}; raise node.capacity or request less`
     return { kind: 'rejected', error: new OperatingError('bad-request', message) }
   }
 
   /** Resolves with null once the call holds its claim. */
-  #wait(call: Call, claim: Claim, policy: RoutingPolicy, cancelled: Signal): Promise<Outcome | null> {
+  #wait(call: Call, claim: CallClaim, policy: RoutingPolicy, cancelled: Signal): Promise<Outcome | null> {
     if (cancelled.aborted) return Promise.resolve({ kind: 'cancelled' })
     const refusal = this.#refusal(call, claim)
     if (refusal !== null) return Promise.resolve(refusal)
@@ -139,7 +161,7 @@ export class Admission {
     for (const waiter of this.#queue.admit()) waiter.settle(null)
   }
 
-  #overloaded({ server }: Call, limit: 'slots' | 'queue' | 'queue-wait', cause: string): Outcome {
+  #overloaded({ server }: Call, limit: 'slots' | 'queue' | 'queue-wait' | 'units', cause: string): Outcome {
     if (limit !== 'slots') this.#refused += 1
     const message = `server ${server} is at capacity on node ${this.#options.node}: ${cause}; retry later`
     const error = new OperatingError('overloaded', message, { retry: 'after', retryAfterMs: 1000, details: { limit } })
@@ -158,6 +180,8 @@ export type AdmissionOptions = {
   readonly node: NodeId
   readonly policyOf: (server: ServerName) => RoutingPolicy
   readonly capacity: Amounts
+  /** Absent unless the node's capacity names units. */
+  readonly units?: NamedUnits | undefined
   readonly clock: Pick<Clock, 'monotonic' | 'after'>
 }
 
@@ -168,6 +192,14 @@ export type AdmissionUsage = {
   readonly queued: number
   /** Since the node started. */
   readonly refused: number
+}
+
+type CallClaim = Claim & { readonly units: CallUnits | undefined }
+
+const unitsMember = 'quorate/resources'
+
+function stepOf({ server, context }: Call): string | null {
+  return context?.workflow === undefined ? null : `${server}/${context.workflow.run}/${context.workflow.step}`
 }
 
 type QueuedCall = Waiter & { concurrencyMax: number; settle(outcome: Outcome | null): void }

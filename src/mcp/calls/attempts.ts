@@ -22,6 +22,8 @@ export class Attempts implements RouteRequest {
   readonly full: NodeId[] = []
   affinity: CallAffinity | null = null
   returnsToPin = false
+  /** Another server can take the call, so it does not wait for a replica to come back. */
+  hasFallback = false
   /** What to report if no later attempt gets an answer. */
   failure: Failure | null = null
   readonly #isRepeatable: boolean
@@ -121,6 +123,7 @@ export class Attempts implements RouteRequest {
     const { route, policy } = this
     if (this.only !== null || error.code !== 'server-unavailable') return false
     if (this.failure?.kind !== 'unknown' && route.isStarting && nowMs - startedAt < this.#startWaitMs) return true
+    if (this.hasFallback) return false
     if (policy.retry.maxAttempts === 1 || route.downSinceMs === null || !(this.#isRepeatable || policy.isRescheduled))
       return false
     return nowMs - route.downSinceMs < Math.min(replicaWaitMs + policy.leaseMs, this.configuredMs)

@@ -43,6 +43,10 @@ export type Call = {
   readonly approval?: string
   /** It stands for the operation that starts a workflow, so that policies apply. It reaches no server; see `run-starts.ts`. */
   readonly startsRun?: true
+  /** The server that did not take the call, which now goes to one of that server's `fallback`. */
+  readonly fallbackFor?: ServerName
+  /** It depends on a job or on files at its own server, so it never falls back. */
+  readonly isBound?: true
   /** An outer stage owns the outcome, so no node retains it for a client that resumes. */
   readonly isUnresumable?: true
   /** Set by dispatch: refuse instead of queueing, because another replica may have a free slot. */

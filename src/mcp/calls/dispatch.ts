@@ -11,6 +11,7 @@ import type { NodeTarget, Router } from '../routing/router.ts'
 import { affinityOf, plannedAffinity, type CallAffinity } from './affinity.ts'
 import { Attempts, isFailure } from './attempts.ts'
 import type { Call, Caller, CallRef, Calls, Outcome, Peers, Resumable } from './call.ts'
+import { mayFallBack } from './fallback.ts'
 import {
   awaitPinnedNode,
   pinAwayError,
@@ -69,6 +70,9 @@ export class Dispatch implements Calls {
   call(call: Call, caller: Caller): Promise<Outcome> {
     return this.#start(call, caller, null)
   }
+
+  /** The whole pipeline, for a stage that makes a further call and must know how it was delivered. */
+  readonly receive: Receive = (call, caller, delivery) => this.#receive(call, caller, delivery)
 
   /** Makes one attempt on that node, without deduplication. The other stages, breakers and admission apply. */
   callOn(node: NodeId, call: Call, caller: Caller): Promise<Outcome> {
@@ -144,6 +148,7 @@ export class Dispatch implements Calls {
     const { only, tool, startedAt } = delivery
     const attempts = new Attempts(call, router.of(call.server), only ?? call.continuation?.node ?? null, tool)
     const { route, failed } = attempts
+    attempts.hasFallback = attempts.policy.fallback.length > 0 && mayFallBack(call)
     // A call that names its node is not routed by the server's affinity.
     const currentAffinity = (): CallAffinity | null =>
       affinityOf(call, attempts.only === null ? route : noAffinity, this.#options)

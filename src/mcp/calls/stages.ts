@@ -1,5 +1,5 @@
 /** The handlers of the call pipeline, and the two common shapes of a receiving stage. `node/call-pipeline.ts` lists the stages. */
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId, ServerName } from '../../model/ids.ts'
 import type { OperatingError } from '../../model/operating-error.ts'
 import type { Clock } from '../../std/clock.ts'
 import type { Log } from '../../std/log/log.ts'
@@ -23,14 +23,16 @@ export type Delivery = {
   readonly startedAt: number
   /** Where the latest attempt went; null if there was none. */
   node: NodeId | null
-  /** The attempts that have ended. */
-  readonly attempts: { readonly node: NodeId; readonly outcome: Outcome }[]
+  /** The attempts that have ended. `server` is set on those at a fallback. */
+  readonly attempts: { readonly node: NodeId; readonly outcome: Outcome; readonly server?: ServerName }[]
+  /** The fallback that answered in place of the call's server. */
+  answeredBy?: ServerName | undefined
 }
 
 /** Returns an error to refuse the call. */
 export type CallGuard = (call: Call) => OperatingError | null | Promise<OperatingError | null>
 
-export type CallEnd = Pick<Readonly<Delivery>, 'tool' | 'node' | 'attempts'> & {
+export type CallEnd = Pick<Readonly<Delivery>, 'tool' | 'node' | 'attempts' | 'answeredBy'> & {
   readonly call: Call
   readonly outcome: Outcome
   readonly durationMs: number
@@ -64,9 +66,9 @@ export function observing(
 ): Stage<Receive> {
   return (next) => (call, caller, delivery) =>
     next(call, caller, delivery).then((outcome) => {
-      const { tool, node, attempts, startedAt } = delivery
+      const { tool, node, attempts, answeredBy, startedAt } = delivery
       try {
-        listener({ call, tool, outcome, durationMs: clock.monotonic() - startedAt, node, attempts })
+        listener({ call, tool, outcome, durationMs: clock.monotonic() - startedAt, node, attempts, answeredBy })
       } catch (error) {
         log.error('call-listener-failed', { call: call.id, error })
       }

@@ -88,14 +88,16 @@ export class AdmissionQueue<W extends Waiter> {
     return (this.#active.get(server) ?? 0) < concurrencyMax
   }
 
-  #fits({ demand }: Claim, reserved: ReadonlyMap<string, number>): boolean {
+  #fits({ demand, units }: Claim, reserved: ReadonlyMap<string, number>): boolean {
     if (demand === null) return true
+    if (units !== undefined && (units.pools.some((pool) => reserved.has(pool)) || !units.isFree())) return false
     return Object.entries(demand).every(([name, amount]) => this.#isFree(name, amount + (reserved.get(name) ?? 0)))
   }
 
   /** The largest reservation counts, not their sum: that is enough for the first call in turn, and leaves less idle. */
-  #reserve({ waiter: { demand }, lacked }: Entry<W>, reserved: Map<string, number>): void {
+  #reserve({ waiter: { demand, units }, lacked }: Entry<W>, reserved: Map<string, number>): void {
     if (demand === null) return
+    if (units?.isFree() === false) for (const pool of units.pools) reserved.set(pool, 0)
     for (const [name, amount] of Object.entries(demand)) {
       if (!this.#isFree(name, amount)) lacked.add(name)
       if (lacked.has(name)) reserved.set(name, Math.max(amount, reserved.get(name) ?? 0))
@@ -106,9 +108,11 @@ export class AdmissionQueue<W extends Waiter> {
     return sum(this.#inUse.get(name), amount) <= limitOf(this.#capacity, name)
   }
 
-  #add({ server, demand }: Claim, sign: 1 | -1): void {
+  #add({ server, demand, units }: Claim, sign: 1 | -1): void {
     this.#active.set(server, (this.#active.get(server) ?? 0) + sign)
     if (demand === null) return
+    if (sign === 1) units?.take()
+    else units?.release()
     for (const [name, amount] of Object.entries(demand)) {
       const total = sum(this.#inUse.get(name), sign * amount)
       if (total > 0) this.#inUse.set(name, total)
@@ -117,7 +121,17 @@ export class AdmissionQueue<W extends Waiter> {
   }
 }
 
-export type Claim = { readonly server: string; readonly concurrencyMax: number; readonly demand: Amounts | null }
+export type Claim = { readonly server: string; readonly concurrencyMax: number; readonly demand: Amounts | null; readonly units?: UnitClaim | undefined }
+
+/** The part of a demand whose units have names. */
+export type UnitClaim = {
+  /** Where its units come from. A call that waits for units keeps later calls out of these pools. */
+  readonly pools: readonly string[]
+  isFree(): boolean
+  take(): void
+  release(): void
+}
+
 export type Waiter = Claim & { readonly client: string }
 
 type Entry<W> = { readonly waiter: W; readonly round: number; readonly lacked: Set<string> }

@@ -93,6 +93,10 @@ export class Upstreams {
     return this.#records.reap({ ...this.#options, limits: this.limits })
   }
 
+  hasLeftovers(): boolean {
+    return this.#records.hasLeftovers()
+  }
+
   /** Nothing is opened yet. */
   connect(launch: Launch, { stderr, ...owner }: ConnectionOwner, providers: ConnectionProviders): Connections {
     const { node, log, clock, random, version } = this.#options

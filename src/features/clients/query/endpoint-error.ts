@@ -62,13 +62,17 @@ function errorIn(json: unknown): unknown {
 }
 
 const hints: readonly (readonly [RegExp, string])[] = [
-  [/tools.*reasoning_effort|reasoning_effort.*tools/i, 'set llm.parameters.reasoning_effort to none'],
+  [/reasoning_effort.*moved|moved.*reasoning\.effort/i, 'write llm.parameters.reasoning: { effort: ... } instead'],
+  [/tools.*reasoning_effort|reasoning_effort.*tools|v1\/responses|responses api/i, 'set llm.api to responses'],
+  [/reasoning_effort.*none|none.*reasoning_effort/i, 'remove llm.parameters.reasoning_effort, and set llm.api to responses'],
+  [/encrypted.content/i, 'set llm.parameters.include to []'],
   [/context.(?:length|window|size)|too many tokens|prompt is too long/i, 'lower query.contextCharsMax'],
   [/description.*(?:too long|length)/i, 'lower query.descriptionCharsMax'],
   [/does not support tools/i, 'set llm.model to a model that supports tools'],
 ]
 
 function hintFor(status: number, reason: string): string {
+  if (status === 404 && /v1\/responses/.test(reason)) return '; set llm.api to responses'
   if (status === 404 || status < 400) return '; check llm.baseUrl and llm.model'
   const hint = hints.find(([pattern]) => pattern.test(reason))?.[1]
   return hint === undefined ? '' : `; ${hint}`

@@ -6,12 +6,13 @@ import { isObject } from '../../../std/is-object.ts'
 import { exceededLimit } from '../../../std/json-budget.ts'
 import { isJson } from '../../../std/json-syntax.ts'
 import { pause } from '../../../std/pause.ts'
-import { bodyOf, replyOf, withoutTools } from './chat-completions.ts'
+import * as chat from './chat-completions.ts'
 import { endpointError, hasError, mask, type EndpointResponse } from './endpoint-error.ts'
 import type { Model, ModelReply, ModelRequest } from './model.ts'
+import * as responses from './responses.ts'
 
 /**
- * A model behind an OpenAI-compatible Chat Completions endpoint. Requests go only to `baseUrl` and follow no redirect.
+ * A model behind an OpenAI-compatible Chat Completions or Responses endpoint. Requests go only to `baseUrl` and follow no redirect.
  * The `openai` client supplies only types: it has a default endpoint, adds headers from the environment, and waits for
  * Retry-After without a limit or a way to cancel.
  */
@@ -19,11 +20,29 @@ export function endpointModel(endpoint: Endpoint, clock: Clock): Model {
   return async (request) => {
     const reply = await complete(endpoint, request, clock)
     const ignoresToolChoice = request.toolChoice === 'none' && (reply.toolCalls?.length ?? 0) > 0
-    return ignoresToolChoice ? complete(endpoint, withoutTools(request), clock) : reply
+    return ignoresToolChoice ? complete(endpoint, chat.withoutTools(request), clock) : reply
   }
 }
 
 type Endpoint = Config['llm'] & { readonly baseUrl: string }
+
+type Api = {
+  readonly path: string
+  /** What it returns. */
+  readonly noun: string
+  readonly defaults?: object
+  readonly bodyOf: (request: ModelRequest) => object
+  readonly replyOf: (body: unknown, sent: string) => ModelReply | null
+}
+
+const apis: Readonly<Record<NonNullable<Endpoint['api']>, Api>> = {
+  'chat-completions': { ...chat, path: '/chat/completions', noun: 'chat completion' },
+  responses: { ...responses, path: '/responses', noun: 'response object' },
+}
+
+function apiOf({ api, baseUrl }: Endpoint): Api {
+  return apis[api ?? (/\/responses\/*$/.test(new URL(baseUrl).pathname) ? 'responses' : 'chat-completions')]
+}
 
 const retryDelayMs = 500
 const retryDelayMaxMs = 60_000
@@ -31,7 +50,8 @@ const responseBytesMax = 8 * 1024 * 1024
 
 async function complete(endpoint: Endpoint, request: ModelRequest, clock: Clock): Promise<ModelReply> {
   const { signal } = request
-  const body = JSON.stringify({ ...endpoint.parameters, ...bodyOf(request), model: endpoint.model, stream: false })
+  const { defaults, bodyOf } = apiOf(endpoint)
+  const body = JSON.stringify({ ...defaults, ...endpoint.parameters, ...bodyOf(request), model: endpoint.model, stream: false })
   for (let attempt = 1; ; attempt += 1) {
     try {
       return readResponse(endpoint, await post(endpoint, body, signal), body)
@@ -45,21 +65,23 @@ async function complete(endpoint: Endpoint, request: ModelRequest, clock: Clock)
   }
 }
 
-function readResponse({ apiKey, headers }: Endpoint, response: EndpointResponse, sent: string): ModelReply {
+function readResponse(endpoint: Endpoint, response: EndpointResponse, sent: string): ModelReply {
+  const { apiKey, headers } = endpoint
+  const { replyOf, noun } = apiOf(endpoint)
   const secrets = [apiKey ?? '', ...Object.values(headers).map((value) => value.replace(/^(?:Bearer|Basic) +/i, ''))]
   if (hasError(response)) throw endpointError(response, secrets)
   const reply = replyOf(response.json, sent)
   if (reply !== null) return reply
   throw new OperatingError(
     'generation-failed',
-    `the model endpoint returned no chat completion; check llm.baseUrl (${mask(response.text, secrets).slice(0, 200)})`,
+    `the model endpoint returned no ${noun}; check llm.baseUrl (${mask(response.text, secrets).slice(0, 200)})`,
   )
 }
 
 async function post(endpoint: Endpoint, body: string, cancelled: AbortSignal): Promise<EndpointResponse> {
   const { baseUrl, apiKey, timeoutMs } = endpoint
   const { origin, pathname, search } = new URL(baseUrl)
-  const path = `${pathname.replace(/(?:\/chat\/completions)?\/*$/, '')}/chat/completions${search}`
+  const path = `${pathname.replace(/(?:\/chat\/completions|\/responses)?\/*$/, '')}${apiOf(endpoint).path}${search}`
   const headers = {
     'content-type': 'application/json',
     ...(apiKey && { authorization: `Bearer ${apiKey}` }),

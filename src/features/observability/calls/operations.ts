@@ -9,7 +9,7 @@ const outcome = z.enum(['ok', 'error', 'denied', 'rate-limited', 'cancelled', 'u
 const code = z.string().nullable().describe('An error code, `tool-error`, or the JSON-RPC code of the server.')
 const error = z.string().nullable().describe('Masked. Null without an error, or if `isRestricted`.')
 
-const attempt = z.object({ replica: z.string(), outcome, code, error })
+const attempt = z.object({ replica: z.string(), server: z.string().optional().describe('Set at a fallback.'), outcome, code, error })
 export type AttemptView = View<typeof attempt>
 
 const callSchema = z.object({
@@ -18,6 +18,7 @@ const callSchema = z.object({
   node: z.string().describe('The node that received the call.'),
   principal: z.string().nullable(),
   server: z.string(),
+  answeredBy: z.string().optional().describe('The fallback that answered in place of `server`.'),
   method: z.string(),
   tool: z.string().nullable().describe("The server's own name of the tool; null for other methods."),
   target: z.string().nullable().describe('The tool or prompt as SERVER__NAME, or the URI of the resource.'),

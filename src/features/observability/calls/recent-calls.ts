@@ -93,10 +93,11 @@ export class RecentCalls {
   /** Runs for every call. A success costs one object, and its result is not parsed. */
   callEnded(end: CallEnd): void {
     const { call, tool, node, attempts } = end
-    if (!this.#config.enabled || !isWork(call.method)) return
+    // The call to a fallback is part of the record of the call that caused it.
+    if (!this.#config.enabled || !isWork(call.method) || call.fallbackFor !== undefined) return
     const { id, context } = call
     const outcome = outcomeNameOf(end.outcome)
-    const isPlain = attempts.length === 0 || (attempts.length === 1 && attempts[0]?.outcome === end.outcome)
+    const isPlain = attempts.length === 0 || (attempts.length === 1 && attempts[0]?.outcome === end.outcome && attempts[0].server === undefined)
     const record: CallRecord = {
       seq: (this.#seq += 1),
       id,
@@ -104,6 +105,7 @@ export class RecentCalls {
       principal: context?.principal?.id ?? null,
       owner: callerKeys.recentCall(context),
       server: call.server,
+      answeredBy: end.answeredBy,
       method: call.method,
       name: tool !== null && tool.length <= nameLengthMax ? tool : nameOf(call),
       replica: node,
@@ -131,7 +133,9 @@ export class RecentCalls {
   }
 
   #capture(end: CallEnd, record: CallRecord): void {
-    this.#options.capture(end, (payloads) => {
+    // The result may quote the secrets of the server that gave it.
+    const { call, answeredBy: server } = end
+    this.#options.capture(server === undefined ? end : { ...end, call: { ...call, server } }, (payloads) => {
       if (this.#config.payloads) record.payloads = payloads
     })
   }
@@ -143,7 +147,7 @@ export class RecentCalls {
       // A later stage may have withheld the server's answer from the caller, so only the node's own errors are quoted.
       const isOwnError = attempt.outcome.kind !== 'result' && attempt.outcome.kind !== 'error'
       const error = isOwnError ? this.#errorOf(call, attempt.outcome, attemptErrorLengthMax) : null
-      return { replica: attempt.node, outcome, code, error }
+      return { replica: attempt.node, ...(attempt.server && { server: attempt.server }), outcome, code, error }
     })
   }
 

@@ -126,7 +126,10 @@ export class Enforcer {
     const { call, rules, findings } = judged
     const { tool, inputSchema } = rules
     const approvals = enforced(findings, 'approval')
-    if (approvals.length > 0 || held.hasUncollected(tool)) {
+    // Its caller would repeat the call at the first server, so a held fallback could run in addition to it.
+    if (call.fallbackFor !== undefined && approvals[0] !== undefined)
+      return denied(approvals[0], tool, 'a call that needs an approval cannot serve as a fallback')
+    if (approvals.length > 0 || (held.hasUncollected(tool) && call.fallbackFor === undefined)) {
       const onHeld = (): void => approvals.forEach((policy) => onDecision({ call, tool, policy, decision: 'approval' }))
       const hold = { call, original: first.call, tool, inputSchema, approvals, onHeld }
       const outcome = await held.hold(hold, caller, delivery)

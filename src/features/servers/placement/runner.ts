@@ -1,3 +1,4 @@
+import type { NamedUnits } from '../../../mcp/calls/named-units.ts'
 import type { LookupFunction } from 'node:net'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -146,7 +147,7 @@ export class Runner {
     const epoch = placement.exclusive ? (assignment?.epoch ?? 0) : 0
     const rolledAt = hasTurn && rollout?.kind === 'restart' ? rollout.id : 0
     const lookup = source === 'api' ? this.#options.guardedLookup : undefined
-    const spec = { server, links, lookup, source, restartedAt, epoch, rolledAt }
+    const spec = { server, links, lookup, source, restartedAt, epoch, rolledAt, units: this.#options.units?.namedAmong(placement.resources) }
     if (assignment?.state === 'leaving') this.#moved.add(name)
     else this.#moved.delete(name)
     const replica = this.#options.upstreams.of(name)
@@ -260,6 +261,7 @@ export type RunnerOptions = LoopPorts & {
   readonly placement: ModuleHandle<typeof placementState>
   readonly upstreams: Pick<LocalReplicas, 'get' | 'of' | 'all' | 'has' | 'forget' | 'onChange'>
   readonly replicas: ReplicaIndex
+  readonly units?: NamedUnits | undefined
   readonly guardedLookup: LookupFunction
   /** Whether the state lists this node. Before that, the cluster's feature level is unknown. */
   readonly isMember: () => boolean

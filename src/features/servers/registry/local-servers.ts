@@ -5,7 +5,8 @@ import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { PolicyLookup } from '../../../model/server-policy.ts'
 import type { LinkSource } from '../../../mcp/upstream/connection/link.ts'
 import { routingPolicies } from '../../../model/routing-policy.ts'
-import { declaredAmounts } from '../../cluster/membership/capacity.ts'
+import { declaredAmounts, declaredUnits } from '../../cluster/membership/capacity.ts'
+import { NamedUnits } from '../../../mcp/calls/named-units.ts'
 import { Admission } from '../../../mcp/calls/admission.ts'
 import { ResumableCalls } from '../../../mcp/calls/resumable-calls.ts'
 import { NotificationQueues } from '../../../mcp/calls/notification-queues.ts'
@@ -141,7 +142,16 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     random,
   })
   const processes = new ProcessLedger({ ...options, node, registry, state: cluster.module(processesState) })
-  upstreams.provide({ sandboxHost, processes })
+  const unitNames = declaredUnits(config.node.capacity)
+  const units: NamedUnits | undefined =
+    unitNames &&
+    new NamedUnits({
+      units: unitNames,
+      reservedBy: (server) => upstreams.get(server as ServerName)?.state.current?.spec.units,
+      hasLeftovers: () => connections.hasLeftovers(),
+      onChange: () => admission.policiesChanged(),
+    })
+  upstreams.provide({ units, sandboxHost, processes })
   const runner = new Runner({
     node,
     labels: { ...config.node.labels, node },
@@ -149,6 +159,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     placement,
     upstreams,
     replicas,
+    units,
     guardedLookup: guardedLookup(sharedLookup),
     isMember: () => cluster.state.members().some((member) => member.node === node),
     awaitsSessions: options.awaitsSessions,
@@ -160,10 +171,11 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     random,
     log,
   })
-  const admission = new Admission({
+  const admission: Admission = new Admission({
     node,
     policyOf: routingPolicies((name) => upstreams.definition(name), config.orchestration),
     capacity: declaredAmounts(config.node.capacity),
+    units,
     clock,
   })
   const executor: { call: Execute } = {

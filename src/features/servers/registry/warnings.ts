@@ -1,11 +1,31 @@
 import { writingTools } from '../../../mcp/routing/writing-tools.ts'
 import type { Replica } from '../../../model/replica.ts'
 import { effectiveAffinity } from '../../../model/routing-policy.ts'
+import { jsonAt } from '../../../std/json-text.ts'
 import type { Registry, RegistryEntry } from './registry.ts'
 
 /** What an operator should know about a server whose definition is valid. */
 export function serverWarnings(entry: RegistryEntry, replicas: readonly Replica[]): string[] {
-  return [disagreeingReplicas(entry, replicas), exitInSandbox(entry, replicas)].filter((warning) => warning !== null)
+  return [disagreeingReplicas(entry, replicas), exitInSandbox(entry, replicas), unmetCapabilities(entry, replicas)].filter((warning) => warning !== null)
+}
+
+export function unknownFallbacks({ policy }: RegistryEntry, servers: ReadonlyMap<string, unknown>): string[] {
+  const unknown = policy.fallback?.filter((name) => !servers.has(name)) ?? []
+  return unknown.map((name) => `its fallback ${name} is not a server of the cluster; add it, or correct the name`)
+}
+
+/** The filters keep a server from offering more than it declares. This reports that it offers less. */
+function unmetCapabilities({ policy }: RegistryEntry, replicas: readonly Replica[]): string | null {
+  const offer = policy.enforceCapabilities ? replicas.find(({ status }) => status === 'ready')?.offer : undefined
+  if (!offer) return null
+  const missing = (['tools', 'resources', 'prompts'] as const).flatMap((kind) => {
+    if (policy.deny[kind].includes('*')) return []
+    if (jsonAt(offer.initialize, ['capabilities', kind]) === undefined) return [kind]
+    if (kind === 'resources') return []
+    const listed = new Set((JSON.parse(offer[kind]) as { name?: unknown }[]).map(({ name }) => name))
+    return policy.allow[kind].filter((name) => !name.includes('*') && !listed.has(name))
+  })
+  return missing.length === 0 ? null : `it does not offer what its capabilities declare: ${missing.slice(0, 20).join(', ')}`
 }
 
 /** A node may have added the sandbox by default, and the server itself reports only a missing file or host. */

@@ -36,7 +36,7 @@ export function schemaProblems(issues: readonly z.core.$ZodIssue[], base: Path =
     if (issue.code === 'unrecognized_keys')
       return issue.keys.map((key) => ({
         path: [...path, key],
-        message: `unknown key "${key}"${suggest(key, knownKeys)}`,
+        message: `unknown key "${key}"${key === 'max_duration' ? '; write "timeoutMs: 2h", or another duration, instead' : suggest(key, knownKeys)}`,
       }))
     if (issue.code === 'invalid_key') return schemaProblems(issue.issues, path)
     if (issue.code === 'invalid_union') {

@@ -8,7 +8,7 @@ import { isRepeatable } from '../../../mcp/routing/demand.ts'
 import { findTool } from '../../../mcp/routing/personal-servers.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import type { ToolPolicy } from '../../../model/configured-server.ts'
-import type { CallId, ServerName } from '../../../model/ids.ts'
+import type { CallId, NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { asJsonText, jsonScalarAt, toJsonText } from '../../../std/json-text.ts'
 import { LightSignal, type Signal } from '../../../std/signal.ts'
@@ -62,6 +62,15 @@ export function makeTools(options: ToolsOptions): Tools {
     return new OperatingError(isListed ? 'not-found' : 'server-unavailable', `no server offers the tool "${tool}"`)
   }
 
+  /** An attempt on that node finds the call's server unavailable, and falls back as any other call does. */
+  function nodeOfFallback(call: Call): NodeId | undefined {
+    for (const server of calls.router.of(call.server).policy.fallback) {
+      const node = calls.choose({ ...call, server })
+      if (!(node instanceof OperatingError)) return node
+    }
+    return undefined
+  }
+
   async function reserve(step: ToolCall, signal: Signal): Promise<Reservation | Outcome> {
     const call = callOf(step)
     const release =
@@ -87,7 +96,8 @@ export function makeTools(options: ToolsOptions): Tools {
       if (progress !== null) observer.progress(progress)
     }
     const { context, isSealed } = step
-    const sent = { context: isSealed ? { ...context, hasRunSecrets: isSealed } : context, ...call }
+    const isBound = isReserved || step.files !== undefined
+    const sent = { context: isSealed ? { ...context, hasRunSecrets: isSealed } : context, ...call, ...(isBound && { isBound }) }
     return calls.callOn(self.node, era === 'modern' ? { ...sent, client: taskClient } : sent, {
       onEvent,
       cancelled,
@@ -152,12 +162,14 @@ export function makeTools(options: ToolsOptions): Tools {
           new OperatingError('bad-request', `"${action.tool}" is a workflow; run it with a "workflow" step`),
         )
       const run = calls.router.of(call.server).affinity === 'auto' ? affinity.of(call.server) : undefined
-      const node = calls.choose({ ...call, context: affinity.context }, { prefer, run })
+      const own = calls.choose({ ...call, context: affinity.context }, { prefer, run })
+      const mayFallBack = own instanceof OperatingError && !action.until && !action.files
+      const node = (mayFallBack ? nodeOfFallback({ ...call, context: affinity.context }) : undefined) ?? own
       if (node instanceof OperatingError) return notSent(node)
       const member = members().find((each) => each.node === node)
       if (member === undefined || refusesSteps(node))
         return notSent(new OperatingError('draining', `server ${call.server} runs only on draining nodes`))
-      if (run !== undefined && prefer === undefined) affinity.used(call.server, node)
+      if (run !== undefined && prefer === undefined && node === own) affinity.used(call.server, node)
       return { kind: 'node', target: { node, generation: member.generation }, server: call.server }
     },
     track(node, step) {

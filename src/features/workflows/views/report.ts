@@ -8,7 +8,7 @@ import type { Amounts } from '../../../model/routing-policy.ts'
 
 /** The amounts that a tool's server declares for a call. */
 export type ResourcesOf = (tool: string) => Amounts
-type ToolTask = Task & { readonly amounts: Amounts }
+type ToolTask = Task & { readonly amounts: Amounts; readonly fileBytesIn: number }
 
 /** The calls of `descendants`, the child runs, count too. */
 export function reportOf(
@@ -16,6 +16,7 @@ export function reportOf(
   descendants: readonly RunSnapshot[],
   resourcesOf: ResourcesOf,
   now: number,
+  fileBytesOf: (id: string) => number = () => 0,
 ): ReportView {
   const { tasks, workflow } = snapshot
   const summary = summaryOf(snapshot)
@@ -39,7 +40,7 @@ export function reportOf(
   })
   const criticalPathMs = Math.min(durationMs, Math.round(sum(phases, ({ ms }) => ms)))
 
-  const calls = [snapshot, ...descendants].flatMap((run) => toolTasksOf(run, resourcesOf))
+  const calls = [snapshot, ...descendants].flatMap((run) => toolTasksOf(run, resourcesOf, fileBytesOf))
   const servers = [...new Set(calls.map(({ server = '' }) => server))].toSorted()
   const share = (ms: number): number => Math.round((ms / durationMs) * 1000) / 1000
   return {
@@ -62,12 +63,13 @@ function workMs(task: Task | undefined, now: number): number {
   return Math.max(0, (task.finishedAt ?? now) - task.startedAt)
 }
 
-function toolTasksOf({ tasks, workflow }: RunSnapshot, resourcesOf: ResourcesOf): ToolTask[] {
+function toolTasksOf({ tasks, workflow }: RunSnapshot, resourcesOf: ResourcesOf, fileBytesOf: (id: string) => number): ToolTask[] {
   return [...tasks].flatMap(([key, task]) => {
     if (task.server === undefined) return []
     const { step, isCompensation } = parseTaskKey(key)
     const action = workflow.steps.get(step)?.[isCompensation ? 'compensate' : 'action']
-    return [{ ...task, amounts: action?.kind === 'tool' ? { ...resourcesOf(action.tool), ...action.resources } : {} }]
+    const fileBytesIn = sum(task.fileRequest?.in ?? [], ({ id }) => fileBytesOf(id))
+    return [{ ...task, fileBytesIn, amounts: action?.kind === 'tool' ? { ...resourcesOf(action.tool), ...action.resources } : {} }]
   })
 }
 
@@ -83,11 +85,16 @@ function resourceSecondsOf(tasks: readonly ToolTask[]): Record<string, number> {
 }
 
 function usageOf(tasks: readonly ToolTask[]): Omit<ReportView['servers'][number], 'name'> {
+  // The polls of a step share one directory, so its files count once.
+  const fileBytesSent = sum(tasks, ({ fileBytesIn }) => fileBytesIn)
+  const fileBytesReceived = sum(tasks, ({ files = [] }) => sum(files, ({ bytes }) => bytes))
   return {
     calls: sum(tasks, ({ attempts = 0 }) => attempts),
     retries: sum(tasks, ({ attempts = 0, polls = 1 }) => Math.max(0, attempts - polls)),
-    bytesSent: sum(tasks, ({ attempts = 0, input }) => attempts * sizeOf(input)),
-    bytesReceived: sum(tasks, ({ bytesReceived = 0 }) => bytesReceived),
+    bytesSent: sum(tasks, ({ attempts = 0, input }) => attempts * sizeOf(input)) + fileBytesSent,
+    bytesReceived: sum(tasks, ({ bytesReceived = 0 }) => bytesReceived) + fileBytesReceived,
+    fileBytesSent,
+    fileBytesReceived,
     callMs: sum(tasks, ({ callMs = 0 }) => callMs),
     resourceSeconds: resourceSecondsOf(tasks),
   }

@@ -24,6 +24,7 @@ export class HealthProbe {
       const reason = await links.check(policy.path ?? '/health', policy.timeoutMs, stopped)
       return reason === null ? null : { reason, isSilent: false }
     }
+    if (policy.method === 'resources') return this.#evaluate('resources/list', await this.#send('resources/list'))
     if (policy.method === 'list' || ping.isSupported === false)
       return this.#evaluate('tools/list', await this.#send('tools/list'))
     const answer = await this.#send('ping')
@@ -58,6 +59,9 @@ export class HealthProbe {
       return { reason: answer.error.message, isSilent: true }
     if (answer.kind === 'error' && errorCodeOf(answer.error) === rpcCodes.internalError)
       return { reason: `${method} returned an internal error`, isSilent: false }
+    // The method may be the default for all servers, and one without resources has shown that it answers.
+    if (method === 'resources/list' && answer.kind === 'error' && errorCodeOf(answer.error) !== rpcCodes.methodNotFound)
+      return { reason: `${method} returned an error`, isSilent: false }
     return null
   }
 }

@@ -27,6 +27,8 @@ export class ChildRecords {
   /** The server of each running process group. */
   readonly #running = new Map<number, string>()
 
+  #leftovers: ChildRecord[] = []
+
   constructor(dataDir: string) {
     this.#folder = path.join(dataDir, 'children')
   }
@@ -44,6 +46,12 @@ export class ChildRecords {
 
   get running(): ReadonlyMap<number, string> {
     return this.#running
+  }
+
+  /** Whether an orphan that `reap` could not end is still there. */
+  hasLeftovers(): boolean {
+    if (this.#leftovers.length > 0) this.#leftovers = this.#leftovers.filter(isLeftover)
+    return this.#leftovers.length > 0
   }
 
   groupsOf(server: string): number[] {
@@ -68,6 +76,7 @@ export class ChildRecords {
           const isGone = await endGroup({ group, clock, limits, graceMs: 0 })
           if (!isGone) {
             log.error('upstream-leftover-stays', { server, group, command })
+            this.#leftovers.push(record)
             return
           }
         }

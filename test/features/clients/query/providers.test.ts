@@ -136,7 +136,7 @@ it("counts a provider's reasoning against the context, and runs no call beyond i
 
 it('names the setting that a reasoning model needs for tools', async () => {
   const { openai } = endpoints
-  await expect(converse(openai, { llm: { model: 'gpt-5.6' } })).rejects.toThrow('llm.parameters.reasoning_effort')
+  await expect(converse(openai, { llm: { model: 'gpt-5.6' } })).rejects.toThrow('set llm.api to responses')
   openai.script(says('hello'))
   const llm = { model: 'gpt-5.6', parameters: { reasoning_effort: 'none' } }
   expect((await converse(openai, { llm })).answer).toBe('hello')

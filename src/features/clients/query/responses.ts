@@ -1,0 +1,70 @@
+/** Translates between a query's conversation and the request and response bodies of OpenAI's Responses API. */
+import { z } from 'zod'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { ModelMessage, ModelReply, ModelRequest } from './model.ts'
+
+/** The provider stores nothing, so each request repeats the conversation, with the model's reasoning in encrypted form. */
+export function bodyOf({ system, messages, tools, toolChoice }: ModelRequest): object {
+  // This API makes a function strict by default, which would turn its optional arguments into required ones.
+  const functions = tools.map(({ name, description, inputSchema }) => ({
+    type: 'function',
+    name,
+    description,
+    parameters: { properties: {}, ...inputSchema },
+    strict: false,
+  }))
+  return {
+    instructions: toolChoice === 'none' ? `${system}\nAnswer now, without calling tools.` : system,
+    input: messages.flatMap(itemsOf),
+    ...(tools.length > 0 && { tools: functions, tool_choice: toolChoice }),
+  }
+}
+
+/** `llm.parameters` may replace these: a model without reasoning can refuse `include`. */
+export const defaults = { store: false, include: ['reasoning.encrypted_content'] }
+
+/** Null if the body is no response. */
+export function replyOf(body: unknown): ModelReply | null {
+  const { data } = response.safeParse(body)
+  if (data === undefined) return null
+  const { status, output, incomplete_details: details } = data
+  const parts = output.flatMap(({ type, content }) => (type === 'message' ? (content ?? []) : []))
+  const refusal = parts.find(({ type }) => type === 'refusal')
+  if (refusal !== undefined || details?.reason === 'content_filter')
+    throw new OperatingError('generation-failed', `the model refused: ${refusal?.refusal?.slice(0, 500) ?? 'content filter'}`)
+  if (status && status !== 'completed' && status !== 'incomplete')
+    throw new OperatingError('generation-failed', `the model stopped early: ${status.slice(0, 200)}`, { retry: 'after' })
+  return {
+    text: parts.map(({ text }) => text ?? '').join(''),
+    toolCalls: output.filter(isCall).map(({ call_id: id, name, arguments: given }) => ({ id, name: name ?? '', arguments: given })),
+    truncated: status === 'incomplete',
+    providerMessage: output,
+  }
+}
+
+const item = z.looseObject({
+  type: z.string(),
+  content: z.array(z.looseObject({ type: z.string(), text: z.string().nullish(), refusal: z.string().nullish() })).nullish(),
+  call_id: z.string().nullish(),
+  name: z.string().nullish(),
+  arguments: z.unknown().optional(),
+})
+const response = z.object({
+  status: z.string().nullish(),
+  output: z.array(item),
+  incomplete_details: z.object({ reason: z.string().nullish() }).nullish(),
+})
+
+const isCall = ({ type }: { readonly type: string }): boolean => type === 'function_call'
+
+function itemsOf(message: ModelMessage): object[] {
+  const { text } = message
+  if (message.role === 'user') return [{ role: 'user', content: text }]
+  if (message.role === 'tool')
+    return [{ type: 'function_call_output', call_id: message.toolCallId, output: message.isError ? `Error: ${text}` : text }]
+  const calls = message.toolCalls.map(({ id, ...call }) => ({ type: 'function_call', call_id: id, ...call }))
+  const original = z.array(item).safeParse(message.providerMessage).data
+  if (original === undefined) return [...(text === '' ? [] : [{ role: 'assistant', content: text }]), ...calls]
+  // A call is accepted only after the reasoning that led to it, so the items keep their order.
+  return original.map((each) => (isCall(each) ? { ...each, ...calls.shift() } : each))
+}
