@@ -46,6 +46,7 @@ node:
   # cpu and memory are unlimited; other undeclared amounts are zero. Actual usage is not enforced.
   capacity:
     cpu: # default: none; unit: cores
+    # A count, or the names of the devices, such as ['0', '1']. Replicas and calls are then told their own.
     gpu: # default: none; unit: devices
     # A number of bytes, or a size such as 16GiB.
     memory: # default: none; unit: bytes
@@ -267,7 +268,7 @@ mcp:
   # Built-in tools, published as the server `quorate`: off, read (monitoring only) or all (also management).
   builtinTools: all # default: off
   # Adds draft_workflow, plan_workflow, list_workflows and, with `all`, execute_workflow.
-  planningTools: true # default: false
+  planningTools: false # default: false
 
 # Limits on servers registered through the API. They do not apply to servers in this file.
 registry:
@@ -291,7 +292,7 @@ orchestration:
     timeoutMs: 5000 # default: 5000; unit: ms
     # Consecutive failures that mark a replica unhealthy.
     failureThreshold: 2 # default: 2; unit: checks
-    # ping, list (tools/list) or http (a GET of path; stdio servers use ping instead).
+    # ping, list (tools/list), resources (resources/list) or http (a GET of path; stdio servers use ping instead).
     method: ping # default: ping
     path: # default: none
     logLevel: debug # default: debug
@@ -345,6 +346,8 @@ groups: {} # default: {}
 llm:
   # An OpenAI-compatible API, for example http://127.0.0.1:11434/v1
   baseUrl: # default: none
+  # chat-completions, or responses for OpenAI's Responses API.
+  api: # default: none
   model: # default: none
   # Sent as a bearer token. Refer to it as "${LLM_API_KEY}"
   apiKey: # default: none
@@ -456,10 +459,14 @@ mcpServers:
     # For discovery: subject areas, capabilities (a map or a list of names) and free-form data.
     domains: [] # default: []
     capabilities: {} # default: {}
+    # Offer only the tools, resources and prompts that capabilities declares.
+    enforceCapabilities: # default: none
     metadata: {} # default: {}
     # Per-tool readOnly, idempotent, timeoutMs, resources and requires, for example
     # {train: {resources: {gpu: 2, memory: 32GiB}, requires: [data__clean]}, status: {readOnly: true}}
     tools: {} # default: {}
+    # Servers with the same tools that take a call if this one cannot, for example [secondary]
+    fallback: # default: none
     # Overrides of the orchestration section, for example healthCheck: {intervalMs: 2000}
     loadBalancing: {} # default: {}
     healthCheck: {} # default: {}

@@ -124,9 +124,14 @@ export function amount(about: string): z.ZodType<number> {
 }
 
 /** An amount of a node's capacity, or a list that names its units. */
-export function amountOrUnits(counted: z.ZodType<number | null, unknown>): z.ZodDefault<z.ZodType<number | string[] | null, unknown>> {
+export function amountOrUnits(
+  counted: z.ZodType<number | null, unknown>,
+): z.ZodDefault<z.ZodType<number | string[] | null, unknown>> {
   const name = z.union([z.string().regex(/^[^\s,\0]{1,128}$/), z.int().min(0).transform(String)])
-  const names = z.array(name).max(1024).refine((list) => new Set(list).size === list.length)
+  const names = z
+    .array(name)
+    .max(1024)
+    .refine((list) => new Set(list).size === list.length)
   const note = noteOf(counted) as KeyNote
   const expected = `${note.expected}, or a list of distinct names without commas or spaces, for example ['0', '1']`
   return noted(z.union([names, counted]).default(null), { ...note, expected })
@@ -158,7 +163,8 @@ function noted<S extends z.ZodType>(schema: S, note: KeyNote): S {
 }
 
 function bytesOf(value: unknown): unknown {
-  const [, digits, unit = '', suffix] = (typeof value === 'string' ? /^(\d+(?:\.\d+)?) ?([KkMGT])(iB?|B)$/.exec(value) : null) ?? []
+  const [, digits, unit = '', suffix] =
+    (typeof value === 'string' ? /^(\d+(?:\.\d+)?) ?([KkMGT])(iB?|B)$/.exec(value) : null) ?? []
   const base = suffix === 'B' ? 1000 : 1024
   return digits === undefined ? value : Math.round(Number(digits) * base ** ('KMGT'.indexOf(unit.toUpperCase()) + 1))
 }

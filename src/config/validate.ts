@@ -37,7 +37,10 @@ function validateWith<Parsed>(schema: z.ZodType<Parsed>, source: Source): Parsed
     const rejected = parsed.error.issues.flatMap((issue) => {
       const path = issue.path.map((step) => (typeof step === 'number' ? step : String(step)))
       if (issue.code === 'unrecognized_keys')
-        return issue.keys.map((name) => ({ path: [...path, name], text: unknownKey(path, name, valueAt(source.values, [...path, name])) }))
+        return issue.keys.map((name) => ({
+          path: [...path, name],
+          text: unknownKey(path, name, valueAt(source.values, [...path, name])),
+        }))
       return [{ path, text: issue.message || wrongValue(source, path) }]
     })
     for (const { path, text } of rejected) {

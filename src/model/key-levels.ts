@@ -24,7 +24,15 @@ const keysByLevel: Readonly<Record<number, readonly NewKey[]>> = {
     'link.oauth.revocationUrl',
     'link.oauth.clientAuthMethod',
   ],
-  4: ['fallback', 'enforceCapabilities', ['healthCheck.method', (method) => method === 'resources'], 'volume.home', 'volume.exclude', ['isolation', (value) => value === 'principal'], ['forwardHeaders', isObject]],
+  4: [
+    'fallback',
+    'enforceCapabilities',
+    ['healthCheck.method', (method) => method === 'resources'],
+    'volume.home',
+    'volume.exclude',
+    ['isolation', (value) => value === 'principal'],
+    ['forwardHeaders', isObject],
+  ],
 }
 
 type NewKey = string | readonly [key: string, isNew: (value: unknown) => boolean]

@@ -150,7 +150,8 @@ export class Lifecycle {
   /** A rollback returns to the old process if that still runs, so that its sessions lose nothing. */
   #reinstate(spec: ReplicaSpec): boolean {
     const { server, epoch } = spec
-    if (this.current === null || epoch > 0 || spec.units !== undefined || runsAlike(this.current.spec.server, server)) return false
+    if (this.current === null || epoch > 0 || spec.units !== undefined || runsAlike(this.current.spec.server, server))
+      return false
     const old = this.draining.find((instance) => isReady(instance) && runsAlike(instance.spec.server, server))
     if (old === undefined) return false
     this.#log('info', 'replica-reinstated')

@@ -30,7 +30,8 @@ export function standalone(server: ConfiguredServer): ReplicaSpec {
 /** Whether a process that was started for `current` needs no restart to match `wanted`. */
 export function satisfies(current: ReplicaSpec, wanted: ReplicaSpec): boolean {
   if (wanted.restartedAt > current.restartedAt || wanted.rolledAt > current.rolledAt) return false
-  const isSameOrigin = current.epoch === wanted.epoch && current.links === wanted.links && sameValue(current.units, wanted.units)
+  const isSameOrigin =
+    current.epoch === wanted.epoch && current.links === wanted.links && sameValue(current.units, wanted.units)
   return isSameOrigin && current.source === wanted.source && runsAlike(current.server, wanted.server)
 }
 

@@ -181,11 +181,36 @@ mcpServers:
     [{ ...db, disabledTool: ['a'] }, 'unknown key'],
     [{ ...db, disabledTools: 'a' }, 'expected a list of strings'],
     [{ ...db, timeoutMs: '500' }, 'remove the quotes'],
+    [{ ...db, circuit_breaker: { recovery_timeout: 30 } }, 'write "recoveryTimeoutMs: 30000"'],
+    [{ ...db, health_check_interval: 30 }, 'write "healthCheck: { intervalMs: 30000 }"'],
+    [{ ...db, loadBalancing: { resource_aware: true } }, 'write "strategy: resource_aware"'],
+    [{ ...db, tools: { t: { resources: { max_duration: '2h' } } } }, 'write "timeoutMs: 7200000"'],
+    [{ ...db, failover_priority: 1 }, 'write "fallback: ['],
+    [{ ...db, fallback: ['db'] }, 'its own fallback'],
+    [{ ...db, enforceCapabilities: true, capabilities: ['search'] }, 'would hide everything'],
     [{ ...db, enabled: true, disabled: true }, 'conflicts with'],
     [{ ...db, envFile: 'missing.env' }, 'cannot read missing.env'],
     [{ url: '${input:db-url}' }, 'input "db-url" has no value; set the environment variable QUORATE_INPUT_DB_URL'],
   ])('rejects %j', (entry, error) => {
     expect(() => load({ mcpServers: { db: entry } })).toThrow(error)
+  })
+
+  it('reads decimal sizes and the names of units', () => {
+    const capacityOf = (capacity) => load({ node: { capacity } }).config.node.capacity
+    expect(capacityOf({ memory: '32GB', disk: '1.5 GiB', gpu: [0, 'b'] })).toMatchObject({
+      memory: 32e9,
+      disk: 1.5 * 2 ** 30,
+      gpu: ['0', 'b'],
+    })
+    for (const gpu of [['0', 0], ['0,1'], '0,1']) expect(() => capacityOf({ gpu })).toThrow('a list of distinct names')
+  })
+
+  it('warns of equal priorities without domains, and of one that is only metadata', () => {
+    const warningsOf = (entry) =>
+      load({ mcpServers: { a: { ...db, ...entry }, b: { ...db, ...entry } } }).warnings.join()
+    expect(warningsOf({})).toBe('')
+    expect(warningsOf({ priority: 1 })).toContain('a, b have the same priority (1)')
+    expect(warningsOf({ metadata: { resolution_priority: 2 } })).toContain('write "priority: 2"')
   })
 
   it('ignores unknown top-level keys only in a settings file', () => {

@@ -197,9 +197,9 @@ describe('an invalid configuration is refused with key, line and remedy', () => 
       'cluster.yaml:4: node.capacity.cpu: expected a whole number of cores from 1 to 65536, got 0.5 (cores that the node may use)',
     ],
     [
-      'a memory in a unit of thousands',
-      `${secretLine}\nnode: { capacity: { memory: 16GB } }`,
-      'cluster.yaml:2: node.capacity.memory: expected a whole number of bytes from 1 to 1125899906842624, or a size in KiB, MiB or GiB, for example 16GiB, got "16GB" (memory that the node may use)',
+      'a memory in an ambiguous unit',
+      `${secretLine}\nnode: { capacity: { memory: 16G } }`,
+      'cluster.yaml:2: node.capacity.memory: expected a whole number of bytes from 1 to 1125899906842624, or a size in KiB, MiB or GiB, for example 16GiB, got "16G" (memory that the node may use)',
     ],
     [
       'more memory than there is',

@@ -32,14 +32,20 @@ export function normalizeOrchestration(root: MapEditor): void {
 /** A server's own policies, and keys in its free-form maps that look like settings. */
 export function normalizeServerPolicies(server: MapEditor): void {
   for (const name of policyNames) {
-    server.rename(name.replace(/[A-Z]/, (letter) => `_${letter.toLowerCase()}`), name)
+    server.rename(
+      name.replace(/[A-Z]/, (letter) => `_${letter.toLowerCase()}`),
+      name,
+    )
     normalizeKeys(server.child(name), ['orchestration', name])
   }
   const tools = server.child('tools')
   for (const owner of [server.child('placement'), ...(tools?.names().map((name) => tools.child(name)) ?? [])]) {
     const amounts = owner?.child('resources')
     if (!amounts?.has('max_duration')) continue
-    amounts.reject('max_duration', `is no resource; ${lineInsteadOf('max_duration', amounts.value('max_duration'), '')}`)
+    amounts.reject(
+      'max_duration',
+      `is no resource; ${lineInsteadOf('max_duration', amounts.value('max_duration'), '')}`,
+    )
     amounts.remove('max_duration')
   }
   const metadata = server.child('metadata')
@@ -57,7 +63,10 @@ function normalizeKeys(section: MapEditor | undefined, path: readonly string[]):
     else if (known.includes(`${camel}Ms`)) {
       const value = section.value(name)
       if (typeof value === 'number' && value < 500)
-        section.reject(name, `${value} could mean seconds or milliseconds; write "${durationLine(`${camel}Ms`, value)}" for ${value} seconds`)
+        section.reject(
+          name,
+          `${value} could mean seconds or milliseconds; write "${durationLine(`${camel}Ms`, value)}" for ${value} seconds`,
+        )
       else {
         section.warn(name, `read as milliseconds; use ${camel}Ms to be explicit`)
         section.rename(name, `${camel}Ms`)

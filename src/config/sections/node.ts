@@ -32,10 +32,16 @@ export const nodeSection = z.strictObject({
   capacity: z
     .strictObject({
       cpu: optionalWholeNumber({ unit: 'cores', min: 1, max: 65_536, about: 'cores that the node may use' }),
-      gpu: amountOrUnits(optionalWholeNumber({ unit: 'devices', min: 0, max: 65_536, about: 'GPUs that the node may use' })),
+      gpu: amountOrUnits(
+        optionalWholeNumber({ unit: 'devices', min: 0, max: 65_536, about: 'GPUs that the node may use' }),
+      ),
       memory: optionalBytes({ min: 1, max: 1_125_899_906_842_624, about: 'memory that the node may use' }),
     })
-    .catchall(amountOrUnits(amount('amount of a custom resource that the node provides')) as z.ZodType<number | string[] | null>)
+    .catchall(
+      amountOrUnits(amount('amount of a custom resource that the node provides')) as z.ZodType<
+        number | string[] | null
+      >,
+    )
     .prefault({}),
   drainTimeoutMs: wholeNumber({
     default: 30_000,

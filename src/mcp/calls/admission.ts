@@ -90,7 +90,8 @@ export class Admission {
   /** Tells the server the call's units. A caller cannot name units itself. */
   #withUnits(call: Call, own: CallUnits | undefined): Call {
     const step = stepOf(call)
-    const units = own ?? (step === null ? undefined : [...this.#reservedUnits].find((each) => each.step === step)?.units)
+    const units =
+      own ?? (step === null ? undefined : [...this.#reservedUnits].find((each) => each.step === step)?.units)
     if (units === undefined && jsonAt(call.params, ['_meta', unitsMember]) === undefined) return call
     return { ...call, params: withMeta(call.params, { [unitsMember]: units && toJsonText(units.names) }) }
   }

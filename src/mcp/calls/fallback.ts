@@ -32,7 +32,9 @@ const callersOwn: ReadonlySet<string> = new Set(['bad-request', 'credential-requ
 /** A follow-up belongs to the server that began the exchange, and an approval to the server that the approver saw. */
 export function mayFallBack(call: Partial<Call> & Pick<Call, 'method' | 'params'>): boolean {
   const { method, params, continuation, approval, fallbackFor, isBound } = call
-  return isWork(method) && !(continuation ?? approval ?? fallbackFor ?? isBound) && jsonMember(params, 'task') === undefined
+  return (
+    isWork(method) && !(continuation ?? approval ?? fallbackFor ?? isBound) && jsonMember(params, 'task') === undefined
+  )
 }
 
 /** A resource may match a template, so its server decides. */

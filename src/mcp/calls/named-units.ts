@@ -156,7 +156,9 @@ export class NamedUnits {
   }
 
   #named(names: UnitNames): Unit[] {
-    return Object.entries(names).flatMap(([resource, own]) => this.#of(resource).filter(({ name }) => own.includes(name)))
+    return Object.entries(names).flatMap(([resource, own]) =>
+      this.#of(resource).filter(({ name }) => own.includes(name)),
+    )
   }
 }
 

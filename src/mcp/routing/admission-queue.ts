@@ -121,7 +121,12 @@ export class AdmissionQueue<W extends Waiter> {
   }
 }
 
-export type Claim = { readonly server: string; readonly concurrencyMax: number; readonly demand: Amounts | null; readonly units?: UnitClaim | undefined }
+export type Claim = {
+  readonly server: string
+  readonly concurrencyMax: number
+  readonly demand: Amounts | null
+  readonly units?: UnitClaim | undefined
+}
 
 /** The part of a demand whose units have names. */
 export type UnitClaim = {

@@ -3,6 +3,7 @@ import { parseDocument } from '../../../src/config/document/parse.ts'
 import { parseWorkflow } from '../../../src/features/workflows/definition/parse.ts'
 import { makeInspector } from '../../../src/features/workflows/service/inspector.ts'
 import { workflowWarnings } from '../../../src/features/workflows/warnings/warnings.ts'
+import { reportOf } from '../../../src/features/workflows/views/report.ts'
 import { SimulatedCluster } from './simulated-cluster.ts'
 import { scopedKey } from '../../../src/operations/scoped-key.ts'
 
@@ -212,6 +213,30 @@ it('reports the time for which calls held resources', async () => {
   expect(await cluster.call('run.report', { id })).toMatchObject({
     resourceSeconds: { gpu: 7 },
     servers: [{ resourceSeconds: { gpu: 7 } }],
+  })
+})
+
+it('counts the files of steps in the report', async () => {
+  const cluster = new SimulatedCluster()
+  const { id } = await cluster.run({ steps: { a: { tool: 't' }, b: { tool: 't' } } })
+  const { runs } = cluster.leader.process.services
+  const snapshot = runs.snapshot(id)
+  const before = reportOf(snapshot, [], () => ({}), 0)
+  const file = { name: 'f', id: 'f', bytes: 1e8 }
+  snapshot.tasks.set('a', { ...snapshot.tasks.get('a'), files: [file] })
+  snapshot.tasks.set('b', { ...snapshot.tasks.get('b'), fileRequest: { in: [file], out: [] } })
+  expect(
+    reportOf(
+      snapshot,
+      [],
+      () => ({}),
+      0,
+      () => file.bytes,
+    ),
+  ).toMatchObject({
+    bytesSent: before.bytesSent + 1e8,
+    bytesReceived: before.bytesReceived + 1e8,
+    servers: [{ fileBytesSent: 1e8, fileBytesReceived: 1e8 }],
   })
 })
 

@@ -64,7 +64,10 @@ function errorIn(json: unknown): unknown {
 const hints: readonly (readonly [RegExp, string])[] = [
   [/reasoning_effort.*moved|moved.*reasoning\.effort/i, 'write llm.parameters.reasoning: { effort: ... } instead'],
   [/tools.*reasoning_effort|reasoning_effort.*tools|v1\/responses|responses api/i, 'set llm.api to responses'],
-  [/reasoning_effort.*none|none.*reasoning_effort/i, 'remove llm.parameters.reasoning_effort, and set llm.api to responses'],
+  [
+    /reasoning_effort.*none|none.*reasoning_effort/i,
+    'remove llm.parameters.reasoning_effort, and set llm.api to responses',
+  ],
   [/encrypted.content/i, 'set llm.parameters.include to []'],
   [/context.(?:length|window|size)|too many tokens|prompt is too long/i, 'lower query.contextCharsMax'],
   [/description.*(?:too long|length)/i, 'lower query.descriptionCharsMax'],

@@ -51,7 +51,13 @@ const responseBytesMax = 8 * 1024 * 1024
 async function complete(endpoint: Endpoint, request: ModelRequest, clock: Clock): Promise<ModelReply> {
   const { signal } = request
   const { defaults, bodyOf } = apiOf(endpoint)
-  const body = JSON.stringify({ ...defaults, ...endpoint.parameters, ...bodyOf(request), model: endpoint.model, stream: false })
+  const body = JSON.stringify({
+    ...defaults,
+    ...endpoint.parameters,
+    ...bodyOf(request),
+    model: endpoint.model,
+    stream: false,
+  })
   for (let attempt = 1; ; attempt += 1) {
     try {
       return readResponse(endpoint, await post(endpoint, body, signal), body)

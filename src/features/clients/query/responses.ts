@@ -31,12 +31,19 @@ export function replyOf(body: unknown): ModelReply | null {
   const parts = output.flatMap(({ type, content }) => (type === 'message' ? (content ?? []) : []))
   const refusal = parts.find(({ type }) => type === 'refusal')
   if (refusal !== undefined || details?.reason === 'content_filter')
-    throw new OperatingError('generation-failed', `the model refused: ${refusal?.refusal?.slice(0, 500) ?? 'content filter'}`)
+    throw new OperatingError(
+      'generation-failed',
+      `the model refused: ${refusal?.refusal?.slice(0, 500) ?? 'content filter'}`,
+    )
   if (status && status !== 'completed' && status !== 'incomplete')
-    throw new OperatingError('generation-failed', `the model stopped early: ${status.slice(0, 200)}`, { retry: 'after' })
+    throw new OperatingError('generation-failed', `the model stopped early: ${status.slice(0, 200)}`, {
+      retry: 'after',
+    })
   return {
     text: parts.map(({ text }) => text ?? '').join(''),
-    toolCalls: output.filter(isCall).map(({ call_id: id, name, arguments: given }) => ({ id, name: name ?? '', arguments: given })),
+    toolCalls: output
+      .filter(isCall)
+      .map(({ call_id: id, name, arguments: given }) => ({ id, name: name ?? '', arguments: given })),
     truncated: status === 'incomplete',
     providerMessage: output,
   }
@@ -44,7 +51,9 @@ export function replyOf(body: unknown): ModelReply | null {
 
 const item = z.looseObject({
   type: z.string(),
-  content: z.array(z.looseObject({ type: z.string(), text: z.string().nullish(), refusal: z.string().nullish() })).nullish(),
+  content: z
+    .array(z.looseObject({ type: z.string(), text: z.string().nullish(), refusal: z.string().nullish() }))
+    .nullish(),
   call_id: z.string().nullish(),
   name: z.string().nullish(),
   arguments: z.unknown().optional(),
@@ -61,7 +70,9 @@ function itemsOf(message: ModelMessage): object[] {
   const { text } = message
   if (message.role === 'user') return [{ role: 'user', content: text }]
   if (message.role === 'tool')
-    return [{ type: 'function_call_output', call_id: message.toolCallId, output: message.isError ? `Error: ${text}` : text }]
+    return [
+      { type: 'function_call_output', call_id: message.toolCallId, output: message.isError ? `Error: ${text}` : text },
+    ]
   const calls = message.toolCalls.map(({ id, ...call }) => ({ type: 'function_call', call_id: id, ...call }))
   const original = z.array(item).safeParse(message.providerMessage).data
   if (original === undefined) return [...(text === '' ? [] : [{ role: 'assistant', content: text }]), ...calls]

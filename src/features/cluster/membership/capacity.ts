@@ -5,13 +5,17 @@ import type { Config } from '../../../config/schema.ts'
 /** The amounts that a node declares. */
 export function declaredAmounts(capacity: Config['node']['capacity']): Amounts {
   return Object.fromEntries(
-    Object.entries(capacity).flatMap(([name, amount]) => (amount === null ? [] : [[name, Array.isArray(amount) ? amount.length : amount]])),
+    Object.entries(capacity).flatMap(([name, amount]) =>
+      amount === null ? [] : [[name, Array.isArray(amount) ? amount.length : amount]],
+    ),
   )
 }
 
 /** The resources that a node declares as lists of names. Undefined if there are none. */
 export function declaredUnits(capacity: Config['node']['capacity']): Record<string, string[]> | undefined {
-  const lists = Object.entries(capacity).flatMap(([name, units]) => (Array.isArray(units) ? [[name, units] as const] : []))
+  const lists = Object.entries(capacity).flatMap(([name, units]) =>
+    Array.isArray(units) ? [[name, units] as const] : [],
+  )
   return lists.length === 0 ? undefined : Object.fromEntries(lists)
 }
 

@@ -9,7 +9,13 @@ const outcome = z.enum(['ok', 'error', 'denied', 'rate-limited', 'cancelled', 'u
 const code = z.string().nullable().describe('An error code, `tool-error`, or the JSON-RPC code of the server.')
 const error = z.string().nullable().describe('Masked. Null without an error, or if `isRestricted`.')
 
-const attempt = z.object({ replica: z.string(), server: z.string().optional().describe('Set at a fallback.'), outcome, code, error })
+const attempt = z.object({
+  replica: z.string(),
+  server: z.string().optional().describe('Set at a fallback.'),
+  outcome,
+  code,
+  error,
+})
 export type AttemptView = View<typeof attempt>
 
 const callSchema = z.object({

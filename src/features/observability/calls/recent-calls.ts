@@ -97,7 +97,9 @@ export class RecentCalls {
     if (!this.#config.enabled || !isWork(call.method) || call.fallbackFor !== undefined) return
     const { id, context } = call
     const outcome = outcomeNameOf(end.outcome)
-    const isPlain = attempts.length === 0 || (attempts.length === 1 && attempts[0]?.outcome === end.outcome && attempts[0].server === undefined)
+    const isPlain =
+      attempts.length === 0 ||
+      (attempts.length === 1 && attempts[0]?.outcome === end.outcome && attempts[0].server === undefined)
     const record: CallRecord = {
       seq: (this.#seq += 1),
       id,

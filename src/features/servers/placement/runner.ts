@@ -147,7 +147,16 @@ export class Runner {
     const epoch = placement.exclusive ? (assignment?.epoch ?? 0) : 0
     const rolledAt = hasTurn && rollout?.kind === 'restart' ? rollout.id : 0
     const lookup = source === 'api' ? this.#options.guardedLookup : undefined
-    const spec = { server, links, lookup, source, restartedAt, epoch, rolledAt, units: this.#options.units?.namedAmong(placement.resources) }
+    const spec = {
+      server,
+      links,
+      lookup,
+      source,
+      restartedAt,
+      epoch,
+      rolledAt,
+      units: this.#options.units?.namedAmong(placement.resources),
+    }
     if (assignment?.state === 'leaving') this.#moved.add(name)
     else this.#moved.delete(name)
     const replica = this.#options.upstreams.of(name)

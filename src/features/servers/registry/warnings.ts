@@ -6,7 +6,11 @@ import type { Registry, RegistryEntry } from './registry.ts'
 
 /** What an operator should know about a server whose definition is valid. */
 export function serverWarnings(entry: RegistryEntry, replicas: readonly Replica[]): string[] {
-  return [disagreeingReplicas(entry, replicas), exitInSandbox(entry, replicas), unmetCapabilities(entry, replicas)].filter((warning) => warning !== null)
+  return [
+    disagreeingReplicas(entry, replicas),
+    exitInSandbox(entry, replicas),
+    unmetCapabilities(entry, replicas),
+  ].filter((warning) => warning !== null)
 }
 
 export function unknownFallbacks({ policy }: RegistryEntry, servers: ReadonlyMap<string, unknown>): string[] {
@@ -25,7 +29,9 @@ function unmetCapabilities({ policy }: RegistryEntry, replicas: readonly Replica
     const listed = new Set((JSON.parse(offer[kind]) as { name?: unknown }[]).map(({ name }) => name))
     return policy.allow[kind].filter((name) => !name.includes('*') && !listed.has(name))
   })
-  return missing.length === 0 ? null : `it does not offer what its capabilities declare: ${missing.slice(0, 20).join(', ')}`
+  return missing.length === 0
+    ? null
+    : `it does not offer what its capabilities declare: ${missing.slice(0, 20).join(', ')}`
 }
 
 /** A node may have added the sandbox by default, and the server itself reports only a missing file or host. */

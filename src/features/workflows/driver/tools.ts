@@ -97,7 +97,11 @@ export function makeTools(options: ToolsOptions): Tools {
     }
     const { context, isSealed } = step
     const isBound = isReserved || step.files !== undefined
-    const sent = { context: isSealed ? { ...context, hasRunSecrets: isSealed } : context, ...call, ...(isBound && { isBound }) }
+    const sent = {
+      context: isSealed ? { ...context, hasRunSecrets: isSealed } : context,
+      ...call,
+      ...(isBound && { isBound }),
+    }
     return calls.callOn(self.node, era === 'modern' ? { ...sent, client: taskClient } : sent, {
       onEvent,
       cancelled,

@@ -292,7 +292,13 @@ export class RunService {
     const descendants = this.#descendants(id).flatMap((child) =>
       tables.specs.has(child) ? [this.snapshot(child)] : [],
     )
-    return reportOf(this.snapshot(id), descendants, resourcesOf, options.clock.now(), (file) => tables.files.get(file) ?? 0)
+    return reportOf(
+      this.snapshot(id),
+      descendants,
+      resourcesOf,
+      options.clock.now(),
+      (file) => tables.files.get(file) ?? 0,
+    )
   }
 
   #descendants(id: string): string[] {

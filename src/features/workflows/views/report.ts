@@ -63,13 +63,23 @@ function workMs(task: Task | undefined, now: number): number {
   return Math.max(0, (task.finishedAt ?? now) - task.startedAt)
 }
 
-function toolTasksOf({ tasks, workflow }: RunSnapshot, resourcesOf: ResourcesOf, fileBytesOf: (id: string) => number): ToolTask[] {
+function toolTasksOf(
+  { tasks, workflow }: RunSnapshot,
+  resourcesOf: ResourcesOf,
+  fileBytesOf: (id: string) => number,
+): ToolTask[] {
   return [...tasks].flatMap(([key, task]) => {
     if (task.server === undefined) return []
     const { step, isCompensation } = parseTaskKey(key)
     const action = workflow.steps.get(step)?.[isCompensation ? 'compensate' : 'action']
     const fileBytesIn = sum(task.fileRequest?.in ?? [], ({ id }) => fileBytesOf(id))
-    return [{ ...task, fileBytesIn, amounts: action?.kind === 'tool' ? { ...resourcesOf(action.tool), ...action.resources } : {} }]
+    return [
+      {
+        ...task,
+        fileBytesIn,
+        amounts: action?.kind === 'tool' ? { ...resourcesOf(action.tool), ...action.resources } : {},
+      },
+    ]
   })
 }
 

@@ -76,7 +76,18 @@ const settings: ReadonlySet<string> = new Set(
   [
     ['type', 'protocol', 'disabled', 'priority', 'isolation', 'isolatedMax', 'affinity', 'placement', 'rollout'],
     ['timeoutMs', 'timeoutMaxMs', 'startTimeoutMs', 'concurrencyMax', 'queueMax', 'messageBytesMax', 'rateLimit'],
-    ['pinning', 'allow', 'deny', 'groups', 'whenUnavailable', 'domains', 'capabilities', 'enforceCapabilities', 'metadata', 'tools'],
+    [
+      'pinning',
+      'allow',
+      'deny',
+      'groups',
+      'whenUnavailable',
+      'domains',
+      'capabilities',
+      'enforceCapabilities',
+      'metadata',
+      'tools',
+    ],
     ['loadBalancing', 'healthCheck', 'circuitBreaker', 'retry'],
   ].flat(),
 )
