@@ -29,7 +29,7 @@ export function wireQueries(
     | 'sessionSettings'
   >,
 ): void {
-  const { access, operations, catalog, servers, sessions, events, reloader, stops, log } = parts
+  const { access, operations, servers, sessions, events, reloader, stops, log } = parts
   let { config } = parts
   reloader.handle(['gather', 'llm', 'query', 'orchestration.failFast'], (reloaded) => () => void (config = reloaded))
   const catchUp = (): Promise<void> => ignoreRefusal(sessions.catchUp(catchUpMs))
@@ -45,7 +45,7 @@ export function wireQueries(
     catchUp,
     config: () => config,
     policyOf: servers.policyOf,
-    index: new ToolIndex(() => catalog.current().all.tools),
+    index: new ToolIndex(),
     reportFailures: (failures) => activity.reportFailures(failures),
     catalog: (context) => access.catalog(context),
     mayRead: (context, server, uri) =>

@@ -1,6 +1,5 @@
 /** What the gateway needs for curated groups. The expression engine and the search index load on first use. */
 import type { GroupServices } from '../../../mcp/gateway/shared/group-calls.ts'
-import { sameListing, type Listing } from '../../../mcp/routing/listing.ts'
 import type { FixedArguments } from '../../../model/group.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import { toJsonText, type JsonText } from '../../../std/json-text.ts'
@@ -8,13 +7,9 @@ import { ToolIndex } from '../tools/search-index.ts'
 
 type Render = (context: RequestContext) => JsonText
 
-/** Callers with other roles or personal servers see other tools, so one group can need several indexes. */
-const indexesMax = 32
-
 export function groupServices(): GroupServices {
   const renderers = new WeakMap<FixedArguments, Promise<Render>>()
-  /** The most recently used first. */
-  let indexes: { readonly tools: Listing; readonly index: ToolIndex }[] = []
+  const index = new ToolIndex()
   return {
     async evaluate(fixed, context) {
       const render = renderers.get(fixed) ?? rendererOf(fixed)
@@ -22,12 +17,7 @@ export function groupServices(): GroupServices {
       return (await render)(context)
     },
     async search(query, tools) {
-      const used = indexes.find((known) => sameListing(known.tools, tools)) ?? {
-        tools,
-        index: new ToolIndex(() => tools),
-      }
-      indexes = [used, ...indexes.filter((other) => other !== used)].slice(0, indexesMax)
-      return (await used.index.search(query, tools)).map(({ entry }) => entry)
+      return (await index.search(query, tools)).map(({ entry }) => entry)
     },
   }
 }

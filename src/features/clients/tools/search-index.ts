@@ -3,20 +3,17 @@ import { parseObject } from '../../../mcp/protocol/json-rpc.ts'
 import { sameListing, type Listing, type ListingEntry } from '../../../mcp/routing/listing.ts'
 import { isObject } from '../../../std/is-object.ts'
 
-/** Ranks tools by BM25 over their names, descriptions and parameters. The index is built by the first search after a change. */
+/**
+ * Ranks tools by BM25 over their names, descriptions and parameters. Roles, groups and personal servers give callers different
+ * lists, so each list has its own index, which is built by its first search.
+ */
 export class ToolIndex {
-  readonly #all: () => Listing
-  #built: { readonly listing: Listing; readonly index: Promise<MiniSearch> } | null = null
+  /** The most recently used first. */
+  #built: readonly Built[] = []
 
-  constructor(all: () => Listing) {
-    this.#all = all
-  }
-
-  /** The matches among `visible`, best first. A tool whose name is the query always leads. */
+  /** The matches, best first. A tool whose name is the query always leads. */
   async search(query: string, visible: Listing): Promise<ToolMatch[]> {
-    const listing = this.#all()
-    const index = this.#built && sameListing(this.#built.listing, listing) ? this.#built.index : buildIndex(listing)
-    this.#built = { listing, index }
+    const index = this.#indexOf(visible)
     const terms = [...new Set(tokenize(query))].slice(0, termsMax).join(' ')
     const matches = (await index).search(terms).flatMap(({ id, score }) => {
       const entry = visible.find(String(id))
@@ -25,10 +22,23 @@ export class ToolIndex {
     const isNamed = ({ entry }: ToolMatch): number => Number(entry.name === query || entry.own === query)
     return matches.sort((a, b) => isNamed(b) - isNamed(a))
   }
+
+  #indexOf(listing: Listing): Promise<MiniSearch> {
+    const used = this.#built.find((each) => sameListing(each.listing, listing)) ?? { listing, index: buildIndex(listing) }
+    let tools = 0
+    const others = this.#built.filter((each) => each !== used && (tools += each.listing.entries.length) <= retainedToolsMax)
+    this.#built = [used, ...others].slice(0, indexesMax)
+    return used.index
+  }
 }
 
 export type ToolMatch = { readonly entry: ListingEntry; readonly score: number }
 
+type Built = { readonly listing: Listing; readonly index: Promise<MiniSearch> }
+
+const indexesMax = 32
+/** Over all indexes but the one that was used last. */
+const retainedToolsMax = 20_000
 const termsMax = 64
 const fieldLengthMax = 4000
 const stopWords: ReadonlySet<string> = new Set('a an and are for i in is it me my of on or the to with'.split(' '))

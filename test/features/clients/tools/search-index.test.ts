@@ -9,7 +9,7 @@ const all = new Listing('tools', [
   tool('createIssue', 'Opens a ticket on GitHub'),
   tool('forecast', 'Weather for a city'),
 ])
-const index = new ToolIndex(() => all)
+const index = new ToolIndex()
 
 it.each([
   ['create an issue', 'createIssue'],
