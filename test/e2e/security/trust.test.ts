@@ -1,5 +1,7 @@
 /** What an operator who is not an admin, and a second user, can reach where features meet. */
+import { once } from 'node:events'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:http'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest'
@@ -47,6 +49,7 @@ beforeAll(async () => {
     other: 'operator',
     viewer: 'viewer',
     curator: 'curator',
+    mover: 'mover',
     ada: 'client',
     bob: 'client',
   }
@@ -59,7 +62,7 @@ beforeAll(async () => {
       calls: { payloads: true },
       auth: {
         apiKeys,
-        roles: { senior: { tools: ['plain__*'] }, curator: { groups: ['desk'], operations: ['group.*'] } },
+        roles: { mover: { operations: ['volume.*'] }, senior: { tools: ['plain__*'] }, curator: { groups: ['desk'], operations: ['group.*'] } },
       },
       policies: [
         { name: 'scan', tools: ['checked__whoami'], check: { tool: 'workflows__guard' } },
@@ -70,6 +73,8 @@ beforeAll(async () => {
       plain: { ...account, env: { TOKEN: 'plain' } },
       checked: { ...account, env: { TOKEN: 'checked' } },
       sessions: { ...account, env: { TOKEN: 'sessions' }, isolation: 'session' },
+      own: { ...account, env: { TOKEN: 'own' }, isolation: 'principal' },
+      mail: { ...account, env: { TOKEN: '${personal:mail}' } },
       terms: {
         ...glossary,
         args: [...glossary.args, termsFile],
@@ -80,7 +85,7 @@ beforeAll(async () => {
     },
   })
   node = cluster.nodes[0]
-  await Promise.all(['plain', 'checked', 'sessions', 'terms', 'flaky'].map(ready))
+  await Promise.all(['plain', 'checked', 'sessions', 'own', 'mail', 'terms', 'flaky'].map(ready))
   await ok('admin', 'PUT /credentials/lic', { value: 'licence-planted-1' })
 })
 afterAll(async () => {
@@ -130,13 +135,42 @@ describe("a server that sees another's secret", () => {
     await ok('admin', 'DELETE /servers/store')
     await ok('other', 'POST /servers', { name: 'store', ...account, volume: true })
     await ready('store')
+    const exportAsMover = async () => statusOf('mover', 'GET /servers/store/volume')
+    expect(await exportAsMover()).toBe(200)
     await ok('admin', 'PATCH /servers/store?force=true', { env: { LICENCE: '${credential:lic}' } })
+    expect(await exportAsMover()).toBe(403)
+    await expectRefused('mover', 'PUT /servers/store/volume', {}, 'may hold secrets')
     await expectRefused('ops', 'POST /servers/store/rollback', { version: 1 }, 'credential "lic"')
     await ok('ops', 'DELETE /servers/store')
     await expectRefused('ops', 'POST /servers', { name: 'store', ...account, volume: true }, 'stored volume')
     await ok('ops', 'POST /servers', { name: 'store', ...account, ...off })
     await expectRefused('ops', 'PATCH /servers/store', { volume: true }, 'stored volume')
   })
+})
+
+it("lets an operator change the health check path of a server only while it has no login", async () => {
+  const issuer = createServer((request, response) => {
+    const metadata = { issuer: url, authorization_endpoint: `${url}/authorize`, token_endpoint: `${url}/token` }
+    const body = {
+      '/.well-known/oauth-protected-resource/mcp': { resource: `${url}/mcp`, authorization_servers: [url] },
+      '/.well-known/oauth-authorization-server': { ...metadata, code_challenge_methods_supported: ['S256'] },
+      '/token': { access_token: 'login-planted-3', token_type: 'Bearer' },
+    }[request.url]
+    response.writeHead(body ? 200 : 401, { 'content-type': 'application/json' }).end(JSON.stringify(body ?? {}))
+  })
+  await once(issuer.listen(0, '127.0.0.1'), 'listening')
+  onTestFinished(() => issuer.close().closeAllConnections())
+  const url = `http://127.0.0.1:${issuer.address().port}`
+  const redirectUri = 'http://127.0.0.1:1/callback'
+  await ok('ops', 'POST /servers', { name: 'hosted', url: `${url}/mcp`, oauth: { clientId: 'quorate' } })
+  const { authorizationUrl, ticket } = await ok('admin', 'POST /servers/hosted/login', { redirectUri })
+  const state = new URL(authorizationUrl).searchParams.get('state')
+  await ok('admin', 'PUT /servers/hosted/login', { ticket, callbackUrl: `${redirectUri}?code=c&state=${state}` })
+  const change = { healthCheck: { method: 'http', path: '/elsewhere' } }
+  await expectRefused('ops', 'PATCH /servers/hosted', change, 'token of a stored login')
+  await ok('ops', 'DELETE /servers/hosted/login')
+  await ok('ops', 'PATCH /servers/hosted', change)
+  await ok('ops', 'DELETE /servers/hosted')
 })
 
 describe("an admin's change of an operator's server", () => {
@@ -268,6 +302,23 @@ it("gathers from the caller's own personal servers, and reports one that fails",
   })
   expect(await gather('bob', 'terms')).toMatchObject({ servers: [{ resources: [] }], failures: [] })
   expect((await gather('ada', 'flaky')).failures).toMatchObject([{ server: 'flaky' }])
+})
+
+describe("a principal's own process", () => {
+  beforeAll(() => ok('ada', 'PUT /credentials/mail?personal=true', { value: 'ada-planted-9' }))
+
+  it("has its tools in that principal's searches alone", async () => {
+    const found = async (who) => (await ok(who, 'GET /tools?query=only&server=mail')).tools.map(({ name }) => name)
+    expect([await found('ada'), await found('bob')]).toEqual([['mail__only_ada'], []])
+  })
+
+  it.each(['own', 'mail'])('shows its stderr to an operator, and not to a viewer: %s', async (server) => {
+    const starts = async (who) => (await ok(who, `GET /servers/${server}/logs`)).lines.length
+    const shared = await starts('viewer')
+    await ok('ada', `POST /tools/${server}__whoami/call`, {})
+    await expect.poll(() => starts('ops'), { timeout: 30_000 }).toBe(shared + 1)
+    expect([shared, await starts('viewer')]).toEqual(server === 'own' ? [1, 1] : [0, 0])
+  })
 })
 
 it('leaves a new key of an old name no recent call and no process', async () => {
