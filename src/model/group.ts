@@ -32,3 +32,12 @@ export const callToolName = 'call_tool'
 export const groupBytesMax = 256 * 1024
 /** In one configuration file, and registered through the API. */
 export const definedGroupsMax = 256
+
+/** The paths to use, if roles that are held to groups give nothing at the endpoint of `group`, or at one without a group. */
+export function endpointsInstead(
+  { groups, tools, resources, prompts }: Readonly<Record<'groups' | 'tools' | 'resources' | 'prompts', readonly string[]>>,
+  group: string | null | undefined,
+): string[] {
+  const isServed = tools.length + resources.length + prompts.length > 0 || groups.includes(group ?? '')
+  return isServed ? [] : groups.map((each) => `/mcp/group/${each}`)
+}

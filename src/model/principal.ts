@@ -27,6 +27,8 @@ export type RequestContext = {
   readonly tracestate?: string
   /** The remote address of the client connection. */
   readonly address?: string
+  /** The grant of the client's token, if the cluster has issued it. A held call ends with it. */
+  readonly grant?: string
   /**
    * The group at whose endpoint the request arrived, if a role of the principal is held to it. A run that a tool of the group
    * starts keeps it. A built-in tool does not, because its caller chooses what it calls.

@@ -15,6 +15,8 @@ import { awaitedApprovals, Waiters } from '../features/security/approvals/waiter
 import { PolicySet } from '../features/security/policies/core/policy-set.ts'
 import { Enforcer, type EnforcerOptions } from '../features/security/policies/enforcer.ts'
 import { explain, testedPrincipal, toolCounts } from '../features/security/policies/explain.ts'
+import { openCall } from '../features/security/approvals/stored-call.ts'
+import { authorizationState } from '../features/security/authorization-server/state.ts'
 import { Guards } from '../features/security/policies/guards.ts'
 import type { policyList, policyTest } from '../features/security/policies/operations.ts'
 import { policyWarnings } from '../features/security/rules/core/policy-lint.ts'
@@ -138,13 +140,18 @@ function startApprovals(parts: PolicyEngineParts, { state, approvals: open }: Po
 }
 
 /** A step follows the rules of its run, which outlives the rotation of a key. */
-function revocationTest({ access, consensus }: PolicyEngineParts): (approval: Approval) => boolean {
-  const keys = new WeakMap<Approval, string | null>()
+function revocationTest({ access, cluster, consensus: { sealer } }: PolicyEngineParts): (approval: Approval) => boolean {
+  const { grants } = cluster.module(authorizationState).tables
+  const proofs = new WeakMap<Approval, { readonly key: string; readonly grant: string | undefined }>()
   return (approval) => {
     if (approval.step !== null) return false
-    if (!keys.has(approval)) keys.set(approval, callerKeyOf(consensus.sealer, approval) ?? null)
-    const key = keys.get(approval) ?? ''
-    return isOfApiKey(key) && !access.policies.current.activeKeys.has(credentialIn(key))
+    const proof = proofs.get(approval) ?? {
+      key: callerKeyOf(sealer, approval) ?? '',
+      grant: openCall(sealer, approval)?.context?.grant,
+    }
+    if (!sealer.isLocked) proofs.set(approval, proof)
+    if (proof.grant !== undefined && !grants.has(proof.grant)) return true
+    return isOfApiKey(proof.key) && !access.policies.current.activeKeys.has(credentialIn(proof.key))
   }
 }
 

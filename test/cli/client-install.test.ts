@@ -35,6 +35,7 @@ afterAll(() => node.close())
 beforeEach(() => {
   home = fs.mkdtempSync(path.join(tmpdir(), 'quorate-home-'))
   node.answers.set('GET /v1/tools', { body: { tools: [] } })
+  node.answers.set('GET /v1/whoami', { body: {} })
   node.answers.set('GET /mcp', refuse(401, 'unauthenticated'))
   node.answers.set('GET /v1/status', { body: {} })
   node.answers.set('GET /v1/groups', { body: { groups: [{ name: 'support' }] } })
@@ -322,6 +323,15 @@ describe('keys and certificates', () => {
     expect([modeOf(cursor), node.seen.at(-1)?.headers.authorization]).toEqual([0o600, 'Bearer own-key'])
     expect(await install('cursor --key-file - --force')).toMatchObject({ code: 2 })
     expect(await install('cursor --key-file - --project', {}, 'own-key')).toMatchObject({ code: 2 })
+  })
+
+  it('warns if the key is held to another group than the entry names', async () => {
+    const rights = { principal: 'key:agent', groups: ['support'], tools: [], resources: [], prompts: [] }
+    node.answers.set('GET /v1/whoami', { body: rights })
+    const stderrOf = async (line) => (await install(`${line} --key-file -`, {}, 'own-key')).stderr
+    expect(await stderrOf('cursor')).toContain('repeat this with --group support')
+    expect(await stderrOf('cursor --group support')).not.toContain('warning')
+    expect((await install('zed --group support', admin)).stderr).toContain('zed --group support --key-file -')
   })
 
   it('warns if the cluster wants a key', async () => {

@@ -94,15 +94,16 @@ type Admitted = IncomingMessage & { [contextKey]?: RequestContext }
 
 function makeContext(
   { headers, socket }: IncomingMessage,
-  { principal, issuer, subjectToken }: Identity,
+  { principal, issuer, issued, subjectToken }: Identity,
   isMcp: boolean,
   tracer: Tracer,
 ): InboundContext {
   const inbound = { headers, issuer, subjectToken }
-  const context =
+  const context: InboundContext & { grant?: string } =
     principal === null
       ? { principal, [inboundKey]: inbound }
       : { principal, address: socket.remoteAddress ?? '', [inboundKey]: inbound }
+  if (issued !== undefined) context.grant = issued.grant
   // By default an MCP call is identified by its call id. An audited operation needs an id that links it to its calls.
   const startsTrace = tracer.isEnabled || (principal !== null && !isMcp)
   const traceparent = parseTraceparent(headers['traceparent'])

@@ -67,11 +67,14 @@ export class ConsentFlow {
     }
     try {
       if (choice === 'issuer') return await this.#sendToIssuer(exchange, request)
-      const code = await server.allowWithKey(request, form.get('key')?.trim() ?? '', address)
+      // A key is often copied from a header in a client's file.
+      const key = (form.get('key') ?? '').trim().replace(/^Bearer +/i, '')
+      const code = await server.allowWithKey(request, key, address)
       return sendRedirect(res, replyUrl(request, { code }))
     } catch (cause) {
       const error = this.#ports.report(exchange, cause)
-      const page = consentPage({ request, ticket, loginIssuer: server.loginIssuer, problem: error.message })
+      const failure = { problem: error.message, usesKey: choice === 'key' }
+      const page = consentPage({ request, ticket, loginIssuer: server.loginIssuer, ...failure })
       return sendPage(res, statusOf(error), page)
     }
   }

@@ -14,6 +14,8 @@ export type Consent = {
   readonly loginIssuer: string | null
   /** Why the last attempt failed. */
   readonly problem?: string | undefined
+  /** Whether that attempt was made with a key. */
+  readonly usesKey?: boolean
 }
 
 const style = `
@@ -42,7 +44,7 @@ export const pageHeaders = {
   'referrer-policy': 'same-origin',
 }
 
-export function consentPage({ request, ticket, loginIssuer, problem }: Consent): Html {
+export function consentPage({ request, ticket, loginIssuer, problem, usesKey }: Consent): Html {
   const { client, redirectUri, resource, endpoint } = request
   const destination = destinationOf(redirectUri)
   const form = (choice: string, fields: Html): Html =>
@@ -57,7 +59,7 @@ export function consentPage({ request, ticket, loginIssuer, problem }: Consent):
   )
   const withIssuer = (issuer: string): Html =>
     html`${form('issuer', html`<button class="primary">Allow and sign in with ${URL.parse(issuer)?.host || issuer}</button>`)}
-      <details>
+      <details ${usesKey === true ? 'open' : ''}>
         <summary>Use an API key instead</summary>
         ${withKey}
       </details>`

@@ -5,6 +5,8 @@ import path from 'node:path'
 import { Argument, Option, type Command } from 'commander'
 import { groupList } from '../../features/clients/groups/operations.ts'
 import { toolList } from '../../features/clients/tools/operations.ts'
+import { authWhoami } from '../../features/security/access/operations.ts'
+import { endpointsInstead } from '../../model/group.ts'
 import { describeError, OperatingError } from '../../model/operating-error.ts'
 import { fetchOnce } from '../../net/http-client/fetch-once.ts'
 import { decodeText } from '../../std/decode-text.ts'
@@ -160,13 +162,13 @@ function connectionOf(terminal: Terminal, client: Client, options: Options): Con
 }
 
 /** The key in the shell is often an administrator's, so it is never copied into a file. */
-async function keyOf(terminal: Terminal, name: ClientName, { keyFile }: Options): Promise<Key> {
+async function keyOf(terminal: Terminal, name: ClientName, { keyFile, group }: Options): Promise<Key> {
   if (keyFile === undefined) {
     if (!terminal.env[keyVariable]) return null
     if (clients[name].readsVariables) return { variable: keyVariable }
     const { self } = terminal
     throw badUsage(
-      `${clients[name].title} cannot read ${keyVariable}; give it its own key: ${self} key create ${name} --role client | ${self} client install ${name} --key-file -`,
+      `${clients[name].title} cannot read ${keyVariable}; give it its own key: ${self} key create ${name} --role client | ${self} client install ${name}${group === undefined ? '' : ` --group ${group}`} --key-file -`,
     )
   }
   const unreadable = (cause: unknown): never => {
@@ -217,7 +219,8 @@ async function checkAccess(
     ? anonymousClient(terminal, nodes, terminal.interrupted)
     : makeClient({ ...terminal, env }, nodes.join(','))
   try {
-    await client.call(toolList, {}, { waitMs: checkWithinMs })
+    const { tools } = await client.call(toolList, {}, { waitMs: checkWithinMs })
+    if (tools.length === 0) await checkEndpoint(terminal, client, options)
   } catch (error) {
     if (!(error instanceof OperatingError)) throw error
     if (error.code !== 'unauthenticated' || key !== null)
@@ -230,6 +233,17 @@ async function checkAccess(
   } finally {
     await client.close()
   }
+}
+
+/** A key whose role is held to groups connects anywhere, and then lists nothing. */
+async function checkEndpoint(terminal: Terminal, client: ReturnType<typeof makeClient>, options: Options): Promise<void> {
+  const rights = await client.call(authWhoami, {}, { waitMs: checkWithinMs }).catch(() => null)
+  // An older node reports no groups.
+  if (rights?.groups === undefined) return
+  const { groups } = rights
+  const group = options.group ?? /\/mcp\/group\/([^/?]+)/.exec(urlsOf(terminal, options.url)[0] ?? '')?.[1]
+  if (endpointsInstead(rights, group).length > 0)
+    warn(terminal, `${rights.principal} reaches no server through this entry; repeat this with --group ${groups.join(' or ')}`)
 }
 
 /** A client that is refused looks for the endpoint's metadata in the challenge. */

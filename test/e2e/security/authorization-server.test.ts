@@ -33,14 +33,16 @@ beforeAll(async () => {
     pages.get(url)(response),
   )
   await once(documents.listen(0, '127.0.0.1'), 'listening')
-  const apiKeys = apiKeysOf({ admin: 'admin', ada: 'client', bob: 'client' })
+  const apiKeys = apiKeysOf({ admin: 'admin', ada: 'client', bob: 'client', agent: 'agent' })
   cluster = await startLocalCluster({
     nodes: 3,
     env: { NODE_EXTRA_CA_CERTS: path.join(scratch, 'ca.pem') },
     config: {
       log: { level: 'debug' },
       http: { publicUrl },
-      auth: { ...issuer.auth, apiKeys, authorizationServer: true },
+      auth: { ...issuer.auth, apiKeys, authorizationServer: true, roles: { agent: { groups: ['desk'] } } },
+      groups: { desk: { include: ['search__*'] } },
+      policies: [{ name: 'careful', tools: ['search__leak'], approval: {} }],
     },
     servers: { search: { ...fixture('account'), env: { TOKEN: 'shared' } } },
   })
@@ -197,6 +199,19 @@ describe('consent', () => {
     })
     expect((await submit({ choice: 'deny' })).location.searchParams.get('error')).toBe('access_denied')
   })
+
+  it('keeps the key form open after a wrong key, and accepts one that was copied with its scheme', async () => {
+    const { submit } = await client.open()
+    expect((await submit({ choice: 'key', key: 'mistyped' })).text).toContain('<details open>')
+    expect((await submit({ choice: 'key', key: ` Bearer ${ada.key}` })).location.searchParams.has('code')).toBe(true)
+  })
+
+  it('names the address to use if the roles are held to a group', async () => {
+    const agent = { key: keyOf('agent') }
+    await expect(client.connect(agent)).rejects.toThrow(`give your client ${publicUrl}/mcp/group/desk instead`)
+    const { access_token } = await client.connect(agent, { resource: `${publicUrl}/mcp/group/desk` })
+    expect((await list(access_token, '/mcp/group/desk')).result.tools).toHaveLength(3)
+  })
 })
 
 describe('tokens', () => {
@@ -265,6 +280,23 @@ describe('tokens', () => {
     expect(await statuses(access_token)).toEqual([401, 401, 401])
     expect(failure(await refresh())).toBe('400 invalid_grant')
     expect(await grantsOf(key)).toEqual([])
+  })
+
+  it('take their held calls with them, and no others', async () => {
+    const [node] = cluster.nodes
+    const hold = async (by) => {
+      const tokens = await client.connect(ada)
+      const headers = { authorization: `Bearer ${tokens.access_token}` }
+      const answer = modernRequest(node.mcpUrl, 'tools/call', { name: 'search__leak', arguments: { by } }, { headers })
+      const isOwn = (each) => each.arguments.by === by
+      const { approvals } = await sendUntil(node, 'admin', 'GET /approvals', (body) => body.approvals.some(isOwn))
+      return { ...tokens, answer, id: approvals.find(isOwn).id }
+    }
+    const [revoked, kept] = [await hold('revoked'), await hold('kept')]
+    await client.post('/oauth/revoke', { client_id: revoked.client_id, token: revoked.access_token })
+    for (const { id } of [revoked, kept]) await send(node, 'admin', `POST /approvals/${id}/approve`, {})
+    expect((await revoked.answer).error.message).toContain('key or grant is no longer valid')
+    expect((await kept.answer).result.content[0].text).toContain('refused')
   })
 
   it('are listed and revoked by their owner alone, which closes their streams', async () => {

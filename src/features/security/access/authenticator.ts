@@ -104,7 +104,7 @@ export type Identity = {
   readonly keyHash?: string
   readonly issuer?: string
   /** Set for a token of the cluster. `current` returns undefined once its grant or its key is revoked. */
-  readonly issued?: { readonly expiresAt: number; current(): Principal | null | undefined }
+  readonly issued?: { readonly grant: string; readonly expiresAt: number; current(): Principal | null | undefined }
   /** The issuer's JWT behind a token of the cluster. */
   readonly subjectToken?: string
 }

@@ -7,7 +7,7 @@
  * policies of that moment apply.
  *
  * The record outlives its requests. Only a decision, its deadline, an explicit cancellation (waiters.ts), or the end of its step
- * or of its caller's key ends it before it runs.
+ * or of its caller's key or grant ends it before it runs.
  */
 import { randomBytes } from 'node:crypto'
 import type { PolicyConfig } from '../../../config/sections/policies.ts'

@@ -15,14 +15,14 @@ export type RunnerOptions = {
   readonly state: ModuleHandle<typeof approvalsState>
   readonly claims: Claims
   readonly answers: Pick<ApprovalAnswers, 'save'>
-  /** Whether the API key that made the call has ended. */
+  /** Whether the API key or the grant that made the call has ended. */
   readonly isRevoked: (approval: Approval) => boolean
   readonly log: Log
 }
 
 const revoked: Outcome = {
   kind: 'rejected',
-  error: new OperatingError('denied', "its caller's key is no longer valid"),
+  error: new OperatingError('denied', "its caller's key or grant is no longer valid"),
 }
 
 /** Whether the call certainly did not run, and may succeed later. */

@@ -76,7 +76,7 @@ export class Sweeper {
     const { state, runner, sender, mayRun } = this.#options
     const { id } = approval
     if (step === 'expire') await state.propose('expire', id)
-    else if (step === 'revoke') await this.#cancel(id, "its caller's key is no longer valid")
+    else if (step === 'revoke') await this.#cancel(id, "its caller's key or grant is no longer valid")
     else if (step === 'cancel') {
       // The step will not collect this outcome, and a retry of its run must ask for a new approval.
       if (await this.#cancel(id, 'its step has ended')) await state.propose('collect', id)

@@ -12,6 +12,7 @@
 import type { AuthorizationServerConfig } from '../../../config/sections/authorization-server.ts'
 import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
 import { credentialKey } from '../../../model/caller.ts'
+import { endpointsInstead } from '../../../model/group.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Principal } from '../../../model/principal.ts'
 import type { Sealer } from '../../../state/sealer.ts'
@@ -23,6 +24,7 @@ import type { SignInPorts } from '../sign-in/sign-in.ts'
 import type { AuthorizationRequest } from './authorization-request.ts'
 import { ClientDocuments, type DocumentGuard } from './client-documents.ts'
 import { Clients } from './clients.ts'
+import { endpointOfPath } from './core/endpoints.ts'
 import type { GrantHolders, GrantPorts, IssuerLogin } from './grant-holders.ts'
 import type { GrantLog } from './grant-log.ts'
 import { IssuerLogins } from './issuer-logins.ts'
@@ -95,8 +97,15 @@ export class AuthorizationServer {
     login?: IssuerLogin,
   ): Promise<string> {
     const { policies, holders, log, sealer, state, audit } = this.#ports
-    if (policies.current.grantsOf(principal).isEmpty)
+    const rights = policies.current.grantsOf(principal)
+    if (rights.isEmpty)
       throw new OperatingError('denied', `${principal.id} has no role in this cluster; ask an administrator for one`)
+    const held = { ...rights.role, groups: rights.groups }
+    const elsewhere = endpointsInstead(held, endpointOfPath(request.endpoint)?.group)
+    if (elsewhere.length > 0) {
+      const urls = elsewhere.map((path) => request.issuer + path).join(' or ')
+      throw new OperatingError('denied', `${principal.id} reaches no server at this address; give your client ${urls} instead`)
+    }
     const blockage = await audit.blockage()
     if (blockage !== null) throw blockage
     await this.#prepare()

@@ -110,7 +110,8 @@ export class GrantHolders implements IssuedTokens {
     if (token === null) return null
     const current = (): Identity['principal'] | undefined =>
       policies.current.authorizationServer === null ? undefined : this.#holderOfToken(known)?.principal
-    const known = { ...token, id: grantIdOf(token.handle), status: { expiresAt: token.expiresAt, current } }
+    const id = grantIdOf(token.handle)
+    const known = { ...token, id, status: { grant: id, expiresAt: token.expiresAt, current } }
     if (this.#tokens.size >= cachedTokensMax) this.#tokens.clear()
     this.#tokens.set(hash, known)
     return known

@@ -327,7 +327,7 @@ it(
     }
     if (APPROVAL_SEED) return
     const statuses = ['executed', 'expired', 'refused', 'rejected', 'unknown']
-    const withdrawals = ['the client cancelled the call', "its caller's key is no longer valid"]
+    const withdrawals = ['the client cancelled the call', "its caller's key or grant is no longer valid"]
     expect([...seen]).toEqual(
       expect.arrayContaining([...statuses, ...withdrawals, 'ran under arguments', 'ran under result']),
     )

@@ -118,7 +118,7 @@ export type Observation = {
   readonly unchangedMs: number
   /** Whether a held step, or its run, has ended. */
   readonly hasStepEnded: boolean
-  /** Whether the API key that made the call has ended. */
+  /** Whether the API key or the grant that made the call has ended. */
   readonly isRevoked: boolean
 }
 
