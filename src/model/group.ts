@@ -35,7 +35,12 @@ export const definedGroupsMax = 256
 
 /** The paths to use, if roles that are held to groups give nothing at the endpoint of `group`, or at one without a group. */
 export function endpointsInstead(
-  { groups, tools, resources, prompts }: Readonly<Record<'groups' | 'tools' | 'resources' | 'prompts', readonly string[]>>,
+  {
+    groups,
+    tools,
+    resources,
+    prompts,
+  }: Readonly<Record<'groups' | 'tools' | 'resources' | 'prompts', readonly string[]>>,
   group: string | null | undefined,
 ): string[] {
   const isServed = tools.length + resources.length + prompts.length > 0 || groups.includes(group ?? '')

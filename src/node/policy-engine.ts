@@ -140,7 +140,11 @@ function startApprovals(parts: PolicyEngineParts, { state, approvals: open }: Po
 }
 
 /** A step follows the rules of its run, which outlives the rotation of a key. */
-function revocationTest({ access, cluster, consensus: { sealer } }: PolicyEngineParts): (approval: Approval) => boolean {
+function revocationTest({
+  access,
+  cluster,
+  consensus: { sealer },
+}: PolicyEngineParts): (approval: Approval) => boolean {
   const { grants } = cluster.module(authorizationState).tables
   const proofs = new WeakMap<Approval, { readonly key: string; readonly grant: string | undefined }>()
   return (approval) => {

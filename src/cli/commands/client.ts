@@ -236,14 +236,21 @@ async function checkAccess(
 }
 
 /** A key whose role is held to groups connects anywhere, and then lists nothing. */
-async function checkEndpoint(terminal: Terminal, client: ReturnType<typeof makeClient>, options: Options): Promise<void> {
+async function checkEndpoint(
+  terminal: Terminal,
+  client: ReturnType<typeof makeClient>,
+  options: Options,
+): Promise<void> {
   const rights = await client.call(authWhoami, {}, { waitMs: checkWithinMs }).catch(() => null)
   // An older node reports no groups.
   if (rights?.groups === undefined) return
   const { groups } = rights
   const group = options.group ?? /\/mcp\/group\/([^/?]+)/.exec(urlsOf(terminal, options.url)[0] ?? '')?.[1]
   if (endpointsInstead(rights, group).length > 0)
-    warn(terminal, `${rights.principal} reaches no server through this entry; repeat this with --group ${groups.join(' or ')}`)
+    warn(
+      terminal,
+      `${rights.principal} reaches no server through this entry; repeat this with --group ${groups.join(' or ')}`,
+    )
 }
 
 /** A client that is refused looks for the endpoint's metadata in the challenge. */

@@ -62,7 +62,11 @@ beforeAll(async () => {
       calls: { payloads: true },
       auth: {
         apiKeys,
-        roles: { mover: { operations: ['volume.*'] }, senior: { tools: ['plain__*'] }, curator: { groups: ['desk'], operations: ['group.*'] } },
+        roles: {
+          mover: { operations: ['volume.*'] },
+          senior: { tools: ['plain__*'] },
+          curator: { groups: ['desk'], operations: ['group.*'] },
+        },
       },
       policies: [
         { name: 'scan', tools: ['checked__whoami'], check: { tool: 'workflows__guard' } },
@@ -148,7 +152,7 @@ describe("a server that sees another's secret", () => {
   })
 })
 
-it("lets an operator change the health check path of a server only while it has no login", async () => {
+it('lets an operator change the health check path of a server only while it has no login', async () => {
   const issuer = createServer((request, response) => {
     const metadata = { issuer: url, authorization_endpoint: `${url}/authorize`, token_endpoint: `${url}/token` }
     const body = {

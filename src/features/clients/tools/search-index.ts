@@ -24,9 +24,14 @@ export class ToolIndex {
   }
 
   #indexOf(listing: Listing): Promise<MiniSearch> {
-    const used = this.#built.find((each) => sameListing(each.listing, listing)) ?? { listing, index: buildIndex(listing) }
+    const used = this.#built.find((each) => sameListing(each.listing, listing)) ?? {
+      listing,
+      index: buildIndex(listing),
+    }
     let tools = 0
-    const others = this.#built.filter((each) => each !== used && (tools += each.listing.entries.length) <= retainedToolsMax)
+    const others = this.#built.filter(
+      (each) => each !== used && (tools += each.listing.entries.length) <= retainedToolsMax,
+    )
     this.#built = [used, ...others].slice(0, indexesMax)
     return used.index
   }

@@ -104,7 +104,10 @@ export class AuthorizationServer {
     const elsewhere = endpointsInstead(held, endpointOfPath(request.endpoint)?.group)
     if (elsewhere.length > 0) {
       const urls = elsewhere.map((path) => request.issuer + path).join(' or ')
-      throw new OperatingError('denied', `${principal.id} reaches no server at this address; give your client ${urls} instead`)
+      throw new OperatingError(
+        'denied',
+        `${principal.id} reaches no server at this address; give your client ${urls} instead`,
+      )
     }
     const blockage = await audit.blockage()
     if (blockage !== null) throw blockage
