@@ -30,7 +30,9 @@ export function wrongEffects(calls, effects: string[]): string[] {
 
 /** A client reads its own writes, or is told that they are gone. */
 export function lostWrites(calls): string[] {
-  const reads = calls.filter(({ tool, error, client }) => tool === 'get' && !error && client.state !== 'shared')
+  // Each workflow run is a new client, so only a durable write is its own.
+  const isPromised = ({ kind, state }) => state === 'durable' || (state !== 'shared' && kind !== 'workflow')
+  const reads = calls.filter(({ tool, error, client }) => tool === 'get' && !error && isPromised(client))
   return reads.flatMap(({ client, text, began }) => {
     // One notice covers all clients of a principal's process. A client that stopped waiting may have missed it.
     const notices = calls.filter(

@@ -172,7 +172,7 @@ describe('isolation: principal', () => {
     }
   })
 
-  it('spends no idempotency key on the notice, fails a step with it, and spares a principal that only read', async () => {
+  it('spends no idempotency key on the notice, and spares a new run and a principal that only read', async () => {
     const reader = overHttp(n2, 'admin')
     await reader('own__slow', { ms: 0 })
     await update('own')
@@ -181,8 +181,22 @@ describe('isolation: principal', () => {
     expect((await keyed()).text).toContain(lost)
     expect((await keyed()).body.result.structuredContent.count).toBe(1)
     const run = () => send(n3, 'ada', 'POST /workflows/counting/runs?wait=true', {})
-    expect((await run()).body).toMatchObject({ status: 'failed', error: { message: expect.stringContaining(lost) } })
     expect((await run()).body.status).toBe('succeeded')
+  })
+
+  it('fails the next step of every run that used the replaced process', async () => {
+    const count = { tool: 'own__count' }
+    const steps = { first: count, go: { signal: {}, dependsOn: ['first'] }, second: { ...count, dependsOn: ['go'] } }
+    await send(n1, 'admin', 'PUT /workflows/twice', { steps })
+    const start = async () => (await send(n1, 'ada', 'POST /workflows/twice/runs', {})).body.id
+    const runs = [await start(), await start()]
+    for (const id of runs) await sendUntil(n1, 'ada', `GET /runs/${id}`, ({ status }) => status === 'waiting')
+    await update('own')
+    for (const id of runs) {
+      await send(n1, 'ada', `POST /runs/${id}/signal`, { step: 'go' })
+      const run = await sendUntil(n1, 'ada', `GET /runs/${id}`, ({ finishedAt }) => finishedAt)
+      expect(run).toMatchObject({ status: 'failed', error: { message: expect.stringContaining(lost) } })
+    }
   })
 
   it('ends the process of a revoked key, and gives a new key of that name its own', async () => {

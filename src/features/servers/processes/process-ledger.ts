@@ -4,7 +4,7 @@
  * No call waits for the cluster. A change takes effect on this node at once and is replicated in the background, so it survives
  * the node only if it was committed. Until then, and below feature level 4, the node's own copy stands in for the record.
  */
-import type { ProcessRecords, ProcessUse } from '../../../mcp/upstream/connection/lost-state.ts'
+import { isRunKey, type ProcessRecords, type ProcessUse } from '../../../mcp/upstream/connection/lost-state.ts'
 import type { RevocationListener, Revocations } from '../../../model/caller.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
@@ -52,7 +52,9 @@ export class ProcessLedger implements ProcessRecords {
 
   isBroken({ server, owner, client, process }: ProcessUse): boolean {
     const record = this.#recordOf(`${server}/${owner}`)
-    return record !== undefined && (record.process !== process || record.behind.includes(client))
+    if (record === undefined) return false
+    if (record.behind.includes(client)) return true
+    return record.process !== process && (!isRunKey(client) || record.current.includes(client))
   }
 
   follow(use: ProcessUse): boolean {
@@ -162,8 +164,11 @@ function withClient(
 ): ProcessRecord {
   const { current = [], behind = [] } = before ?? {}
   const isSame = before?.process === process
+  // Runs come and go quickly, and must not displace the other clients.
   const others = (clients: readonly string[]): string[] =>
-    clients.filter((each) => each !== client).slice(1 - clientsMax)
+    [false, true].flatMap((isRun) =>
+      clients.filter((each) => each !== client && isRunKey(each) === isRun).slice(1 - clientsMax),
+    )
   return {
     node,
     process,
@@ -172,7 +177,7 @@ function withClient(
   }
 }
 
-/** Beyond it, the oldest client of a caller is forgotten. It is then told only if it is the first to find the new process. */
+/** Beyond it, the oldest client or run of a caller is forgotten. A client is then told only if it is the first to find the new process. */
 const clientsMax = 64
 const renewAfterMs = 86_400_000
 const batchMax = 64

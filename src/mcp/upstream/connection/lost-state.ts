@@ -76,8 +76,15 @@ export function callerContinuity(
 export function clientKeyOf({ client, context, origin }: Pick<Call, 'client' | 'context' | 'origin'>): string {
   if (client !== undefined) return `mcp ${String(jsonScalarAt(client.clientInfo ?? '{}', 'name')).slice(0, 24)}`
   if (origin !== null) return sessionKeyOf(origin.session)
-  return context?.workflow ? 'workflow' : 'api'
+  return context?.workflow ? runPrefix + context.workflow.run.slice(-12) : 'api'
 }
+
+/** A workflow run is a client of its own. It begins without state, so only the loss of a process that it has used concerns it. */
+export function isRunKey(client: string): boolean {
+  return client.startsWith(runPrefix)
+}
+
+const runPrefix = 'run '
 
 export function sessionKeyOf(session: string): string {
   return session.slice(0, 13)

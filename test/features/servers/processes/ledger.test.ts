@@ -89,3 +89,15 @@ it('forgets a server that was removed', async () => {
   await stored(undefined)
   expect([a.ledger.isShared('notes'), a.call('api', 'p2')]).toEqual([false, false])
 })
+
+it('tells only the runs that used the replaced process, and lets no number of runs displace a client', () => {
+  const { call } = cluster().node('a')
+  call('editor', 'p1')
+  for (let run = 0; run < 100; run += 1) call(`run ${run}`, 'p1')
+  expect(['run new', 'run 98', 'run 99', 'editor'].map((client) => call(client, 'p2'))).toEqual([
+    false,
+    true,
+    true,
+    true,
+  ])
+})
