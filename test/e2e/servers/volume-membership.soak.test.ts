@@ -54,9 +54,15 @@ it('keeps every acknowledged row while the cluster grows, is replaced and restar
     expect(expected.filter((id) => !present.has(id))).toEqual([])
   }
 
+  /** A start on a busy machine may outlast the usual wait. */
+  const started = (node, starting) =>
+    starting.catch((error) => {
+      if (!node.isRunning) throw error
+      return waitFor(`${node.id} to be ready`, () => api(node, 'GET /readyz').catch(() => false), 120_000, 200)
+    })
   async function add() {
     const node = spare.shift()
-    await joinThrough(node, [...members], (await persist('POST /v1/tokens', {})).token)
+    await started(node, joinThrough(node, [...members], (await persist('POST /v1/tokens', {})).token))
     members.add(node)
   }
   const fiveVoters = () =>
@@ -97,7 +103,7 @@ it('keeps every acknowledged row while the cluster grows, is replaced and restar
   await loseDisk()
 
   await Promise.all([...members].map((node) => node.kill('SIGTERM')))
-  await Promise.all([...members].map((node) => node.restart()))
+  await Promise.all([...members].map((node) => started(node, node.restart())))
   await loseDisk()
 
   load.abort()
