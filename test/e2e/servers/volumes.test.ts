@@ -1,5 +1,5 @@
 import { execFile, execFileSync } from 'node:child_process'
-import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
@@ -125,8 +125,6 @@ it('restores and recovers volumes from a backup', async () => {
     volumes: 2,
   })
   const dataDir = path.join(dir, 'n1/data')
-  // No backup holds the audit log, so a restore leaves it in place.
-  cpSync(path.join(entry().dataDir, 'audit'), path.join(dataDir, 'audit'), { recursive: true })
   expect(await cli('snapshot', 'restore', file, '--data-dir', dataDir, '--node-id', 'n1')).toMatchObject({ code: 0 })
   const restored = await startLocalCluster({ nodes: 1, dir, servers: { memory } })
   onTestFinished(() => restored.stop())
