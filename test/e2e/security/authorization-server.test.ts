@@ -3,9 +3,11 @@ import { execFile } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:https'
+import { text } from 'node:stream/consumers'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { promisify } from 'node:util'
+import { decodeJwt } from 'jose'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
@@ -21,7 +23,10 @@ import { apiKeysOf, keyOf, send, sendUntil } from './principals.ts'
 let cluster, issuer, documents
 const scratch = mkdtempSync(path.join(tmpdir(), 'quorate-oauth-'))
 const roles = {}
-const pages = new Map()
+const pages = new Map<string, (response, request) => unknown>([
+  ['/exchange', exchangeToken],
+  ['/crm', serveCrm],
+])
 const client = oauthClient(() => cluster.nodes.filter(({ isRunning }) => isRunning))
 const ada = { key: keyOf('ada') }
 
@@ -29,11 +34,12 @@ beforeAll(async () => {
   issuer = await startSignInIssuer((user) => roles[user] ?? ['client'])
   const authority = await createAuthority('Test CA', Date.now())
   writeFileSync(path.join(scratch, 'ca.pem'), authority.cert)
-  documents = createServer(await authority.issue('documents', ['127.0.0.1']), ({ url }, response) =>
-    pages.get(url)(response),
+  documents = createServer(await authority.issue('documents', ['127.0.0.1']), (request, response) =>
+    pages.get(request.url)(response, request),
   )
   await once(documents.listen(0, '127.0.0.1'), 'listening')
   const apiKeys = apiKeysOf({ admin: 'admin', ada: 'client', bob: 'client', agent: 'agent' })
+  const origin = `https://127.0.0.1:${documents.address().port}`
   cluster = await startLocalCluster({
     nodes: 3,
     env: { NODE_EXTRA_CA_CERTS: path.join(scratch, 'ca.pem') },
@@ -44,7 +50,14 @@ beforeAll(async () => {
       groups: { desk: { include: ['search__*'] } },
       policies: [{ name: 'careful', tools: ['search__leak'], approval: {} }],
     },
-    servers: { search: { ...fixture('account'), env: { TOKEN: 'shared' } } },
+    servers: {
+      search: { ...fixture('account'), env: { TOKEN: 'shared' } },
+      crm: {
+        url: `${origin}/crm`,
+        protocol: 'legacy',
+        oauth: { grant: 'token_exchange', audience: 'crm', tokenUrl: `${origin}/exchange` },
+      },
+    },
   })
   for (const node of cluster.nodes)
     await sendUntil(node, 'admin', 'GET /servers/search', ({ status }) => status === 'ready')
@@ -55,6 +68,34 @@ afterAll(async () => {
   documents.close().closeAllConnections()
   rmSync(scratch, { recursive: true })
 })
+
+const reply = (response, body) => response.setHeader('content-type', 'application/json').end(JSON.stringify(body))
+
+async function exchangeToken(response, request) {
+  const { sub, iss } = decodeJwt(new URLSearchParams(await text(request)).get('subject_token'))
+  reply(response, {
+    access_token: iss === issuer.url ? `${sub}@crm` : 'foreign',
+    token_type: 'Bearer',
+    expires_in: 600,
+  })
+}
+
+/** Its tool returns the account of the token that it received. */
+async function serveCrm(response, request) {
+  if (request.method !== 'POST') return response.writeHead(405).end()
+  const { id, method } = JSON.parse(await text(request))
+  if (id === undefined) return response.writeHead(202).end()
+  const result = {
+    initialize: {
+      protocolVersion: '2025-06-18',
+      capabilities: { tools: {} },
+      serverInfo: { name: 'crm', version: '1' },
+    },
+    'tools/list': { tools: [{ name: 'account', inputSchema: { type: 'object' } }] },
+    'tools/call': { content: [{ type: 'text', text: /(\w+)@crm/.exec(request.headers.authorization)?.[1] }] },
+  }[method]
+  return reply(response, { jsonrpc: '2.0', id, result: result ?? {} })
+}
 
 const list = (token, endpoint = '/mcp', node = cluster.nodes[0]) =>
   modernRequest(node.url + endpoint, 'tools/list', {}, { headers: { authorization: `Bearer ${token}` } })
@@ -326,6 +367,19 @@ describe("an issuer's user", () => {
     expect((await Promise.all([refresh(), refresh(), refresh()])).map(({ status }) => status)).toEqual([200, 200, 200])
     expect([issuer.grants.length - before, issuer.grantErrors]).toEqual([1, []])
     expect(await hasSearch()).toBe(false)
+  })
+
+  it("reaches a server with token exchange through the issuer's token behind the grant", async () => {
+    for (const [at, user] of ['eve', 'eli'].entries()) {
+      const headers = { authorization: `Bearer ${(await client.connect({ user })).access_token}` }
+      const { result } = await modernRequest(
+        cluster.nodes[at].mcpUrl,
+        'tools/call',
+        { name: 'crm__account' },
+        { headers },
+      )
+      expect(result.content[0].text).toBe(user)
+    }
   })
 
   it('keeps the grant while the issuer is down', async () => {
