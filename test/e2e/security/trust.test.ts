@@ -114,6 +114,8 @@ describe("a server that sees another's secret", () => {
     await ok('admin', 'POST /servers', web)
     await expectRefused('ops', 'PATCH /servers/web', { healthCheck }, 'health check path')
     await ok('ops', 'PATCH /servers/web', { healthCheck: { intervalMs: 5000 } })
+    await ok('ops', 'PATCH /servers/web', { isolation: 'principal' })
+    await expectRefused('ops', 'PATCH /servers/web', { isolation: 'shared' }, 'let them share a process')
     await ok('ops', 'DELETE /servers/web')
     await expectRefused('ops', 'POST /servers', { ...web, healthCheck }, 'credential "lic"')
     await ok('admin', 'POST /servers', { ...web, healthCheck })

@@ -5,7 +5,16 @@ export type Entry = Readonly<Record<string, unknown>>
 
 /** Something that a server's code can see, and that the principal who asks for a change could not use directly. */
 export type Secret = {
-  readonly kind: 'credential' | 'personal' | 'exchange' | 'forwarded' | 'login' | 'written' | 'checked' | 'volume'
+  readonly kind:
+    | 'credential'
+    | 'personal'
+    | 'exchange'
+    | 'forwarded'
+    | 'login'
+    | 'written'
+    | 'checked'
+    | 'volume'
+    | 'state'
   readonly name: string
 }
 
@@ -22,6 +31,9 @@ export type ServerFacts = {
 
 /** The secret that forbids the change, or undefined. */
 export function forbiddingSecret({ next, current, history }: ServerFacts): Secret | undefined {
+  // Whoever cannot change the code must not get at its users' state by sharing their process either.
+  if (current?.secrets.length && separatesUsers(current.entry) && !separatesUsers(next.entry))
+    return { kind: 'state', name: String(current.entry['isolation']) }
   if (current !== undefined && hasSameCode(current.entry, next.entry)) return undefined
   // Homes are kept apart by what their processes see, but all versions share one volume.
   const onVolume = next.entry['volume'] ? history.filter(({ entry }) => entry['volume']).flatMap(secretsOf) : []
@@ -62,11 +74,13 @@ export function describeRefusal(server: string, { kind, name }: Secret): string 
     login: `would send the token of a stored login to a new health check path; log out first, or ask an admin`,
     written: `holds a secret in ${name} that new code could read; repeat the value in this update, remove it, or ask an admin`,
     checked: `sees the calls that policy "${name}" checks; only an admin can add it or change what it runs`,
+    state: `keeps its users apart with isolation: ${name}, and sees secrets that you may not use; only an admin can let them share a process`,
     volume: `would take over the stored volume of an earlier server of that name, which may hold secrets; ask an admin to make this change or to delete the volume, or choose another name`,
   }
   return `server "${server}" ${reasons[kind]}`
 }
 
+const separatesUsers = ({ isolation }: Entry): boolean => isolation === 'principal' || isolation === 'session'
 const secretsOf = ({ secrets }: Exposure): readonly Secret[] => secrets
 
 /** These are bound to a definition, so an earlier one cannot get more than it had. */
