@@ -1,4 +1,4 @@
-/** Writes the library's declarations to `dist/types`: the files that `src/index.ts` reaches. */
+/** Writes the library's declarations to `dist/types`: the files that its entry points reach. */
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -10,7 +10,7 @@ const emitted = mkdtempSync(path.join(tmpdir(), 'quorate-types-'))
 const specifiers = /(^(?:import|export)\b[^;\n]*\bfrom |\bimport\(|^import )["']([^"']+)["']/gm
 
 /** Paths below `dist/types`, as they are imported. The set grows while it is read. */
-const modules = new Set(['index.js'])
+const modules = new Set(['index.js', 'library/fastmcp/modules.js'])
 
 function copy(module: string): void {
   const file = module.replace(/\.js$/, '.d.ts')

@@ -1,13 +1,11 @@
-/**
- * The library's public API. It shares its bundle with the CLI and uses no `import()`: each one would split the shared code
- * into more files, which slows `quorate start`.
- */
+/** The library's public API. A node and the connections to other servers load on first use, so a lone server pays for neither. */
 import type { JsonObject } from './library/content.ts'
 import type { CreateNodeOptions, QuorateNode } from './library/node/types.ts'
-import { startEmbeddedNode } from './library/node/create-node.ts'
+import type { ConnectServersOptions, ServersClient } from './library/remote/types.ts'
 
 export { connect } from './library/cluster/connect.ts'
 export { defineServer } from './library/server/define-server.ts'
+export { proxy } from './library/remote/proxy.ts'
 export { ResourceError } from './library/errors.ts'
 export * from './library/fastmcp/index.ts'
 // fastmcp has types with the same names. `quorate/fastmcp` exports those.
@@ -28,6 +26,8 @@ export type * from './library/cluster/types.ts'
 export type * from './library/config.ts'
 export type * from './library/content.ts'
 export type * from './library/node/types.ts'
+export type * from './library/remote/types.ts'
+export type * from './library/server/middleware.ts'
 export type * from './library/server/types.ts'
 export type {
   Authenticate,
@@ -40,8 +40,14 @@ export type {
 } from './library/session.ts'
 
 /** Starts a node in this process. Resolves when it can serve calls. */
-export function createNode<Data extends object = JsonObject>(
+export async function createNode<Data extends object = JsonObject>(
   options: CreateNodeOptions<Data> = {},
 ): Promise<QuorateNode<Data>> {
+  const { startEmbeddedNode } = await import('./library/node/create-node.ts')
   return startEmbeddedNode(options as CreateNodeOptions) as Promise<unknown> as Promise<QuorateNode<Data>>
+}
+
+/** Connects to every server of an `mcpServers` object, without a node, a port or a data directory. */
+export async function connectServers(options: ConnectServersOptions): Promise<ServersClient> {
+  return (await import('./library/remote/connect-servers.ts')).openServers(options)
 }

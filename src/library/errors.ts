@@ -17,7 +17,7 @@ export class UnexpectedStateError extends FastMCPError {
   }
 }
 
-/** An error whose message is meant for the client. Every other error of a tool, resource or prompt is masked. */
+/** An error whose message is meant for the client. `maskErrors` hides the message of every other error. */
 export class UserError extends UnexpectedStateError {
   override readonly name: string = 'UserError'
 }
@@ -26,3 +26,6 @@ export class UserError extends UnexpectedStateError {
 export class ResourceError extends UserError {
   override readonly name: string = 'ResourceError'
 }
+
+/** The failures of `context.cluster`. The caller would get the same from the HTTP API, so they are not masked. */
+export const callerErrors = new WeakSet<Error>()

@@ -9,6 +9,7 @@ import type {
   SamplingResult,
 } from './content.ts'
 import type { Listenable } from './emitter.ts'
+import type { DefinedServer } from './server/types.ts'
 
 /** An MCP client's session, on a node or on a standalone server. The properties are live. */
 export type Session<Data = JsonObject> = Listenable<SessionEvents> & {
@@ -22,10 +23,13 @@ export type Session<Data = JsonObject> = Listenable<SessionEvents> & {
   readonly loggingLevel: LogLevel
   /** The servers that this session has unmounted. */
   readonly unmounted: readonly string[]
-  /** Hides a server from this session on every node. */
+  /** Hides a server from this session on every node, or removes one that the session has mounted. */
   unmount(server: string): Promise<void>
-  /** Reverses `unmount`. It never grants a server that the session's roles do not permit. */
-  mount(server: string): Promise<void>
+  /**
+   * Serves `server` to this session alone, until the session ends. Without `server` it reverses `unmount`, and rejects if the name
+   * is unknown. It never grants what the session's roles do not permit.
+   */
+  mount(name: string, server?: DefinedServer): Promise<void>
   requestSampling(request: SamplingRequest, options?: RequestOptions): Promise<SamplingResult>
   requestElicitation(request: ElicitationRequest, options?: RequestOptions): Promise<ElicitationResult>
   /** Resolves when the client has initialized. Only a session that `connect` returns can be earlier than that. */

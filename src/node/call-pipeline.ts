@@ -26,6 +26,7 @@ import type { Parts } from './parts.ts'
 import { connectLinkPorts, loadListingsFirst } from './stored-credentials.ts'
 import { startRecentCalls } from './recent-calls.ts'
 import { addCallMetrics } from '../features/observability/metrics/call-metrics.ts'
+import { serveSessionServers } from '../mcp/calls/session-servers.ts'
 
 /** The objects that exist only to provide stages. */
 type StageProviders = {
@@ -106,6 +107,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     keyed.deduplicate,
     // The node's own tools have no replicas. Each invokes an operation.
     serveBuiltinTools,
+    // Nor have the servers that a program has mounted for one session.
+    serveSessionServers(servers.ofSessions),
     // After deduplication, so that one key covers every server. The call to a fallback passes this list again.
     fallBack({
       policyOf: (server) => calls.router.of(server).policy,

@@ -41,6 +41,7 @@ export function wireGateway(
       sessions,
       access: parts.access,
       unmounted: (session) => settings.unmounted.get(session),
+      sessionServers: parts.servers.ofSessions,
       catalog: () => catalog.current(),
       loadListings: (context) => parts.listingLoader.load(context),
       ownListings: parts.ownListings,

@@ -10,7 +10,7 @@ import { handleSessionMounts } from '../features/clients/sessions/handlers.ts'
 
 /** Wires per-session mounts and client roots. Every node enforces them, whether or not a program embeds it. */
 export function wireSessionSettings(
-  parts: Parts<'cluster' | 'isLeader' | 'sessions' | 'operations' | 'servers' | 'peers' | 'gateway'>,
+  parts: Parts<'catalog' | 'cluster' | 'isLeader' | 'sessions' | 'operations' | 'servers' | 'peers' | 'gateway'>,
 ): SessionSettings {
   const { node, generation, gateway, cluster, sessions, servers, peers, isLeader, stops, clock, log } = parts
   const state = cluster.module(sessionSettingsState)
@@ -25,7 +25,9 @@ export function wireSessionSettings(
   peers.rpc.handle(catchUp, () => state.barrier(syncMs).then(() => null))
   const syncNodes = (): Promise<unknown> =>
     Promise.allSettled(peers.linked().map((peer) => peers.rpc.request(peer.node, catchUp, null, { timeoutMs: syncMs })))
-  const settings = new SessionSettings({ state, sessions, clients, isLeader, syncNodes, log })
+  const exists = (server: string): boolean =>
+    servers.registry.entries.has(server as ServerName) || parts.catalog.current().servers.has(server as ServerName)
+  const settings = new SessionSettings({ state, sessions, clients, exists, isLeader, syncNodes, log })
 
   servers.upstreams.onClientMessage((session, message) => {
     if (message.kind !== 'notification') clients.receive(session, message)

@@ -62,6 +62,11 @@ export class LocalReplicas {
     Object.assign(this.#options.providers, providers)
   }
 
+  /** A set of replicas with names of its own, which shares this node's connections but is not published. */
+  separate(onStatus: ReplicaOptions['onStatus']): LocalReplicas {
+    return new LocalReplicas({ ...this.#options, onStatus })
+  }
+
   get(name: ServerName): Replica | undefined {
     return this.#replicas.get(name)
   }

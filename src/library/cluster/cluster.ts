@@ -1,80 +1,86 @@
-import { nodeList } from '../../features/cluster/membership/operations.ts'
-import { clusterStatus } from '../../features/observability/status/operations.ts'
 import type { Operation } from '../../operations/operation.ts'
-import { queryRun } from '../../features/clients/query/operations.ts'
-import * as resources from '../../features/clients/resources/operations.ts'
-import * as servers from '../../features/servers/registry/operations.ts'
-import { serverHistory } from '../../features/servers/rollout/operations.ts'
-import { promptList, resourceList, toolCall, toolList, toolSearch } from '../../features/clients/tools/operations.ts'
-import * as workflows from '../../features/workflows/operations.ts'
 import type { Backend } from './backend.ts'
-import { stateOver } from './state.ts'
-import type { CallOptions, Cluster, ListedTool } from './types.ts'
+import type * as declared from './operations.ts'
+import type { CallOptions, Cluster, ListedTool, State } from './types.ts'
+
+type Operations = typeof declared
+type Name = { [Key in keyof Operations]: Operations[Key] extends Operation ? Key : never }[keyof Operations]
+
+let loaded: Operations | undefined
+
+/** Once they are loaded, a method reaches its backend before it returns. */
+export async function loadOperations(): Promise<Operations> {
+  return (loaded ??= await import('./operations.ts'))
+}
 
 /** Maps the library's methods to operations. */
 export function clusterOver(backend: Backend): Cluster {
   const method =
-    (operation: Operation) =>
-    (input: object = {}, options?: CallOptions) =>
-      backend.call(operation, input, options) as never
-  const keyedBy = (key: string) => (operation: Operation) => (subject: string, input?: object, options?: CallOptions) =>
-    method(operation)({ ...input, [key]: subject }, options)
+    (name: Name) =>
+    async (input: object = {}, options?: CallOptions): Promise<never> =>
+      (await backend.call((loaded ?? (await loadOperations()))[name] as Operation, input, options)) as never
+  const state =
+    (name: keyof State) =>
+    async (...args: unknown[]): Promise<never> =>
+      (await Reflect.apply((loaded ?? (await loadOperations())).stateOver(backend)[name], undefined, args)) as never
+  const keyedBy = (key: string) => (name: Name) => (subject: string, input?: object, options?: CallOptions) =>
+    method(name)({ ...input, [key]: subject }, options)
   const [byName, byId] = [keyedBy('name'), keyedBy('id')]
   return {
     async callTool(name, args = {}, { timeoutMs, idempotencyKey, signal } = {}) {
-      const { result } = await backend.call(toolCall, { name, arguments: args, timeoutMs, idempotencyKey }, { signal })
+      const { result } = await backend.call((loaded ?? (await loadOperations())).toolCall, { name, arguments: args, timeoutMs, idempotencyKey }, { signal })
       return result as never
     },
     async listTools(options) {
-      const { tools } = await backend.call(toolList, {}, options)
+      const { tools } = await backend.call((loaded ?? (await loadOperations())).toolList, {}, options)
       return tools.map(({ definition, server }) => ({ ...(definition as ListedTool), server }))
     },
-    searchTools: keyedBy('query')(toolSearch),
-    query: keyedBy('query')(queryRun),
+    searchTools: keyedBy('query')('toolSearch'),
+    query: keyedBy('query')('queryRun'),
     resources: {
-      list: method(resourceList),
-      read: keyedBy('uri')(resources.resourceRead),
-      gather: method(resources.resourceGather),
-      resolve: byName(resources.resourceResolve),
+      list: method('resourceList'),
+      read: keyedBy('uri')('resourceRead'),
+      gather: method('resourceGather'),
+      resolve: byName('resourceResolve'),
     },
-    prompts: { list: method(promptList), get: byName(resources.promptGet) },
-    status: method(clusterStatus),
-    nodes: { list: method(nodeList) },
-    state: stateOver(backend),
+    prompts: { list: method('promptList'), get: byName('promptGet') },
+    status: method('clusterStatus'),
+    nodes: { list: method('nodeList') },
+    state: { get: state('get'), entry: state('entry'), set: state('set'), delete: state('delete'), list: state('list'), subscribe: state('subscribe') },
     servers: {
-      list: method(servers.serverList),
-      show: byName(servers.serverShow),
-      add: byName(servers.serverAdd),
-      update: byName(servers.serverUpdate),
-      remove: byName(servers.serverRemove),
-      restart: byName(servers.serverRestart),
-      history: byName(serverHistory),
-      rollback: byName(servers.serverRollback),
-      logs: byName(servers.serverLogs),
+      list: method('serverList'),
+      show: byName('serverShow'),
+      add: byName('serverAdd'),
+      update: byName('serverUpdate'),
+      remove: byName('serverRemove'),
+      restart: byName('serverRestart'),
+      history: byName('serverHistory'),
+      rollback: byName('serverRollback'),
+      logs: byName('serverLogs'),
     },
     workflows: {
       async apply(name, given, options) {
         const definition = typeof given === 'string' ? given : JSON.stringify(given)
-        return backend.call(workflows.workflowApply, { name, definition }, options)
+        return backend.call((loaded ?? (await loadOperations())).workflowApply, { name, definition }, options)
       },
-      run: (name, inputs, options) => method(workflows.workflowRun)({ name, inputs, wait: true }, options),
-      start: (name, inputs, options) => backend.call(workflows.workflowRun, { name, inputs }, options),
-      list: method(workflows.workflowList),
-      show: byName(workflows.workflowShow),
-      plan: byName(workflows.workflowPlan),
-      delete: byName(workflows.workflowDelete),
+      run: (name, inputs, options) => method('workflowRun')({ name, inputs, wait: true }, options),
+      start: async (name, inputs, options) => backend.call((loaded ?? (await loadOperations())).workflowRun, { name, inputs }, options),
+      list: method('workflowList'),
+      show: byName('workflowShow'),
+      plan: byName('workflowPlan'),
+      delete: byName('workflowDelete'),
     },
     runs: {
-      list: method(workflows.runList),
-      show: byId(workflows.runShow),
-      report: byId(workflows.runReport),
-      pause: byId(workflows.runPause),
-      resume: byId(workflows.runResume),
-      cancel: byId(workflows.runCancel),
-      retry: byId(workflows.runRetry),
-      approve: byId(workflows.runApprove),
-      reject: byId(workflows.runReject),
-      resolve: byId(workflows.runResolve),
+      list: method('runList'),
+      show: byId('runShow'),
+      report: byId('runReport'),
+      pause: byId('runPause'),
+      resume: byId('runResume'),
+      cancel: byId('runCancel'),
+      retry: byId('runRetry'),
+      approve: byId('runApprove'),
+      reject: byId('runReject'),
+      resolve: byId('runResolve'),
     },
   }
 }

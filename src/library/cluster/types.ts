@@ -9,6 +9,7 @@ import type * as tools from '../../features/clients/tools/operations.ts'
 import type * as servers from '../../features/servers/registry/operations.ts'
 import type { serverHistory } from '../../features/servers/rollout/operations.ts'
 import type * as workflows from '../../features/workflows/operations.ts'
+import type { definitionSchema } from '../../features/workflows/definition/schema.ts'
 import type { ServerEntry } from '../config.ts'
 import type { JsonObject, ToolResult } from '../content.ts'
 
@@ -44,8 +45,8 @@ export type Cluster = {
     readonly logs: KeyedMethod<typeof servers.serverLogs>
   }
   readonly workflows: {
-    /** `definition` is an object, or YAML or JSON text. */
-    apply(name: string, definition: string | object, options?: CallOptions): Output<typeof workflows.workflowApply>
+    /** `definition` is an object, or YAML or JSON text. Declare it as a `WorkflowDefinition` to have it checked. */
+    apply(name: string, definition: string | WorkflowDefinition | object, options?: CallOptions): Output<typeof workflows.workflowApply>
     /** Resolves when the run ends, pauses or needs an approval. */
     run(name: string, inputs?: unknown, options?: CallOptions): Output<typeof workflows.runShow>
     /** Resolves as soon as the run is stored. */
@@ -68,6 +69,9 @@ export type Cluster = {
     readonly resolve: KeyedMethod<typeof workflows.runResolve>
   }
 }
+
+/** A workflow as its file has it. `apply` supplies the name. */
+export type WorkflowDefinition = Omit<z.input<typeof definitionSchema>, 'name'> & { name?: string }
 
 export type CallOptions = {
   readonly signal?: AbortSignal | undefined

@@ -5,6 +5,7 @@ import { serverOver } from '../server/server.ts'
 import { Definition } from '../server/definition.ts'
 import { fastMcpDialect } from '../server/dialect.ts'
 import type { HTTPMethod, RouteHandler, RouteOptions } from '../server/http/types.ts'
+import type { Middleware } from '../server/middleware.ts'
 import type * as own from '../server/types.ts'
 import { SessionEvents } from './session-events.ts'
 import type { ArgumentsOf, FastMCPSession } from './session.ts'
@@ -18,7 +19,7 @@ export type ServerState = (typeof ServerState)[keyof typeof ServerState]
 export type FastMCPEvents<Auth extends FastMCPSessionAuth = FastMCPSessionAuth> = {
   connect: (event: { session: FastMCPSession<Auth> }) => void
   disconnect: (event: { session: FastMCPSession<Auth> }) => void
-  /** A handler threw an error that was masked. */
+  /** A handler threw an error other than `UserError`. */
   error: (event: { error: Error }) => void
 }
 
@@ -27,6 +28,8 @@ export class FastMCP<Auth extends FastMCPSessionAuth = FastMCPSessionAuth> exten
   ArgumentsOf<FastMCPEvents>
 > {
   options: ServerOptions<Auth>
+  readonly handler: own.Server['handler'] = (request, response) => this.#server.handler(request, response)
+  readonly fetch: own.Server['fetch'] = (request) => this.#server.fetch(request)
   readonly #server: own.Server
   readonly #sessions: SessionEvents
 
@@ -126,6 +129,10 @@ export class FastMCP<Auth extends FastMCPSessionAuth = FastMCPSessionAuth> exten
 
   sendResourceUpdated(uri: string): Promise<void> {
     return this.#server.sendResourceUpdated(uri)
+  }
+
+  use(middleware: Middleware<Auth>): void {
+    this.#server.use(middleware as never)
   }
 
   mount(name: string, server: own.DefinedServer): Promise<void> {

@@ -6,6 +6,7 @@ import { standaloneSessions } from '../server/standalone-session.ts'
 import type { RequestOptions, Session } from '../session.ts'
 import type { SessionServer } from './sdk-server-type.ts'
 import type { FastMCPSessionAuth, LoggingLevel, SamplingResponse } from './types.ts'
+import type { DefinedServer } from '../server/types.ts'
 
 export type FastMCPSessionEvents = {
   ready: () => void
@@ -86,6 +87,15 @@ export class FastMCPSession<Auth extends FastMCPSessionAuth = FastMCPSessionAuth
 
   async triggerListChangedNotification(method: string): Promise<void> {
     await this.#standalone('triggerListChangedNotification').sdk.notification({ method })
+  }
+
+  /** Serves another server to this session alone. Without one, it reverses `unmount`. */
+  mount(name: string, server?: DefinedServer): Promise<void> {
+    return this.#session.mount(name, server)
+  }
+
+  unmount(name: string): Promise<void> {
+    return this.#session.unmount(name)
   }
 
   close(): Promise<void> {

@@ -4,21 +4,26 @@ import { clusterOver } from '../cluster/cluster.ts'
 import type { Cluster } from '../cluster/types.ts'
 import type { Emitter } from '../emitter.ts'
 import { emittersOf, type Definition } from '../server/definition.ts'
+import { stateBelow } from '../server/own-state.ts'
 import type { Host } from '../server/sdk-server.ts'
 import { clientInfoOf, pingInterval, type ServerEvents } from '../session.ts'
 import { callerFilter } from './filter.ts'
-import { localBackend, type LocalNode } from './local-backend.ts'
+import { callersBackend, localBackend, type LocalNode } from './local-backend.ts'
 import { Mounts } from './mounts.ts'
 import { NodeSessions } from './node-sessions.ts'
 import { rootsSource } from './roots.ts'
 import { callOf } from './sdk-bridge.ts'
 import type { CreateNodeOptions } from './types.ts'
-import { anonymousContext } from '../../model/principal.ts'
+import { anonymousContext, systemContext } from '../../model/principal.ts'
 
 /** Connects the library to the parts of a node that is starting. */
 export function attachLibrary(parts: NodeParts, { options, events, closed }: Owner): Attached {
   const { access, operations, clock, log } = parts
-  const sessions = new NodeSessions(parts, {
+  const sessions: NodeSessions = new NodeSessions(parts, {
+    prepare: (name, target) => mounts.prepareForSession(name, target),
+    ended(session) {
+      for (const [, { members }] of mounts.defined()) for (const { remote } of members) remote?.sessionEnded(session)
+    },
     emit(name, event) {
       // A server hears of its own errors only.
       const servers = name === 'error' ? [] : emittersOf([...mounts.defined()].map(([, definition]) => definition))
@@ -40,7 +45,8 @@ export function attachLibrary(parts: NodeParts, { options, events, closed }: Own
     },
   }
 
-  const hostFor = (name: string, definition: Definition): Host => {
+  const systemState = clusterOver(localBackend(local, systemContext)).state
+  const hostFor = (name: string, definition: Definition, isShared: boolean): Host => {
     const { authenticate = options.authenticate } = definition.options
     if (authenticate !== options.authenticate) {
       const advice = 'which only start() runs; pass the same function to createNode'
@@ -63,7 +69,10 @@ export function attachLibrary(parts: NodeParts, { options, events, closed }: Own
           clientInfo: clientInfoOf(call?.client),
           requestId: call?.id,
           isFilteredByHost: !origin,
-          cluster: () => (cluster ??= clusterOver(localBackend(local, context, extra.signal))),
+          envelope: call?.client,
+          cluster: () => (cluster ??= clusterOver(callersBackend(localBackend(local, context, extra.signal)))),
+          // Sessions may give one name to different servers, so theirs keep their state in memory.
+          ...(isShared && { state: (path) => stateBelow(systemState, `servers/${[name, ...path].join('__')}/`) }),
         }
       },
       failed(error, session) {

@@ -1,14 +1,11 @@
 import { setMaxListeners } from 'node:events'
-import { readFileSync } from 'node:fs'
-import path from 'node:path'
-import { packageRoot } from '../../std/package-root.ts'
 import { checkStart } from '../../config/check.ts'
 import { nodeReady } from '../../features/observability/status/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { realPorts, startNode, type RunningNode } from '../../node/node.ts'
 import { deferred } from '../../std/deferred.ts'
 import type { Backend } from '../cluster/backend.ts'
-import { clusterOver } from '../cluster/cluster.ts'
+import { clusterOver, loadOperations } from '../cluster/cluster.ts'
 import { Emitter } from '../emitter.ts'
 import { attachLibrary, type Attached } from './attach.ts'
 import { embeddedHandlers } from './handler.ts'
@@ -18,11 +15,13 @@ import { hasSettled, waitUntil } from './readiness.ts'
 import { checkRoots } from './roots.ts'
 import type { CreateNodeOptions, MountOptions, NodeEvents, QuorateNode } from './types.ts'
 import { systemContext } from '../../model/principal.ts'
+import { packageVersion } from '../version.ts'
 
 /** Starts a node in this process and waits until it can serve calls. A failed start leaves nothing open. */
 export async function startEmbeddedNode(options: CreateNodeOptions): Promise<QuorateNode> {
   checkOptions(options)
   const { config: given = {}, env = process.env, insecure = false, signal } = options
+  await loadOperations()
   signal?.throwIfAborted()
   const load = configLoader(given, env)
   const loaded = load()
@@ -69,6 +68,7 @@ export async function startEmbeddedNode(options: CreateNodeOptions): Promise<Quo
     const { parts, local, sessions, mounts, ...methods } = await attached.promise
     const backend = localBackend(local, systemContext)
     await untilReady(parts, backend)
+    const released = stopped.then(() => mounts.release())
     return {
       ...clusterOver(backend),
       ...events.listenable,
@@ -90,7 +90,7 @@ export async function startEmbeddedNode(options: CreateNodeOptions): Promise<Quo
       async close({ drain = true } = {}) {
         if (drain && !closed.signal.aborted) await Promise.race([running.drain(), idleAndAlone(parts, closed.signal)])
         closed.abort()
-        await stopped
+        await released
       },
     }
   } catch (error) {
@@ -166,8 +166,3 @@ function idleAndAlone({ cluster, traffic }: Attached['parts'], closed: AbortSign
 /** How long a server that is unplaced, or placed on another node, can delay the start. */
 const placementMs = 5000
 const reportEveryMs = 10_000
-
-/** Every built file is two folders below the package root. */
-function packageVersion(): string {
-  return (JSON.parse(readFileSync(path.join(packageRoot, 'package.json'), 'utf8')) as { version: string }).version
-}

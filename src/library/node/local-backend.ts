@@ -10,6 +10,7 @@ import type { RequestContext } from '../../model/principal.ts'
 import type { Clock, Timer } from '../../std/clock.ts'
 import type { Backend } from '../cluster/backend.ts'
 import type { CallOptions } from '../cluster/types.ts'
+import { callerErrors } from '../errors.ts'
 
 /** Invokes this node's operations on behalf of `request`. `cancelled` is the default signal of its calls. */
 export function localBackend(node: LocalNode, request: RequestContext, cancelled?: AbortSignal): Backend {
@@ -74,6 +75,23 @@ export function localBackend(node: LocalNode, request: RequestContext, cancelled
         signal.removeEventListener('abort', close)
       }
     },
+  }
+}
+
+/** For a tool's `context.cluster`, whose failures the caller may read. */
+export function callersBackend(backend: Backend): Backend {
+  const disclosed = (operation: Operation, thrown: unknown): unknown => {
+    if (!(thrown instanceof OperatingError) || thrown.code === 'internal') return thrown
+    const advice = 'context.cluster has the rights of the caller, and context.state keeps the state of a server'
+    const isState = thrown.code === 'denied' && operation.name.startsWith('kv.')
+    const error = isState ? new OperatingError('denied', `${thrown.message}; ${advice}`) : thrown
+    callerErrors.add(error)
+    return error
+  }
+  return {
+    ...backend,
+    call: (operation, input, options) =>
+      backend.call(operation, input, options).catch((thrown: unknown) => Promise.reject(disclosed(operation, thrown))),
   }
 }
 

@@ -7,7 +7,7 @@ import type { Offer } from '../../model/offer.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { NodeParts } from '../../node/parts.ts'
 import { isObject } from '../../std/is-object.ts'
-import { Definition } from '../server/definition.ts'
+import { Definition, definitionOf } from '../server/definition.ts'
 import { sdkServerFor, type Host } from '../server/sdk-server.ts'
 import { nodeClosed } from './local-backend.ts'
 import { hasSettled, waitUntil } from './readiness.ts'
@@ -36,7 +36,23 @@ export class Mounts {
   }
 
   /** Mounts everything in the request, or nothing. */
-  async add(request: MountRequest): Promise<void> {
+  add(request: MountRequest): Promise<void> {
+    const definition = isObject(request.target) ? Definition.of(request.target) : undefined
+    return definition ? definition.whileHeld(() => this.#add(request)) : this.#add(request)
+  }
+
+  /** Checks a server that one session is about to mount. */
+  prepareForSession(name: string, target: unknown): readonly [Mount, Definition] {
+    const definition = definitionOf(name, target)
+    return [this.#prepare(name, target, { name, target, isCopy: false, isOfSession: true }) as Mount, definition]
+  }
+
+  /** Ends the proxies that only this node uses. */
+  async release(): Promise<void> {
+    await Promise.all(Array.from(this.#mounted.values(), async (mount) => mount.definition?.release(mount)))
+  }
+
+  async #add(request: MountRequest): Promise<void> {
     if (this.#options.closed.aborted) throw nodeClosed()
     const mounts = targetsOf(request).flatMap(([name, target]) => this.#prepare(name, target, request) ?? [])
     for (const mount of mounts) this.#mounted.set(mount.server.name, mount)
@@ -62,7 +78,7 @@ export class Mounts {
     checkRoots(roots)
     const original = isObject(target) ? Definition.of(target) : undefined
     const definition = original && request.isCopy ? original.copy() : original
-    const host = definition && hostFor(name, definition)
+    const host = definition && hostFor(name, definition, request.isOfSession !== true)
     const links = definition && host ? sdkLinks(() => sdkServerFor(definition, host)) : linksOf(target)
     // Per-session connections to one instance would receive each other's messages.
     const defaults = isSdkServer(target) && { isolation: 'shared' }
@@ -87,6 +103,7 @@ export class Mounts {
   }
 
   async #start(mount: Mount, isCopy: boolean): Promise<void> {
+    await mount.definition?.hold(mount)
     const offer = await this.#run(mount, mount.server)
     // Only a definition can be copied. Any other server is limited to the names that it offers now.
     if (isCopy && mount.definition === undefined && offer !== null)
@@ -96,7 +113,8 @@ export class Mounts {
   async #run(mount: Mount, server: ConfiguredServer): Promise<Offer | null> {
     const { servers } = this.#parts
     const { name, startTimeoutMs } = server
-    servers.mount(server, mount.links)
+    if (this.#mounted.get(name) === mount) servers.mount(server, mount.links)
+    else throw new OperatingError('cancelled', `"${name}" was unmounted while it started`)
     const timeoutMs = startTimeoutMs + commitMs
     if (!(await waitUntil(() => hasSettled(this.#parts, name), this.#options.closed, timeoutMs)))
       throw new OperatingError(
@@ -116,6 +134,7 @@ export class Mounts {
     if (this.#mounted.get(name) !== mount) return
     this.#mounted.delete(name)
     await servers.unmount(name)
+    await mount.definition?.release(mount)
     // Without a quorum the replica has stopped all the same, and is withdrawn later.
     await waitUntil(() => servers.replicas().get(name)?.has(node) !== true, this.#options.closed, commitMs)
   }
@@ -124,7 +143,7 @@ export class Mounts {
 export type MountsOptions = {
   readonly env: Environment
   readonly closed: AbortSignal
-  readonly hostFor: (name: string, definition: Definition) => Host
+  readonly hostFor: (name: string, definition: Definition, isShared: boolean) => Host
 }
 
 export type MountRequest = {
@@ -133,9 +152,10 @@ export type MountRequest = {
   readonly target: unknown
   readonly options?: MountOptions | undefined
   readonly isCopy: boolean
+  readonly isOfSession?: true
 }
 
-type Mount = {
+export type Mount = {
   readonly server: ConfiguredServer
   readonly prefix: string | null
   readonly links: LinkSource | undefined

@@ -1,12 +1,13 @@
 import type { SessionRecord } from '../../model/client-session.ts'
 import type { SessionId } from '../../model/ids.ts'
+import { OperatingError } from '../../model/operating-error.ts'
 import type { NodeParts } from '../../node/parts.ts'
 import { deferred } from '../../std/deferred.ts'
 import { pause } from '../../std/pause.ts'
 import { within } from '../../std/within.ts'
 import type { JsonObject } from '../content.ts'
 import { Emitter, toError } from '../emitter.ts'
-import { UserError } from '../errors.ts'
+import { SessionError, UserError } from '../errors.ts'
 import {
   clientRequestTimeoutMs,
   pingTimeoutMs,
@@ -15,6 +16,8 @@ import {
   type Session,
   type SessionEvents,
 } from '../session.ts'
+import type { Mounts } from './mounts.ts'
+import { OwnServers } from './own-servers.ts'
 
 /**
  * Presents the cluster's sessions to the program. The node that opened a session emits its events, so a program that runs
@@ -50,8 +53,10 @@ export class NodeSessions {
   }
 
   /** The sessions continue on other nodes, but this program sees no more of them. */
-  stop(): void {
+  async stop(): Promise<void> {
+    const own = Array.from(this.#tracked.values(), async (tracked) => tracked.own?.close())
     for (const id of this.#tracked.keys()) void this.#ended(id)
+    await Promise.all(own)
   }
 
   async #opened(id: SessionId, data: JsonObject | undefined): Promise<void> {
@@ -69,6 +74,10 @@ export class NodeSessions {
   async #ended(id: string): Promise<void> {
     const tracked = this.#tracked.get(id)
     this.#tracked.delete(id)
+    if (tracked !== undefined) tracked.hasEnded = true
+    void tracked?.own?.close()
+    // A proxy on any node may hold a connection for the session.
+    if (tracked !== undefined) this.#options.ended(tracked.session)
     if (tracked?.isOpenedHere === true) await this.#options.emit('disconnect', { session: tracked.session })
   }
 
@@ -104,7 +113,7 @@ export class NodeSessions {
   #track(id: SessionId, data: JsonObject | undefined): Tracked | undefined {
     const record = this.#parts.sessions.find(id)
     if (record === undefined) return undefined
-    const tracked = this.#tracked.get(id) ?? track(this.#parts, record)
+    const tracked = this.#tracked.get(id) ?? track(this.#parts, record, this.#options.prepare)
     tracked.data = data ?? tracked.data
     this.#tracked.set(id, tracked)
     return tracked
@@ -113,6 +122,8 @@ export class NodeSessions {
 
 export type NodeSessionsOptions = {
   readonly emit: <Name extends keyof ServerEvents>(name: Name, event: ServerEvents[Name]) => Promise<unknown>
+  readonly prepare: Mounts['prepareForSession']
+  readonly ended: (session: Session) => void
   readonly asksForRoots: boolean
   readonly pingMs: number | null
   readonly closed: AbortSignal
@@ -123,14 +134,18 @@ type Tracked = {
   readonly events: Emitter<SessionEvents>
   data?: JsonObject | undefined
   isOpenedHere: boolean
+  hasEnded?: true
+  own?: OwnServers
 }
 
 const connectListenersMs = 5000
 
 function track(
-  { sessions, sessionSettings, log }: NodeParts,
-  { id, clientInfo, capabilities }: SessionRecord,
+  parts: NodeParts,
+  { id, path, clientInfo, capabilities }: SessionRecord,
+  prepare: NodeSessionsOptions['prepare'],
 ): Tracked {
+  const { sessions, sessionSettings, log } = parts
   const events = new Emitter<SessionEvents>((error) => log.error('listener-failed', { error }))
   const ask = async (
     capability: string,
@@ -165,8 +180,16 @@ function track(
     get unmounted() {
       return sessionSettings.unmounted(id)
     },
-    mount: (server) => sessionSettings.setMounted(id, server, true),
-    unmount: (server) => sessionSettings.setMounted(id, server, false),
+    async mount(name, server) {
+      if (server === undefined) return tracked.own?.has(name) ? undefined : sessionSettings.setMounted(id, name, true)
+      if (tracked.hasEnded) throw new SessionError('the session has ended')
+      const refuse = (reason: string): Error => new OperatingError('bad-request', `cannot mount "${name}": ${reason}`)
+      if (path !== '/mcp') throw refuse(`the session is limited to ${path}; only one at /mcp can have servers of its own`)
+      if (!tracked.isOpenedHere) throw refuse('another node opened the session; mount it in a "connect" listener there')
+      const prepared = prepare(name, server)
+      await (tracked.own ??= new OwnServers(parts, session)).mount(...prepared)
+    },
+    unmount: (name) => (tracked.own?.has(name) ? tracked.own.unmount(name) : sessionSettings.setMounted(id, name, false)),
     requestSampling: (params, options) => ask('sampling', 'sampling/createMessage', params, options),
     requestElicitation: (params, options) => ask('elicitation', 'elicitation/create', params, options),
     waitForReady: () => Promise.resolve(),

@@ -1,13 +1,27 @@
 import { publicName } from '../../mcp/routing/public-name.ts'
+import { qualifiedTemplate, qualifiedUri, splitQualifiedUri } from '../../mcp/routing/qualified-uri.ts'
 import { isServerName, type ServerName } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Definition, Entries, Entry, Kind, Watcher } from './definition.ts'
+import { findResource } from './resources.ts'
 
-/** The servers that are mounted in another one, without a node. Tools and prompts get the same names as on a node. */
+/** One mount on the way to an entry. */
+export type Hop = {
+  readonly mount: ServerName
+  readonly server: Definition
+  /** The name or URI in the mounted server of what the outer one was asked for. */
+  readonly inner: (outer: string) => string
+  /** The URI under which the outer server reads this resource of the mounted one. */
+  readonly link: (uri: string) => string
+}
+
+/** The servers that are mounted in another one, without a node. Entries get the same names and URIs as on a node. */
 export class Composition {
   readonly #parent: Definition
   readonly #mounted = new Map<ServerName, { readonly child: Definition; readonly watcher: Watcher }>()
   #merged: Partial<Entries> = {}
+  /** In a session's view of a server: the mounts of that server that the session has not unmounted. */
+  inherited: () => readonly Hop[] = () => []
 
   constructor(parent: Definition) {
     this.#parent = parent
@@ -18,7 +32,31 @@ export class Composition {
     return [...this.#mounted.values()].flatMap(({ child }) => [child, ...child.composition.descendants])
   }
 
-  mount(name: string, child: Definition): void {
+  get children(): Definition[] {
+    return Array.from(this.#mounted.values(), ({ child }) => child)
+  }
+
+  /** The way into each mount, for the URIs that it shares with the outer server. */
+  get hops(): Hop[] {
+    return [...this.inherited(), ...Array.from(this.#mounted, ([name, { child }]) => this.#hop(name, child, (uri) => uri))]
+  }
+
+  has(name: string): boolean {
+    return this.#mounted.has(name as ServerName)
+  }
+
+  /** A server without proxies is served before this returns. */
+  async mount(name: string, child: Definition): Promise<void> {
+    this.#attach(name, child)
+    try {
+      await child.hold(this.#parent)
+    } catch (error) {
+      if (this.#mounted.get(name as ServerName)?.child === child) await this.unmount(name)
+      throw error
+    }
+  }
+
+  #attach(name: string, child: Definition): void {
     const parent = this.#parent
     const refuse = (reason: string): Error => new OperatingError('bad-request', `cannot mount "${name}": ${reason}`)
     if (typeof name !== 'string' || !isServerName(name))
@@ -32,22 +70,23 @@ export class Composition {
     child.warnOfRoutes(name)
     const watcher: Watcher = {
       listChanged: (list) => parent.changed(list),
-      resourceUpdated: (uri) => parent.resourceUpdated(uri),
+      resourceUpdated: (uri) => parent.resourceUpdated(this.#link(name, child, uri)),
     }
     child.watchers.add(watcher)
     this.#mounted.set(name, { child, watcher })
     this.#allChanged()
   }
 
-  unmount(name: string): void {
+  async unmount(name: string): Promise<void> {
     const mounted = this.#mounted.get(name as ServerName)
     if (mounted === undefined) throw new OperatingError('not-found', `nothing is mounted as "${name}" in this server`)
     mounted.child.watchers.delete(mounted.watcher)
     this.#mounted.delete(name as ServerName)
     this.#allChanged()
+    if (!this.children.includes(mounted.child)) await mounted.child.release(this.#parent)
   }
 
-  /** The parent's own entries, followed by those of each mount. Of two entries with one key, the first is served. */
+  /** The parent's own entries, followed by those of each mount. Of two resources with one URI, the second gets a link. */
   merge<K extends Kind>(kind: K, own: Entries[K]): Entries[K] {
     if (this.#mounted.size === 0) return own
     return (this.#merged[kind] ??= this.#merge(kind, own) as Entries[K])
@@ -60,15 +99,38 @@ export class Composition {
   #merge(kind: Kind, own: ReadonlyMap<string, Entry<unknown>>): Map<string, Entry<unknown>> {
     const merged = new Map(own)
     const isNamed = kind === 'tools' || kind === 'prompts'
+    const member = isNamed ? 'name' : kind === 'resources' ? 'uri' : 'uriTemplate'
     for (const [server, { child }] of this.#mounted)
       for (const [ownKey, entry] of child[kind]) {
-        const key = isNamed ? publicName(server, ownKey) : ownKey
-        const first = merged.get(key)
-        if (first === undefined) merged.set(key, isNamed ? { ...entry, listed: { ...entry.listed, name: key } } : entry)
-        else if (first.item !== entry.item)
+        let key = isNamed ? publicName(server, ownKey) : ownKey
+        if (merged.get(key)?.item === entry.item) continue
+        if (!isNamed && merged.has(key)) key = (kind === 'resources' ? qualifiedUri : qualifiedTemplate)(server, ownKey)
+        if (merged.has(key)) {
           this.#parent.log.warn('entry-hidden', { warning: `"${key}" of "${server}" is hidden by an earlier entry` })
+          continue
+        }
+        const inner = (outer: string): string =>
+          outer === key ? ownKey : key === ownKey ? outer : (splitQualifiedUri(outer)?.own ?? outer)
+        const via = [this.#hop(server, child, inner), ...(entry.via ?? [])]
+        merged.set(key, { ...entry, listed: { ...entry.listed, [member]: key }, via })
       }
     return merged
+  }
+
+  #hop(mount: ServerName, server: Definition, inner: Hop['inner']): Hop {
+    return { mount, server, inner, link: (uri) => this.#link(mount, server, uri) }
+  }
+
+  #link(mount: ServerName, child: Definition, uri: string): string {
+    try {
+      const meant = findResource(child, uri)?.entry
+      // Clients fetch web links themselves.
+      if (meant === undefined || (meant.item === meant.owner.unlisted?.item && /^https?:/i.test(uri))) return uri
+      return findResource(this.#parent, uri)?.entry.item === meant.item ? uri : qualifiedUri(mount, uri)
+    } catch {
+      // No server can read a malformed URI.
+      return uri
+    }
   }
 
   #allChanged(): void {

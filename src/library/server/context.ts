@@ -4,16 +4,19 @@ import { CreateMessageResultWithToolsSchema, ElicitResultSchema, McpError } from
 import type { Notification, Request } from '@modelcontextprotocol/sdk/types.js'
 import { AjvJsonSchemaValidator } from '@modelcontextprotocol/sdk/validation/ajv'
 import { rpcCodes } from '../../mcp/protocol/json-rpc.ts'
+import type { ClientEnvelope } from '../../mcp/protocol/modern.ts'
 import { logLevels, type LogLevel } from '../../model/log-level.ts'
 import type { Cluster } from '../cluster/types.ts'
 import type { ElicitationRequest, ElicitationResult, JsonObject } from '../content.ts'
 import { SessionError, UserError } from '../errors.ts'
 import { clientRequestTimeoutMs, type ClientInfo, type RequestOptions, type Session } from '../session.ts'
-import type { Dialect } from './dialect.ts'
-import type { Context } from './types.ts'
+import type { Entry } from './definition.ts'
+import { memoryStateOf } from './own-state.ts'
+import type { Context, OwnState } from './types.ts'
 
 /** Builds the context that a tool, resource or prompt receives. */
-export function makeContext(extra: Extra, caller: Caller, toolName: string, dialect: Dialect): Context {
+export function makeContext(extra: Extra, caller: Caller, toolName: string, entry: Entry<unknown>): Context {
+  const { dialect } = entry.owner
   const { client, data, isFilteredByHost = false } = caller
   const { signal } = extra
   const clientInfo = caller.clientInfo ?? client?.clientInfo
@@ -65,6 +68,9 @@ export function makeContext(extra: Extra, caller: Caller, toolName: string, dial
     get cluster() {
       return caller.cluster()
     },
+    get state() {
+      return caller.state?.(entry.via?.map(({ mount }) => mount) ?? []) ?? memoryStateOf(entry.owner)
+    },
   }
 }
 
@@ -84,6 +90,10 @@ export type Caller = {
   readonly isTrusted?: boolean
   /** Built on demand, since most calls do not use it. */
   cluster(): Cluster
+  /** The replicated state of the server below these mounts. Without it, state is kept in memory. */
+  state?(mounts: readonly string[]): OwnState
+  /** What a stateless client has said about itself in this request. */
+  readonly envelope?: ClientEnvelope | undefined
 }
 
 export function checkElicited({ requestedSchema }: ElicitationRequest, result: ElicitationResult): ElicitationResult {

@@ -1,18 +1,25 @@
 import { UriTemplate } from '@modelcontextprotocol/sdk/shared/uriTemplate.js'
 import type { Hono } from 'hono'
 import type { Log } from '../../std/log/log.ts'
-import { makeLog } from '../../std/log/pino-log.ts'
+import { isObject } from '../../std/is-object.ts'
 import type { JsonObject } from '../content.ts'
 import { Emitter } from '../emitter.ts'
 import type { ServerEvents } from '../session.ts'
-import { Composition } from './composition.ts'
+import { Composition, type Hop } from './composition.ts'
 import type { Dialect } from './dialect.ts'
-import { logTo } from './logger.ts'
+import { logOf } from './logger.ts'
+import type { Middleware } from './middleware.ts'
 import { checkServerOptions } from './options.ts'
 import { closed, jsonSchemaOf } from './schemas.ts'
+import type { Remote } from './remote.ts'
 import type { Prompt, Resource, ResourceTemplate, ServerOptions, Tool } from './types.ts'
 
-/** The tools, resources and prompts of one `defineServer` or `FastMCP`. Every connection to the server reads them live. */
+/**
+ * The tools, resources and prompts of one `defineServer`, `FastMCP` or `proxy`. Every connection to the server reads them live.
+ *
+ * A definition is in use while something holds it: a start, a node, a session, or a server that has mounted it. It then holds its
+ * own mounts, so a proxy anywhere below it is connected exactly as long as somebody can reach it.
+ */
 export class Definition {
   /** The hidden property under which the public server object holds its definition. */
   static readonly key = Symbol('definition')
@@ -34,23 +41,28 @@ export class Definition {
   readonly #own: Entries
   /** The servers that were mounted in the source of a copy. */
   readonly #copied: readonly Definition[]
+  readonly #source: Definition | undefined
+  readonly #holders = new Set<object>()
+  /** Outermost first. A copy shares the list of its source. */
+  readonly middleware: Middleware[]
+  /** Set for a proxy, whose entries stand for those of another process. */
+  remote: Remote | undefined
+  /** A proxy's entry for the resources that its server does not list. */
+  unlisted: Entry<Resource> | undefined
 
-  /** With `source`, it starts as a copy that does not follow later changes. */
+  /** With `source`, it has that server's log, events and middleware, but none of its entries yet. */
   constructor(options: ServerOptions, dialect: Dialect, source?: Definition) {
     requireText(dialect.factory, options, 'name')
     this.options = options
     this.dialect = dialect
-    this.log = source?.log ?? (options.logger ? logTo(options.logger) : makeLog({ level: 'warn' }))
+    this.log = source?.log ?? logOf(options.logger)
     if (source === undefined) checkServerOptions(dialect.factory, options, this.log)
     this.events = source?.events ?? new Emitter((error) => this.log.error('listener-failed', { error }))
     this.app = source?.app
+    this.middleware = source?.middleware ?? []
+    this.#source = source
     this.#copied = source?.members ?? []
-    this.#own = {
-      tools: new Map(source?.tools),
-      resources: new Map(source?.resources),
-      templates: new Map(source?.templates),
-      prompts: new Map(source?.prompts),
-    }
+    this.#own = { tools: new Map(), resources: new Map(), templates: new Map(), prompts: new Map() }
   }
 
   get tools(): ReadonlyMap<string, Entry<Tool>> {
@@ -74,6 +86,10 @@ export class Definition {
     return [this, ...this.#copied, ...this.composition.descendants.flatMap(({ members }) => members)]
   }
 
+  get hasProxies(): boolean {
+    return this.members.some(({ remote }) => remote !== undefined)
+  }
+
   /** Whether a node must filter this server's tools for each caller. */
   get hasConcealedTools(): boolean {
     return (this.#hasConcealedTools ??= [...this.tools.values()].some(
@@ -86,8 +102,45 @@ export class Definition {
     return { name, version, ...(title && { title }), ...(icons && { icons }), ...(websiteUrl && { websiteUrl }) }
   }
 
+  /** A copy of what it offers now, which does not follow later changes. A proxy offers nothing until it is held. */
   copy(): Definition {
-    return new Definition(this.options, this.dialect, this)
+    const copy = new Definition(this.options, this.dialect, this)
+    for (const kind of kinds) copy.replace(kind, this[kind])
+    return copy
+  }
+
+  /** Rejects, and holds nothing, if a proxy cannot connect. */
+  async hold(holder: object): Promise<void> {
+    this.#holders.add(holder)
+    try {
+      await Promise.all([this.remote?.open(), ...this.#held.map((each) => each.hold(this))])
+    } catch (error) {
+      await this.release(holder)
+      throw error
+    }
+  }
+
+  async release(holder: object): Promise<void> {
+    this.#holders.delete(holder)
+    if (this.#holders.size > 0) return
+    await Promise.all([this.remote?.close(), ...this.#held.map((each) => each.release(this))])
+  }
+
+  /** Starts the work at once, unless a proxy must connect first. */
+  async whileHeld<Result>(work: () => Promise<Result>): Promise<Result> {
+    if (!this.hasProxies) return work()
+    await this.hold(work)
+    return work().finally(() => this.release(work))
+  }
+
+  get #held(): Definition[] {
+    return [...(this.#source ? [this.#source] : []), ...this.composition.children]
+  }
+
+  /** Replaces all entries of one kind, without notifying anybody. */
+  replace(kind: Kind, entries: Iterable<readonly [string, Entry<unknown>]>): void {
+    Object.assign(this.#own, { [kind]: new Map(entries) })
+    this.composition.invalidate()
   }
 
   addTool(tool: Tool): void {
@@ -159,14 +212,30 @@ export class Definition {
 }
 
 /** `listed` is the entry as clients see it. `owner` is the server that added it, whose dialect and hooks apply. */
-export type Entry<Item> = { readonly item: Item; readonly listed: JsonObject; readonly owner: Definition }
+export type Entry<Item> = {
+  readonly item: Item
+  readonly listed: JsonObject
+  readonly owner: Definition
+  /** The mounts between the server that lists the entry and its owner, outermost first. */
+  readonly via?: readonly Hop[]
+}
 type Items = { tools: Tool; resources: Resource; templates: ResourceTemplate; prompts: Prompt }
 export type Kind = keyof Items
+export const kinds: readonly Kind[] = ['tools', 'resources', 'templates', 'prompts']
 export type Entries = { [K in Kind]: Map<string, Entry<Items[K]>> }
 
 export type Watcher = {
   listChanged(list: 'tools' | 'resources' | 'prompts'): void
   resourceUpdated(uri: string): Promise<void>
+}
+
+/** Throws unless it is a server of this library. */
+export function definitionOf(name: string, server: unknown): Definition {
+  const definition = isObject(server) ? Definition.of(server) : undefined
+  if (definition !== undefined) return definition
+  throw new TypeError(
+    `cannot mount "${name}": expected a name and a server from defineServer, FastMCP or proxy, as in proxy({ url })`,
+  )
 }
 
 /** The emitters of the servers and of those in them, each once. */

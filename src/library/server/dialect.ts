@@ -6,6 +6,8 @@ export type Dialect = {
   readonly codes: Readonly<Record<'unknownEntry' | 'unknownResource' | 'missingArgument' | 'userError', number>>
   /** Invalid arguments are a JSON-RPC error, and a tool that `canAccess` refuses is unknown, also on a node. */
   readonly rejectsBadCalls: boolean
+  /** The default of `maskErrors`. */
+  readonly masksErrors: boolean
   /** A malformed result is reported to the client as a tool error. */
   readonly reportsBadResults: boolean
   /** Input schemas are listed with `additionalProperties: false`. */
@@ -42,6 +44,7 @@ export const nativeDialect: Dialect = {
     userError: rpcCodes.invalidParams,
   },
   rejectsBadCalls: false,
+  masksErrors: true,
   reportsBadResults: false,
   closesInputSchemas: false,
   hasLenientArguments: false,
@@ -67,6 +70,7 @@ export const fastMcpDialect: Dialect = {
     userError: rpcCodes.internalError,
   },
   rejectsBadCalls: true,
+  masksErrors: false,
   reportsBadResults: true,
   closesInputSchemas: true,
   hasLenientArguments: true,

@@ -35,7 +35,8 @@ export class ModernCalls {
       log: definition.log,
       failed,
       hidesTools: true,
-      callerOf: ({ authInfo, clientInfo }: ModernExtra) => ({
+      callerOf: ({ authInfo, clientInfo, envelope }: ModernExtra) => ({
+        envelope,
         clientInfo,
         isTrusted: authInfo === undefined && !definition.options.authenticate,
         client: undefined,
@@ -81,6 +82,7 @@ export class ModernCalls {
     let isFinished = false
     const extra: ModernExtra = {
       clientInfo: clientInfoOf(call.client),
+      envelope: call.client,
       requestId: call.id,
       signal: controller.signal,
       ...(params?._meta && { _meta: params._meta }),
@@ -120,7 +122,7 @@ export class ModernCalls {
 type ModernCall = Pick<Call, 'method' | 'params' | 'client' | 'continuation'> & {
   readonly authInfo?: Extra['authInfo']
 }
-type ModernExtra = Extra & { readonly clientInfo?: ClientInfo | undefined }
+type ModernExtra = Extra & { readonly clientInfo?: ClientInfo | undefined; readonly envelope?: Call['client'] }
 type Handler = (request: Request, extra: Extra) => object | Promise<object>
 type RequestSchema = { readonly shape: { readonly method: { readonly value: string } } }
 type InputResponse = { result: JsonText } | { error: JsonText }

@@ -2,7 +2,7 @@
 import { isObject } from '../../std/is-object.ts'
 import type { Log } from '../../std/log/log.ts'
 import type { JsonObject } from '../content.ts'
-import type { HttpOptions, ServerOptions, StartOptions } from './types.ts'
+import type { HandlerOptions, HttpOptions, ServerOptions, StartOptions } from './types.ts'
 
 export const oauthProxyAdvice =
   'the OAuth proxy of fastmcp is not supported; verify tokens in "authenticate", or mount the server on a node with "auth.jwt"'
@@ -27,6 +27,14 @@ export function checkStartOptions(options: StartOptions, log: Log): void {
 type Keys = { readonly [name: string]: Keys | true }
 
 const timerKeys = { enabled: true, intervalMs: true, logLevel: true } as const
+const handlerKeys = {
+  enableJsonResponse: true,
+  stateless: true,
+  eventStore: true,
+  allowedHosts: true,
+  allowedOrigins: true,
+  cors: { origin: true, allowedHeaders: true, exposedHeaders: true, methods: true, credentials: true, maxAge: true },
+} satisfies Record<keyof HandlerOptions, Keys | true>
 const serverKeys = {
   name: true,
   version: true,
@@ -38,6 +46,8 @@ const serverKeys = {
   eras: true,
   logger: true,
   onToolCall: true,
+  maskErrors: true,
+  http: handlerKeys,
   health: { enabled: true, path: true, status: true, message: true },
   oauth: { enabled: true, authorizationServer: true, protectedResource: true },
   ping: timerKeys,
@@ -53,12 +63,7 @@ const startKeys = {
     host: true,
     basePath: true,
     endpoint: true,
-    enableJsonResponse: true,
-    stateless: true,
-    eventStore: true,
-    allowedHosts: true,
-    allowedOrigins: true,
-    cors: { origin: true, allowedHeaders: true, exposedHeaders: true, methods: true, credentials: true, maxAge: true },
+    ...handlerKeys,
     sslCert: true,
     sslKey: true,
     sslCa: true,

@@ -1,38 +1,68 @@
 import { UriTemplate } from '@modelcontextprotocol/sdk/shared/uriTemplate.js'
+import { splitQualifiedUri } from '../../mcp/routing/qualified-uri.ts'
 import { TemplateMatcher } from '../../mcp/routing/resource-template.ts'
 import type { JsonObject } from '../content.ts'
 import { ResourceError } from '../errors.ts'
 import { checkArguments } from './arguments.ts'
-import type { Definition } from './definition.ts'
+import type { Hop } from './composition.ts'
+import type { Definition, Entry } from './definition.ts'
 import { matchLeniently } from './lenient-templates.ts'
-import type { Context, ResourceOutput } from './types.ts'
+import type { Context, Resource, ResourceOutput, ResourceTemplate } from './types.ts'
 
-/** Reads the resource with this URI, or else from the first template that matches it. Undefined if there is none. */
-export async function readResource(
-  definition: Definition,
-  uri: string,
-  contextFor: (owner: Definition) => Context,
-): Promise<JsonObject[] | undefined> {
-  const resource = definition.resources.get(uri)
-  if (resource !== undefined) {
-    const context = contextFor(resource.owner)
-    return contentsOf(await resource.item.load(context.session, context), uri, resource.item.mimeType)
-  }
+export type FoundResource = {
+  readonly entry: Entry<Resource | ResourceTemplate>
+  /** `uri` is the owner's own. */
+  readonly load: (uri: string, context: Context) => Promise<JsonObject[]>
+}
+
+/** The resource with this URI, or else the one that a link names, the first matching template, or a proxy that may have it. */
+export function findResource(definition: Definition, uri: string): FoundResource | undefined {
+  const entry = definition.resources.get(uri)
+  if (entry !== undefined) return listedResource(entry)
+  const link = splitQualifiedUri(uri)
+  const hop = link && definition.composition.hops.find(({ mount }) => mount === link.server)
+  if (link && hop) return through({ ...hop, inner: () => link.own }, findResource(hop.server, link.own))
+  return findTemplate(definition, uri) ?? findUnlisted(definition)
+}
+
+/** The name or URI by which the entry's owner knows it. */
+export function ownNameOf({ via = [] }: Entry<unknown>, name: string): string {
+  return via.reduce((outer, hop) => hop.inner(outer), name)
+}
+
+function listedResource(entry: Entry<Resource>): FoundResource {
+  const { item } = entry
+  return { entry, load: async (uri, context) => contentsOf(await item.load(context.session, context), uri, item.mimeType) }
+}
+
+function through(hop: Hop, found: FoundResource | undefined): FoundResource | undefined {
+  return found && { ...found, entry: { ...found.entry, via: [hop, ...(found.entry.via ?? [])] } }
+}
+
+function findUnlisted({ unlisted, composition }: Definition): FoundResource | undefined {
+  if (unlisted !== undefined) return listedResource(unlisted)
+  return composition.hops.map((hop) => through(hop, findUnlisted(hop.server))).find((found) => found !== undefined)
+}
+
+function findTemplate(definition: Definition, uri: string): FoundResource | undefined {
   // A variable takes a `/` only if no template matches without that.
   for (const takesSlashes of [false, true])
-    for (const [template, { item, owner }] of definition.templates) {
+    for (const [template, entry] of definition.templates) {
+      const { item, owner } = entry
       const isLenient = owner.dialect.hasLenientArguments
       const strict = takesSlashes ? null : match(template, uri)
       const values = isLenient && (takesSlashes || strict) ? decoding(() => matchLeniently(template, uri)) : strict
       if (values === null) continue
-      if (!isLenient) {
-        // A loader with several templates may declare arguments that this template lacks.
-        const { variableNames } = new UriTemplate(template)
-        const declared = item.arguments?.filter(({ name }) => variableNames.includes(name)) ?? []
-        checkArguments({ name: item.name, arguments: declared }, strict ?? {}, owner.dialect)
+      const load: FoundResource['load'] = async (own, context) => {
+        if (!isLenient) {
+          // A loader with several templates may declare arguments that this template lacks.
+          const { variableNames } = new UriTemplate(template)
+          const declared = item.arguments?.filter(({ name }) => variableNames.includes(name)) ?? []
+          checkArguments({ name: item.name, arguments: declared }, strict ?? {}, owner.dialect)
+        }
+        return contentsOf(await item.load(values as Record<string, string>, context.session, context), own, item.mimeType)
       }
-      const context = contextFor(owner)
-      return contentsOf(await item.load(values as Record<string, string>, context.session, context), uri, item.mimeType)
+      return { entry, load }
     }
   return undefined
 }

@@ -1,20 +1,16 @@
-import { randomBytes } from 'node:crypto'
 import { Server } from '@modelcontextprotocol/sdk/server/index.js'
 import * as mcp from '@modelcontextprotocol/sdk/types.js'
 import { AjvJsonSchemaValidator } from '@modelcontextprotocol/sdk/validation/ajv'
 import type { Log } from '../../std/log/log.ts'
 import type { JsonObject } from '../content.ts'
 import { toError } from '../emitter.ts'
-import { ResourceError, UserError } from '../errors.ts'
 import type { Awaitable, Session } from '../session.ts'
-import { checkArguments, complete } from './arguments.ts'
-import { makeContext, type Caller, type Extra } from './context.ts'
+import { isRemote, serveCalls } from './calls.ts'
+import type { Caller, Extra } from './context.ts'
 import type { Definition, Entry, Watcher } from './definition.ts'
-import { readResource } from './resources.ts'
-import { Rejection, RpcError } from './rpc-error.ts'
-import { errorResult, mayUse, runTool } from './tools.ts'
-import type { Context, ServerOptions } from './types.ts'
-import { parseTraceparent } from '../../model/trace.ts'
+import { findResource, ownNameOf } from './resources.ts'
+import { RpcError } from './rpc-error.ts'
+import { mayUse } from './tools.ts'
 
 /** Builds the SDK server for one connection to a definition. */
 export function sdkServerFor(definition: Definition, host: Host): Server & { readonly watcher: Watcher } {
@@ -26,12 +22,13 @@ export function sdkServerFor(definition: Definition, host: Host): Server & { rea
     ...(instructions !== undefined && { instructions }),
   })
   serveRequests(server, definition, host)
-  const watcher = watcherFor(server)
+  const watcher = watcherFor(server, definition, host)
   definition.watchers.add(watcher)
   return Object.assign(server, {
     watcher,
     onclose() {
       definition.watchers.delete(watcher)
+      watcher.close()
       host.closed?.()
     },
   })
@@ -43,16 +40,18 @@ export function serveRequests(server: Registrar, definition: Definition, host: H
   serveCalls(server, definition, host)
 }
 
-type Registrar = Pick<Server, 'setRequestHandler'>
+export type Registrar = Pick<Server, 'setRequestHandler'>
 
 /** What differs between a node and a standalone server. */
 export type Host = {
   readonly log: Log
   callerOf(extra: Extra): Awaitable<Caller>
-  /** Receives each error that was masked. */
+  /** Receives each error that was not meant for the client. */
   failed(error: Error, session: Session | undefined): void
   /** Whether lists omit the tools that `canAccess` refuses. A node shares one list among all callers. */
   readonly hidesTools: boolean
+  /** The entries of a session that has changed its mounts. */
+  view?(): Definition
   closed?(): void
 }
 
@@ -68,139 +67,67 @@ const debouncedNotificationMethods = ['tools', 'resources', 'prompts'].map(
   (list) => `notifications/${list}/list_changed`,
 )
 const subscriptionsMax = 100_000
-const resourceNotFound = -32_002
 /** By default, the SDK builds a validator for each connection, which costs more than a call. */
 const jsonSchemaValidator: Pick<AjvJsonSchemaValidator, 'getValidator'> = {
   getValidator: (schema) => new AjvJsonSchemaValidator().getValidator(schema),
 }
 
 function serveLists(server: Registrar, definition: Definition, host: Host): void {
+  const view = (): Definition => host.view?.() ?? definition
   const listed = (entries: ReadonlyMap<string, Entry<unknown>>): JsonObject[] =>
     Array.from(entries.values(), (entry) => entry.listed)
   server.setRequestHandler(mcp.ListToolsRequestSchema, async (_, extra) => {
-    if (!host.hidesTools) return { tools: listed(definition.tools) }
+    if (!host.hidesTools) return { tools: listed(view().tools) }
     const caller = await host.callerOf(extra)
     const hide = (error: unknown): false => {
       host.failed(toError(error), caller.client)
       return false
     }
     const tools: JsonObject[] = []
-    for (const tool of definition.tools.values()) if (await mayUse(tool, caller).catch(hide)) tools.push(tool.listed)
+    for (const tool of view().tools.values()) if (await mayUse(tool, caller).catch(hide)) tools.push(tool.listed)
     return { tools }
   })
-  server.setRequestHandler(mcp.ListResourcesRequestSchema, () => ({ resources: listed(definition.resources) }))
+  server.setRequestHandler(mcp.ListResourcesRequestSchema, () => ({ resources: listed(view().resources) }))
   server.setRequestHandler(mcp.ListResourceTemplatesRequestSchema, () => ({
-    resourceTemplates: listed(definition.templates),
+    resourceTemplates: listed(view().templates),
   }))
-  server.setRequestHandler(mcp.ListPromptsRequestSchema, () => ({ prompts: listed(definition.prompts) }))
+  server.setRequestHandler(mcp.ListPromptsRequestSchema, () => ({ prompts: listed(view().prompts) }))
 }
 
-function serveCalls(server: Registrar, definition: Definition, host: Host): void {
-  const { codes } = definition.dialect
-  const find = <Item>(
-    entries: ReadonlyMap<string, Entry<Item>>,
-    kind: string,
-    key: string,
-    code = codes.unknownEntry,
-  ): Entry<Item> => {
-    const entry = entries.get(key)
-    if (entry === undefined) throw new Rejection(code, `unknown ${kind} "${key}"`)
-    return entry
-  }
-  /** Runs the user's code. Rejects only with an RpcError that the client may see. */
-  const run = async <T>(
-    kind: string,
-    name: string,
-    extra: Extra,
-    work: (contextFor: (owner: Definition) => Context, caller: Caller) => Promise<T>,
-  ): Promise<T> => {
-    let client: Session | undefined
-    try {
-      const caller = await host.callerOf(extra)
-      client = caller.client
-      return await work(({ dialect }) => makeContext(extra, caller, name, dialect), caller)
-    } catch (thrown) {
-      if (thrown instanceof Rejection) throw thrown
-      if (thrown instanceof ResourceError) throw new RpcError(resourceNotFound, thrown.message, thrown.extras)
-      if (thrown instanceof UserError) throw new RpcError(codes.userError, thrown.message, thrown.extras)
-      const traceId = parseTraceparent(extra._meta?.['traceparent'])?.slice(3, 35) ?? randomBytes(8).toString('hex')
-      if (!extra.signal.aborted) {
-        const error = toError(thrown)
-        host.log.error('handler-failed', { [kind]: name, traceId, error, stack: error.stack })
-        host.failed(error, client)
-      }
-      throw new RpcError(mcp.ErrorCode.InternalError, `${kind} "${name}" failed: internal error (trace ${traceId})`)
-    }
-  }
-  server.setRequestHandler(mcp.CallToolRequestSchema, ({ params: { name, arguments: given = {} } }, extra) => {
-    const tool = find(definition.tools, 'tool', name)
-    const result = run('tool', name, extra, (contextFor, caller) =>
-      runTool(tool, { server: definition, name, given, caller, context: contextFor(tool.owner) }),
-    ).catch((error: RpcError) => {
-      if (error instanceof Rejection) throw error
-      return errorResult(tool.item, { message: error.message, extras: error.data })
-    })
-    const keepalive = definition.options.streamKeepalive ?? tool.owner.options.streamKeepalive
-    return keepalive?.enabled ? result.finally(startKeepalive(keepalive, extra)) : result
-  })
-  server.setRequestHandler(mcp.ReadResourceRequestSchema, ({ params: { uri } }, extra) =>
-    run('resource', uri, extra, async (contextFor) => {
-      const contents = await readResource(definition, uri, contextFor)
-      if (contents === undefined) throw new Rejection(codes.unknownResource, 'Resource not found', { uri })
-      return { contents }
-    }),
-  )
-  server.setRequestHandler(mcp.GetPromptRequestSchema, ({ params: { name, arguments: args = {} } }, extra) => {
-    const { item: prompt, owner } = find(definition.prompts, 'prompt', name)
-    return run('prompt', name, extra, async (contextFor, { data }) => {
-      checkArguments(prompt, args, owner.dialect)
-      const loaded = await prompt.load(args, data, contextFor(owner))
-      const messages =
-        typeof loaded === 'string' ? [{ role: 'user', content: { type: 'text', text: loaded } }] : loaded.messages
-      return mcp.GetPromptResultSchema.parse({ description: prompt.description, messages })
-    })
-  })
-  server.setRequestHandler(mcp.CompleteRequestSchema, ({ params: { ref, argument } }, extra) => {
-    // "Method not found" would tell a client that the server has no completions.
-    const code = mcp.ErrorCode.InvalidParams
-    const { item } =
-      ref.type === 'ref/prompt'
-        ? find(definition.prompts, 'prompt', ref.name, code)
-        : (definition.resources.get(ref.uri) ?? find(definition.templates, 'resource template', ref.uri, code))
-    return run('completion', item.name, extra, async (_, { data }) => ({
-      completion: await complete(item, argument, data),
-    }))
-  })
-}
+type ConnectionWatcher = Watcher & { close(): void }
 
-/** Writes to a call's response stream until the call ends or is cancelled. Returns the function that stops it. */
-function startKeepalive(options: NonNullable<ServerOptions['streamKeepalive']>, extra: Extra): () => void {
-  const { intervalMs = 0, logLevel: level = 'debug' } = options
-  const params = { level, logger: 'fastmcp-keepalive', data: { message: 'the call is still running' } }
-  const send = (): void => {
-    if (extra.signal.aborted) return clearInterval(timer)
-    extra.sendNotification({ method: 'notifications/message', params }).catch(() => undefined)
+function watcherFor(server: Server, definition: Definition, host: Host): ConnectionWatcher {
+  const view = (): Definition => host.view?.() ?? definition
+  /** For a proxied resource, the value ends the subscription at its server. */
+  const subscribed = new Map<string, Promise<() => void> | undefined>()
+  const unsubscribe = (uri: string): void => {
+    subscribed.get(uri)?.then(
+      (end) => end(),
+      () => undefined,
+    )
+    subscribed.delete(uri)
   }
-  const timer = setInterval(send, intervalMs >= 1 ? Math.min(intervalMs, 86_400_000) : 20_000).unref()
-  return () => clearInterval(timer)
-}
-
-function watcherFor(server: Server): Watcher {
-  const subscribed = new Set<string>()
-  server.setRequestHandler(mcp.SubscribeRequestSchema, ({ params }) => {
+  server.setRequestHandler(mcp.SubscribeRequestSchema, async ({ params: { uri } }) => {
     if (subscribed.size >= subscriptionsMax)
       throw new RpcError(mcp.ErrorCode.InvalidRequest, `a connection is limited to ${subscriptionsMax} subscriptions`)
-    subscribed.add(params.uri)
+    const entry = (definition.hasProxies || view().hasProxies) ? findResource(view(), uri)?.entry : undefined
+    if (!subscribed.has(uri))
+      subscribed.set(uri, entry && isRemote(entry) ? entry.owner.remote?.subscribe(ownNameOf(entry, uri)) : undefined)
+    await subscribed.get(uri)?.catch((error: unknown) => {
+      subscribed.delete(uri)
+      throw error
+    })
     return {}
   })
   server.setRequestHandler(mcp.UnsubscribeRequestSchema, ({ params }) => {
-    subscribed.delete(params.uri)
+    unsubscribe(params.uri)
     return {}
   })
   // Sending fails only on a connection that is not open, which has nobody to notify.
   const notify = (notification: mcp.Notification): Promise<void> =>
     server.notification(notification).catch(() => undefined)
   return {
+    close: () => [...subscribed.keys()].forEach(unsubscribe),
     listChanged(list) {
       const isInitialized = server.getClientVersion() !== undefined
       if (isInitialized) void notify({ method: `notifications/${list}/list_changed` })

@@ -1,16 +1,17 @@
 import { randomUUID } from 'node:crypto'
 import { realClock } from '../../std/clock.ts'
-import { isObject } from '../../std/is-object.ts'
 import { within } from '../../std/within.ts'
 import type { JsonObject, ResourceBody } from '../content.ts'
 import { ResourceError, UserError } from '../errors.ts'
 import type { Session } from '../session.ts'
+import { isRemote } from './calls.ts'
 import { makeContext, type Extra } from './context.ts'
-import { Definition, type Kind } from './definition.ts'
+import { Definition, definitionOf, type Kind } from './definition.ts'
+import type { Embedded } from './http/embedded.ts'
 import { addRoute, appOf } from './http/routes.ts'
-import { readResource } from './resources.ts'
+import { findResource, ownNameOf } from './resources.ts'
 import { connectSession, noCluster } from './standalone-session.ts'
-import { startStandalone, type Standalone } from './standalone.ts'
+import { erasOf, startStandalone, type Standalone } from './standalone.ts'
 import type { ResourceTemplate, Server, Tool } from './types.ts'
 
 /** The methods of a server, for both `defineServer` and `FastMCP`. */
@@ -20,6 +21,11 @@ export function serverOver(definition: Definition): Server {
   let starting: Promise<Standalone> | undefined
   let running: Standalone | undefined
   let state: Server['serverState'] = 'stopped'
+  let embedding: Promise<Embedded> | undefined
+  const embed = (): Promise<Embedded> =>
+    (embedding ??= import('./http/embedded.ts').then(
+      ({ Embedded }) => new Embedded({ definition, sessions, eras: erasOf(definition, definition.options.http?.stateless) }),
+    ))
   const removeAll = (kind: Kind) => (keys: readonly string[]) => keys.forEach((key) => definition.remove(kind, key))
   const server: Server = {
     ...definition.events.listenable,
@@ -51,12 +57,26 @@ export function serverOver(definition: Definition): Server {
     removePrompts: removeAll('prompts'),
     embedded: (uri, data) => embedded(definition, uri, data),
     sendResourceUpdated: (uri) => definition.resourceUpdated(uri),
+    use(middleware) {
+      if (typeof middleware !== 'function') throw new TypeError('use takes a function, as in use((call, next) => next())')
+      definition.middleware.push(middleware)
+    },
+    handler: (request, response) =>
+      void embed().then(
+        (embedded) => embedded.serve(request, response),
+        () => response.destroy(),
+      ),
+    fetch: async (request) => (await embed()).answer(request),
     mount: async (name, other) => definition.composition.mount(name, definitionOf(name, other)),
-    import: async (name, other) => definition.composition.mount(name, definitionOf(name, other).copy()),
-    unmount: async (name) => definition.composition.unmount(name),
+    async import(name, other) {
+      const source = definitionOf(name, other)
+      await source.whileHeld(() => definition.composition.mount(name, source.copy()))
+    },
+    unmount: (name) => definition.composition.unmount(name),
     addRoute: (method, path, handler, options) => addRoute(definition, { method, path, handler, ...options }),
     getApp: () => appOf(definition),
     async connect(transport, data) {
+      if (definition.hasProxies) await definition.hold(sessions)
       const { session } = await connectSession(
         { definition, sessions, eras: ['legacy'] },
         { transport, sessionId: randomUUID(), data, fixedData: data, local: 'trusted' },
@@ -71,8 +91,9 @@ export function serverOver(definition: Definition): Server {
     },
     async start(options = {}) {
       if (starting !== undefined) throw new Error(`server "${name}" is already running; call stop() first`)
-      starting = startStandalone(definition, sessions, options)
-      running = await starting.catch((error: unknown) => {
+      starting = definition.hold(sessions).then(() => startStandalone(definition, sessions, options))
+      running = await starting.catch(async (error: unknown) => {
+        await definition.release(sessions)
         starting = undefined
         state = 'error'
         throw error
@@ -83,7 +104,9 @@ export function serverOver(definition: Definition): Server {
       // `start` reports its own failure.
       const standalone = await starting?.catch(() => undefined)
       await standalone?.stop()
-      starting = running = undefined
+      await (await embedding)?.close()
+      await definition.release(sessions)
+      starting = running = embedding = undefined
       state = 'stopped'
     },
   }
@@ -92,14 +115,6 @@ export function serverOver(definition: Definition): Server {
 
 /** A test may connect its client only after `connect` has resolved. */
 const initializeWaitMs = 250
-
-function definitionOf(name: string, server: unknown): Definition {
-  const definition = isObject(server) ? Definition.of(server) : undefined
-  if (definition !== undefined) return definition
-  throw new TypeError(
-    `cannot mount "${name}": expected a name and a FastMCP or defineServer server; mount other servers on a node`,
-  )
-}
 
 async function embedded(
   definition: Definition,
@@ -113,7 +128,17 @@ async function embedded(
     sendRequest: () => Promise.reject(new UserError('an embedded resource has no client')),
   }
   const caller = { client: undefined, data, cluster: noCluster }
-  const contents = await readResource(definition, uri, ({ dialect }) => makeContext(extra, caller, uri, dialect))
+  const found = findResource(definition, uri)
+  let contents: JsonObject[] | undefined
+  if (found !== undefined) {
+    const { entry, load } = found
+    const own = ownNameOf(entry, uri)
+    const remote = isRemote(entry) ? entry.owner.remote : undefined
+    contents = remote
+      ? ((await remote.forward('resources/read', { uri: own }, { extra, caller }))['contents'] as JsonObject[])
+      : await load(own, makeContext(extra, caller, uri, entry))
+    if (contents[0]?.['uri'] === own) contents = [{ ...contents[0], uri }]
+  }
   if (contents?.[0] === undefined) throw new ResourceError(`Resource not found: ${uri}`, { uri })
   return contents[0] as ResourceBody & { uri: string }
 }

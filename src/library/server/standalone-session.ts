@@ -10,11 +10,12 @@ import { clusterOver } from '../cluster/cluster.ts'
 import type { Cluster } from '../cluster/types.ts'
 import type { ElicitationResult, JsonObject, Root, SamplingResult } from '../content.ts'
 import { Emitter } from '../emitter.ts'
-import { SessionError } from '../errors.ts'
+import { callerErrors, SessionError } from '../errors.ts'
 import { clientRequestTimeoutMs, pingInterval, pingTimeoutMs } from '../session.ts'
 import type { ServerEvents, Session, SessionEvents } from '../session.ts'
 import { emittersOf, type Definition, type Watcher } from './definition.ts'
 import { sdkServerFor } from './sdk-server.ts'
+import { SessionMounts } from './session-mounts.ts'
 
 /** Serves one client of a standalone server, and tracks its session. */
 export async function connectSession(server: StandaloneServer, options: ConnectionOptions): Promise<Connection> {
@@ -31,9 +32,15 @@ export async function connectSession(server: StandaloneServer, options: Connecti
   let level: LogLevel = 'info'
   let isListening = options.isListening ?? true
   let pingTimer: NodeJS.Timeout | undefined
+  let mounts: SessionMounts | undefined
+  let hasEnded = false
+  const ownMounts = (): SessionMounts => {
+    if (hasEnded) throw new SessionError('the session has ended')
+    return (mounts ??= new SessionMounts(definition, session, sdk.watcher))
+  }
 
   const announce = <Name extends keyof ServerEvents>(name: Name, event: ServerEvents[Name]): void => {
-    for (const emitter of emittersOf([definition])) void emitter.emit(name, event)
+    for (const emitter of emittersOf(mounts ? [definition, mounts.view] : [definition])) void emitter.emit(name, event)
   }
   const failed = (error: Error): void => {
     void own.emit('error', { error })
@@ -50,11 +57,14 @@ export async function connectSession(server: StandaloneServer, options: Connecti
     clearTimeout(pingTimer)
     initialized.resolve(false)
     if (sessions.delete(session)) announce('disconnect', { session })
+    if (!hasEnded) void mounts?.close()
+    hasEnded = true
   }
   const sdk = sdkServerFor(definition, {
     log,
     failed,
     hidesTools: true,
+    view: () => mounts?.view ?? definition,
     callerOf: ({ authInfo }) => ({
       client: isStateless ? undefined : session,
       data: options.fixedData ?? authInfo?.extra,
@@ -83,9 +93,11 @@ export async function connectSession(server: StandaloneServer, options: Connecti
     get loggingLevel() {
       return level
     },
-    unmounted: [],
-    mount: async () => needsNode(),
-    unmount: async () => needsNode(),
+    get unmounted() {
+      return [...(mounts?.unmounted ?? [])].sort()
+    },
+    mount: async (name, other) => ownMounts().mount(name, other),
+    unmount: async (name) => ownMounts().unmount(name),
     requestSampling: async (request, given) =>
       (await sdk.createMessage(request as never, { timeout: clientRequestTimeoutMs, ...given })) as SamplingResult,
     requestElicitation: async (request, given) =>
@@ -199,7 +211,9 @@ function ownLevelOf(level: LogLevel = 'debug'): 'debug' | 'info' | 'warn' | 'err
 }
 
 function needsNode(): never {
-  throw new OperatingError('not-configured', 'this server runs alone; mount it on a node to use the cluster')
+  const error = new OperatingError('not-configured', 'this server runs alone; mount it on a node to use the cluster')
+  callerErrors.add(error)
+  throw error
 }
 
 export function noCluster(): Cluster {

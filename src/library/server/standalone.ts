@@ -6,10 +6,9 @@ import type { JsonObject } from '../content.ts'
 import { toError } from '../emitter.ts'
 import type { Session } from '../session.ts'
 import type { Definition } from './definition.ts'
-import { serveHttp } from './http/listener.ts'
 import type { ModernStdio } from './modern-transports.ts'
 import { checkStartOptions } from './options.ts'
-import { connectSession, isModernMessage, pingIntervalOf } from './standalone-session.ts'
+import { connectSession, isModernMessage, pingIntervalOf, type StandaloneServer } from './standalone-session.ts'
 import type { StartOptions } from './types.ts'
 
 /** A server that runs without a node. */
@@ -24,17 +23,20 @@ export async function startStandalone(
   checkStartOptions(options, definition.log)
   // An invalid interval must fail the start, not each session.
   pingIntervalOf(definition, false)
-  const hasOnlySessions =
-    definition.dialect.expectsSessions && !(transportType === 'httpStream' && httpStream?.stateless)
-  const { eras = hasOnlySessions ? (['legacy'] as const) : (['legacy', 'modern'] as const) } = definition.options
+  const eras = erasOf(definition, transportType === 'httpStream' && httpStream?.stateless)
   const shared = { definition, sessions, eras }
-  if (transportType === 'httpStream') return serveHttp(shared, httpStream ?? {})
+  if (transportType === 'httpStream') return (await import('./http/listener.ts')).serveHttp(shared, httpStream ?? {})
   if (transportType !== 'stdio')
     throw new TypeError(`unknown transportType ${JSON.stringify(transportType)}; use "stdio" or "httpStream"`)
 
   // The SDK's transport does not notice that the client has closed the pipe. Calls in flight may still answer, except with `FastMCP`.
   const { hasFastMcpStdio } = definition.dialect
-  const onEnd = (): void => (hasFastMcpStdio ? void stop() : connection.end())
+  const onEnd = (): void => {
+    if (hasFastMcpStdio) void stop()
+    else connection.end()
+    // A proxy's process would keep this one alive. The last requests reach it first.
+    setImmediate(() => void definition.release(sessions))
+  }
   const data = hasFastMcpStdio ? await authenticateProcess(definition) : undefined
   const transport = new StdioServerTransport()
   const connection = await connectSession(shared, {
@@ -52,6 +54,10 @@ export async function startStandalone(
     await connection.close()
   }
   return { stop }
+}
+
+export function erasOf({ dialect, options }: Definition, isStateless = false): StandaloneServer['eras'] {
+  return options.eras ?? (dialect.expectsSessions && !isStateless ? ['legacy'] : ['legacy', 'modern'])
 }
 
 /** A fastmcp program reads the user of a stdio session from its environment. After a failure, the session has no data. */

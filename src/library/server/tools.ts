@@ -15,23 +15,32 @@ export type ToolCall = {
   readonly server: Definition
   readonly name: string
   readonly given: JsonObject
-  readonly caller: Caller
   readonly context: Context
 }
 
-/** Runs a tool: checks access and arguments, applies its timeout, and converts its return value to a result. */
-export async function runTool(entry: Entry<Tool>, call: ToolCall): Promise<ToolResult> {
+export async function checkAccess(
+  entry: Entry<Tool>,
+  { server, name, caller }: Pick<ToolCall, 'server' | 'name'> & { readonly caller: Caller },
+): Promise<void> {
+  if (await mayUse(entry, caller)) return
+  throw entry.owner.dialect.rejectsBadCalls
+    ? new Rejection(server.dialect.codes.unknownEntry, `unknown tool "${name}"`)
+    : new UserError(`access to tool "${name}" is denied`)
+}
+
+/** Runs a tool: checks its arguments, applies its timeout, and converts its return value. A proxied one is only forwarded. */
+export async function runTool(
+  entry: Entry<Tool>,
+  { server, name, given, context }: ToolCall,
+  forward?: () => Promise<Partial<ToolResult>>,
+): Promise<Partial<ToolResult>> {
   const { item: tool, owner } = entry
-  const { server, name, given, context } = call
   const { parameters, timeoutMs } = tool
-  if (tool.canAccess !== undefined && !(await mayUse(entry, call.caller)))
-    throw owner.dialect.rejectsBadCalls
-      ? new Rejection(server.dialect.codes.unknownEntry, `unknown tool "${name}"`)
-      : new UserError(`access to tool "${name}" is denied`)
   const args = parameters ? await validate(parameters, given, (issues) => invalidArguments(owner, name, issues)) : given
   const [outerHook, ownHook] = [server.options.onToolCall, owner.options.onToolCall]
   if (outerHook) await outerHook({ toolName: name, arguments: args })
   if (ownHook && ownHook !== outerHook) await ownHook({ toolName: tool.name, arguments: args })
+  if (forward) return forward()
   const output = await (timeoutMs ? runWithin(tool, args, context) : tool.execute(args, context))
   return tool.outputSchema === undefined
     ? plainResult(entry, output)
@@ -55,7 +64,9 @@ function plainResult({ item, owner }: Entry<Tool>, output: unknown): ToolResult 
     owner.dialect.reportsBadResults &&
     result !== output &&
     isObject(output) &&
-    (Array.isArray(output['content']) || (contentTypes.has(output['type']) && !isContent(output)))
+    (Array.isArray(output['content'])
+ ? !Object.keys(output).every((key) => resultKeys.has(key)) || !output['content'].every(resemblesContent)
+ : contentTypes.has(output['type']) && !resemblesContent(output))
   if (isMalformed) throw new UserError(`tool "${item.name}" returned malformed content`)
   return result
 }
@@ -130,6 +141,19 @@ function isResult(value: unknown): value is ToolResult {
   return Object.keys(value).every((key) => resultKeys.has(key)) && value['content'].every(isContent)
 }
 
+/** A value with a member that no content block has is data, because the block would lose that member. */
 function isContent(value: unknown): value is Content {
-  return isObject(value) && typeof value['type'] === 'string' && ContentBlockSchema.safeParse(value).success
+  if (!isObject(value) || !contentTypes.has(value['type'])) return false
+  const parsed = ContentBlockSchema.safeParse(value)
+  return parsed.success && keepsAll(value, parsed.data)
+}
+
+function resemblesContent(value: unknown): boolean {
+  return ContentBlockSchema.safeParse(value).success
+}
+
+function keepsAll(given: unknown, kept: unknown): boolean {
+  if (given === kept || given === undefined) return true
+  if (typeof given !== 'object' || given === null || typeof kept !== 'object' || kept === null) return false
+  return Object.entries(given).every(([key, member]) => keepsAll(member, (kept as JsonObject)[key]))
 }

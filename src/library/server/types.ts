@@ -1,7 +1,8 @@
 /** The public types of `defineServer`. */
+import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Hono } from 'hono'
 import type { LogLevel } from '../../model/log-level.ts'
-import type { Cluster } from '../cluster/types.ts'
+import type { Cluster, State } from '../cluster/types.ts'
 import type { Content, ElicitationRequest, ElicitationResult, JsonObject, Message } from '../content.ts'
 import type { ResourceBody, SamplingRequest, SamplingResult, ToolResult } from '../content.ts'
 import type { Listenable } from '../emitter.ts'
@@ -15,6 +16,8 @@ import type {
   Session,
 } from '../session.ts'
 import type { CorsOptions, EventStore, HTTPMethod, OAuthDiscovery, RouteHandler, RouteOptions } from './http/types.ts'
+import type { Middleware } from './middleware.ts'
+import type { CheckedOutput, OutputSchema } from './output-types.ts'
 
 export type ServerOptions<Data = JsonObject> = {
   readonly name: string
@@ -28,10 +31,14 @@ export type ServerOptions<Data = JsonObject> = {
   readonly logger?: Logger
   /** Runs before each tool, with the validated arguments. An exception fails the call. */
   readonly onToolCall?: (call: { toolName: string; arguments: JsonObject }) => unknown
+  /** Whether the message of an error other than `UserError` is kept from the client. Default: true; false for `FastMCP`. */
+  readonly maskErrors?: boolean
+  /** The options of `handler` and `fetch`. */
+  readonly http?: HandlerOptions
   /** Sends a log message on the stream of a running tool call, by default every 20 s, so that proxies keep it open. */
   readonly streamKeepalive?: { enabled?: boolean; intervalMs?: number; logLevel?: LogLevel }
   readonly utils?: { formatInvalidParamsErrorMessage?: (issues: readonly SchemaIssue[]) => string }
-  /** This option and those below apply to `start`. A mounted server follows its node's options. */
+  /** This option and those below apply without a node. A mounted server follows its node's options. */
   readonly authenticate?: Authenticate<Data>
   /** By default, `GET /health` returns 200 and `ok`. */
   readonly health?: { enabled?: boolean; path?: string; status?: number; message?: string }
@@ -65,7 +72,13 @@ export type Server<Data = JsonObject> = Listenable<ServerEvents<Data>> & {
   /** The MCP URL while the server runs over HTTP. */
   readonly url: string | undefined
   readonly serverState: 'running' | 'stopped' | 'error'
-  addTool<Args = JsonObject>(tool: Tool<Args, Data>): void
+  /** With `outputSchema`, a result that cannot match it is a type error. */
+  addTool<Args = JsonObject, Wanted = unknown, Given extends Awaitable<ToolOutput> = Awaitable<ToolOutput>>(
+    tool: Omit<Tool<Args, Data>, 'outputSchema' | 'execute'> & {
+      readonly outputSchema?: OutputSchema<Wanted>
+      execute(args: Args, context: Context<Data>): Given
+    } & CheckedOutput<Given, Wanted>,
+  ): void
   addResource(resource: Resource<Data>): void
   addResourceTemplate<const Uri extends string>(template: ResourceTemplate<Uri, Data>): void
   addPrompt<const Args extends readonly Argument<Data>[]>(prompt: Prompt<Args, Data>): void
@@ -83,6 +96,12 @@ export type Server<Data = JsonObject> = Listenable<ServerEvents<Data>> & {
   removePrompts(names: readonly string[]): void
   /** Loads one of the server's resources, for a `resource` content block. The loader gets no session data by default. */
   embedded(uri: string, session?: Data): Promise<ResourceBody & { uri: string }>
+  /** Wraps every tool call, resource read and prompt, also those of mounted servers. The first one added is the outermost. */
+  use(middleware: Middleware<Data>): void
+  /** Serves MCP at whichever path an application gives it, as in `app.all('/mcp', server.handler)`. */
+  readonly handler: (request: IncomingMessage, response: ServerResponse) => void
+  /** The same for frameworks that use web requests, as in `app.all('/mcp', (c) => server.fetch(c.req.raw))`. */
+  readonly fetch: (request: Request) => Promise<Response>
   /** Serves another server's tools and prompts as `name__…`, and its resources, and follows its changes. */
   mount(name: string, server: DefinedServer): Promise<void>
   /** Like `mount`, but serves only what the server offers now. */
@@ -98,6 +117,7 @@ export type Server<Data = JsonObject> = Listenable<ServerEvents<Data>> & {
   sendResourceUpdated(uri: string): Promise<void>
   /** Runs the server alone, without a node. */
   start(options?: StartOptions): Promise<void>
+  /** Also ends the sessions of `handler` and `fetch`, and the proxies that nothing else uses. */
   stop(): Promise<void>
 }
 
@@ -132,6 +152,14 @@ export type HttpOptions = {
   readonly sslCa?: string
 }
 
+/** `Host` is checked only if `allowedHosts` is set, because the application owns its address. */
+export type HandlerOptions = Pick<
+  HttpOptions,
+  'enableJsonResponse' | 'stateless' | 'eventStore' | 'allowedHosts' | 'allowedOrigins' | 'cors'
+>
+
+export type OwnState = Omit<State, 'subscribe'>
+
 export type Context<Data = JsonObject> = {
   /** Sends log messages to the client. */
   readonly log: Readonly<Record<'debug' | 'info' | 'warn' | 'error', (message: string, data?: unknown) => void>>
@@ -153,6 +181,8 @@ export type Context<Data = JsonObject> = {
   readonly client: Session<Data> | undefined
   /** The cluster's operations, with the caller's permissions. They reject on a standalone server. */
   readonly cluster: Cluster
+  /** The server's own keys, whatever the caller's roles. They are replicated on a node, and otherwise kept in memory. */
+  readonly state: OwnState
 }
 
 export type SchemaIssue = {

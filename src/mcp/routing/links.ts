@@ -3,14 +3,17 @@
  * client gets `link://quorate/{server}/{URI}` instead. Any node can resolve that without state. A view keeps its `ui` scheme,
  * and a skill's file its scheme and path, because skills refer to their files by relative paths.
  */
-import { isServerName, type ServerName } from '../../model/ids.ts'
+import type { ServerName } from '../../model/ids.ts'
 import { isObject } from '../../std/is-object.ts'
 import { editJson, toJsonText, withJsonMember, type JsonText } from '../../std/json-text.ts'
 import { viewUrisOf } from '../protocol/apps.ts'
 import type { Catalog, CatalogScope } from './catalog.ts'
 import { Listing, type ListingEntry } from './listing.ts'
+import { qualifiedUri, splitQualifiedUri } from './qualified-uri.ts'
 import { findResource, serversWithResources } from './resource-owners.ts'
 import type { MatchBudget } from './resource-template.ts'
+
+export { qualifiedUri, splitQualifiedUri }
 
 export type Endpoint = {
   readonly catalog: Pick<Catalog, 'servers'>
@@ -20,25 +23,6 @@ export type Endpoint = {
 }
 
 const stepsPerServer = 100
-
-export function qualifiedUri(server: ServerName, uri: string): string {
-  if (uri.startsWith('skill://')) return `skill://quorate/${server}/${uri.slice('skill://'.length)}`
-  // The round trip replaces lone surrogates, which cannot be encoded.
-  const encoded = encodeURIComponent(Buffer.from(uri).toString())
-  return `${uri.startsWith('ui://') ? 'ui' : 'link'}://quorate/${server}/${encoded}`
-}
-
-export function splitQualifiedUri(uri: string): { readonly server: ServerName; readonly own: string } | undefined {
-  const [, owner, path] = /^skill:\/\/quorate\/([^/]+)\/(.*)$/.exec(uri) ?? []
-  if (owner !== undefined && isServerName(owner)) return { server: owner, own: `skill://${path}` }
-  const [, server, encoded] = /^(?:link|ui):\/\/quorate\/([^/]+)\/([^/]*)$/.exec(uri) ?? []
-  if (server === undefined || encoded === undefined || !isServerName(server)) return undefined
-  try {
-    return { server, own: decodeURIComponent(encoded) }
-  } catch {
-    return undefined
-  }
-}
 
 /** The URI under which the endpoint reads this resource of the server. */
 export function linkTo({ catalog, lists, budget }: Endpoint, server: ServerName, uri: string): string {
@@ -84,7 +68,7 @@ export function withViews(endpoint: Endpoint): CatalogScope {
     // The list entry of a view can carry its content security policy.
     for (const { uri } of viewUrisOf(tool.text)) {
       const [view, name] = [own?.sharedResource(uri), linkTo(endpoint, tool.server, uri)]
-      if (view !== undefined && name !== uri)
+      if (view !== undefined && name !== uri && lists.resources.find(name) === undefined)
         views.set(name, { ...view, name, text: withJsonMember(view.text, 'uri', toJsonText(name)) })
     }
     return { ...tool, text }

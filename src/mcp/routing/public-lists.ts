@@ -13,10 +13,12 @@ import { Listing } from './listing.ts'
 import type { ListingEntry, ListKind } from './listing.ts'
 import type { ListingContents } from './listing-contents.ts'
 import { fittedName, publicName, literalName } from './public-name.ts'
+import { qualifiedTemplate, qualifiedUri } from './qualified-uri.ts'
 
 /**
  * The lists of an endpoint that several servers share. Tools and prompts are named by its policy, and resources keep
- * their URIs. An entry whose name is still taken is omitted and reported as a collision.
+ * their URIs. An entry whose name is still taken is reported as a collision. A tool or prompt is then omitted, and a resource
+ * is listed under a URI that names its server.
  */
 export type PublicLists = Readonly<Record<ListKind, Listing>>
 
@@ -58,6 +60,8 @@ export function publicLists(
         const holder = shown.get(name)
         if (holder !== undefined) {
           collisions.push({ path: at.path, list, name, shown: holder.server, hidden: server, own })
+          const linked = qualifiedEntry(list, { server, name, own, priority, text: shared.text })
+          if (linked !== undefined && holder.server !== server && !shown.has(linked.name)) shown.set(linked.name, linked)
           continue
         }
         const safe = withoutClashingSchema(shared.text, shared.schemaIds, schemasById)
@@ -80,6 +84,14 @@ export function publicLists(
     prompts: merged('prompts', names('prompts', sources, at.naming)),
   }
   return { lists, collisions }
+}
+
+/** A resource or template under a URI that names its server. Undefined for a tool or prompt. */
+export function qualifiedEntry(list: ListKind, entry: ListingEntry): ListingEntry | undefined {
+  if (list === 'tools' || list === 'prompts') return undefined
+  const name = (list === 'resources' ? qualifiedUri : qualifiedTemplate)(entry.server, entry.own)
+  const text = withJsonMember(entry.text, list === 'resources' ? 'uri' : 'uriTemplate', toJsonText(name))
+  return { ...entry, name, text }
 }
 
 /** An entry of a server, with its public forms so far: at most one with the server's prefix and one without. */

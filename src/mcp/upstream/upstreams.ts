@@ -35,8 +35,8 @@ export type UpstreamsOptions = {
   /** This node's id and generation. The ids of server-initiated requests contain both. */
   readonly node: NodeId
   readonly generation: number
-  /** The directory that holds the records of running child processes. */
-  readonly dataDir: string
+  /** The directory that holds the records of running child processes. Null outside a node, which keeps none. */
+  readonly dataDir: string | null
   readonly log: Log
   readonly clock: Clock
   readonly random: Random

@@ -36,13 +36,16 @@ export class SessionSettings {
     return this.#options.state.tables.roots.get(id) ?? none
   }
 
-  /** Resolves when every reachable node enforces the change. The server need not exist yet. */
+  /** Resolves when every reachable node enforces the change. A server that is unmounted need not exist yet. */
   async setMounted(id: SessionId, server: string, mounted: boolean): Promise<void> {
     const { state, sessions, syncNodes } = this.#options
     if (typeof server !== 'string' || !(isServerName(server) || server === 'quorate'))
       throw new OperatingError('bad-request', `${JSON.stringify(server)} is not a server name`)
     if ((await sessions.seek(id)) === undefined)
       throw new OperatingError('not-found', 'session not found; it may have expired')
+    const isKnown = (): boolean => this.#options.exists(server) || this.unmounted(id).includes(server)
+    if (mounted && !isKnown()) await state.barrier()
+    if (mounted && !isKnown()) throw new OperatingError('not-found', `no server is named "${server}"`)
     if ((await state.propose('setMounted', { id, server, mounted })) === 'full')
       throw new OperatingError('too-large', `a session can unmount at most ${unmountedMax} servers`)
     await syncNodes()
@@ -104,6 +107,7 @@ export type SessionSettingsOptions = {
   readonly state: ModuleHandle<typeof sessionSettingsState>
   readonly sessions: Pick<ClientSessions, 'find' | 'seek'>
   readonly clients: ClientRequests
+  readonly exists: (server: string) => boolean
   readonly isLeader: () => boolean
   /** Waits until the reachable nodes have applied what is committed. */
   readonly syncNodes: () => Promise<unknown>

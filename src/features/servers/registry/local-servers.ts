@@ -42,6 +42,7 @@ import type { Revocations } from '../../../model/caller.ts'
 import { ProcessLedger } from '../processes/process-ledger.ts'
 import { processesState } from '../processes/state.ts'
 import { NodeSandboxHost } from './sandbox-host.ts'
+import type { SessionServers } from '../../../mcp/calls/session-servers.ts'
 
 /**
  * The servers that run on this node, and what the node keeps for their clients: resumable calls and queued notifications.
@@ -62,6 +63,8 @@ export type LocalServers = {
   /** Adds or replaces a server on this node alone. With `links`, it runs in this process and `server.link` is ignored. */
   mount(server: ConfiguredServer, links?: LinkSource): void
   unmount(server: ServerName): Promise<void>
+  /** Filled by a program that embeds the node. */
+  readonly ofSessions: Map<SessionId, SessionServers>
   readonly admission: Admission
   readonly suspended: SuspendedCalls
   readonly resumableCalls: ResumableCalls
@@ -211,6 +214,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
       registry.unmount(name)
       return upstreams.get(name)?.stopped() ?? Promise.resolve()
     },
+    ofSessions: new Map(),
     admission,
     suspended,
     resumableCalls,

@@ -21,6 +21,8 @@ export async function identify(
   } catch (thrown) {
     if (thrown instanceof UserError) return unauthorized(definition, req, thrown.message)
     logHookFailure(definition.log, thrown, req)
+    const isMasked = definition.options.maskErrors ?? definition.dialect.masksErrors
+    if (!isMasked && thrown instanceof Error) return unauthorized(definition, req, thrown.message)
     result = thrown instanceof Response ? thrown : null
   }
   if (result instanceof Response) return withChallenge(result.clone(), definition, req)

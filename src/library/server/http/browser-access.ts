@@ -14,8 +14,11 @@ export class BrowserAccess {
   readonly #listedOrigins: Cors
   readonly #cors: CorsOptions | undefined
   readonly #answersLoopback: boolean
+  /** Where the program sets the options. */
+  readonly #section: string
 
-  constructor(options: HttpOptions, listen: { host: string; address: string }, dialect: Dialect) {
+  constructor(options: HttpOptions, listen: { host: string; address: string }, dialect: Dialect, section = 'httpStream') {
+    this.#section = section
     const { allowedHosts, allowedOrigins = [], cors } = options
     this.#check = makeOriginCheck({ allowedHosts: [...(allowedHosts ?? []), listen.address], allowedOrigins })
     this.#acceptsAnyHost = dialect.hasOpenHttpDefaults && allowedHosts === undefined && !isLoopbackHost(listen.host)
@@ -25,11 +28,11 @@ export class BrowserAccess {
   }
 
   checkHost({ headers: { host } }: IncomingMessage): void {
-    if (!this.#acceptsAnyHost) refuse(this.#check({ host }))
+    if (!this.#acceptsAnyHost) refuse(this.#check({ host }), this.#section)
   }
 
   checkOrigin({ headers: { origin } }: IncomingMessage): void {
-    if (origin !== undefined && !this.#isConfigured(origin)) refuse(this.#check({ host: 'localhost', origin }))
+    if (origin !== undefined && !this.#isConfigured(origin)) refuse(this.#check({ host: 'localhost', origin }), this.#section)
   }
 
   /** Sets the CORS headers. Returns true if the request was a preflight, which is now answered. */
@@ -71,6 +74,6 @@ export class BrowserAccess {
 
 const defaultMethods = ['GET', 'POST', 'PUT', 'PATCH', 'DELETE']
 
-function refuse(error: OperatingError | null): void {
-  if (error !== null) throw new OperatingError(error.code, error.message.replace('http.allowed', 'httpStream.allowed'))
+function refuse(error: OperatingError | null, section: string): void {
+  if (error !== null) throw new OperatingError(error.code, error.message.replace('http.allowed', `${section}.allowed`))
 }

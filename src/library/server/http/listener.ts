@@ -4,8 +4,6 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import { createServer as createTlsServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { getRequestListener } from '@hono/node-server'
-import { answerError } from '../../../api/http/error-response.ts'
-import { errorText, rpcCodes, rpcError } from '../../../mcp/protocol/json-rpc.ts'
 import { formatAddress } from '../../../model/addresses.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import type { JsonObject } from '../../content.ts'
@@ -14,6 +12,7 @@ import type { HttpOptions } from '../types.ts'
 import { identify } from './authentication.ts'
 import { BrowserAccess } from './browser-access.ts'
 import { publicPages, type Page, type Paths } from './public-pages.ts'
+import { refuse, sendResponse } from './responses.ts'
 import { HttpSessions } from './sessions.ts'
 
 /** Serves a standalone server over HTTP: its MCP transports, its public pages and its custom routes. */
@@ -54,11 +53,7 @@ export async function serveHttp(
   }
   const failed = (error: unknown): void => definition.log.error('http-request-failed', { error })
   http.on('error', failed).on('request', (req, res) => {
-    serve(req, res).catch((error: unknown) => {
-      if (error instanceof OperatingError) return refuse(res, error)
-      failed(error)
-      refuse(res, new OperatingError('internal', 'internal error'))
-    })
+    serve(req, res).catch((error: unknown) => refuse(res, error, definition.log))
   })
   const url = `${options.sslCert ? 'https' : 'http'}://${address}${paths.endpoint}`
   definition.log.info('server-listening', { url })
@@ -127,16 +122,3 @@ function sendPage(res: ServerResponse, page: Page): void {
   res.end(isText ? body : JSON.stringify(body))
 }
 
-async function sendResponse(res: ServerResponse, response: Response): Promise<void> {
-  const body = Buffer.from(await response.arrayBuffer())
-  // These describe the body as another server sent it.
-  for (const [name, value] of response.headers)
-    if (!/^(?:content-(?:length|encoding)|transfer-encoding)$/.test(name)) res.appendHeader(name, value)
-  res.writeHead(response.status, response.statusText || undefined).end(body)
-}
-
-function refuse(res: ServerResponse, error: OperatingError): void {
-  if (res.headersSent) return void res.destroy()
-  res.writeHead(answerError(error, '').status, { 'content-type': 'application/json' })
-  res.end(errorText(null, rpcError(rpcCodes.invalidRequest, error.message)))
-}

@@ -27,7 +27,7 @@ import { listsOf } from '../shared/scope.ts'
 import { canLog, setLevelOfAll, settingOf } from './session-settings.ts'
 import type { Setting } from './session-settings.ts'
 import { listTasks, serversWithTasks } from './task-list.ts'
-import { withoutServers } from '../../routing/catalog-subset.ts'
+import { sessionCatalog } from './shown-lists.ts'
 import { withTraceFromMeta } from '../../protocol/trace-meta.ts'
 import { withObjectSchemasOnly } from '../../protocol/structured-output.ts'
 import { modernRevision } from '../../protocol/revisions.ts'
@@ -56,7 +56,7 @@ export class LegacyRequests {
     const traced = withTraceFromMeta(asked.context, params)
     const context = this.#options.ownListings?.viewing(traced, session.id) ?? traced
     const list = Object.hasOwn(listMethods, method) ? listMethods[method] : undefined
-    const catalog = withoutServers(this.#options.access.catalog(context), this.#options.unmounted?.(session.id))
+    const catalog = sessionCatalog(this.#options, session.id, context)
     const lists = listsOf(catalog, session.scope)
     const finish = (message: JsonText): Promise<void> => {
       reply.finish(message)

@@ -32,7 +32,7 @@ export class ShownLists {
 
   digestsOf({ id, scope }: Pick<LocalSession, 'id' | 'scope'>, context: RequestContext): ListDigests {
     return digestLists(
-      shownAt(withoutServers(this.#options.access.catalog(context), this.#options.unmounted?.(id)), scope),
+      shownAt(sessionCatalog(this.#options, id, context), scope),
     )
   }
 
@@ -41,7 +41,7 @@ export class ShownLists {
     const now = this.digestsOf({ id, scope }, context)
     const since = this.#sinceOf(scope)
     const opened = this.#options.sessions.find(id)?.revision ?? Infinity
-    const hasDefaultMounts = this.#options.unmounted?.(id) === undefined
+    const hasDefaultMounts = this.#options.unmounted?.(id) === undefined && this.#options.sessionServers?.has(id) !== true
     const isKnown = (list: ChangingList): boolean =>
       announced === null
         ? hasDefaultMounts && Math.max(since[list], this.#options.access.rolesRevision()) <= opened
@@ -80,7 +80,13 @@ export class ShownLists {
   }
 }
 
-type ShownListsOptions = Pick<EraOptions, 'access' | 'catalog' | 'revision' | 'sessions' | 'unmounted'>
+type ShownListsOptions = Pick<EraOptions, 'access' | 'catalog' | 'revision' | 'sessions' | 'unmounted' | 'sessionServers'>
+
+/** What a session may use: its caller's catalog, with the session's own mounts. */
+export function sessionCatalog(options: ShownListsOptions, session: string, context: RequestContext): Catalog {
+  const shared = withoutServers(options.access.catalog(context), options.unmounted?.(session))
+  return options.sessionServers?.get(session)?.addTo(shared, context) ?? shared
+}
 
 /** The revision at which each list last changed, or one shortly after it. */
 export type Since = Readonly<Record<ChangingList, Revision>>

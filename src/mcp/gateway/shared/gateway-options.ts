@@ -12,6 +12,7 @@ import type { GatewayLimits } from './limits.ts'
 import type { ClusterSessions } from './sessions-port.ts'
 import type { GroupServices } from './group-calls.ts'
 import type { GatewayAccess } from './access-port.ts'
+import type { SessionServers } from '../../calls/session-servers.ts'
 
 /**
  * What the gateway needs from its node: sessions, the catalog, call dispatch and resumption, queued notifications, and
@@ -27,6 +28,7 @@ export type GatewayOptions = {
   readonly ownListings?: OwnListingsPort
   /** Default: everything is allowed. */
   readonly access?: GatewayAccess
+  readonly sessionServers?: ReadonlyMap<string, SessionServers>
   /** The servers that a session has unmounted. Undefined if it has never changed its mounts. */
   readonly unmounted?: (session: string) => readonly string[] | undefined
   /** Subscribes to catalog changes. Returns a function that unsubscribes. */

@@ -23,22 +23,23 @@ export type ChildRecord = {
 }
 
 export class ChildRecords {
-  readonly #folder: string
+  readonly #folder: string | null
   /** The server of each running process group. */
   readonly #running = new Map<number, string>()
-
   #leftovers: ChildRecord[] = []
 
-  constructor(dataDir: string) {
-    this.#folder = path.join(dataDir, 'children')
+  /** Without a directory, the records are kept only in memory. */
+  constructor(dataDir: string | null) {
+    this.#folder = dataDir === null ? null : path.join(dataDir, 'children')
   }
 
   /** Synchronous, so that nothing runs between the spawn and its record. */
   add(child: { readonly group: number; readonly server: string; readonly command: string }): void {
     const { group, server, command } = child
+    if (this.#folder === null) return void this.#running.set(group, server)
     const record: ChildRecord = { group, startTime: startTimeOf(group), bootId: bootId(), server, command }
     mkdirSync(this.#folder, { recursive: true, mode: 0o700 })
-    const file = this.#file(group)
+    const file = fileOf(this.#folder, group)
     writeFileSync(`${file}.new`, JSON.stringify(record), { mode: 0o600 })
     renameSync(`${file}.new`, file)
     this.#running.set(group, server)
@@ -60,15 +61,14 @@ export class ChildRecords {
 
   remove(group: number): void {
     this.#running.delete(group)
-    rmSync(this.#file(group), { force: true })
+    if (this.#folder !== null) rmSync(fileOf(this.#folder, group), { force: true })
   }
 
   /** Terminates the orphans of an earlier run of this node. A group that survives keeps its record. */
   async reap(options: { readonly log: Log; readonly clock: Clock; readonly limits: UpstreamLimits }): Promise<void> {
     const { log, clock, limits } = options
     await Promise.all(
-      this.#names().map(async (name) => {
-        const file = path.join(this.#folder, name)
+      this.#files().map(async (file) => {
         const record = readRecord(file)
         if (record !== undefined && isLeftover(record)) {
           const { group, server, command } = record
@@ -85,18 +85,19 @@ export class ChildRecords {
     )
   }
 
-  #names(): string[] {
+  #files(): string[] {
+    const folder = this.#folder
     try {
-      return readdirSync(this.#folder)
+      return folder === null ? [] : readdirSync(folder).map((name) => path.join(folder, name))
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'ENOENT') return []
       throw error
     }
   }
+}
 
-  #file(group: number): string {
-    return path.join(this.#folder, `${group}.json`)
-  }
+function fileOf(folder: string, group: number): string {
+  return path.join(folder, `${group}.json`)
 }
 
 /**

@@ -1,0 +1,10 @@
+/** The declarations of the operations that the library invokes. A server that runs alone never loads them. */
+export { queryRun } from '../../features/clients/query/operations.ts'
+export * from '../../features/clients/resources/operations.ts'
+export { promptList, resourceList, toolCall, toolList, toolSearch } from '../../features/clients/tools/operations.ts'
+export { nodeList } from '../../features/cluster/membership/operations.ts'
+export { clusterStatus } from '../../features/observability/status/operations.ts'
+export * from '../../features/servers/registry/operations.ts'
+export { serverHistory } from '../../features/servers/rollout/operations.ts'
+export * from '../../features/workflows/operations.ts'
+export { stateOver } from './state.ts'

@@ -1,0 +1,25 @@
+import { parseServerEntry } from '../../config/server-entry.ts'
+import type { Environment } from '../../config/variables.ts'
+import type { ConfiguredServer } from '../../model/configured-server.ts'
+import { isPersonal } from '../../model/credential-references.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import type { Log } from '../../std/log/log.ts'
+
+/** Ignoring one of these would leave a server less confined, limited or durable than its entry says. */
+const nodeKeys = [
+  ...['sandbox', 'volume', 'package', 'oauth', 'pinning', 'placement', 'fallback', 'retry'],
+  ...['rateLimit', 'concurrencyMax', 'queueMax', 'forwardHeaders', 'identityHeaders'],
+]
+
+/** Reads an `mcpServers` entry that runs without a node. Undefined if it is disabled. */
+export function serverOf(name: string, entry: unknown, env: Environment, log: Log): ConfiguredServer | undefined {
+  const { server, config, written, warnings } = parseServerEntry(name, entry, { env, allowEnv: Object.keys(env) })
+  if (config.disabled) return undefined
+  const key = nodeKeys.find((each) => Boolean(written[each]))
+  if (key !== undefined || isPersonal(server) || /\$\{credential:/.test(JSON.stringify(written))) {
+    const subject = key === undefined ? 'a stored credential' : `"${key}"`
+    throw new OperatingError('bad-request', `server "${name}": ${subject} needs a node; remove it, or use createNode`)
+  }
+  for (const warning of warnings) log.warn('config-warning', { server: name, warning })
+  return server
+}
