@@ -1,13 +1,14 @@
 /**
  * Compares one echo tool over HTTP on fastmcp and on our `FastMCP` class, standalone and mounted on a node. The systems take turns in
- * each round. fastmcp is installed into a temporary folder, so the run needs access to an npm registry.
+ * each round. It first measures what a stdio server costs to start. fastmcp is installed into a temporary folder, so the run needs
+ * access to an npm registry, unless `--installed` names a folder that has it.
  *
- * `npm run bench:library -- [--seconds 2] [--rounds 3] [--sessions 1,32]`
+ * `npm run bench:library -- [--seconds 2] [--rounds 3] [--sessions 1,32] [--installed FOLDER]`
  */
 import { execFileSync, type ChildProcess } from 'node:child_process'
 import { on, once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { loadavg, tmpdir } from 'node:os'
 import path from 'node:path'
 import { parseArgs } from 'node:util'
 import { forkScript, forkServer } from './lib/child-script.ts'
@@ -20,6 +21,7 @@ const { values } = parseArgs({
   options: {
     seconds: { type: 'string', default: '2' },
     rounds: { type: 'string', default: '3' },
+    installed: { type: 'string' },
     sessions: { type: 'string', default: '1,32' },
   },
 })
@@ -66,10 +68,38 @@ async function compare(sessions: number): Promise<string[][]> {
   ])
 }
 
+/** The CPU time and memory of a process that has loaded a package and zod, and has started a server on stdio. */
+function startCost(cwd: string, library?: string): { cpuMs: number; rssMiB: number } {
+  const server = `const { FastMCP } = await import('${library}'); const { z } = await import('zod')
+    const server = new FastMCP({ name: 'bench', version: '1.0.0' })
+    server.addTool({ name: 'echo', parameters: z.object({ text: z.string() }), execute: async ({ text }) => text })
+    void server.start({ transportType: 'stdio' }); await new Promise((resolve) => setImmediate(resolve))`
+  const report = `const { user, system } = process.cpuUsage()
+    console.log(JSON.stringify({ cpuMs: (user + system) / 1000, rssMiB: process.memoryUsage.rss() / 2 ** 20 })); process.exit()`
+  const args = ['--input-type=module', '-e', `${library ? server : ''}\n${report}`]
+  return JSON.parse(execFileSync(process.execPath, args, { cwd, encoding: 'utf8' }))
+}
+
+function compareStarts(installed: string): string[][] {
+  const root = path.resolve(import.meta.dirname, '..')
+  const [bare, theirs, ours] = [[root], [installed, 'fastmcp'], [root, 'quorate/fastmcp']].map(([cwd, library]) => {
+    const runs = Array.from({ length: Number(values.rounds) }, () => startCost(cwd, library))
+    return { label: library ?? 'node', cpuMs: median(runs.map((run) => run.cpuMs)), rssMiB: median(runs.map((run) => run.rssMiB)) }
+  })
+  return [bare, theirs, ours].map((each) => [
+    each.label,
+    ...(['cpuMs', 'rssMiB'] as const).flatMap((key) => [
+      each[key].toFixed(0),
+      ((each[key] - bare[key]) / (theirs[key] - bare[key])).toFixed(2),
+    ]),
+  ])
+}
+
 const dir = mkdtempSync(path.join(tmpdir(), 'quorate-bench-'))
 const servers: ChildProcess[] = []
 try {
-  execFileSync('npm', [
+  const { installed = dir } = values
+  if (installed === dir) execFileSync('npm', [
     'install',
     '--prefix',
     dir,
@@ -79,10 +109,12 @@ try {
     '--loglevel=error',
     fastmcp,
   ])
-  for (const { kind, port } of systems) servers.push(await forkServer('library-server', kind, String(port), dir))
+  printTable(['start', 'CPU ms', 'of fastmcp', 'RSS MiB', 'of fastmcp'], compareStarts(installed))
+  for (const { kind, port } of systems) servers.push(await forkServer('library-server', kind, String(port), kind === 'fastmcp' ? installed : dir))
   const rows: string[][] = []
   for (const sessions of values.sessions.split(',')) rows.push(...(await compare(Number(sessions))))
   printTable(['system', 'sessions', 'calls/s', 'p50 ms', 'p99 ms', 'vs fastmcp'], rows)
+  console.log(`load average: ${loadavg()[0].toFixed(1)}`)
 } finally {
   await Promise.all(servers.filter((server) => server.kill()).map((server) => once(server, 'exit')))
   rmSync(dir, { recursive: true, force: true })

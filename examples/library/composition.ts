@@ -1,6 +1,6 @@
 /** Combines a live server, a copy, an SDK server and a remote server. Run `npx tsx examples/library/composition.ts`. */
 import { McpServer } from '@modelcontextprotocol/sdk/server/mcp.js'
-import { createNode, defineServer } from 'quorate'
+import { createNode, defineServer, type WorkflowDefinition } from 'quorate'
 import { z } from 'zod'
 
 const math = defineServer({ name: 'math' })
@@ -28,13 +28,14 @@ const product = await node.callTool<{ value: number }>('live__multiply', { a: 6,
 console.log('product:', product.structuredContent?.value)
 console.log('tools:', (await node.listTools()).map((tool) => tool.name).join(' '))
 
-await node.workflows.apply('announce', {
+const announce: WorkflowDefinition = {
   steps: {
     sum: { tool: 'frozen__add', arguments: { a: '${{ inputs.a }}', b: 2 } },
     shout: { tool: 'text__shout', arguments: { words: 'the sum is ${{ steps.sum.output.value }}' } },
   },
   outputs: { announcement: '${{ steps.shout.output }}' },
-})
+}
+await node.workflows.apply('announce', announce)
 const run = await node.workflows.run('announce', { a: 1 })
 console.log('run:', run.status, JSON.stringify(run.outputs))
 

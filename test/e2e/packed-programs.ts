@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process'
-import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { cpSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { promisify } from 'node:util'
 import { onTestFinished } from 'vitest'
@@ -10,8 +10,9 @@ const inRepository = (file: string) => path.join(repositoryRoot, file)
 
 /** Compiles the library's examples, and the code in its manual, in a project that has the packed package. Returns the errors. */
 export async function compilePrograms(app: string): Promise<string> {
-  mkdirSync(path.join(app, 'node_modules/@types'), { recursive: true })
-  for (const name of ['@types/node', 'valibot'])
+  for (const scope of ['@types', '@hono']) mkdirSync(path.join(app, 'node_modules', scope), { recursive: true })
+  for (const name of ['@types/node', 'valibot', 'express', '@hono/node-server'])
+    if (!existsSync(path.join(app, 'node_modules', name)))
     symlinkSync(inRepository(`node_modules/${name}`), path.join(app, 'node_modules', name))
   cpSync(inRepository('test/library/fastmcp-programs'), path.join(app, 'fastmcp'), { recursive: true })
   cpSync(inRepository('examples/library'), app, { recursive: true })

@@ -132,8 +132,31 @@ describe('FastMCP', () => {
     expect(() => new FastMCPSession({ name: 'a', tools: [] })).toThrow('server.connect')
   })
 
-  it('masks an unexpected error, and outlives failing listeners', async () => {
+  it('reports errors in the words of fastmcp, unless a server around it masks them', async () => {
     const server = make()
+    const load = () => Promise.reject(new Error('no such page'))
+    server.addTool({ name: 'a', execute: load })
+    server.addResource({ name: 'b', uri: 'b://1', load })
+    server.addPrompt({ name: 'c', load })
+    const client = await inMemory(server)
+    expect(textOf(await client.callTool({ name: 'a' }))).toBe("Tool 'a' execution failed: no such page")
+    await expect(client.readResource({ uri: 'b://1' })).rejects.toThrow("resource 'b' (b://1): no such page")
+    await expect(client.getPrompt({ name: 'c' })).rejects.toThrow("Failed to load prompt 'c': no such page")
+    const outer = make({ maskErrors: true })
+    await outer.mount('in', server)
+    expect(textOf(await (await inMemory(outer)).callTool({ name: 'in__a' }))).toContain('internal error')
+  })
+
+  it("loads fastmcp's other modules, whose missing parts say what to use", async () => {
+    const modules = await import('../../src/library/fastmcp/modules.ts')
+    expect(modules.requireAuth).toBe(requireAuth)
+    expect(() => new modules.OAuthProxy({})).toThrow(/OAuthProxy.*auth\.jwt/)
+    expect(() => modules.PKCEUtils.generate()).toThrow('PKCEUtils')
+    expect(() => modules.fromOpenAPI({})).toThrow('proxy({ url })')
+  })
+
+  it('masks an unexpected error if asked to, and outlives failing listeners', async () => {
+    const server = make({ maskErrors: true })
     // oxlint-disable-next-line typescript/no-misused-promises -- the listener under test rejects
     server.on('connect', () => Promise.reject(new Error('late')))
     server.addTool({ name: 'broken', execute: () => Promise.reject(new Error('row 17')) })

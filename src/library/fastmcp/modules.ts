@@ -46,5 +46,5 @@ function unsupported(name: string, advice: string): Unsupported {
     throw new TypeError(`${name} is not available in Quorate: ${advice}`)
   }
   const statics = ['deriveKey', 'generate', 'generateChallenge', 'generateVerifier', 'validateChallenge']
-  return Object.assign(refuse, Object.fromEntries(statics.map((method) => [method, refuse]))) as Unsupported
+  return Object.assign(refuse, Object.fromEntries(statics.map((method) => [method, refuse]))) as unknown as Unsupported
 }

@@ -37,7 +37,8 @@ export async function openServers(options: ConnectServersOptions): Promise<Serve
   const { servers } = calls
   const peer = peerOf(options)
   try {
-    await (failFast ? Promise.all(configured.map((each) => servers.start(each))) : Promise.allSettled(configured.map((each) => servers.start(each))))
+    const starts = configured.map((each) => servers.start(each))
+    await (failFast ? Promise.all(starts) : Promise.allSettled(starts))
   } catch (error) {
     await servers.stop()
     throw error
@@ -49,6 +50,7 @@ export async function openServers(options: ConnectServersOptions): Promise<Serve
     const endpoint = { catalog, lists: catalog.all }
     const params = toJsonText({ ...given, ...(onProgress && { _meta: { progressToken: 1 } }) })
     const target = findTarget({ method, params }, { ...endpoint, searchServersMax: Infinity, subscriptions: () => [] })
+    if (target?.kind === 'answer') return JSON.parse(target.result) as never
     if (target?.kind !== 'call' && target?.kind !== 'search') throw rpcFailure('not-found', target?.error)
     const receiver: Peer = {
       ...peer,
@@ -65,7 +67,7 @@ export async function openServers(options: ConnectServersOptions): Promise<Serve
       const text = result === 'linked' ? withQualifiedContents(server, last.result) : withLinks(server, last.result, () => endpoint)
       return JSON.parse(text) as never
     }
-    if (last.kind === 'error') throw target.kind === 'search' ? rpcFailure('not-found', target.notFound) : rpcFailure('server-error', last.error)
+    if (last.kind === 'error') throw target.kind === 'search' ? rpcFailure('not-found', target.notFound) : rpcFailure('server-failed', last.error)
     if (!('error' in last)) throw new OperatingError('cancelled', `${method} was cancelled`)
     const { code, message, retry, details } = last.error
     throw new OperatingError(code, message, { retry: last.kind === 'unknown' ? 'outcome-unknown' : retry, ...(details && { details }) })

@@ -13,6 +13,7 @@ import { realClock } from '../../std/clock.ts'
 import { toJsonText, type JsonText } from '../../std/json-text.ts'
 import type { Log } from '../../std/log/log.ts'
 import { Random } from '../../std/random.ts'
+import { LightSignal } from '../../std/signal.ts'
 import type { JsonObject } from '../content.ts'
 import { packageVersion } from '../version.ts'
 import { localNode, ServerSet, type ServerSetOptions } from './server-set.ts'
@@ -73,7 +74,7 @@ export class DirectCalls {
 
   /** Never rejects, unless the receiver fails to give a stateless server the input that it requires. */
   async call(request: DirectCall): Promise<Outcome> {
-    const { server, method, peer, envelope, context, receiver = peer, signal = never, timeoutMs = null } = request
+    const { server, method, peer, envelope, context, receiver = peer, signal = new LightSignal(), timeoutMs = null } = request
     if (signal.aborted) return { kind: 'cancelled' }
     const listener: CallListener = { hasCaller: true, onEvent: (message) => this.#deliver(message, receiver) }
     const joined = peer && this.#join(peer)
@@ -166,4 +167,3 @@ type Joined = {
 
 const roundsMax = 100
 const dayMs = 86_400_000
-const never = Object.assign(new AbortController().signal, { addEventListener: () => undefined })

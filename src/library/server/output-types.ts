@@ -11,7 +11,7 @@ export type OutputSchema<Input> = {
 export type CheckedOutput<Given, Wanted> = unknown extends Wanted
   ? unknown
   : false extends Branch<Awaited<Given>, Wanted>
-    ? { readonly 'the result of execute does not match outputSchema': Wanted }
+    ? { readonly 'the result of execute does not match outputSchema': never }
     : unknown
 
 /** Distributes over the types that the function's branches return. */

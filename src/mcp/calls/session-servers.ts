@@ -2,7 +2,8 @@ import type { SessionId } from '../../model/ids.ts'
 import type { RequestContext } from '../../model/principal.ts'
 import type { Catalog } from '../routing/catalog.ts'
 import type { Call, Caller, Outcome } from './call.ts'
-import type { Receive, Stage } from './stages.ts'
+import type { Receive } from './stages.ts'
+import type { Stage } from '../../std/stage.ts'
 
 /** The servers that an embedding program has mounted for one session. They exist only on its node, and have no replica records. */
 export type SessionServers = {

@@ -109,6 +109,11 @@ describe('programs that import the packed library', () => {
         'run: succeeded {"announcement":"THE SUM IS 3"}',
       ],
     ],
+    ['middleware', ['2', '4', 'the quota is used up'].flatMap((line) => ['tools/call double', line])],
+    ['in-express', ['stock: {"apples":3}']],
+    ['in-hono', ['stock: {"apples":3}']],
+    ['many-servers', ['gateway__far__hello: a URL', 'gateway__near__hello: a process', 'own__hello: a process']],
+    ['session-mount', ['ada: load_charts charts__draw', 'bob: load_charts']],
     ['embedding', ['without a token: 401', 'notes/ada: (none) -> first', 'notes/ada: first -> second']],
     [
       'glossary',
