@@ -8,11 +8,14 @@ export type OutputSchema<Input> = {
   readonly '~standard': { readonly vendor: string; readonly types?: { readonly input?: Input; readonly output: unknown } | undefined }
 }
 
+/** `Given` is every possible result until the compiler has inferred it. */
 export type CheckedOutput<Given, Wanted> = unknown extends Wanted
-  ? unknown
+  ? object
+  : object | string extends Awaited<Given>
+ ? object
   : false extends Branch<Awaited<Given>, Wanted>
     ? { readonly 'the result of execute does not match outputSchema': never }
-    : unknown
+    : object
 
 /** Distributes over the types that the function's branches return. */
 type Branch<Given, Wanted> = unknown extends Given

@@ -64,7 +64,11 @@ function incomingOf(request: Request, socket: Socket): IncomingMessage {
     httpVersionMinor: 0,
     headers,
     rawHeaders: Object.entries(headers).flat(),
-    _read: () => void read().catch(() => req.destroy()),
+    _read(size: number) {
+      // Until this has run, the message reads no further than its first chunk.
+      IncomingMessage.prototype._read.call(req, size)
+      read().catch(() => req.destroy())
+    },
   })
 }
 
