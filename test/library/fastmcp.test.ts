@@ -149,6 +149,14 @@ describe('FastMCP', () => {
 
   it("loads fastmcp's other modules, whose missing parts say what to use", async () => {
     const modules = await import('../../src/library/fastmcp/modules.ts')
+    expect(modules).toMatchObject({
+      DEFAULT_ACCESS_TOKEN_TTL: 3600,
+      DEFAULT_ACCESS_TOKEN_TTL_NO_REFRESH: 31_536_000,
+      DEFAULT_AUTHORIZATION_CODE_TTL: 300,
+      DEFAULT_REFRESH_TOKEN_TTL: 2_592_000,
+      DEFAULT_TRANSACTION_TTL: 600,
+    })
+    expect(new Error('other')).not.toBeInstanceOf(modules.OAuthProxyError)
     expect(modules.requireAuth).toBe(requireAuth)
     expect(() => new modules.OAuthProxy({})).toThrow(/OAuthProxy.*auth\.jwt/)
     expect(() => modules.PKCEUtils.generate()).toThrow('PKCEUtils')

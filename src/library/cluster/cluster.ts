@@ -1,3 +1,4 @@
+/** The methods that a node, a context and `connect` share. The operations behind them load on first use. */
 import type { Operation } from '../../operations/operation.ts'
 import type { Backend } from './backend.ts'
 import type * as declared from './operations.ts'

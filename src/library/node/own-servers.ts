@@ -43,7 +43,7 @@ export class OwnServers implements SessionServers {
     try {
       await definition.hold(set)
       if (this.#mounted.get(name)?.set !== set) throw new OperatingError('cancelled', `"${name}" was unmounted while it started`)
-      await set.start({ ...server, isolation: 'shared' }, links)
+      await set.start({ ...server, isolation: 'shared', link: { kind: 'in-process' } }, links)
     } catch (error) {
       if (this.#mounted.get(name)?.set === set) await this.unmount(name)
       throw error

@@ -1,3 +1,4 @@
+/** What takes the place of the gateway and the session records when there is no node. */
 import type { Call, CallListener, Outcome } from '../../mcp/calls/call.ts'
 import { makeCallIds } from '../../mcp/calls/call-ids.ts'
 import { continuationMember, continuationOf } from '../../mcp/calls/stateless.ts'

@@ -1,3 +1,4 @@
+/** Runs and lists servers outside a cluster. */
 import { buildCatalog, type Catalog } from '../../mcp/routing/catalog.ts'
 import type { ConfiguredServer } from '../../model/configured-server.ts'
 import type { NodeId, ServerName } from '../../model/ids.ts'

@@ -1,3 +1,4 @@
+/** Finds and reads the resources of a definition. */
 import { UriTemplate } from '@modelcontextprotocol/sdk/shared/uriTemplate.js'
 import { splitQualifiedUri } from '../../mcp/routing/qualified-uri.ts'
 import { TemplateMatcher } from '../../mcp/routing/resource-template.ts'
