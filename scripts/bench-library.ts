@@ -84,7 +84,11 @@ function compareStarts(installed: string): string[][] {
   const root = path.resolve(import.meta.dirname, '..')
   const [bare, theirs, ours] = [[root], [installed, 'fastmcp'], [root, 'quorate/fastmcp']].map(([cwd, library]) => {
     const runs = Array.from({ length: Number(values.rounds) }, () => startCost(cwd, library))
-    return { label: library ?? 'node', cpuMs: median(runs.map((run) => run.cpuMs)), rssMiB: median(runs.map((run) => run.rssMiB)) }
+    return {
+      label: library ?? 'node',
+      cpuMs: median(runs.map((run) => run.cpuMs)),
+      rssMiB: median(runs.map((run) => run.rssMiB)),
+    }
   })
   return [bare, theirs, ours].map((each) => [
     each.label,
@@ -99,18 +103,20 @@ const dir = mkdtempSync(path.join(tmpdir(), 'quorate-bench-'))
 const servers: ChildProcess[] = []
 try {
   const { installed = dir } = values
-  if (installed === dir) execFileSync('npm', [
-    'install',
-    '--prefix',
-    dir,
-    '--ignore-scripts',
-    '--no-audit',
-    '--prefer-offline',
-    '--loglevel=error',
-    fastmcp,
-  ])
+  if (installed === dir)
+    execFileSync('npm', [
+      'install',
+      '--prefix',
+      dir,
+      '--ignore-scripts',
+      '--no-audit',
+      '--prefer-offline',
+      '--loglevel=error',
+      fastmcp,
+    ])
   printTable(['start', 'CPU ms', 'of fastmcp', 'RSS MiB', 'of fastmcp'], compareStarts(installed))
-  for (const { kind, port } of systems) servers.push(await forkServer('library-server', kind, String(port), kind === 'fastmcp' ? installed : dir))
+  for (const { kind, port } of systems)
+    servers.push(await forkServer('library-server', kind, String(port), kind === 'fastmcp' ? installed : dir))
   const rows: string[][] = []
   for (const sessions of values.sessions.split(',')) rows.push(...(await compare(Number(sessions))))
   printTable(['system', 'sessions', 'calls/s', 'p50 ms', 'p99 ms', 'vs fastmcp'], rows)

@@ -14,6 +14,7 @@ import { callOnFirstUse, loadFrom, loadOnFirstUse } from './build-plugins.ts'
 const entryPoints = {
   'cli/main': 'src/cli/main.ts',
   'library/index': 'src/index.ts',
+  'library/fastmcp': 'src/library/fastmcp/index.ts',
   'library/fastmcp-modules': 'src/library/fastmcp/modules.ts',
   'demo/files': 'examples/servers/files.ts',
   'demo/guard': 'examples/servers/guard.ts',

@@ -9,7 +9,8 @@ const users = new Map([
 
 const node = await createNode({
   config: { node: { dataDir: 'data/plans' }, log: { level: 'warn' } },
-  authenticate: (request) => users.get(String(request.headers['x-api-key'] ?? request.headers.authorization?.replace('Bearer ', ''))),
+  authenticate: (request) =>
+    users.get(String(request.headers['x-api-key'] ?? request.headers.authorization?.replace('Bearer ', ''))),
   filter: ({ server, session }) => server !== 'search' || session?.plan === 'paid',
 })
 

@@ -13,11 +13,17 @@ export async function compilePrograms(app: string): Promise<string> {
   for (const scope of ['@types', '@hono']) mkdirSync(path.join(app, 'node_modules', scope), { recursive: true })
   for (const name of ['@types/node', 'valibot', 'express', '@hono/node-server'])
     if (!existsSync(path.join(app, 'node_modules', name)))
-    symlinkSync(inRepository(`node_modules/${name}`), path.join(app, 'node_modules', name))
+      symlinkSync(inRepository(`node_modules/${name}`), path.join(app, 'node_modules', name))
   cpSync(inRepository('test/library/fastmcp-programs'), path.join(app, 'fastmcp'), { recursive: true })
   cpSync(inRepository('examples/library'), app, { recursive: true })
   cpSync(inRepository('test/library/types.fixture.ts'), path.join(app, 'types.ts'))
-  for (const page of ['README.md', 'docs/library/servers.md', 'docs/library/proxies.md', 'docs/library/embedding.md', 'docs/library/fastmcp.md']) {
+  for (const page of [
+    'README.md',
+    'docs/library/servers.md',
+    'docs/library/proxies.md',
+    'docs/library/embedding.md',
+    'docs/library/fastmcp.md',
+  ]) {
     const blocks = [...readFileSync(inRepository(page), 'utf8').matchAll(/^```ts\n(.*?)^```/gms)]
     writeFileSync(path.join(app, `${path.basename(page)}.ts`), blocks.map(([, code]) => code).join('\n'))
   }

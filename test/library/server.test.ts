@@ -47,7 +47,14 @@ describe('tools', () => {
     const note = { type: 'text', text: 'hello', author: 'ada' }
     const nested = { type: 'resource', resource: { uri: 'a://b', text: 'c', owner: 'ada' } }
     expect(JSON.parse(textOf(await call('echo', { value: [note] })))).toEqual([note])
-    for (const value of [note, nested, { content: [note] }, { type: 'image', width: 3 }, { content: ['a'] }, { content: [], page: 1 }])
+    for (const value of [
+      note,
+      nested,
+      { content: [note] },
+      { type: 'image', width: 3 },
+      { content: ['a'] },
+      { content: [], page: 1 },
+    ])
       expect((await call('echo', { value })).structuredContent).toEqual(value)
     expect(await call('echo')).toEqual({ content: [] })
   })

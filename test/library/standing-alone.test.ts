@@ -15,7 +15,11 @@ const logger = { debug() {}, info() {}, warn() {}, error() {} }
 
 function notes(owner, options = {}) {
   const server = defineServer({ name: owner, logger, ...options })
-  server.addTool({ name: 'say', parameters: z.object({ text: z.string() }), execute: ({ text }) => `${owner}: ${text}` })
+  server.addTool({
+    name: 'say',
+    parameters: z.object({ text: z.string() }),
+    execute: ({ text }) => `${owner}: ${text}`,
+  })
   server.addTool({ name: 'link', execute: () => ({ type: 'resource_link', name: 'n', uri: 'notes://id/7' }) })
   server.addTool({
     name: 'ask',
@@ -94,7 +98,12 @@ describe('middleware', () => {
     })
     const { call } = await openClient(await serve(server))
     const texts = await Promise.all(['say', 'link', 'secret', 'ask'].map(async (name) => textOf(await call(name))))
-    expect(texts).toEqual(['over quota', 'cached', expect.stringMatching(/denied/), expect.stringMatching(/internal error/)])
+    expect(texts).toEqual([
+      'over quota',
+      'cached',
+      expect.stringMatching(/denied/),
+      expect.stringMatching(/internal error/),
+    ])
   })
 })
 
@@ -110,7 +119,9 @@ describe('a server inside an application', () => {
     const { result } = await modernRequest(url, 'tools/call', { name: 'say', arguments: { text: 'b' } }, { headers })
     expect(textOf(result)).toBe('a: b')
     await expect(openClient(url, { user: 'eve' })).rejects.toMatchObject({ code: 401 })
-    expect((await fetch(url, { method: 'POST', headers: { ...headers, origin: 'https://other.example' } })).status).toBe(403)
+    expect(
+      (await fetch(url, { method: 'POST', headers: { ...headers, origin: 'https://other.example' } })).status,
+    ).toBe(403)
   })
 
   it('answers web requests, with streams, and without a socket', async () => {
@@ -163,12 +174,15 @@ describe.each([
     expect(textOf(await call('b__ask', {}, { onprogress: (each) => progress.push(each) }))).toBe('model of ada')
     expect(progress).toEqual([{ progress: 1 }])
     const answer = { model: 'stateless', role: 'assistant', content: { type: 'text', text: '' } }
-    const ask = (more) => modernRequest(outer.url, 'tools/call', { name: 'b__ask', ...more }, { capabilities: { sampling: {} } })
+    const ask = (more) =>
+      modernRequest(outer.url, 'tools/call', { name: 'b__ask', ...more }, { capabilities: { sampling: {} } })
     const { inputRequests, requestState } = (await ask()).result
     const stateless = await ask({ requestState, inputResponses: { [Object.keys(inputRequests)[0]]: answer } })
     expect(textOf(stateless.result)).toBe('stateless')
     const argument = { name: 'to', value: 'a' }
-    expect((await client.complete({ ref: { type: 'ref/prompt', name: 'b__hi' }, argument })).completion.values).toEqual(['ada'])
+    expect((await client.complete({ ref: { type: 'ref/prompt', name: 'b__hi' }, argument })).completion.values).toEqual(
+      ['ada'],
+    )
     await expect(client.getPrompt({ name: 'b__hi', arguments: { to: 'eve' } })).rejects.toThrow('must be one of')
     b.addTool({ name: 'late', execute: () => 'late' })
     await waitFor('the new tool', async () => (await toolNames()).includes('b__late'))
@@ -206,7 +220,9 @@ describe("a session's mounts", () => {
     await server.mount('shared', notes('shared'))
     const url = await serve(server)
     const [mine, other] = [await openClient(url), await openClient(url)]
-    const session = await waitFor('the session', () => server.sessions.find((each) => each.sessionId === mine.transport.sessionId))
+    const session = await waitFor('the session', () =>
+      server.sessions.find((each) => each.sessionId === mine.transport.sessionId),
+    )
     await session.mount('mine', proxy(pidServer))
     const pid = textOf(await mine.call('mine__pid'))
     await waitFor('the notification', () => mine.received('tools/list_changed').length > 0)

@@ -64,7 +64,12 @@ server.addTool<{ n: number }>({ name: 'f', outputSchema, execute: ({ n }) => ({ 
 // @ts-expect-error id is a number
 server.addTool({ name: 'g', outputSchema, execute: () => ({ id: 'seven' }) })
 // @ts-expect-error id is a number
-server.addTool({ name: 'g', outputSchema, parameters: z.object({ a: z.string() }), execute: async ({ a }) => ({ id: a }) })
+server.addTool({
+  name: 'g',
+  outputSchema,
+  parameters: z.object({ a: z.string() }),
+  execute: async ({ a }) => ({ id: a }),
+})
 // @ts-expect-error id is missing
 server.addTool({ name: 'g', outputSchema, execute: async () => ({ state: 'on' }) })
 // @ts-expect-error a tag's name is a string

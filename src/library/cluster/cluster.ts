@@ -29,7 +29,11 @@ export function clusterOver(backend: Backend): Cluster {
   const [byName, byId] = [keyedBy('name'), keyedBy('id')]
   return {
     async callTool(name, args = {}, { timeoutMs, idempotencyKey, signal } = {}) {
-      const { result } = await backend.call((loaded ?? (await loadOperations())).toolCall, { name, arguments: args, timeoutMs, idempotencyKey }, { signal })
+      const { result } = await backend.call(
+        (loaded ?? (await loadOperations())).toolCall,
+        { name, arguments: args, timeoutMs, idempotencyKey },
+        { signal },
+      )
       return result as never
     },
     async listTools(options) {
@@ -47,7 +51,14 @@ export function clusterOver(backend: Backend): Cluster {
     prompts: { list: method('promptList'), get: byName('promptGet') },
     status: method('clusterStatus'),
     nodes: { list: method('nodeList') },
-    state: { get: state('get'), entry: state('entry'), set: state('set'), delete: state('delete'), list: state('list'), subscribe: state('subscribe') },
+    state: {
+      get: state('get'),
+      entry: state('entry'),
+      set: state('set'),
+      delete: state('delete'),
+      list: state('list'),
+      subscribe: state('subscribe'),
+    },
     servers: {
       list: method('serverList'),
       show: byName('serverShow'),
@@ -65,7 +76,8 @@ export function clusterOver(backend: Backend): Cluster {
         return backend.call((loaded ?? (await loadOperations())).workflowApply, { name, definition }, options)
       },
       run: (name, inputs, options) => method('workflowRun')({ name, inputs, wait: true }, options),
-      start: async (name, inputs, options) => backend.call((loaded ?? (await loadOperations())).workflowRun, { name, inputs }, options),
+      start: async (name, inputs, options) =>
+        backend.call((loaded ?? (await loadOperations())).workflowRun, { name, inputs }, options),
       list: method('workflowList'),
       show: byName('workflowShow'),
       plan: byName('workflowPlan'),

@@ -46,7 +46,11 @@ export type Cluster = {
   }
   readonly workflows: {
     /** `definition` is an object, or YAML or JSON text. Declare it as a `WorkflowDefinition` to have it checked. */
-    apply(name: string, definition: string | WorkflowDefinition | object, options?: CallOptions): Output<typeof workflows.workflowApply>
+    apply(
+      name: string,
+      definition: string | WorkflowDefinition | object,
+      options?: CallOptions,
+    ): Output<typeof workflows.workflowApply>
     /** Resolves when the run ends, pauses or needs an approval. */
     run(name: string, inputs?: unknown, options?: CallOptions): Output<typeof workflows.runShow>
     /** Resolves as soon as the run is stored. */

@@ -23,7 +23,8 @@ export const DEFAULT_TRANSACTION_TTL = 600
 /** Nothing throws it, but programs test for it. */
 export class OAuthProxyError extends Error {}
 
-const tokenAdvice = 'verify tokens with the package jose in "authenticate", or mount the server on a node with "auth.jwt"'
+const tokenAdvice =
+  'verify tokens with the package jose in "authenticate", or mount the server on a node with "auth.jwt"'
 const edgeAdvice = 'use FastMCP, whose "fetch" method answers a web Request'
 
 export const ConsentManager = unsupported('ConsentManager', oauthProxyAdvice)

@@ -184,12 +184,14 @@ function track(
       if (server === undefined) return tracked.own?.has(name) ? undefined : sessionSettings.setMounted(id, name, true)
       if (tracked.hasEnded) throw new SessionError('the session has ended')
       const refuse = (reason: string): Error => new OperatingError('bad-request', `cannot mount "${name}": ${reason}`)
-      if (path !== '/mcp') throw refuse(`the session is limited to ${path}; only one at /mcp can have servers of its own`)
+      if (path !== '/mcp')
+        throw refuse(`the session is limited to ${path}; only one at /mcp can have servers of its own`)
       if (!tracked.isOpenedHere) throw refuse('another node opened the session; mount it in a "connect" listener there')
       const prepared = prepare(name, server)
       await (tracked.own ??= new OwnServers(parts, session)).mount(...prepared)
     },
-    unmount: (name) => (tracked.own?.has(name) ? tracked.own.unmount(name) : sessionSettings.setMounted(id, name, false)),
+    unmount: (name) =>
+      tracked.own?.has(name) ? tracked.own.unmount(name) : sessionSettings.setMounted(id, name, false),
     requestSampling: (params, options) => ask('sampling', 'sampling/createMessage', params, options),
     requestElicitation: (params, options) => ask('elicitation', 'elicitation/create', params, options),
     waitForReady: () => Promise.resolve(),

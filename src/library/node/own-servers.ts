@@ -42,7 +42,8 @@ export class OwnServers implements SessionServers {
     this.#mounted.set(name, { set, definition })
     try {
       await definition.hold(set)
-      if (this.#mounted.get(name)?.set !== set) throw new OperatingError('cancelled', `"${name}" was unmounted while it started`)
+      if (this.#mounted.get(name)?.set !== set)
+        throw new OperatingError('cancelled', `"${name}" was unmounted while it started`)
       await set.start({ ...server, isolation: 'shared', link: { kind: 'in-process' } }, links)
     } catch (error) {
       if (this.#mounted.get(name)?.set === set) await this.unmount(name)
@@ -80,7 +81,10 @@ export class OwnServers implements SessionServers {
 
   addTo(shared: Catalog, context: RequestContext): Catalog {
     // The cluster may have gained a server of the same name since.
-    const base = withoutServers(shared, [...this.#mounted.keys()].filter((name) => shared.servers.has(name as never)))
+    const base = withoutServers(
+      shared,
+      [...this.#mounted.keys()].filter((name) => shared.servers.has(name as never)),
+    )
     const known = this.#catalogs.get(base)
     if (known !== undefined) return known
     const own = Array.from(this.#mounted.values(), ({ set }) => set.catalog)

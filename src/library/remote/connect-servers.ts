@@ -31,7 +31,8 @@ export async function openServers(options: ConnectServersOptions): Promise<Serve
   const onChange = (): void => {
     const diff = catalogDiff(announced, servers.catalog.all)
     announced = servers.catalog.all
-    for (const list of ['tools', 'resources', 'prompts'] as const) if (diff[list]) void events.emit('listChanged', { list })
+    for (const list of ['tools', 'resources', 'prompts'] as const)
+      if (diff[list]) void events.emit('listChanged', { list })
   }
   const calls: DirectCalls = new DirectCalls({ log, naming, onChange })
   const { servers } = calls
@@ -44,7 +45,11 @@ export async function openServers(options: ConnectServersOptions): Promise<Serve
     throw error
   }
 
-  const request = async (method: string, given: JsonObject, { onProgress, ...rest }: ServersCallOptions = {}): Promise<never> => {
+  const request = async (
+    method: string,
+    given: JsonObject,
+    { onProgress, ...rest }: ServersCallOptions = {},
+  ): Promise<never> => {
     if (isClosed) throw new OperatingError('stopped', 'the client is closed')
     const { catalog } = servers
     const endpoint = { catalog, lists: catalog.all }
@@ -64,16 +69,27 @@ export async function openServers(options: ConnectServersOptions): Promise<Serve
       last = await calls.call({ ...rest, server, method, params: own, peer, receiver })
       if (last.kind === 'error') continue
       if (last.kind !== 'result') break
-      const text = result === 'linked' ? withQualifiedContents(server, last.result) : withLinks(server, last.result, () => endpoint)
+      const text =
+        result === 'linked'
+          ? withQualifiedContents(server, last.result)
+          : withLinks(server, last.result, () => endpoint)
       return JSON.parse(text) as never
     }
-    if (last.kind === 'error') throw target.kind === 'search' ? rpcFailure('not-found', target.notFound) : rpcFailure('server-failed', last.error)
+    if (last.kind === 'error')
+      throw target.kind === 'search'
+        ? rpcFailure('not-found', target.notFound)
+        : rpcFailure('server-failed', last.error)
     if (!('error' in last)) throw new OperatingError('cancelled', `${method} was cancelled`)
     const { code, message, retry, details } = last.error
-    throw new OperatingError(code, message, { retry: last.kind === 'unknown' ? 'outcome-unknown' : retry, ...(details && { details }) })
+    throw new OperatingError(code, message, {
+      retry: last.kind === 'unknown' ? 'outcome-unknown' : retry,
+      ...(details && { details }),
+    })
   }
   const list = (kind: ListKind) => async (): Promise<never[]> =>
-    servers.catalog.all[kind].entries.map(({ text, server }) => ({ ...(JSON.parse(text) as JsonObject), server }) as never)
+    servers.catalog.all[kind].entries.map(
+      ({ text, server }) => ({ ...(JSON.parse(text) as JsonObject), server }) as never,
+    )
   return {
     ...events.listenable,
     get servers() {

@@ -75,7 +75,16 @@ export class DirectCalls {
 
   /** Never rejects, unless the receiver fails to give a stateless server the input that it requires. */
   async call(request: DirectCall): Promise<Outcome> {
-    const { server, method, peer, envelope, context, receiver = peer, signal = new LightSignal(), timeoutMs = null } = request
+    const {
+      server,
+      method,
+      peer,
+      envelope,
+      context,
+      receiver = peer,
+      signal = new LightSignal(),
+      timeoutMs = null,
+    } = request
     if (signal.aborted) return { kind: 'cancelled' }
     const listener: CallListener = { hasCaller: true, onEvent: (message) => this.#deliver(message, receiver) }
     const joined = peer && this.#join(peer)
@@ -83,13 +92,30 @@ export class DirectCalls {
     let round: Pick<Call, 'params' | 'continuation'> = { params: request.params }
     for (let count = 0; count < roundsMax; count += 1) {
       const id = this.#nextId()
-      const origin = joined ? { session: joined.record.id, requestId: toJsonText(id), isKept: false, isContinued } : null
-      const call = { id, server, method, timeoutMs, origin, ...round, ...(envelope && { client: envelope }), ...(context && { context }) }
+      const origin = joined
+        ? { session: joined.record.id, requestId: toJsonText(id), isKept: false, isContinued }
+        : null
+      const call = {
+        id,
+        server,
+        method,
+        timeoutMs,
+        origin,
+        ...round,
+        ...(envelope && { client: envelope }),
+        ...(context && { context }),
+      }
       const outcome = await this.servers.replicas.call(call, listener, signal)
       if (outcome.kind !== 'result') return outcome
       joined?.pins.set(server, localNode)
       if (envelope === undefined) return outcome
-      const { resultType, inputRequests = {}, requestState, [continuationMember]: _, ...result } = JSON.parse(outcome.result) as JsonObject
+      const {
+        resultType,
+        inputRequests = {},
+        requestState,
+        [continuationMember]: _,
+        ...result
+      } = JSON.parse(outcome.result) as JsonObject
       if (resultType !== 'input_required') return { kind: 'result', result: toJsonText(result) }
       const answers = Object.entries(inputRequests as Record<string, ServerMessage>).map(
         async ([key, message]) => [key, await receiver?.request(message)] as const,
@@ -98,13 +124,17 @@ export class DirectCalls {
       const params = toJsonText({ ...(JSON.parse(request.params) as JsonObject), inputResponses, requestState })
       round = { params, continuation: continuationOf(outcome.result) }
     }
-    return { kind: 'error', error: rpcError(rpcCodes.internalError, `server ${server} asked for input ${roundsMax} times`) }
+    return {
+      kind: 'error',
+      error: rpcError(rpcCodes.internalError, `server ${server} asked for input ${roundsMax} times`),
+    }
   }
 
   /** Passes a client's notification to the connections that it has for itself. */
   notify(peer: Peer, method: string): void {
     const id = this.#ids.get(peer)
-    if (id !== undefined) this.servers.replicas.sendControl(id, { kind: 'notification', server: null, method, params: null })
+    if (id !== undefined)
+      this.servers.replicas.sendControl(id, { kind: 'notification', server: null, method, params: null })
   }
 
   leave(peer: Peer): void {

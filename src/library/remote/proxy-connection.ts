@@ -64,7 +64,8 @@ export class ProxyConnection {
     const receiver: Receiver = {
       request: (request) => extra.sendRequest(request, ResultSchema, { signal, timeout: clientRequestTimeoutMs }),
       notify(message) {
-        const isQuiet = message.method === 'notifications/message' && !isFilteredByHost && isBelowLevel(message.params, client)
+        const isQuiet =
+          message.method === 'notifications/message' && !isFilteredByHost && isBelowLevel(message.params, client)
         // A client that has gone away must not fail the call.
         if (!isQuiet) extra.sendNotification(message).catch(() => undefined)
       },

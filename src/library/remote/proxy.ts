@@ -18,7 +18,8 @@ export function proxy<Data extends object = JsonObject>(
   entry: ServerEntry,
   options: Partial<ServerOptions<Data>> = {},
 ): Server<Data> {
-  if (!isObject(entry)) throw new TypeError('proxy takes an mcpServers entry, as in proxy({ url }) or proxy({ command, args })')
+  if (!isObject(entry))
+    throw new TypeError('proxy takes an mcpServers entry, as in proxy({ url }) or proxy({ command, args })')
   const definition = new Definition({ name: 'proxy', ...options } as ServerOptions, nativeDialect)
   definition.remote = remoteOver(definition, entry)
   return serverOver(definition) as unknown as Server<Data>

@@ -65,7 +65,15 @@ export class ServerSet {
     if (known === undefined || this.#isStopped) return
     const { priority, whenUnavailable, groups, link } = known.server
     const transport = link.kind === 'http' ? 'http' : 'stdio'
-    const record = { node: localNode, generation: 0, server: name, transport, priority, whenUnavailable, groups } as const
+    const record = {
+      node: localNode,
+      generation: 0,
+      server: name,
+      transport,
+      priority,
+      whenUnavailable,
+      groups,
+    } as const
     this.#records.set(name, { ...record, ...status })
     this.#catalog = undefined
     this.#options.onChange()

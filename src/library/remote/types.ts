@@ -38,9 +38,17 @@ export type ServersClient = Listenable<{ listChanged: { readonly list: 'tools' |
   listResources(): Promise<Listed<'uri' | 'name'>[]>
   listResourceTemplates(): Promise<Listed<'uriTemplate' | 'name'>[]>
   listPrompts(): Promise<Listed<'name'>[]>
-  callTool<Structured = JsonObject>(name: string, args?: object, options?: ServersCallOptions): Promise<ToolResult<Structured>>
+  callTool<Structured = JsonObject>(
+    name: string,
+    args?: object,
+    options?: ServersCallOptions,
+  ): Promise<ToolResult<Structured>>
   readResource(uri: string, options?: ServersCallOptions): Promise<{ contents: (ResourceBody & { uri: string })[] }>
-  getPrompt(name: string, args?: Record<string, string>, options?: ServersCallOptions): Promise<{ description?: string; messages: Message[] }>
+  getPrompt(
+    name: string,
+    args?: Record<string, string>,
+    options?: ServersCallOptions,
+  ): Promise<{ description?: string; messages: Message[] }>
   /** Ends the calls in flight, the connections and the processes. */
   close(): Promise<void>
 }

@@ -38,7 +38,9 @@ const resultMembers = { 'tools/call': 'content', 'resources/read': 'contents', '
 function checked({ method }: MiddlewareCall, result: unknown): MiddlewareResult {
   const member = resultMembers[method]
   if (isObject(result) && Array.isArray(result[member])) return result
-  throw new TypeError(`a middleware must return the result of next(), or for ${method} an object with a "${member}" list`)
+  throw new TypeError(
+    `a middleware must return the result of next(), or for ${method} an object with a "${member}" list`,
+  )
 }
 
 /** A URI in a mounted server's result must not lead the client to another server's resource. */
@@ -46,7 +48,9 @@ function withLinks(result: MiddlewareResult, link: (uri: string) => string): Mid
   const { content, contents, messages } = result
   const linked = (block: Content): Content => {
     if (block.type === 'resource_link') return { ...block, uri: link(block.uri) }
-    return block.type === 'resource' ? { ...block, resource: { ...block.resource, uri: link(block.resource.uri) } } : block
+    return block.type === 'resource'
+      ? { ...block, resource: { ...block.resource, uri: link(block.resource.uri) } }
+      : block
   }
   return {
     ...result,

@@ -48,7 +48,11 @@ export function serveCalls(server: Registrar, definition: Definition, host: Host
       if (entry.item.canAccess !== undefined) await checkAccess(entry, { server: definition, name, caller })
       const context = makeContext(extra, caller, name, entry)
       return runChain(definition, entry.via, { method: 'tools/call', name, arguments: given, context }, (call) =>
-        runTool(entry, { server: definition, name, given: call.arguments, context }, forwarder(entry, call, extra, caller)),
+        runTool(
+          entry,
+          { server: definition, name, given: call.arguments, context },
+          forwarder(entry, call, extra, caller),
+        ),
       )
     }).catch((error: RpcError) => {
       if (error instanceof Rejection) throw error
@@ -80,16 +84,21 @@ export function serveCalls(server: Registrar, definition: Definition, host: Host
     const { item: prompt, owner } = entry
     return run({ kind: 'prompt', name, entry }, extra, (caller) => {
       const context = makeContext(extra, caller, name, entry)
-      return runChain(definition, entry.via, { method: 'prompts/get', name, arguments: given, context }, async (call) => {
-        const forward = forwarder(entry, call, extra, caller)
-        if (forward) return forward()
-        const args = call.arguments as Record<string, string>
-        checkArguments(prompt, args, owner.dialect)
-        const loaded = await prompt.load(args, caller.data, context)
-        const messages =
-          typeof loaded === 'string' ? [{ role: 'user', content: { type: 'text', text: loaded } }] : loaded.messages
-        return mcp.GetPromptResultSchema.parse({ description: prompt.description, messages }) as MiddlewareResult
-      })
+      return runChain(
+        definition,
+        entry.via,
+        { method: 'prompts/get', name, arguments: given, context },
+        async (call) => {
+          const forward = forwarder(entry, call, extra, caller)
+          if (forward) return forward()
+          const args = call.arguments as Record<string, string>
+          checkArguments(prompt, args, owner.dialect)
+          const loaded = await prompt.load(args, caller.data, context)
+          const messages =
+            typeof loaded === 'string' ? [{ role: 'user', content: { type: 'text', text: loaded } }] : loaded.messages
+          return mcp.GetPromptResultSchema.parse({ description: prompt.description, messages }) as MiddlewareResult
+        },
+      )
     })
   })
   server.setRequestHandler(mcp.CompleteRequestSchema, ({ params }, extra) => {
@@ -161,7 +170,8 @@ function unexpectedError({ definition, host, client, extra }: Failure, subject: 
   // The error may come from the middleware of any server on the way, so each of them can mask it.
   const servers = [definition, ...(entry.via ?? []).map(({ server }) => server)]
   const masks = (server: Definition): boolean =>
-    server.options.maskErrors ?? (server.dialect.masksErrors && (server === entry.owner || server.middleware.length > 0))
+    server.options.maskErrors ??
+    (server.dialect.masksErrors && (server === entry.owner || server.middleware.length > 0))
   const message = [...servers, entry.owner].some(masks)
     ? `${kind} "${name}" failed: internal error (trace ${traceId})`
     : unmaskedMessage(subject, thrown instanceof Error ? thrown.message : String(thrown))

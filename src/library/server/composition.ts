@@ -38,7 +38,10 @@ export class Composition {
 
   /** The way into each mount, for the URIs that it shares with the outer server. */
   get hops(): Hop[] {
-    return [...this.inherited(), ...Array.from(this.#mounted, ([name, { child }]) => this.#hop(name, child, (uri) => uri))]
+    return [
+      ...this.inherited(),
+      ...Array.from(this.#mounted, ([name, { child }]) => this.#hop(name, child, (uri) => uri)),
+    ]
   }
 
   has(name: string): boolean {

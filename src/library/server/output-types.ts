@@ -5,17 +5,20 @@
 
 /** The schema validates the result, so the result must have the schema's input type. */
 export type OutputSchema<Input> = {
-  readonly '~standard': { readonly vendor: string; readonly types?: { readonly input?: Input; readonly output: unknown } | undefined }
+  readonly '~standard': {
+    readonly vendor: string
+    readonly types?: { readonly input?: Input; readonly output: unknown } | undefined
+  }
 }
 
 /** `Given` is every possible result until the compiler has inferred it. */
 export type CheckedOutput<Given, Wanted> = unknown extends Wanted
   ? object
   : object | string extends Awaited<Given>
- ? object
-  : false extends Branch<Awaited<Given>, Wanted>
-    ? { readonly 'the result of execute does not match outputSchema': never }
-    : object
+    ? object
+    : false extends Branch<Awaited<Given>, Wanted>
+      ? { readonly 'the result of execute does not match outputSchema': never }
+      : object
 
 /** Distributes over the types that the function's branches return. */
 type Branch<Given, Wanted> = unknown extends Given

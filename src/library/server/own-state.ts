@@ -5,7 +5,10 @@ import type { OwnState } from './types.ts'
 
 /** The keys of the cluster's store that begin with `prefix`, without it. */
 export function stateBelow(state: State, prefix: string): OwnState {
-  const own = <Value>(entry: StateEntry<Value>): StateEntry<Value> => ({ ...entry, key: entry.key.slice(prefix.length) })
+  const own = <Value>(entry: StateEntry<Value>): StateEntry<Value> => ({
+    ...entry,
+    key: entry.key.slice(prefix.length),
+  })
   return {
     get: (key, options) => state.get(prefix + key, options),
     entry: (key, options) => state.entry<never>(prefix + key, options).then((entry) => entry && own(entry)),
@@ -30,7 +33,9 @@ export function memoryStateOf(server: object): OwnState {
   const check = (key: string, { ifRevision }: WriteOptions = {}): void => {
     const current = stored.get(key)?.revision ?? 0
     if (ifRevision !== undefined && ifRevision !== current)
-      throw new OperatingError('revision-mismatch', `key "${key}" has revision ${current}, not ${ifRevision}`, { details: { revision: current } })
+      throw new OperatingError('revision-mismatch', `key "${key}" has revision ${current}, not ${ifRevision}`, {
+        details: { revision: current },
+      })
   }
   const state: OwnState = {
     get: async (key) => read(key)?.value,

@@ -9,7 +9,11 @@ export type Remote = {
   /** Lets the calls in flight finish, and then ends the connections and processes. */
   close(): Promise<void>
   /** Rejects with the server's JSON-RPC error as a `Rejection`. */
-  forward(method: string, params: JsonObject, from: { readonly extra: Extra; readonly caller: Caller }): Promise<JsonObject>
+  forward(
+    method: string,
+    params: JsonObject,
+    from: { readonly extra: Extra; readonly caller: Caller },
+  ): Promise<JsonObject>
   /** Ends the connection that the session had for itself. */
   sessionEnded(session: Session): void
   /** Returns the function that ends the subscription. */

@@ -33,7 +33,10 @@ export function ownNameOf({ via = [] }: Entry<unknown>, name: string): string {
 
 function listedResource(entry: Entry<Resource>): FoundResource {
   const { item } = entry
-  return { entry, load: async (uri, context) => contentsOf(await item.load(context.session, context), uri, item.mimeType) }
+  return {
+    entry,
+    load: async (uri, context) => contentsOf(await item.load(context.session, context), uri, item.mimeType),
+  }
 }
 
 function through(hop: Hop, found: FoundResource | undefined): FoundResource | undefined {
@@ -61,7 +64,11 @@ function findTemplate(definition: Definition, uri: string): FoundResource | unde
           const declared = item.arguments?.filter(({ name }) => variableNames.includes(name)) ?? []
           checkArguments({ name: item.name, arguments: declared }, strict ?? {}, owner.dialect)
         }
-        return contentsOf(await item.load(values as Record<string, string>, context.session, context), own, item.mimeType)
+        return contentsOf(
+          await item.load(values as Record<string, string>, context.session, context),
+          own,
+          item.mimeType,
+        )
       }
       return { entry, load }
     }

@@ -110,7 +110,7 @@ function watcherFor(server: Server, definition: Definition, host: Host): Connect
   server.setRequestHandler(mcp.SubscribeRequestSchema, async ({ params: { uri } }) => {
     if (subscribed.size >= subscriptionsMax)
       throw new RpcError(mcp.ErrorCode.InvalidRequest, `a connection is limited to ${subscriptionsMax} subscriptions`)
-    const entry = (definition.hasProxies || view().hasProxies) ? findResource(view(), uri)?.entry : undefined
+    const entry = definition.hasProxies || view().hasProxies ? findResource(view(), uri)?.entry : undefined
     if (!subscribed.has(uri))
       subscribed.set(uri, entry && isRemote(entry) ? entry.owner.remote?.subscribe(ownNameOf(entry, uri)) : undefined)
     await subscribed.get(uri)?.catch((error: unknown) => {

@@ -24,7 +24,8 @@ export function serverOver(definition: Definition): Server {
   let embedding: Promise<Embedded> | undefined
   const embed = (): Promise<Embedded> =>
     (embedding ??= import('./http/embedded.ts').then(
-      ({ Embedded }) => new Embedded({ definition, sessions, eras: erasOf(definition, definition.options.http?.stateless) }),
+      ({ Embedded }) =>
+        new Embedded({ definition, sessions, eras: erasOf(definition, definition.options.http?.stateless) }),
     ))
   const removeAll = (kind: Kind) => (keys: readonly string[]) => keys.forEach((key) => definition.remove(kind, key))
   const server: Server = {
@@ -58,7 +59,8 @@ export function serverOver(definition: Definition): Server {
     embedded: (uri, data) => embedded(definition, uri, data),
     sendResourceUpdated: (uri) => definition.resourceUpdated(uri),
     use(middleware) {
-      if (typeof middleware !== 'function') throw new TypeError('use takes a function, as in use((call, next) => next())')
+      if (typeof middleware !== 'function')
+        throw new TypeError('use takes a function, as in use((call, next) => next())')
       definition.middleware.push(middleware)
     },
     handler: (request, response) =>

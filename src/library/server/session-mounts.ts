@@ -16,7 +16,10 @@ export class SessionMounts {
     this.#session = session
     // It has no source, so that it holds only the session's mounts.
     const { name, authenticate, logger } = server.options
-    this.view = new Definition({ name, ...(authenticate && { authenticate }), ...(logger && { logger }) }, server.dialect)
+    this.view = new Definition(
+      { name, ...(authenticate && { authenticate }), ...(logger && { logger }) },
+      server.dialect,
+    )
     this.view.composition.inherited = () => server.composition.hops.filter(({ mount }) => !this.unmounted.has(mount))
     this.view.watchers.add(client)
     this.#follower = { listChanged: () => this.#refresh(), resourceUpdated: () => Promise.resolve() }

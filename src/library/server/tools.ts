@@ -65,8 +65,8 @@ function plainResult({ item, owner }: Entry<Tool>, output: unknown): ToolResult 
     result !== output &&
     isObject(output) &&
     (Array.isArray(output['content'])
- ? !Object.keys(output).every((key) => resultKeys.has(key)) || !output['content'].every(resemblesContent)
- : contentTypes.has(output['type']) && !resemblesContent(output))
+      ? !Object.keys(output).every((key) => resultKeys.has(key)) || !output['content'].every(resemblesContent)
+      : contentTypes.has(output['type']) && !resemblesContent(output))
   if (isMalformed) throw new UserError(`tool "${item.name}" returned malformed content`)
   return result
 }

@@ -61,7 +61,8 @@ export function publicLists(
         if (holder !== undefined) {
           collisions.push({ path: at.path, list, name, shown: holder.server, hidden: server, own })
           const linked = qualifiedEntry(list, { server, name, own, priority, text: shared.text })
-          if (linked !== undefined && holder.server !== server && !shown.has(linked.name)) shown.set(linked.name, linked)
+          if (linked !== undefined && holder.server !== server && !shown.has(linked.name))
+            shown.set(linked.name, linked)
           continue
         }
         const safe = withoutClashingSchema(shared.text, shared.schemaIds, schemasById)

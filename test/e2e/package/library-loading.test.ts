@@ -29,7 +29,11 @@ it.each([
   const own = urls.filter((url) => !url.includes('/node_modules/')).map((url) => fileURLToPath(url))
   const sources = own.flatMap((file) => JSON.parse(readFileSync(`${file}.map`, 'utf8')).sources)
   expect(sources).toContainEqual(expect.stringContaining('src/library/server/server.ts'))
-  expect(sources.filter((file) => /\.\.\/src\/(?:node|cluster|state|replica|config|mcp\/upstream|features\/workflows)\//.test(file))).toEqual([])
+  expect(
+    sources.filter((file) =>
+      /\.\.\/src\/(?:node|cluster|state|replica|config|mcp\/upstream|features\/workflows)\//.test(file),
+    ),
+  ).toEqual([])
   expect(urls.filter((url) => /node_modules\/(?:level|msgpackr|pino|ws)\//.test(url))).toEqual([])
   expect(own.reduce((bytes, file) => bytes + readFileSync(file).length, 0)).toBeLessThan(1_500_000)
 })

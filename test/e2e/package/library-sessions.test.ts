@@ -28,14 +28,19 @@ afterAll(async () => {
 function serverOf(owner) {
   const server = defineServer({ name: owner })
   server.addTool({ name: 'who', execute: () => owner })
-  server.addTool({ name: 'ask', execute: async (_, { sample }) => (await sample({ messages: [], maxTokens: 1 })).model })
+  server.addTool({
+    name: 'ask',
+    execute: async (_, { sample }) => (await sample({ messages: [], maxTokens: 1 })).model,
+  })
   server.addResource({ name: 'today', uri: 'notes://today', load: () => owner })
   return server
 }
 
 async function open(options) {
   const opened = await openClient(node.urls.mcp, options)
-  const session = await waitFor('the session', () => node.sessions.find((each) => each.sessionId === opened.transport.sessionId))
+  const session = await waitFor('the session', () =>
+    node.sessions.find((each) => each.sessionId === opened.transport.sessionId),
+  )
   return { ...opened, session }
 }
 
@@ -59,7 +64,11 @@ it('gives two sessions different servers of one name, within their roles', async
   await expect(node.callTool('mine__who')).rejects.toMatchObject({ code: 'not-found' })
   await bob.session.mount('mine', serverOf('bob'))
   await cy.session.mount('mine', serverOf('cy'))
-  expect(await Promise.all([ada, bob, cy].map(async ({ call }) => textOf(await call('mine__who'))))).toEqual(['ada', 'bob', 'cy'])
+  expect(await Promise.all([ada, bob, cy].map(async ({ call }) => textOf(await call('mine__who'))))).toEqual([
+    'ada',
+    'bob',
+    'cy',
+  ])
   expect(textOf(await ada.call('mine__ask'))).toBe('model of ada')
   expect(await cy.toolNames()).toEqual(['mine__who'])
   await expect(cy.call('mine__ask')).rejects.toThrow(/unknown tool/i)
@@ -78,6 +87,8 @@ it('lists the same URI of a mounted, a proxied and a session server, and reads e
   await session.mount('c', serverOf('c'))
   expect(textOf(await call('b__ask'))).toBe('model of ada')
   const { resources } = await client.listResources()
-  const texts = await Promise.all(resources.map(async ({ uri }) => (await client.readResource({ uri })).contents[0].text))
+  const texts = await Promise.all(
+    resources.map(async ({ uri }) => (await client.readResource({ uri })).contents[0].text),
+  )
   expect(new Set(texts)).toEqual(new Set(['a', 'b', 'c']))
 })

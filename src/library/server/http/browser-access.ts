@@ -17,7 +17,12 @@ export class BrowserAccess {
   /** Where the program sets the options. */
   readonly #section: string
 
-  constructor(options: HttpOptions, listen: { host: string; address: string }, dialect: Dialect, section = 'httpStream') {
+  constructor(
+    options: HttpOptions,
+    listen: { host: string; address: string },
+    dialect: Dialect,
+    section = 'httpStream',
+  ) {
     this.#section = section
     const { allowedHosts, allowedOrigins = [], cors } = options
     this.#check = makeOriginCheck({ allowedHosts: [...(allowedHosts ?? []), listen.address], allowedOrigins })
@@ -32,7 +37,8 @@ export class BrowserAccess {
   }
 
   checkOrigin({ headers: { origin } }: IncomingMessage): void {
-    if (origin !== undefined && !this.#isConfigured(origin)) refuse(this.#check({ host: 'localhost', origin }), this.#section)
+    if (origin !== undefined && !this.#isConfigured(origin))
+      refuse(this.#check({ host: 'localhost', origin }), this.#section)
   }
 
   /** Sets the CORS headers. Returns true if the request was a preflight, which is now answered. */

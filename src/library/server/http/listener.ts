@@ -121,4 +121,3 @@ function sendPage(res: ServerResponse, page: Page): void {
   res.writeHead(status, { 'content-type': isText ? 'text/plain' : 'application/json' })
   res.end(isText ? body : JSON.stringify(body))
 }
-

@@ -31,9 +31,7 @@ export class ShownLists {
   }
 
   digestsOf({ id, scope }: Pick<LocalSession, 'id' | 'scope'>, context: RequestContext): ListDigests {
-    return digestLists(
-      shownAt(sessionCatalog(this.#options, id, context), scope),
-    )
+    return digestLists(shownAt(sessionCatalog(this.#options, id, context), scope))
   }
 
   /** The digests assumed for a client that opens a stream without an event id. */
@@ -41,7 +39,8 @@ export class ShownLists {
     const now = this.digestsOf({ id, scope }, context)
     const since = this.#sinceOf(scope)
     const opened = this.#options.sessions.find(id)?.revision ?? Infinity
-    const hasDefaultMounts = this.#options.unmounted?.(id) === undefined && this.#options.sessionServers?.has(id) !== true
+    const hasDefaultMounts =
+      this.#options.unmounted?.(id) === undefined && this.#options.sessionServers?.has(id) !== true
     const isKnown = (list: ChangingList): boolean =>
       announced === null
         ? hasDefaultMounts && Math.max(since[list], this.#options.access.rolesRevision()) <= opened
@@ -80,7 +79,10 @@ export class ShownLists {
   }
 }
 
-type ShownListsOptions = Pick<EraOptions, 'access' | 'catalog' | 'revision' | 'sessions' | 'unmounted' | 'sessionServers'>
+type ShownListsOptions = Pick<
+  EraOptions,
+  'access' | 'catalog' | 'revision' | 'sessions' | 'unmounted' | 'sessionServers'
+>
 
 /** What a session may use: its caller's catalog, with the session's own mounts. */
 export function sessionCatalog(options: ShownListsOptions, session: string, context: RequestContext): Catalog {
