@@ -59,8 +59,12 @@ export async function openServers(options: ConnectServersOptions): Promise<Serve
     if (target?.kind !== 'call' && target?.kind !== 'search') throw rpcFailure('not-found', target?.error)
     const receiver: Peer = {
       ...peer,
-      notify({ method: name, params: { progressToken: _, ...progress } = {} }) {
-        if (name === 'notifications/progress') queueMicrotask(() => onProgress?.(progress as never))
+      notify(message) {
+        if (message.method !== 'notifications/progress') return
+        const { progressToken: _token, ...progress } = message.params ?? {}
+        Promise.resolve(progress as never)
+          .then(onProgress)
+          .catch((error: unknown) => log.error('listener-failed', { error }))
       },
     }
     let last: Outcome = { kind: 'cancelled' }

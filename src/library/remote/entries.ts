@@ -7,8 +7,19 @@ import type { Log } from '../../std/log/log.ts'
 
 /** Ignoring one of these would leave a server less confined, limited or durable than its entry says. */
 const nodeKeys = [
-  ...['sandbox', 'volume', 'package', 'oauth', 'pinning', 'placement', 'fallback', 'retry'],
-  ...['rateLimit', 'concurrencyMax', 'queueMax', 'forwardHeaders', 'identityHeaders'],
+  'sandbox',
+  'volume',
+  'package',
+  'oauth',
+  'pinning',
+  'placement',
+  'fallback',
+  'retry',
+  'rateLimit',
+  'concurrencyMax',
+  'queueMax',
+  'forwardHeaders',
+  'identityHeaders',
 ]
 
 /** Reads an `mcpServers` entry that runs without a node. Undefined if it is disabled. */
