@@ -31,7 +31,7 @@ export class Lifecycle {
   lastFailure: { readonly reason: string; readonly instance: Instance } | null = null
   /** Null if the node has nothing to say about the server. */
   published: ReplicaStatus | null = null
-  /** Consecutive failed starts of the current instance: 0 once it was ready, and null before its first result. */
+  /** Consecutive failed starts of the current instance: 0 once it has started, and null before its first result. */
   startFailures: number | null = null
   idleMs: number | null = null
   wakeAt = Infinity
@@ -287,6 +287,7 @@ export class Lifecycle {
       dueAt: Infinity,
       killAt: Infinity,
       connectedAt: Infinity,
+      isUnverified: false,
       backoff: new Backoff({ minMs: limits.restartDelayMinMs, maxMs: limits.restartDelayMaxMs }, random),
       restarts: [],
       retirement: null,
@@ -311,7 +312,8 @@ export class Lifecycle {
     this.#effects.push({ kind: 'start', instance })
   }
 
-  #onStatus(instance: Instance, { status, reason, offer, isolation, isWithheld }: ConnectionStatus): void {
+  #onStatus(instance: Instance, report: ConnectionStatus): void {
+    const { status, reason, offer, isolation, isWithheld, isUnverified = false } = report
     if (instance.phase === 'stopping') return
     Object.assign(instance, { offer, isolation })
     if (status === 'failed' && instance.isOpen) this.#onLost(instance, reason)
@@ -320,13 +322,14 @@ export class Lifecycle {
     if (instance.connectedAt === Infinity) instance.dueAt = this.#now + (this.idleMs ?? 0)
     instance.connectedAt = Math.min(instance.connectedAt, this.#now)
     Object.assign(instance, { phase: instance === this.trial?.instance ? 'trial' : 'serving', reason, isOpen: true })
-    if (instance === this.current) this.startFailures = 0
+    instance.isUnverified = isUnverified
+    if (instance === this.current && !isUnverified) this.startFailures = 0
   }
 
   /** Schedules the restart. A stdio server that has used up its restarts waits until the oldest has left the window. */
   #onLost(instance: Instance, reason: string): void {
     const { restartsMax, restartsWindowMs } = this.#options.limits
-    if (instance === this.current && instance.connectedAt === Infinity)
+    if (instance === this.current && (instance.connectedAt === Infinity || instance.isUnverified))
       this.startFailures = (this.startFailures ?? 0) + 1
     this.#disconnect(instance, 'failed')
     instance.reason = reason
@@ -345,7 +348,7 @@ export class Lifecycle {
   #disconnect(instance: Instance, phase: 'failed' | 'sleeping'): void {
     const { healthyAfterMs, httpHealthyAfterMs } = this.#options.limits
     const isHttp = instance.spec.server.link.kind === 'http'
-    if (this.#now - instance.connectedAt >= (isHttp ? httpHealthyAfterMs : healthyAfterMs)) {
+    if (!instance.isUnverified && this.#now - instance.connectedAt >= (isHttp ? httpHealthyAfterMs : healthyAfterMs)) {
       instance.backoff.reset()
       instance.restarts = []
     }

@@ -23,6 +23,8 @@ export type Instance = Pick<ConnectionStatus, 'offer' | 'isolation'> & {
   killAt: number
   /** Infinity unless it is connected. */
   connectedAt: number
+  /** It accepts calls without having shown that it starts, so its next failure is a failed start. */
+  isUnverified: boolean
   /** The times of its recent restarts. */
   restarts: number[]
   /** Set while it runs only for the sessions that are pinned to it. */

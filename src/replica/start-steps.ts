@@ -98,6 +98,9 @@ function sandbox(launch: Launch, { sandboxHost }: StartContext): Launch | Promis
   const { sandbox: settings, link } = launch.server
   if (!settings || link.kind !== 'stdio') return launch
   if (sandboxHost === undefined) throw new SandboxRefusal('this process cannot run sandboxes')
+  // A personal server spawns nothing before its first call.
+  const support = isPersonal(launch.server) ? sandboxHost.support() : null
+  if (support?.bubblewrap === null) throw new SandboxRefusal(support.problem)
   return import('../mcp/upstream/sandbox/sandbox.ts').then(({ Sandbox }) => ({
     ...launch,
     confine: (options) => new Sandbox(options, settings, sandboxHost),

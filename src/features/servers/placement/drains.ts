@@ -1,4 +1,5 @@
 import pLimit from 'p-limit'
+import { isPersonal } from '../../../model/credential-references.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { firstBatch } from '../../../state/reconcile-loop.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
@@ -26,7 +27,7 @@ export class ServerDrains {
     const written = await this.#dataWarnings(node, effects)
     const plan: Record<keyof DrainPlan, DrainPlan['moves'][number][]> = { moves: [], unavailable: [], losesData: [] }
     for (const { server, kind, reason } of effects) {
-      if (kind === 'moves') plan.moves.push({ server, reason })
+      if (kind === 'moves') plan.moves.push({ server, reason: reason + this.#caveatOfMove(server) })
       if (kind === 'stops') plan.unavailable.push({ server, reason })
       if (kind === 'blocks') plan.unavailable.push({ server, reason: `${reason}; only a forced drain would finish` })
       const loss = written.get(server) ?? (kind === 'stops' ? null : this.#lossWithoutVolume(server, node))
@@ -56,6 +57,11 @@ export class ServerDrains {
       clock.monotonic() < endMs ? await dataWarning(server as ServerName, node as NodeId) : null,
     ]
     return new Map(await pLimit(searchesMax).map(effects, warningOf))
+  }
+
+  #caveatOfMove(server: string): string {
+    if (!isPersonal(this.#parts.registry.entries.get(server)?.policy)) return ''
+    return "; it starts only with a user's account, so the drain cannot verify that it works there"
   }
 
   #lossWithoutVolume(server: string, node: string): string | null {

@@ -14,6 +14,10 @@ export type Accounts = {
   catchUp(): Promise<void>
   /** Calls the listener when `find` may answer differently. Returns a function that unsubscribes. */
   onChanged(listener: () => void): () => void
+  /** Whether the account's present credentials have connected to the server before, on any node. */
+  hasConnected?(server: ConfiguredServer, account: Account): boolean
+  /** The ids of all accounts that may have credentials for the server. Null if callers bring theirs with each call. */
+  holdersOf?(server: ConfiguredServer): readonly string[] | null
   /**
    * Stores what the account's connection lists, for the account's catalog on every node. Never rejects.
    * Without it, the listings are the result of the ping that asks for them.

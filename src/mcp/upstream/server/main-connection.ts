@@ -4,7 +4,8 @@
  *
  * A process that has served no such call steps aside when a client's own process starts, so that one client needs one process. The
  * server stays ready with its last listings. The process returns with the next call that needs it, or soon after the last other one
- * has ended, and only then can its failure speak for the server.
+ * has ended, and only then can its failure speak for the server. If the last other one did not start, it returns at once, to show
+ * whether the server or that client is at fault.
  */
 import type { Offer } from '../../../model/offer.ts'
 import type { Isolation } from '../../../model/isolation.ts'
@@ -50,6 +51,8 @@ export class MainConnection {
   /** Whether the process has had a call that may have left state. */
   #isUsed = false
   #returning: Timer | null = null
+  /** The attempt that `verify` has begun. Other processes wait for its result. */
+  #verifying: Promise<void> | null = null
 
   constructor(options: MainOptions) {
     this.#options = options
@@ -76,7 +79,7 @@ export class MainConnection {
   }
 
   get isActive(): boolean {
-    return this.#loop.isActive
+    return this.#loop.isActive && this.#verifying === null
   }
 
   get listProblems(): readonly string[] {
@@ -102,6 +105,7 @@ export class MainConnection {
 
   /** Ends the process if nobody relies on it. Returns the exits that another process should wait for. */
   stepAside(): readonly Promise<void>[] {
+    if (this.#verifying !== null) return [this.#verifying.then(async () => void (await Promise.all(this.stepAside())))]
     const { status, reason } = this.#status
     // Pinning must see a changed definition even if no client lists the tools.
     const isWatched = (this.#options.server.pinning ?? 'off') !== 'off'
@@ -120,7 +124,16 @@ export class MainConnection {
     this.#returning?.cancel()
     this.#returning = clock.after(limits.mainReturnMs, () => {
       if (this.#options.hasSiblings()) this.returnLater()
-      else void this.#loop.open()
+      else if (this.#isAside) void this.#loop.open()
+    })
+  }
+
+  /** A client's own process did not start, and no other runs. The process returns as soon as `exits` are over. */
+  verify(exits: readonly Promise<void>[]): void {
+    if (!this.#isAside || this.#verifying !== null) return
+    this.#verifying = Promise.all(exits).then(async () => {
+      if (this.#isAside) await this.#loop.open()
+      this.#verifying = null
     })
   }
 
@@ -195,7 +208,7 @@ export class MainConnection {
     const { reason, isRenewable, repeats } = loss
     this.#detach()
     log.warn('upstream-ended', { reason })
-    if (this.#isAside && hasSiblings()) return
+    if (this.#isAside && this.#verifying === null && hasSiblings()) return
     this.#isAside = false
     // The first renewal of a lost session is immediate. Repeated ones back off, unless a call needs one.
     if (isRenewable && repeats === 0) return void this.#loop.open()

@@ -9,7 +9,7 @@ import type { LinkSource } from '../connection/link.ts'
 import { dependsOnState, sessionContinuity, type Continuity } from '../connection/lost-state.ts'
 import type { ListKind } from '../listings/listings.ts'
 import type { Listed } from '../listings/session-listings.ts'
-import { ConnectionLoop, type LoopOptions, type LoopSettings, type Sending } from './connection-loop.ts'
+import { ConnectionLoop, type LoopOptions, type LoopSettings, type Loss, type Sending } from './connection-loop.ts'
 import type { Member } from './connection-pool.ts'
 import { LikelyClient } from './likely-client.ts'
 import { callerKeyOf, type Owner } from './owners.ts'
@@ -28,7 +28,7 @@ export type OwnOptions = LoopSettings &
 
 export type OwnEvents = Pick<LoopOptions, 'clearance' | 'hasSiblings'> & {
   readonly opened: () => void
-  readonly closed: () => void
+  readonly closed: (loss: Loss) => void
   readonly listsChanged: (kinds: readonly ListKind[]) => void
 }
 
@@ -80,10 +80,10 @@ export class OwnConnection implements Member {
         this.#initialize = initialize
         return events.opened
       },
-      lost: () => {
+      lost: (loss) => {
         this.#audience.detach()
         if (this.hasSubscribers) this.loop.reopenLater(() => this.hasSubscribers)
-        events.closed()
+        events.closed(loss)
       },
     })
   }

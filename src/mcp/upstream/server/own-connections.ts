@@ -15,7 +15,7 @@ import type { Owner } from './owners.ts'
 export type OwnConnectionsOptions = OwnOptions &
   Pick<PoolOptions, 'hasRoom'> &
   Pick<SessionListingsOptions, 'offered' | 'allowed'> & {
-    readonly main: Pick<MainConnection, 'isActive' | 'stepAside' | 'returnLater' | 'markStale'>
+    readonly main: Pick<MainConnection, 'isActive' | 'stepAside' | 'returnLater' | 'verify' | 'markStale'>
   }
 
 /** The connections of one server that belong to a session or a caller, and the lists that their sessions have seen on them. */
@@ -129,7 +129,11 @@ export class OwnConnections {
         clearance: () => [...main.stepAside(), ...this.#pool.clearance()],
         hasSiblings: () => main.isActive || this.active.some((other) => other !== own),
         opened: () => own.sessions.forEach((session) => this.#lists.recheck(session)),
-        closed: () => main.returnLater(),
+        closed: ({ wasReady }) => {
+          const loops = this.#pool.all.map(({ loop }) => loop)
+          if (!wasReady && !loops.some(({ isActive }) => isActive)) main.verify(loops.flatMap(({ exits }) => exits))
+          main.returnLater()
+        },
         listsChanged: (kinds) => {
           main.markStale(kinds)
           for (const session of own.sessions)

@@ -6,6 +6,7 @@
  *
  * The status therefore rests on indirect evidence. The server fails if its program is missing from the node. It is unhealthy while
  * the latest starts of several principals have failed and nobody is connected. One principal's failure may be its own wrong key.
+ * It fails if `AccountFailures` blames it. Only a call can clear it, so the next `open` admits calls again and keeps the reason.
  */
 import { randomUUID } from 'node:crypto'
 import { callerKeys } from '../../../model/caller.ts'
@@ -24,6 +25,7 @@ import { connectTool, placeholderOffer } from '../../routing/personal-servers.ts
 import { ownListMethod, refreshListMethod } from '../listings/listings.ts'
 import type { Mask } from '../mask.ts'
 import { foreseeSpawnFailure } from '../stdio/spawn-failure.ts'
+import { AccountFailures } from './account-failures.ts'
 import type { Account, Accounts, AccountUser, ConnectionCredentials } from './accounts.ts'
 import { timeOf } from './call-time.ts'
 import type { ConnectionOptions } from './connection-options.ts'
@@ -44,6 +46,9 @@ export class PersonalConnections implements Connections {
   readonly #pool: ConnectionPool<AccountConnections>
   /** Principals whose start has failed since the last one that succeeded. */
   readonly #unconnected = new Set<string>()
+  readonly #failures: AccountFailures
+  /** `proven`: an account has started here. `blamed`: the replica has failed on its accounts' evidence, and none has started since. */
+  #standing: 'untried' | 'proven' | 'blamed' = 'untried'
   #offer: Offer | null = null
   #forgetting: Timer | null = null
   /** The reason that was last reported with `ready`. Null while the server is not ready. */
@@ -53,6 +58,7 @@ export class PersonalConnections implements Connections {
   constructor(options: PersonalOptions) {
     this.#options = options
     this.#pool = new ConnectionPool(options)
+    this.#failures = new AccountFailures(options)
   }
 
   get listProblems(): readonly string[] {
@@ -77,10 +83,11 @@ export class PersonalConnections implements Connections {
   }
 
   open(): void {
-    this.#unsubscribe ??= this.#options.accounts.onChanged(() => this.#closeOutdated())
-    this.#forgetFailures()
+    this.#unsubscribe ??= this.#options.accounts.onChanged(() => this.#onAccountsChanged())
+    const verdict = this.#standing === 'blamed' ? this.#failures.verdict() : null
+    if (verdict === null) this.#forgetFailures()
     const missing = this.#missingProgram()
-    this.#report(missing === null ? 'ready' : 'failed', missing ?? '')
+    this.#report(missing === null ? 'ready' : 'failed', missing ?? verdict ?? '')
   }
 
   closeIfUnused(): boolean {
@@ -209,14 +216,21 @@ export class PersonalConnections implements Connections {
       own.failure = reason
       this.#pool.remove(own)
     }
-    if (status === 'ready') this.#forgetFailures()
-    else this.#noteFailure(own)
+    if (status === 'ready') this.#noteStart()
+    else this.#noteFailure(own, reason)
     this.#judge()
     own.opened.resolve()
   }
 
+  #noteStart(): void {
+    const wasProven = this.#standing === 'proven'
+    this.#forgetFailures()
+    this.#standing = 'proven'
+    if (!wasProven) this.#report('ready', '')
+  }
+
   /** A process that has exited counts once its restart has failed too, which the next call finds out. */
-  #noteFailure({ account, offer }: AccountConnections): void {
+  #noteFailure({ account, user, offer }: AccountConnections, reason: string): void {
     if (offer !== null) return
     if (this.#unconnected.size < principalsToFail) this.#unconnected.add(account.principal?.id ?? '')
     this.#forgetting?.cancel()
@@ -225,11 +239,18 @@ export class PersonalConnections implements Connections {
       this.#forgetFailures()
       this.#judge()
     })
+    this.#failures.add({ account, user, reason, at: this.#options.clock.monotonic() })
+    const verdict = this.#isAnyConnected || this.#missingProgram() !== null ? null : this.#failures.verdict()
+    if (verdict === null) return
+    this.#standing = 'blamed'
+    this.#report('failed', verdict)
   }
 
   #forgetFailures(): void {
     this.#forgetting?.cancel()
     this.#unconnected.clear()
+    this.#failures.clear()
+    if (this.#standing === 'blamed') this.#standing = 'untried'
   }
 
   /** The reason quotes no account's words, because every reader of the status sees it. */
@@ -238,6 +259,7 @@ export class PersonalConnections implements Connections {
     const isInDoubt = this.#unconnected.size > 0 && !this.#isAnyConnected
     const missing = isInDoubt ? this.#missingProgram() : null
     if (missing !== null) return this.#report('failed', missing)
+    if (this.#standing === 'blamed') return
     const isUnhealthy = isInDoubt && this.#unconnected.size >= principalsToFail
     const reason = isUnhealthy ? `${noAccount}, for several principals; ${whereToLook}` : ''
     if (reason !== this.#reason) this.#report('ready', reason)
@@ -259,15 +281,18 @@ export class PersonalConnections implements Connections {
     // Whether the server keeps state for a session is known only to each connection, so sessions stay on their node.
     const isolation = server.isolation === 'shared' ? 'shared' : 'session'
     const offer = status === 'ready' ? (this.#offer ??= placeholderOffer(server.name, this.#instance)) : this.#offer
-    onStatus({ status, reason, offer, isolation })
+    const isUnverified = status === 'ready' ? this.#standing !== 'proven' : this.#standing === 'blamed'
+    onStatus({ status, reason, offer, isolation, isUnverified })
   }
 
-  #closeOutdated(): void {
+  #onAccountsChanged(): void {
     const { accounts, server } = this.#options
     for (const own of this.#pool.members) {
       const account = accounts.find(server, own.user)
       if (account instanceof OperatingError || account.version !== own.account.version) this.#pool.remove(own)
     }
+    // New credentials need not wait for the restart.
+    if (this.#standing === 'blamed' && this.#failures.verdict() === null) this.open()
   }
 
   async #publish(own: AccountConnections): Promise<void> {

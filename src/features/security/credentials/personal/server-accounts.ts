@@ -77,6 +77,22 @@ export class ServerAccounts implements Accounts {
     return () => subscriptions.forEach((unsubscribe) => unsubscribe())
   }
 
+  /** An account's listings are stored when it connects, and dropped when its credentials change. */
+  hasConnected({ name }: ConfiguredServer, { id }: Account): boolean {
+    return this.#ports.personal.state.tables.offers.has(`${id}/${name}`)
+  }
+
+  holdersOf({ name, credentials: use }: ConfiguredServer): string[] | null {
+    if (use?.hasTokenExchange) return null
+    const { state, owners } = this.#ports.personal
+    const [credential] = use?.personal ?? []
+    const keys = credential === undefined ? state.tables.logins.keys() : state.tables.credentials.keys()
+    const suffix = `/${credential ?? name}`
+    return keys
+      .flatMap((key) => (key.endsWith(suffix) ? [key.slice(0, -suffix.length)] : []))
+      .filter((account) => !owners.hasEnded(account))
+  }
+
   publish(...[account, listed]: Parameters<Required<Accounts>['publish']>): Promise<void> {
     return this.#ports.listings.publish(account.id, listed)
   }
