@@ -316,7 +316,7 @@ export class Lifecycle {
     const { status, reason, offer, isolation, isWithheld, isUnverified = false } = report
     if (instance.phase === 'stopping') return
     Object.assign(instance, { offer, isolation })
-    if (status === 'failed' && instance.isOpen) this.#onLost(instance, reason)
+    if (status === 'failed' && instance.isOpen) this.#onLost(instance, report)
     if (isWithheld && instance.isOpen) Object.assign(instance, { phase: 'starting', reason })
     if (status !== 'ready') return
     if (instance.connectedAt === Infinity) instance.dueAt = this.#now + (this.idleMs ?? 0)
@@ -327,14 +327,16 @@ export class Lifecycle {
   }
 
   /** Schedules the restart. A stdio server that has used up its restarts waits until the oldest has left the window. */
-  #onLost(instance: Instance, reason: string): void {
-    const { restartsMax, restartsWindowMs } = this.#options.limits
+  #onLost(instance: Instance, { reason, isUnverified }: ConnectionStatus): void {
+    const { restartsMax, restartsWindowMs, restartDelayMaxMs } = this.#options.limits
     if (instance === this.current && (instance.connectedAt === Infinity || instance.isUnverified))
       this.startFailures = (this.startFailures ?? 0) + 1
     this.#disconnect(instance, 'failed')
     instance.reason = reason
     instance.dueAt = this.#now + instance.backoff.next()
     if (instance.spec.server.link.kind !== 'stdio') return
+    if (isUnverified)
+      instance.dueAt = Math.max(instance.dueAt, this.#now + Math.min(unverifiedDelayMs, restartDelayMaxMs))
     const restarts = instance.restarts.filter((at) => this.#now - at < restartsWindowMs)
     const pauseMs = restarts.length < restartsMax ? 0 : (restarts[0] ?? 0) + restartsWindowMs - this.#now
     instance.restarts = [...restarts, this.#now + pauseMs]
@@ -428,6 +430,8 @@ function isExclusive(old: ReplicaSpec | undefined, next: ReplicaSpec): boolean {
 
 /** A replacement that needs longer than this is published as `starting`, and calls go to other replicas. */
 const handoverMs = 10_000
+/** An unverified replica accepts calls while its processes try to start. With a short delay, it would seldom be seen as failed. */
+const unverifiedDelayMs = 10_000
 const trialRetryMs = 5000
 const sleepRetryMs = 500
 const sessionCheckMs = 250

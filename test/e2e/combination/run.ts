@@ -119,14 +119,14 @@ class Run {
   /** A server that claims to serve answers, and one that does not says why. */
   async #checkStatus(client) {
     let since = performance.now()
+    const noteReason = ({ isServing, problem }) => !isServing && problem && (since = performance.now())
     for (const giveUpAt = since + 3 * statusLagMs; ; await sleep(500)) {
-      const read = await this.#writeAndRead(client)
+      // A workflow step waits for a server that is down. That time is no lag if the status gives the reason meanwhile.
+      const watch = setInterval(() => void this.#claim().then(noteReason, String), 2000)
+      const read = await this.#writeAndRead(client).finally(() => clearInterval(watch))
       if (read.error === undefined) return
       if (isLossNotice(read) && performance.now() < giveUpAt) continue
-      const view = await this.#world.admin('GET /servers/boxes')
-      // Releases before 0.4.0 have only the status and the replicas' reasons.
-      const isServing = view.isServing ?? ['ready', 'sleeping'].includes(view.status)
-      const problem = 'problem' in view ? view.problem : (view.replicas[0]?.reason ?? view.pending?.reason)
+      const { isServing, problem } = await this.#claim()
       if (!isServing && problem) {
         // Give a replacement the time to start, so that the next event meets a server that serves.
         if (performance.now() > giveUpAt - 2 * statusLagMs) return
@@ -138,6 +138,14 @@ class Run {
         )
       }
     }
+  }
+
+  async #claim() {
+    const view = await this.#world.admin('GET /servers/boxes')
+    // Releases before 0.4.0 have only the status and the replicas' reasons.
+    const isServing = view.isServing ?? ['ready', 'sleeping'].includes(view.status)
+    const problem = 'problem' in view ? view.problem : (view.replicas[0]?.reason ?? view.pending?.reason)
+    return { isServing, problem }
   }
 
   async #approve() {

@@ -59,6 +59,6 @@ export type ConnectionStatus = {
   readonly isolation: Isolation
   /** A `starting` server is connected, but must not be called until its tools are pinned. */
   readonly isWithheld?: true
-  /** A `ready` server has not shown that it starts here, because only a caller's account can start it. */
+  /** The server has not shown that it starts here, because only a caller's account can start it. */
   readonly isUnverified?: boolean
 }

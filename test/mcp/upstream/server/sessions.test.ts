@@ -218,11 +218,13 @@ describe('a per-session process', () => {
       messages.push(messageOf(outcome))
     }
     expect(messages[4]).toMatch(/^server sessions lost its per-session connection; retry in \d+ ms$/)
-    expect(pids()).toHaveLength(2)
+    // The node's own process returns once, to show that the server still starts.
+    await waitFor('its return', () => pids().length >= 3)
+    expect(pids()).toHaveLength(3)
     await who(test, b)
     repair(test, a)
     await waitFor('its time', async () => (await test.call(name, 'who', {}, { session: a })).kind === 'result')
-    expect(pids()).toHaveLength(4)
+    expect(pids()).toHaveLength(5)
   })
 
   it('starts at the limit only after the one that it displaces has exited', async () => {
