@@ -79,6 +79,8 @@ describe('ownership', () => {
     const checked = routes.filter(({ path }) => path.split('/', 3).join('/') in kinds)
     expect(checked.length).toBeGreaterThanOrEqual(16)
     for (const { path, method } of checked) {
+      // It creates a run, and reaches no existing one.
+      if (`${method} ${path}` === 'POST /v1/runs') continue
       const operation = declared.find((each) => each.path === path && each.method === method)
       // A public operation has no principal, and must check a signature instead.
       if (operation?.permission === 'public') continue

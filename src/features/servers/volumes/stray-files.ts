@@ -30,7 +30,8 @@ export async function findStrayFiles(subject: StraySubject): Promise<string[]> {
   const dataDir = await realpath(subject.dataDir)
   const search = new Search(dataDir)
   const startedAt = Math.min(...subject.pids.map(startTimeOf))
-  if (subject.sandbox === null) for (const pid of subject.pids.slice(0, processesMax)) await search.process(pid)
+  if (subject.sandbox === null)
+    for (const pid of subject.pids.slice(0, processesMax)) await search.process(pid, subject.ignoresOldFiles)
   else {
     const homes = path.join(dataDir, 'sandboxes')
     const names = (await readdir(homes).catch(() => [])).filter((each) => each.split(/[+@]/)[0] === subject.name)
@@ -72,7 +73,7 @@ class Search {
     }
   }
 
-  async process(root: number): Promise<void> {
+  async process(root: number, hasVolumeData: boolean): Promise<void> {
     const startedAt = startTimeOf(root)
     for (const pid of processTree(root).slice(0, processesMax)) {
       const cwd = await readlink(`/proc/${pid}/cwd`).catch(() => null)
@@ -87,7 +88,8 @@ class Search {
       const isScript = code.test(script)
       const installedAt = isScript ? await installTimeOf(script) : undefined
       if (installedAt !== undefined) await this.shared(codeDirectoryOf(script), installedAt)
-      // Others write to these directories too, and only this process is known to have written at all.
+      // Others write to these directories too, and only this process is known to have written at all. A volume explains that.
+      if (hasVolumeData) continue
       for (const directory of isScript && installedAt === undefined ? [codeDirectoryOf(script), cwd] : [cwd])
         if (await mayHaveWritten(pid, directory)) await this.shared(directory, startedAt)
     }
