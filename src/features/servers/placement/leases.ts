@@ -135,6 +135,9 @@ const renewalWaitMs = 5000
 /** Allows for 5 % clock drift. A delay on the holder does no harm, because each call checks the lease. */
 export const readLeaseWaitMs = readLeaseMs * 1.05
 
+/** How long a volume waits for a node that has not started again with the others. */
+export const lateStartWaitMs = 30_000
+
 /** A process that is still running this long after its lease ended gets SIGKILL. */
 export const killAfterLeaseMs = 1000
 

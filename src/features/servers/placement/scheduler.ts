@@ -12,7 +12,7 @@ import { RolloutController } from '../rollout/controller.ts'
 import { Liveness, type Contact } from './core/liveness.ts'
 import type { Assignment, PlanInput, PlanNode } from './core/model.ts'
 import { failureMemoryMs, plan } from './core/planner.ts'
-import { leaseWaitMs, readLeaseWaitMs } from './leases.ts'
+import { lateStartWaitMs, leaseWaitMs, readLeaseWaitMs } from './leases.ts'
 import { holdsState, onRolloutTargets, planNode, planServers, replicaFacts, withFixedReplicas } from './plan-input.ts'
 import type { placementState } from './state.ts'
 
@@ -27,6 +27,8 @@ export class Scheduler {
   #term = 0
   /** When this node first saw each revocation, on its monotonic clock. */
   #revokedAt = new Map<string, number>()
+  /** The members that this process has had a link to, as leader or not. */
+  readonly #everLinked = new Set<string>()
   /** Whether the last plan found a leaving replica. */
   #isMoving = false
 
@@ -44,6 +46,9 @@ export class Scheduler {
 
   /** Raft's status, a link or a drain may have changed. Plans only if it did. */
   observe(): void {
+    const { state, isLinked } = this.#options
+    for (const { node } of state.members())
+      if (!this.#everLinked.has(node) && isLinked(node)) this.#everLinked.add(node)
     const raft = this.#options.raft()
     if (raft?.role !== 'leader' || !this.#options.placement.isEnabled) return
     if (raft.term !== this.#term || !sameValue(this.#contacts, this.#contactsOf(raft))) this.trigger()
@@ -131,7 +136,8 @@ export class Scheduler {
       servers: defersNewServers ? servers.filter(({ name }) => placements.has(name)) : servers,
       hasLeaseEnded: (server, assignment) => {
         const { node, epoch } = assignment
-        const key = `${server}/${node}/${epoch}`
+        // A node that starts late gets its whole lease from then on, to store what it holds.
+        const key = `${server}/${node}/${epoch}/${this.#hasAppeared(node, nodes)}`
         const revokedAt = revokedBefore.get(key) ?? clock.monotonic()
         this.#revokedAt.set(key, revokedAt)
         const leftMs = revokedAt + this.#waitMs(server, assignment, nodes) - clock.monotonic()
@@ -150,14 +156,21 @@ export class Scheduler {
 
   /**
    * How long after a revocation the replica can do no more harm. A node that is up gets its whole lease, because a server that is
-   * stopping may still save data. Older releases have no read lease.
+   * stopping may still save data. Older releases have no read lease. After a stop of all nodes, a volume's node may hold the only
+   * copy of what its server saved at exit, and a takeover would discard that.
    */
   #waitMs(server: string, { node, epoch, leaseMs }: Assignment, nodes: readonly PlanNode[]): number {
     const { placement, registry, volumeClaim } = this.#options
     const claim = placement.featureLevel >= 4 && registry.entries.get(server)?.policy.volume && volumeClaim?.(server)
     const hasReadLease = Boolean(claim && claim.node === node && claim.epoch === epoch)
+    if (hasReadLease && !this.#hasAppeared(node, nodes)) return lateStartWaitMs
     const isDown = (nodes.find(({ id }) => id === node)?.status ?? 'down') === 'down'
     return Math.min(leaseWaitMs(leaseMs), hasReadLease && isDown ? readLeaseWaitMs : Infinity)
+  }
+
+  /** False for a member that has been down for as long as this process has run. */
+  #hasAppeared(node: string, nodes: readonly PlanNode[]): boolean {
+    return this.#everLinked.has(node) || nodes.find(({ id }) => id === node)?.status !== 'down'
   }
 
   /** A node that is down cannot withdraw its own records, and they would keep a removed server's tools listed. */

@@ -92,7 +92,7 @@ export class Volume {
       if (epoch() !== null) return
       await this.#storeKept()
       this.#copy = null
-      notes.write(null)
+      this.#withdrawNote()
       await directory.remove()
       notes.remove()
     } finally {
@@ -196,10 +196,10 @@ export class Volume {
 
   /** The claim precedes the restore, so the directory includes everything that any earlier process will ever commit. */
   async #claim(settings: VolumeSettings, seed?: string): Promise<Claim> {
-    const { state, name, node, notes, awaitHandOver } = this.#options
+    const { state, name, node, awaitHandOver } = this.#options
     for (;;) {
       const holder = this.#record?.node ?? null
-      if (holder !== node && notes.read() !== null) notes.write(null)
+      if (holder !== node) this.#withdrawNote()
       if (holder !== node && holder !== null) await awaitHandOver(holder)
       const epoch = this.#options.epoch()
       const writer = epoch === null ? 'fenced' : await state.propose('claim', { name, node, epoch })
@@ -240,6 +240,16 @@ export class Volume {
       if (isLocal(failure)) return { writer, copy, failure }
       throw failure
     }
+  }
+
+  /** A note that is still there means that the last process had no last checkpoint. */
+  #withdrawNote(): void {
+    const { notes, log } = this.#options
+    if (notes.read() === null) return
+    notes.write(null)
+    log.warn('volume-changes-discarded', {
+      reason: 'the volume moved or was replaced before this node could store any changes since the last checkpoint',
+    })
   }
 
   /** A new claim of the same epoch fences this node's own unfinished commits, and fails if another node has taken over. */

@@ -54,6 +54,17 @@ it.each([
   expect(textOf(await boot(0, server.dir).attach())).toBe('old')
 })
 
+it.each([
+  ['after a takeover', true],
+  ['unless they were stored', false],
+])('logs that kept changes are discarded %s', async (_, isTakenOver) => {
+  const { server, boot, start, down, warnings } = await stoppedTogether()
+  down.clear()
+  if (isTakenOver) await start(1)
+  await Object.assign(boot(0, server.dir), { epoch: null }).volume.removeDirectory()
+  expect(warnings.includes('volume-changes-discarded')).toBe(isTakenOver)
+})
+
 it('stores what a server saved before it exited by itself', async () => {
   const { start, moved } = setUp()
   const server = await start()
