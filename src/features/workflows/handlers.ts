@@ -62,14 +62,14 @@ export function handleWorkflows(
     (await import('./definition/schema.ts')).definitionJsonSchema(),
   )
   async function viewOfStarted(
-    { id, workflow, wait }: { id: string; workflow: string; wait: boolean },
+    { id, workflow, wait, untilHeld }: { id: string; workflow: string; wait: boolean; untilHeld?: boolean },
     context: OperationContext,
   ): Promise<View<typeof declared.workflowRun.output>> {
     const { runs } = await load()
     const expired = runs.expired(workflow, context)
     if (expired !== undefined) return expired
     if (!wait) return runs.summary(id)
-    await runs.settled(id, context)
+    await runs.settled(id, context, { untilHeld })
     return runs.show(id, { values: true }).catch((error: unknown) => {
       if (!(error instanceof OperatingError)) throw error
       // A refusal would tell the caller that it is safe to start the workflow again.
@@ -82,7 +82,7 @@ export function handleWorkflows(
   )
   operations.register(runExecute, async ({ definition, inputs, wait }, context) => {
     const { warnings, ...started } = await (await load()).planner.execute(definition, inputs ?? {}, context)
-    return { ...(await viewOfStarted({ ...started, wait }, context)), warnings }
+    return { ...(await viewOfStarted({ ...started, wait, untilHeld: true }, context)), warnings }
   })
   handle(workflowPreview, ({ planner }, input, { request }) => planner.plan(input, request))
   handle(workflowDraft, ({ planner }, { goal }, { request }) => planner.draft(goal, request))

@@ -3,6 +3,7 @@ import type { NodeId, ServerName } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Amounts, RoutingPolicy } from '../../model/routing-policy.ts'
 import type { Clock } from '../../std/clock.ts'
+import { deferred } from '../../std/deferred.ts'
 import { jsonAt, toJsonText } from '../../std/json-text.ts'
 import type { Signal } from '../../std/signal.ts'
 import { withMeta } from '../protocol/modern.ts'
@@ -16,7 +17,8 @@ import type { Execute } from './stages.ts'
 
 /**
  * Holds a slot and the declared resources for the length of each call. It runs on the executing node, so the limits hold
- * whichever node a call came through, and also after its client has disconnected.
+ * whichever node a call came through, and also after its client has disconnected. A call with named units holds them until its server
+ * has finished, even if its caller has given up.
  */
 export class Admission {
   readonly #options: AdmissionOptions
@@ -48,17 +50,28 @@ export class Admission {
       if (call.timeoutMs !== null)
         admitted = { ...call, timeoutMs: Math.max(1, Math.ceil(call.timeoutMs - (clock.monotonic() - queuedAt))) }
     }
+    let overrun: Promise<unknown> | undefined
+    const execute: Execute = units === undefined ? next : untilAbandoned(next, (ended) => (overrun = ended))
     try {
       const told = this.#options.units === undefined ? admitted : this.#withUnits(admitted, units)
-      if (admitted === call) return await next(told, listener, cancelled)
+      if (admitted === call) return await execute(told, listener, cancelled)
       const sentAt = clock.monotonic()
-      const outcome = await next(told, listener, cancelled)
+      const outcome = await execute(told, listener, cancelled)
       const isCutShort = isShortenedTimeout(admitted, clock.monotonic() - sentAt, tool?.timeoutMs ?? policy.timeoutMs)
       return outcome.kind === 'unknown' && isCutShort ? timedOutAfterQueueing(outcome.error) : outcome
     } finally {
-      this.#queue.release(claim)
-      this.#admitQueued()
+      if (overrun === undefined) this.#release(claim)
+      else this.#releaseAfter(overrun, claim)
     }
+  }
+
+  #release(claim: CallClaim): void {
+    this.#queue.release(claim)
+    this.#admitQueued()
+  }
+
+  #releaseAfter(ended: Promise<unknown>, claim: CallClaim): void {
+    void ended.finally(() => this.#release(claim))
   }
 
   /**
@@ -167,6 +180,30 @@ export class Admission {
     const message = `server ${server} is at capacity on node ${this.#options.node}: ${cause}; retry later`
     const error = new OperatingError('overloaded', message, { retry: 'after', retryAfterMs: 1000, details: { limit } })
     return { kind: 'rejected', error }
+  }
+}
+
+/** Resolves as soon as the call times out or is cancelled. `onOverrun` then gets the end of the server's work on its units. */
+function untilAbandoned(next: Execute, onOverrun: (ended: Promise<Outcome>) => void): Execute {
+  return async (call, listener, cancelled) => {
+    const abandoned = deferred<Outcome>()
+    let isAbandoned = false
+    const own: CallListener = {
+      onEvent(message, flow) {
+        if (!isAbandoned) listener.onEvent(message, flow)
+      },
+      get hasCaller() {
+        return !isAbandoned && listener.hasCaller
+      },
+      onAbandoned(outcome) {
+        isAbandoned = true
+        abandoned.resolve(outcome)
+      },
+    }
+    const ended = next(call, own, cancelled)
+    const outcome = await Promise.race([abandoned.promise, ended])
+    if (isAbandoned) onOverrun(ended)
+    return outcome
   }
 }
 

@@ -128,6 +128,11 @@ export type CallListener = {
   onEvent(message: JsonText, flow: Flow): void
   /** Whether a caller is attached. If not, events are retained in case one resumes the call. */
   readonly hasCaller: boolean
+  /**
+   * For a listener that must know when the server's work ends. A server does not answer a cancelled request, although its tool may
+   * go on. So a call that times out or is cancelled reports that outcome here, and stays in flight for up to `timeoutMaxMs` more.
+   */
+  readonly onAbandoned?: (outcome: Outcome) => void
 }
 
 /** Executes calls. Never throws, and no callback fires after the promise has settled. */

@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
@@ -23,6 +23,8 @@ beforeAll(async () => {
         placement: { resources: { gpu: 1 } },
       },
       second: server,
+      mine: { ...server, env: { KEY: '${personal:key}' } },
+      stubborn: { command: process.execPath, args: [fixture('stubborn'), locks], tools: { work: { resources: { gpu: 1 } } } },
     },
     config: {
       node: { capacity: { gpu: ['0', '1'] } },
@@ -30,12 +32,13 @@ beforeAll(async () => {
       mcp: { builtinTools: 'all', planningTools: true },
       policies: [
         { name: 'ask', tools: ['quorate__execute_workflow'], approval: {} },
+        { name: 'hold', tools: ['stubborn__held'], approval: {} },
         { name: 'never', tools: ['second__guarded'], deny: 'no' },
       ],
     },
   })
   ;[node] = cluster.nodes
-  await sendUntil(node, 'admin', 'GET /servers', ({ servers }) => servers.filter((each) => each.isServing).length >= 2)
+  await sendUntil(node, 'admin', 'GET /servers', ({ servers }) => servers.filter((each) => each.isServing).length >= 4)
 }, 120_000)
 
 afterAll(async () => {
@@ -77,4 +80,22 @@ it('masks the secret inputs of a held execute_workflow', async () => {
   await send(node, 'agent', 'POST /tools/quorate__execute_workflow/call', given)
   const { approvals } = await sendUntil(node, 'admin', 'GET /approvals', (body) => body.approvals.length > 0)
   expect(approvals[0].arguments.inputs).toEqual({ pin: '[redacted]' })
+})
+
+it('stops waiting for a one-off run when a policy holds its step', async () => {
+  const { steps } = (await execute('agent', 'stubborn__held')).body
+  expect(steps.a).toMatchObject({ status: 'waiting', error: { code: 'approval-pending' } })
+})
+
+it('says that a personal server needs an account, instead of suggesting the tool of another', async () => {
+  expect((await execute('agent', 'mine__where')).text).toContain('call mine__connect_account first')
+  expect((await execute('narrow', 'mine__where')).text).not.toContain('connect_account')
+})
+
+it('keeps the device of a timed-out call until its server has finished', async () => {
+  const work = (timeoutMs) => send(node, 'agent', 'POST /tools/stubborn__work/call', { timeoutMs })
+  expect((await work(500)).body.error.code).toBe('outcome-unknown')
+  expect((await work(500)).body.error.code).toBe('overloaded')
+  writeFileSync(path.join(locks, 'finish'), '')
+  expect((await work(60_000)).body.result.structuredContent).toEqual({ others: 0 })
 })

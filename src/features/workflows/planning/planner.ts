@@ -59,7 +59,7 @@ export class Planner {
     const { runtime, inspector } = this.#services
     return runtime.pacer.run(() => {
       const { tool, toolNames, mayHideTools } = inspector.toolsFor(caller)
-      if (tool(goal) === undefined) throw new OperatingError('not-found', unavailable(goal, toolNames()))
+      if (tool(goal) === undefined) throw new OperatingError('not-found', this.#unavailable(goal, toolNames(), caller))
       return draftWorkflow(goal, { tool, mayHideTools, requires: (name) => runtime.options.tools.requires(name) })
     })
   }
@@ -151,9 +151,15 @@ export class Planner {
     const names = inspector.toolsFor(caller).toolNames()
     const problems = refused.map(({ path, call }) => ({
       path: [...path, 'tool'],
-      message: unavailable(call.tool ?? '', names),
+      message: this.#unavailable(call.tool ?? '', names, caller),
     }))
     throw invalidDefinition(problems, written)
+  }
+
+  #unavailable(tool: string, known: ReadonlySet<string>, caller: RequestContext): string {
+    const connect = this.#services.inspector.connectToolFor(caller, tool)
+    if (connect === undefined) return unavailable(tool, known)
+    return `the server of ${JSON.stringify(tool)} needs your own account; call ${connect} first`
   }
 }
 

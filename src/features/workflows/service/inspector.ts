@@ -1,4 +1,5 @@
 /** Answers what `workflow apply`, `workflow plan` and `run report` need to know about tools and their servers. */
+import { connectTool, placeholdersIn } from '../../../mcp/routing/personal-servers.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import { publicName } from '../../../mcp/routing/public-name.ts'
 import type { ServerName } from '../../../model/ids.ts'
@@ -14,6 +15,8 @@ export type Inspector = {
   mayInvoke(caller: RequestContext, operation: Pick<Operation, 'name' | 'permission'>): boolean
   /** Whether the tool is listed, and the caller's roles allow it. */
   mayCall(caller: RequestContext, tool: string): boolean
+  /** The tool that the caller must call first, if `tool` belongs to a personal server that it has not connected. */
+  connectToolFor(caller: RequestContext, tool: string): string | undefined
   /** Why a run that the caller starts now could not call the tool. */
   obstaclesOf(tool: string, caller: RequestContext): string[]
   /** The resources that the tool's server declares for a call. */
@@ -59,6 +62,13 @@ export function makeInspector(parts: InspectorParts): Inspector {
     mayCall(caller, tool) {
       const entry = parts.visibleCatalog(caller).all.tools.find(tool)
       return entry !== undefined && parts.mayCall(caller, entry.server, entry.own)
+    },
+    connectToolFor(caller, tool) {
+      const catalog = parts.visibleCatalog(caller)
+      return placeholdersIn(catalog)
+        .filter((server) => tool.startsWith(`${server}__`))
+        .map((server) => publicName(server, connectTool))
+        .find((name) => catalog.all.tools.find(name) !== undefined)
     },
     toolsFor(caller) {
       const { tools } = parts.visibleCatalog(caller).all

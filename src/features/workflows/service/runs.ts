@@ -166,7 +166,7 @@ export class RunService {
   async settled(
     id: string,
     { signal, progress, via }: OperationContext,
-    { throughApprovals = false } = {},
+    { throughApprovals = false, untilHeld = false } = {},
   ): Promise<void> {
     const { watchers, tables } = this.#runtime
     function needsPerson(member: string): boolean {
@@ -176,11 +176,31 @@ export class RunService {
     }
     let isSettled = this.#descendants(id).some(needsPerson)
     const stopReporting = via === 'http' ? undefined : this.#reportProgress(id, progress)
+    const onHeld = (): void => {
+      isSettled = true
+      watchers.changed(id)
+    }
+    const stopWatching = untilHeld ? this.#watchHeldCalls(id, onHeld) : undefined
     await watchers.until(id, (run, changed) => (isSettled ||= isFinished(run) || needsPerson(changed)), signal)
+    stopWatching?.()
     stopReporting?.()
     if (isSettled || !tables.unfinished.has(id)) return
     throw new OperatingError(signal.aborted ? 'cancelled' : 'outcome-unknown', `stopped waiting; run ${id} continues`, {
       details: { run: id },
+    })
+  }
+
+  /** Reports that a policy holds a call of the run or a descendant. The run's own status does not show it. */
+  #watchHeldCalls(id: string, onHeld: () => void): () => void {
+    const { tables, options } = this.#runtime
+    const members = (): string[] => [id, ...this.#descendants(id)]
+    const isHeld = (key: string): boolean => {
+      const task = tables.tasks.get(key)
+      return task?.status === 'delayed' && task.error?.code === 'approval-pending'
+    }
+    if (members().some((run) => tables.tasks.keys({ prefix: `${run}/` }).some(isHeld))) onHeld()
+    return options.state.watch(({ keys }) => {
+      for (const key of keys.tasks) if (isHeld(key) && members().some((run) => key.startsWith(`${run}/`))) onHeld()
     })
   }
 

@@ -36,6 +36,8 @@ export type CallTime = {
   readonly timeoutMs: number
   /** The latest deadline that progress can reach, measured from the start of the request. */
   readonly leftMaxMs: number
+  /** How long an abandoned call may stay in flight; see `CallListener.onAbandoned`. */
+  readonly overrunMs?: number
 }
 
 /** The caller that waits for a call. */
@@ -196,9 +198,13 @@ export class Requests {
     for (const pending of this.#pending.values()) pending.settle(this.#unknown(`${end.reason} during`, pending.id))
   }
 
-  #abandon(pending: Pending, params: JsonText, outcome: (delivery: 'withdrawn' | 'sent') => ConnectionOutcome): void {
+  #abandon(pending: Pending, params: JsonText, outcome: (delivery: 'withdrawn' | 'sent') => Outcome): void {
     // MCP does not allow cancelling `initialize`. The connection is closed instead.
     if (pending.method === 'initialize') return pending.settle(outcome('sent'))
+    if (pending.mayOverrun)
+      return this.#link.withdraw?.(pending.id) === true
+        ? pending.settle(outcome('withdrawn'))
+        : pending.overrun(outcome('sent'))
     const cancelText = notificationText('notifications/cancelled', params)
     const delivery = this.#link.abandon(pending.id, cancelText)
     if (delivery === 'sent' && pending.party !== null) this.#attribution.lingers(sessionOf(pending.party))
@@ -210,7 +216,7 @@ export class Requests {
     return unknownOutcome(this.#options.server, `${clause} ${label}`)
   }
 
-  #timedOut(delivery: 'withdrawn' | 'sent', pending: Pending): ConnectionOutcome {
+  #timedOut(delivery: 'withdrawn' | 'sent', pending: Pending): Outcome {
     const { server } = this.#options
     const [label, ms] = [pending.label(), pending.tookMs()]
     if (delivery === 'withdrawn') return notSent(server, `did not accept ${label} within ${ms} ms`)
@@ -267,6 +273,7 @@ class Pending implements Flow {
   #pauses = 0
   #isHeld = false
   #isExtended = false
+  #isOverrunning = false
   #isOver = false
 
   constructor({ method, params, time, party, cancelled, call }: Request, options: PendingOptions) {
@@ -290,6 +297,25 @@ class Pending implements Flow {
 
   get isOver(): boolean {
     return this.#isOver
+  }
+
+  /** A server that waits for its caller's input would never answer, so it is told of the cancellation. */
+  get mayOverrun(): boolean {
+    const isAwaitingCaller = this.#pauses > Number(this.#isHeld)
+    return this.party?.listener.onAbandoned !== undefined && !this.#isOverrunning && !isAwaitingCaller
+  }
+
+  /** Gives the caller its outcome, and keeps waiting for the server's response. */
+  overrun(outcome: Outcome): void {
+    const { clock } = this.#options
+    const { overrunMs = 0 } = this.#time
+    this.#isOverrunning = true
+    this.release()
+    this.#cancelled?.removeEventListener('abort', this.#onAbort)
+    this.#timer.cancel()
+    this.#deadline = clock.monotonic() + overrunMs
+    this.#timer = clock.after(overrunMs, this.#onTimer)
+    this.party?.listener.onAbandoned?.(outcome)
   }
 
   onEvent(message: JsonText): void {

@@ -133,6 +133,13 @@ class EraLink implements Link {
     return (this.#modernIds.delete(id) ? this.#modern : this.#legacy).abandon(id, cancelText)
   }
 
+  withdraw(id: number): boolean {
+    const isOnLegacyLink = this.#modern === this.#legacy || !this.#modernIds.has(id)
+    const isWithdrawn = isOnLegacyLink && this.#legacy.withdraw?.(id) === true
+    if (isWithdrawn) this.#modernIds.delete(id)
+    return isWithdrawn
+  }
+
   setHeld(id: number, isHeld: boolean): void {
     const transport = this.#modernIds.has(id) ? this.#modern : this.#legacy
     transport.setHeld(id, isHeld)

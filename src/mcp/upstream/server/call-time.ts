@@ -25,5 +25,6 @@ type ServerTimes = Pick<ConfiguredServer, 'timeoutMs' | 'timeoutMaxMs' | 'tools'
 export function callTime(call: TimedCall, server: ServerTimes, leftMs: number): CallTime {
   const timeoutMs = timeOf(call, server)
   const extensionMs = call.timeoutMs === null ? Math.max(0, server.timeoutMaxMs - timeoutMs) : 0
-  return { leftMs: Math.max(0, leftMs), timeoutMs, leftMaxMs: Math.max(0, leftMs) + extensionMs }
+  const left = Math.max(0, leftMs)
+  return { leftMs: left, timeoutMs, leftMaxMs: left + extensionMs, overrunMs: server.timeoutMaxMs }
 }
