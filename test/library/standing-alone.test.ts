@@ -89,6 +89,13 @@ describe('middleware', () => {
     expect(seen.filter((line) => line.startsWith('inner'))).toEqual(['inner notes://id/1', 'inner hi'])
   })
 
+  it('leaves no unhandled rejection if it does not await a call that fails', async () => {
+    const server = notes('a')
+    server.addTool({ name: 'fail', execute: () => Promise.reject(new Error('failed')) })
+    server.use((_, next) => (void next(), { content: [{ type: 'text', text: 'started' }] }))
+    expect(textOf(await (await openClient(await serve(server))).call('fail'))).toBe('started')
+  })
+
   it('can refuse or answer, but not past canAccess, and must return a result', async () => {
     const server = notes('a')
     server.addTool({ name: 'secret', canAccess: () => false, execute: () => 'secret' })
@@ -128,6 +135,7 @@ describe('a server inside an application', () => {
     const server = notes('a')
     onTestFinished(() => server.stop())
     const client = new Client({ name: 'tester', version: '1.0.0' })
+    await expect(server.fetch({ req: {} })).rejects.toThrow('context.req.raw')
     const changes = []
     client.fallbackNotificationHandler = async ({ method }) => void changes.push(method)
     const direct = (url, init) => server.fetch(new Request(url, init))
@@ -223,7 +231,10 @@ describe("a session's mounts", () => {
     const session = await waitFor('the session', () =>
       server.sessions.find((each) => each.sessionId === mine.transport.sessionId),
     )
-    await session.mount('mine', proxy(pidServer))
+    const own = proxy(pidServer)
+    await Promise.all([session.mount('mine', own), session.mount('mine', own)])
+    await expect(session.mount('mine', notes('b'))).rejects.toMatchObject({ code: 'conflict' })
+    await session.mount('mine', own)
     const pid = textOf(await mine.call('mine__pid'))
     await waitFor('the notification', () => mine.received('tools/list_changed').length > 0)
     await expect(other.call('mine__pid')).rejects.toThrow('unknown tool')
@@ -256,6 +267,7 @@ describe('connectServers', () => {
     expect(new Set(texts)).toEqual(new Set(['a', 'b', 'a 1', 'b 1']))
     expect((await client.getPrompt('a__hi', { to: 'ada' })).messages[0].content.text).toBe('hi ada')
     await expect(client.callTool('a__nothing')).rejects.toMatchObject({ code: 'not-found' })
+    await expect(client.callTool({ name: 'p__pid' })).rejects.toThrow('a name and arguments')
     const pid = textOf(await client.callTool('p__pid'))
     await client.close()
     expect(isAlive(pid)).toBe(false)

@@ -138,7 +138,12 @@ export const workflowRun = defineOperation({
   input: z.strictObject({
     name,
     inputs: z.unknown().optional().describe('The inputs of the run, usually an object.'),
-    wait: z.boolean().default(false).describe('Wait until the run ends, pauses or reaches an approval step. A call that a policy holds is waited for.'),
+    wait: z
+      .boolean()
+      .default(false)
+      .describe(
+        'Wait until the run ends, pauses or reaches an approval step. A call that a policy holds is waited for.',
+      ),
   }),
   output: run.partial({ steps: true }),
   permission: 'use',

@@ -18,7 +18,7 @@ import type { Mount } from './mounts.ts'
 export class OwnServers implements SessionServers {
   readonly #parts: NodeParts
   readonly #session: Session
-  readonly #mounted = new Map<string, { readonly set: ServerSet; readonly definition: Definition }>()
+  readonly #mounted = new Map<string, Mounted>()
   #catalogs = new WeakMap<Catalog, Catalog>()
 
   constructor(parts: NodeParts, session: Session) {
@@ -31,7 +31,18 @@ export class OwnServers implements SessionServers {
     return this.#mounted.has(name)
   }
 
-  async mount({ server, links }: Mount, definition: Definition): Promise<void> {
+  /** Mounting the same server again changes nothing, because a model may repeat the call that mounts it. */
+  async mount(mount: Mount, definition: Definition): Promise<void> {
+    const { name } = mount.server
+    const earlier = this.#mounted.get(name)
+    if (earlier?.definition === definition) return earlier.started
+    const started = this.#start(mount, definition)
+    const added = this.#mounted.get(name)
+    if (added?.definition === definition) added.started = started
+    await started
+  }
+
+  async #start({ server, links }: Mount, definition: Definition): Promise<void> {
     const { name } = server
     if (this.has(name) || this.#parts.catalog.current().servers.has(name))
       throw new OperatingError('conflict', `server "${name}" already exists; unmount it or choose another name`)
@@ -121,3 +132,5 @@ export class OwnServers implements SessionServers {
     this.#parts.gateway.mountsChanged(this.#session.sessionId as SessionId)
   }
 }
+
+type Mounted = { readonly set: ServerSet; readonly definition: Definition; started?: Promise<void> }

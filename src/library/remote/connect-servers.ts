@@ -103,7 +103,11 @@ export async function openServers(options: ConnectServersOptions): Promise<Serve
     listResources: list('resources'),
     listResourceTemplates: list('resourceTemplates'),
     listPrompts: list('prompts'),
-    callTool: (name, args = {}, given) => request('tools/call', { name, arguments: args }, given),
+    async callTool(name, args = {}, given) {
+      if (typeof name !== 'string')
+        throw new TypeError("callTool takes a name and arguments, as in callTool('git__git_log', {})")
+      return request('tools/call', { name, arguments: args }, given)
+    },
     readResource: (uri, given) => request('resources/read', { uri }, given),
     getPrompt: (name, args = {}, given) => request('prompts/get', { name, arguments: args }, given),
     close() {

@@ -20,8 +20,12 @@ export function runChain(
   const from = async (index: number, given: MiddlewareCall): Promise<MiddlewareResult> => {
     const layer = middleware[index]
     if (layer !== undefined) {
-      const next = (changes?: { readonly arguments?: JsonObject }): Promise<MiddlewareResult> =>
-        from(index + 1, { ...given, arguments: changes?.arguments ?? given.arguments })
+      const next = (changes?: { readonly arguments?: JsonObject }): Promise<MiddlewareResult> => {
+        const rest = from(index + 1, { ...given, arguments: changes?.arguments ?? given.arguments })
+        // A middleware that does not await it must not let a failing tool end the process.
+        rest.catch(() => undefined)
+        return rest
+      }
       return checked(given, await layer(given, next))
     }
     if (hop === undefined) return handler(given)

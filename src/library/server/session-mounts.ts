@@ -10,6 +10,7 @@ export class SessionMounts {
   readonly #server: Definition
   readonly #session: Session
   readonly #follower: Watcher
+  readonly #own = new Map<string, { readonly definition: Definition; readonly started: Promise<void> }>()
 
   constructor(server: Definition, session: Session, client: Watcher) {
     this.#server = server
@@ -35,7 +36,15 @@ export class SessionMounts {
       return this.#changed()
     }
     if (isShared) throw new OperatingError('conflict', `server "${name}" already exists; choose another name`)
-    await this.view.composition.mount(name, definitionOf(name, server))
+    const { composition } = this.view
+    const definition = definitionOf(name, server)
+    // A model may call the tool that mounts it again.
+    const earlier = this.#own.get(name)
+    if (earlier?.definition === definition && composition.has(name)) return earlier.started
+    const isFree = !composition.has(name)
+    const started = composition.mount(name, definition)
+    if (isFree) this.#own.set(name, { definition, started })
+    await started
   }
 
   async unmount(name: string): Promise<void> {
@@ -44,6 +53,7 @@ export class SessionMounts {
     if (own !== undefined) {
       // A proxy that other sessions still use keeps a connection for each of them.
       for (const { remote } of own.server.members) remote?.sessionEnded(this.#session)
+      this.#own.delete(name)
       return composition.unmount(name)
     }
     if (!this.#server.composition.has(name))

@@ -59,7 +59,8 @@ it("keeps a server's own state for a caller who may not write, and explains a de
 it('gives two sessions different servers of one name, within their roles', async () => {
   const [ada, bob, cy] = [await open({ samples: true }), await open({ user: 'bob' }), await open({ user: 'cy' })]
   await expect(ada.session.mount('unknown')).rejects.toMatchObject({ code: 'not-found' })
-  await ada.session.mount('mine', serverOf('ada'))
+  const own = serverOf('ada')
+  await Promise.all([ada.session.mount('mine', own), ada.session.mount('mine', own)])
   await expect(bob.call('mine__who')).rejects.toThrow(/unknown tool/i)
   await expect(node.callTool('mine__who')).rejects.toMatchObject({ code: 'not-found' })
   await bob.session.mount('mine', serverOf('bob'))

@@ -24,7 +24,11 @@ beforeAll(async () => {
       },
       second: server,
       mine: { ...server, env: { KEY: '${personal:key}' } },
-      stubborn: { command: process.execPath, args: [fixture('stubborn'), locks], tools: { work: { resources: { gpu: 1 } } } },
+      stubborn: {
+        command: process.execPath,
+        args: [fixture('stubborn'), locks],
+        tools: { work: { resources: { gpu: 1 } } },
+      },
     },
     config: {
       node: { capacity: { gpu: ['0', '1'] } },

@@ -346,6 +346,7 @@ function newState() {
 /** Every tool exists, has no schema and declares no resources. */
 const inspector = {
   mayInvoke: ({ principal }, { permission }) => permission === 'use' || !principal?.roles.includes('client'),
+  connectToolFor: () => undefined,
   mayCall: (_, tool) => tool !== 'missing',
   toolsFor: () => ({ tool: () => ({}), toolNames: () => new Set() }),
   obstaclesOf: () => [],

@@ -9,6 +9,8 @@ export function answerWith(
   request: Request,
   listener: (req: IncomingMessage, res: ServerResponse) => void,
 ): Promise<Response> {
+  if (typeof (request.signal as AbortSignal | undefined)?.throwIfAborted !== 'function')
+    throw new TypeError('server.fetch takes a web Request: in Hono, context.req.raw; in Express, use server.handler')
   if (request.bodyUsed) throw new TypeError('server.fetch: the body has already been read; read a clone of the request')
   request.signal.throwIfAborted()
   const answered = deferred<Response>()

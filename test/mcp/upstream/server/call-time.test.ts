@@ -14,7 +14,12 @@ describe('the timeout of a call', () => {
   ])('is %s', (_, method, timeoutMs, first, longest) => {
     const call = { method, timeoutMs }
     expect(timeOf(call, server)).toBe(first)
-    expect(callTime(call, server, first)).toEqual({ leftMs: first, timeoutMs: first, leftMaxMs: longest })
+    expect(callTime(call, server, first)).toEqual({
+      leftMs: first,
+      timeoutMs: first,
+      leftMaxMs: longest,
+      overrunMs: server.timeoutMaxMs,
+    })
   })
 })
 
