@@ -18,7 +18,7 @@ import { bySuite } from '../../suite.ts'
 import { play } from './run.ts'
 import { scenarioOf } from './scenario.ts'
 
-const { COMBINATION_SEEDS = bySuite('9,33,35', '1-50'), COMBINATION_RELEASE, COMBINATION_SHRINK } = process.env
+const { COMBINATION_SEEDS = bySuite('19,20,48', '1-50'), COMBINATION_RELEASE, COMBINATION_SHRINK } = process.env
 const seeds = COMBINATION_SEEDS.split(',').flatMap((range) => {
   const [first, last = first] = range.split('-').map(Number)
   return Array.from({ length: last - first + 1 }, (_, offset) => first + offset)
