@@ -21,6 +21,8 @@ export async function startFeatures(parts: NodeParts): Promise<void> {
 const features: readonly ((parts: NodeParts) => unknown)[] = [
   wireCredentials,
   wirePinning,
+  wireModernMcp,
+  // A connection takes its providers when it is made, so whatever calls `upstreams.provide` comes before this.
   startServers,
   wireRevocations,
   startReload,
@@ -28,6 +30,5 @@ const features: readonly ((parts: NodeParts) => unknown)[] = [
   startSecretRotation,
   (parts) => wireOperations(parts, wireGroups(parts)),
   (parts) => wireInbox(parts, wireWorkflows(parts)),
-  wireModernMcp,
   wireQueries,
 ]
