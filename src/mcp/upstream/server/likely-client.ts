@@ -15,13 +15,19 @@ export class LikelyClient {
   /** The session of the most recent call. */
   latest: SessionId | undefined
   readonly #clients: Clients
+  readonly #knowsCapabilities: boolean
   /** How many requests each call has open. */
   readonly #open = new WeakMap<InFlightCall, number>()
   /** The session whose roots the server has; null if none could give them, and undefined if it has never asked. */
   #rootsOf: SessionId | null | undefined
 
-  constructor(clients: Clients) {
+  /**
+   * `knowsCapabilities`: the server was given the clients' own capabilities. If it still asks for another one, the request goes to
+   * the call, so that a stateless client learns what it must declare.
+   */
+  constructor(clients: Clients, { knowsCapabilities }: { readonly knowsCapabilities: boolean }) {
     this.#clients = clients
+    this.#knowsCapabilities = knowsCapabilities
   }
 
   /** The server keeps the roots that it was given, so it must ask again when another client that has roots calls. */
@@ -39,7 +45,7 @@ export class LikelyClient {
   /** `session` is undefined if no client could answer. */
   ask(connection: McpConnection, method: string, on: InFlightCall | null): Guess {
     const inFlight = on === null ? connection.callsInFlight() : [on]
-    const able = inFlight.filter(({ party }) => this.#accepts(party.origin?.session, method))
+    const able = inFlight.filter(({ party }) => this.#knowsCapabilities || this.#accepts(party.origin?.session, method))
     const free = able.filter((call) => !this.#open.get(call))
     const candidates = free.length > 0 ? free : able
     // A server asks soon after a call begins, and takes up the calls of one tool in order.

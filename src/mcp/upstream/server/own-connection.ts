@@ -59,7 +59,10 @@ export class OwnConnection implements Member {
     const ports = { ...options, listsChanged: events.listsChanged, send }
     this.#audience =
       session === null
-        ? new SharedSessions(ports, new LikelyClient(options.clients))
+        ? new SharedSessions(
+            ports,
+            new LikelyClient(options.clients, { knowsCapabilities: server.isolation !== 'principal' }),
+          )
         : new SingleSession(ports, session, isContinued)
     this.shared = this.#audience instanceof SharedSessions ? this.#audience : null
     if (session !== null) this.#continuity = sessionContinuity(isContinued, options.keepsState)

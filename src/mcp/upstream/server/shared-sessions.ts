@@ -162,7 +162,8 @@ export class SharedSessions implements Sessions {
     const near = guess === undefined ? on?.party.origin?.session : guess.session
     const session = serverRequests.tasks.addressee(connection.requester, request, near)
     const client = session === undefined ? undefined : clients.find(session)
-    if (session === undefined || client === undefined || !clients.asks(client)) return connection.refuse(request)
+    if (session === undefined || client === undefined) return connection.refuse(request)
+    if (session !== guess?.session && !clients.asks(client)) return connection.refuse(request)
     const call = session === near ? cause : null
     this.#elicitations.asked(request, session)
     serverRequests.ask(request, {
