@@ -26,7 +26,7 @@ export function wireSessionSettings(
   const syncNodes = (): Promise<unknown> =>
     Promise.allSettled(peers.linked().map((peer) => peers.rpc.request(peer.node, catchUp, null, { timeoutMs: syncMs })))
   const exists = (server: string): boolean =>
-    servers.registry.entries.has(server as ServerName) || parts.catalog.current().servers.has(server as ServerName)
+    servers.registry.entries.has(server) || parts.catalog.current().servers.has(server as ServerName)
   const settings = new SessionSettings({ state, sessions, clients, exists, isLeader, syncNodes, log })
 
   servers.upstreams.onClientMessage((session, message) => {

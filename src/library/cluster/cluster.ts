@@ -18,8 +18,10 @@ export async function loadOperations(): Promise<Operations> {
 export function clusterOver(backend: Backend): Cluster {
   const method =
     (name: Name) =>
-    async (input: object = {}, options?: CallOptions): Promise<never> =>
-      (await backend.call((loaded ?? (await loadOperations()))[name] as Operation, input, options)) as never
+    async (input: object = {}, options?: CallOptions): Promise<never> => {
+      const operation: Operation = (loaded ?? (await loadOperations()))[name]
+      return (await backend.call(operation, input, options)) as never
+    }
   const state =
     (name: keyof State) =>
     async (...args: unknown[]): Promise<never> =>

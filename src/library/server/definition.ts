@@ -130,7 +130,11 @@ export class Definition {
   async whileHeld<Result>(work: () => Promise<Result>): Promise<Result> {
     if (!this.hasProxies) return work()
     await this.hold(work)
-    return work().finally(() => this.release(work))
+    try {
+      return await work()
+    } finally {
+      await this.release(work)
+    }
   }
 
   get #held(): Definition[] {

@@ -51,7 +51,7 @@ export class Admission {
         admitted = { ...call, timeoutMs: Math.max(1, Math.ceil(call.timeoutMs - (clock.monotonic() - queuedAt))) }
     }
     let overrun: Promise<unknown> | undefined
-    const execute: Execute = units === undefined ? next : untilAbandoned(next, (ended) => (overrun = ended))
+    const execute: Execute = units === undefined ? next : untilAbandoned(next, (ended) => void (overrun = ended))
     try {
       const told = this.#options.units === undefined ? admitted : this.#withUnits(admitted, units)
       if (admitted === call) return await execute(told, listener, cancelled)

@@ -158,9 +158,7 @@ it('after a rotation, status and the snapshot commands name the secret that a re
 }, 120_000)
 
 it('a drain warns that the only replica of a server without a volume moves', async () => {
-  expect((await quorate('node drain n2 --no-wait')).stderr).toMatch(
-    /^warning: the only replica of server echo .* no volume/,
-  )
+  expect((await quorate('node drain n2 --no-wait')).stderr).toMatch(/^warning: server echo loses data: .* no volume/m)
 })
 
 it('status --check fails only without a leader', async () => {

@@ -83,7 +83,7 @@ it.runIf(process.platform === 'linux').each([
   const server = await start()
   await server.write('a', 'old')
   fs.writeFileSync(server.file('a'), 'newer')
-  await act(server)
+  await Promise.resolve(act(server))
   expect(textOf(await boot(0, server.dir).attach())).toBe(expected)
 })
 

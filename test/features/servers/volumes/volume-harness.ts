@@ -37,7 +37,7 @@ export function setUp() {
       dir,
       restart,
       file: (name) => path.join(dir, name),
-      async attach(settings = {}, seed = undefined) {
+      async attach(settings = {}, seed?) {
         server.attached = await server.volume.attach({ bytesMax: 64 * MiB, ...settings }, seed)
         return server
       },
@@ -64,7 +64,7 @@ export function setUp() {
         attached.processStarted(child.pid)
         onTestFinished(async () => {
           attached.processEnded()
-          process.kill(-child.pid, 'SIGKILL')
+          process.kill(-Number(child.pid), 'SIGKILL')
           await once(child, 'exit')
         })
         await once(child.stdout, 'data')
