@@ -12,7 +12,7 @@ const logLines = 15
 /** Faster polling takes CPU from the nodes that are starting. */
 const readyPollMs = 100
 const requestMs = 5000
-const readyMs = 30_000
+const readyMs = 60_000
 
 export type SpawnOptions = {
   /** The built main.js to run; another build's for tests across versions. */

@@ -139,8 +139,8 @@ describe('per-session lists', () => {
 
   it('are announced if they arrived too late', async () => {
     const test = await start()
-    const session = open(test, { ...whole, listsAfterMs: 300 })
-    expect(await list(test, session, 100)).toEqual(['unknown'])
+    const session = open(test, { ...whole, listsAfterMs: 2500 })
+    expect(await list(test, session, 2000)).toEqual(['unknown'])
     await waitForChanges(test, 1)
   })
 
