@@ -280,7 +280,7 @@ it('gives a new key of an old name nothing of the old one, whose held call never
   const renewed = await create()
   await approve(revoked)
 
-  expect((await statusIs(revoked, 'cancelled')).decisions.at(-1).comment).toContain('key is no longer valid')
+  expect((await statusIs(revoked, 'cancelled')).decisions.at(-1).comment).toContain('key or grant is no longer valid')
   expect((await send(n1, renewed, 'GET /approvals')).body.approvals).toEqual([])
   expect(await held('pay__refund', given, {}, renewed)).not.toBe(ran)
   await keyed(renewed)
