@@ -54,7 +54,14 @@ class Run {
     await this.#meanwhile([() => this.#approve()], async () => {
       const load = this.#currentClients().map((client) => () => this.#writeAndRead(client))
       await this.#meanwhile(load, action)
-      await Promise.all(this.#currentClients().map((client) => this.#checkStatus(client)))
+      // Every client goes on calling until all are checked. The status of a personal server rests on the calls of two users,
+      // because one user's failure may be a wrong key.
+      const checked = new Set()
+      const clients = this.#currentClients()
+      const reads = clients.map((client) => async () => checked.has(client) && this.#call(client, 'get'))
+      await this.#meanwhile(reads, () =>
+        Promise.all(clients.map((client) => this.#checkStatus(client).then(() => checked.add(client)))),
+      )
     })
     await this.#lookAround()
     const effects = this.#world.linesOf('effects')
