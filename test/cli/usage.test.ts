@@ -14,6 +14,7 @@ afterAll(() => node.close())
 beforeEach(() => {
   node.answers.clear()
   node.seen.length = 0
+  node.answers.set('GET /v1/whoami', { body: { authentication: false, operations: [] } })
   node.answers.set('GET /v1/servers', { body: { servers: [{ name: 'sql' }, { name: 'files' }] } })
 })
 
@@ -55,7 +56,7 @@ describe('server add', () => {
     async (command) => {
       node.answers.set('POST /v1/servers', { body: { warnings: [] } })
       expect(await run(`server add m --no-wait '${command}'`)).toMatchObject({ code: 0 })
-      expect(JSON.parse(node.seen[0].body)).toMatchObject({ command })
+      expect(JSON.parse(node.seen.find(({ method }) => method === 'POST').body)).toMatchObject({ command })
     },
   )
 })

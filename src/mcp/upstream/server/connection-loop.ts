@@ -15,6 +15,7 @@ import type { Timer } from '../../../std/clock.ts'
 import { deferred, type Deferred } from '../../../std/deferred.ts'
 import type { JsonText } from '../../../std/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
+import { pause } from '../../../std/pause.ts'
 import { within } from '../../../std/within.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
 import type { LinkEnd, LinkSource } from '../connection/link.ts'
@@ -80,6 +81,8 @@ export class ConnectionLoop {
   readonly #closing = new Set<McpConnection>()
   #attempt: Attempt | null = null
   #ready: McpConnection | null = null
+  /** Monotonic time. */
+  #renewsAt = 0
   #process: string | null = null
   #delayMs = 0
   /** Until this monotonic time, calls get `said` and open nothing. */
@@ -189,6 +192,13 @@ export class ConnectionLoop {
       const message = `server ${server.name} lost its ${title}; retry in ${Math.ceil(waitMs)} ms`
       return { kind: 'not-sent', error: unavailable(message, this.#refusal?.said) }
     }
+    // A call waits for a scheduled renewal, or a server that loses every session would be initialized for each call.
+    const renewalMs = this.#timer === null ? 0 : this.#renewsAt - clock.monotonic()
+    if (renewalMs > 0) {
+      const leftMs = deadline - clock.monotonic()
+      await pause(Math.min(renewalMs, leftMs), { clock, signal: cancelled })
+      if (cancelled.aborted || renewalMs >= leftMs) return notSent(server.name, 'is renewing its session')
+    }
     const failure = await within(this.open(), { clock, ms: deadline - clock.monotonic(), cancelled })
     if (failure === 'late') return notSent(server.name, `timed out opening a ${title}`)
     return failure && { kind: 'not-sent', error: failure }
@@ -241,6 +251,7 @@ export class ConnectionLoop {
     if (clock.monotonic() - attempt.readyAt >= healthyMs) this.#backoff.reset()
     const repeats = this.#backoff.attempt
     this.#delayMs = this.#backoff.next()
+    this.#renewsAt = isRenewable && repeats > 0 ? clock.monotonic() + this.#delayMs : 0
     // One call may have killed a working process, so the next call need not wait.
     const isImmediate = isRenewable || (wasReady && repeats === 0)
     this.#refusal = isImmediate ? null : { until: clock.monotonic() + this.#delayMs, said: undefined }

@@ -210,7 +210,7 @@ export class MainConnection {
     log.warn('upstream-ended', { reason })
     if (this.#isAside && this.#verifying === null && hasSiblings()) return
     this.#isAside = false
-    // The first renewal of a lost session is immediate. Repeated ones back off, unless a call needs one.
+    // The first renewal of a lost session is immediate. Repeated ones back off.
     if (isRenewable && repeats === 0) return void this.#loop.open()
     if (isRenewable || reconnects === true) this.#loop.reopenLater()
     if (!isRenewable) this.#report({ status: 'failed', reason })
