@@ -30,6 +30,8 @@ const apiKeys = Object.entries(holders).map(([name, role]) => ({ name, key: keyO
 const declared = Object.values(import.meta.glob('../../../src/**/*operations.ts', { eager: true }))
   .flatMap((module) => Object.values(module))
   .filter((value) => typeof value?.path === 'string' && 'permission' in value)
+  // The library exports some of them again.
+  .filter((value, index, all) => all.indexOf(value) === index)
 const model = await startModelEndpoint()
 let cluster, node
 
