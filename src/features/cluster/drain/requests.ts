@@ -26,7 +26,8 @@ export class DrainRequests {
     // The force of one request must never apply to another, which may be a leave.
     if (force)
       await forced.requireLevel(4, 'forcing a drain (SIGTERM also drains a node within its timeout)', limits.timeoutMs)
-    else await this.#setForced(node, false, limits)
+    // A first request records it beforehand, because a leader that starts to drain refuses proposals while it hands over.
+    if (!force || !requested().has(node)) await this.#setForced(node, force, limits)
     await servers.forgetFailures(node, limits.timeoutMs)
     await nodeCommands[what](id, limits)
     if (force) await this.#setForced(node, true, limits)
