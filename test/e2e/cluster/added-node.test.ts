@@ -157,8 +157,8 @@ it('after a rotation, status and the snapshot commands name the secret that a re
   await until('the warning to end', async () => !(await warnings()).includes('rotation'))
 }, 120_000)
 
-it('a drain warns that the only replica of a server without a volume moves', async () => {
-  expect((await quorate('node drain n2 --no-wait')).stderr).toMatch(/^warning: server echo loses data: .* no volume/m)
+it('a drain warns that a server which can run nowhere else becomes unavailable', async () => {
+  expect((await quorate('node drain n2 --no-wait')).stderr).toMatch(/^warning: server echo becomes unavailable: .*n2/m)
 })
 
 it('status --check fails only without a leader', async () => {
