@@ -25,7 +25,8 @@ export async function timed(work: () => Promise<unknown>): Promise<number> {
 export class WorkflowBed {
   readonly cluster: LocalCluster
 
-  private constructor(cluster: LocalCluster) {
+  /** The cluster must run effects-server.ts as `fx`. */
+  constructor(cluster: LocalCluster) {
     this.cluster = cluster
   }
 

@@ -1,0 +1,55 @@
+/** Two builds take turns within one run, so that a slow minute of the machine affects both. */
+import { median } from '../lib/table.ts'
+
+/** One measurement of each of a benchmark's figures. */
+export type Sample = Readonly<Record<string, number>>
+
+export type Benchmark = {
+  readonly figures: readonly Figure[]
+  readonly rounds: number
+  /** Prepares one build, given its main.js. Both builds are prepared at the same time, and that time is not measured. */
+  prepare(cli: string, settings: Settings): Promise<Subject>
+}
+
+export type Figure = { readonly key: string; readonly label: string; readonly target?: string }
+
+export type Settings = {
+  /** Multiplies the number of operations in each warm-up and round. */
+  readonly scale: number
+  readonly servers: number
+  /** Registers what to end after the benchmark, even if it fails. The last one ends first. */
+  readonly defer: (stop: () => unknown) => void
+}
+
+export type Subject = { sample(): Promise<Sample> }
+
+/** A row for each figure: its label, the median of each build, their ratio, the range of the rounds' ratios, and the target. */
+export async function compare(
+  benchmark: Benchmark,
+  builds: { readonly baseline: string; readonly current: string },
+  options: Omit<Settings, 'defer'> & { readonly rounds: number | undefined },
+): Promise<string[][]> {
+  const stops: (() => unknown)[] = []
+  const settings = { ...options, defer: (stop: () => unknown) => void stops.unshift(stop) }
+  try {
+    const prepared = [builds.baseline, builds.current].map((cli) => benchmark.prepare(cli, settings))
+    await Promise.allSettled(prepared)
+    const sides = (await Promise.all(prepared)).map((subject) => ({ subject, samples: [] as Sample[] }))
+    for (let round = 0; round < (options.rounds ?? benchmark.rounds); round += 1)
+      for (const { subject, samples } of round % 2 === 0 ? sides : sides.toReversed())
+        samples.push(await subject.sample())
+    return benchmark.figures.map(({ key, label, target = '' }) => {
+      const [baseline = [], current = []] = sides.map(({ samples }) => samples.map((each) => each[key] ?? Number.NaN))
+      const ratios = current.map((value, round) => value / (baseline[round] ?? Number.NaN))
+      const range = ratios.length > 1 ? `${Math.min(...ratios).toFixed(2)} to ${Math.max(...ratios).toFixed(2)}` : ''
+      const ratio = (median(current) / median(baseline)).toFixed(2)
+      return [label, format(median(baseline)), format(median(current)), ratio, range, target]
+    })
+  } finally {
+    for (const stop of stops) await stop()
+  }
+}
+
+function format(value: number): string {
+  return value.toFixed(value < 100 ? 1 : 0)
+}
