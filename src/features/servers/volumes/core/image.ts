@@ -127,11 +127,11 @@ export function isBelowAny(path: string, directories: ReadonlySet<string>): bool
   return false
 }
 
-/** Why a path cannot be part of a volume, or null. */
-export function pathProblem(path: string): string | null {
+/** Why a path cannot be part of a volume or package, or null. */
+export function pathProblem(path: string, whole = 'volume'): string | null {
   const names = path.split('/')
   if (path.includes('\0') || names.some((name) => name === '' || name === '.' || name === '..'))
-    return 'is not a relative path inside the volume'
+    return `is not a relative path inside the ${whole}`
   if (byteLengthOf(path) > limits.pathBytes) return `is longer than ${limits.pathBytes} bytes`
   if (names.some((name) => byteLengthOf(name) > limits.nameBytes))
     return `has a name of more than ${limits.nameBytes} bytes`
