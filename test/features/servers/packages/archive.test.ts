@@ -41,7 +41,7 @@ describe('packing a directory', () => {
 
   it('gives the same bytes for the same content, whatever its order, times and hard links', async () => {
     const first = directoryWith({ ...files, twin: 'main' })
-    const second = directoryWith(Object.fromEntries(Object.entries(files).reverse()))
+    const second = directoryWith(Object.fromEntries(Object.entries(files).toReversed()))
     fs.linkSync(path.join(second, 'main.js'), path.join(second, 'twin'))
     fs.utimesSync(path.join(second, 'large.txt'), 1000, 1000)
     const archive = await pack(first)

@@ -74,7 +74,7 @@ export class PackageTree {
    * system that ignores case, or become one later.
    */
   resolve(path: string): string | null {
-    const pending = path.split('/').reverse()
+    const pending = path.split('/').toReversed()
     let at = ''
     let hops = 0
     for (let name = pending.pop(); name !== undefined; name = pending.pop()) {
@@ -89,7 +89,7 @@ export class PackageTree {
       const entry = this.entries.get(next)
       if (entry?.kind !== 'link') at = next
       else if (entry.target.startsWith('/') || (hops += 1) > linkHopsMax) return null
-      else pending.push(...entry.target.split('/').reverse())
+      else pending.push(...entry.target.split('/').toReversed())
     }
     return at
   }
