@@ -1,5 +1,5 @@
 import type { IncomingHttpHeaders } from 'node:http'
-import type { Dispatcher } from 'undici'
+import type { Controller, Sender } from '../../../net/http-client/sender.ts'
 import { ChunkBuffer } from '../../../std/chunk-buffer.ts'
 import { TurnBudget } from '../connection/turn-budget.ts'
 import { firstValue, makeBody, mediaType, textOf, type Body } from './http-body.ts'
@@ -29,7 +29,7 @@ export type ExchangeRequest = {
   readonly follow?: (from: ExchangeTarget, redirect: Redirect) => ExchangeTarget | null
 }
 
-export type ExchangeTarget = { readonly pool: Dispatcher; readonly origin: string; readonly path: string }
+export type ExchangeTarget = { readonly pool: Sender; readonly origin: string; readonly path: string }
 
 /** A response other than 2xx, including a redirect that was not followed. */
 export type HttpRefusal = {
@@ -55,8 +55,6 @@ export type ExchangeEnd =
   | HttpRefusal
   /** `reason` is one clause, without secrets. */
   | { readonly kind: 'not-sent' | 'broken' | 'too-large'; readonly reason: string }
-
-type Controller = Parameters<NonNullable<Dispatcher.DispatchHandler['onRequestStart']>>[0]
 
 export class HttpExchange {
   readonly #request: ExchangeRequest

@@ -1,5 +1,4 @@
 import type { LookupFunction } from 'node:net'
-import type { Dispatcher } from 'undici'
 import { parseChallenge } from '../../../model/bearer-challenge.ts'
 import { callerHeaders, forwardsAuthorization } from '../../../model/caller-headers.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -9,7 +8,6 @@ import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import type { Random } from '../../../std/random.ts'
 import type { Log } from '../../../std/log/log.ts'
-import { sharedLookup } from '../../../std/shared-lookup.ts'
 import { HttpExchange, type ExchangeEvents, type ExchangeTarget, type HttpRefusal } from './http-exchange.ts'
 import { errorWithoutId } from '../../protocol/server-messages.ts'
 import type { UpstreamLimits } from '../limits.ts'
@@ -17,13 +15,14 @@ import { makeMask } from '../mask.ts'
 import type { LinkFailure, OutgoingCall } from '../connection/link.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { SessionCookies } from './http-cookies.ts'
-import { openPool } from '../../../net/http-client/http-pool.ts'
+import { PoolShare } from '../../../net/http-client/pool-share.ts'
+import { StatusProbe } from '../../../net/http-client/status-probe.ts'
 import { differsBySlash, redirectTarget, type Redirect } from './http-redirect.ts'
 import type { TokenSource } from './token-source.ts'
 
 /**
- * The HTTP client that all links to one server share: its connection pools and its configured headers, which are never
- * logged. Long-lived streams have a separate pool, so that they cannot starve calls.
+ * The HTTP client that all links to one server share: its shares of the origin's connection pool, and its configured
+ * headers, which are never logged. Long-lived streams have a separate share, so that they cannot starve calls.
  */
 export type HttpServerOptions = {
   readonly server: ConfiguredServer
@@ -61,7 +60,7 @@ export class HttpServer {
   #path: string
   readonly #origin: string
   /** By origin. There is a second origin only after a redirect to HTTPS. */
-  readonly #pools = { calls: new Map<string, Dispatcher>(), streams: new Map<string, Dispatcher>() }
+  readonly #pools = { calls: new Map<string, PoolShare>(), streams: new Map<string, PoolShare>() }
 
   constructor(options: HttpServerOptions) {
     this.#options = options
@@ -129,26 +128,21 @@ export class HttpServer {
 
   /** Requests a health path. As in Kubernetes, any status below 400 passes. Resolves with the cause of a failure, or null. */
   async check(path: string, timeoutMs: number, cancelled: Signal): Promise<string | null> {
-    const abort = new AbortController()
     const origin = this.#origin
+    const probe = new StatusProbe()
     const request = async (): Promise<string | null> => {
       const token = await this.#options.tokens?.current()
-      const { statusCode, body } = await this.#pool('calls', origin).request({
-        origin,
-        path,
-        method: 'GET',
-        headers: { ...this.#headers, ...(token && { authorization: `Bearer ${token}` }) },
-        signal: abort.signal,
-      })
-      await body.dump()
-      return statusCode < 400 ? null : `the health path returned HTTP status ${statusCode}`
+      const headers = { ...this.#headers, ...(token && { authorization: `Bearer ${token}` }) }
+      this.#pool('calls', origin).dispatch({ origin, path, method: 'GET', headers, body: null }, probe)
+      const status = await probe.status
+      return status < 400 ? null : `the health path returned HTTP status ${status}`
     }
     const failure = await within(
       request().catch(() => 'cannot reach the health path'),
       { clock: this.#options.clock, ms: timeoutMs, cancelled },
     )
     if (failure !== 'late') return failure
-    abort.abort()
+    probe.abort()
     return `no response from the health path within ${timeoutMs} ms`
   }
 
@@ -181,20 +175,15 @@ export class HttpServer {
     return { pool: this.#pool(pool, to.origin), origin: to.origin, path }
   }
 
-  #pool(name: PoolName, origin: string): Dispatcher {
+  #pool(name: PoolName, origin: string): PoolShare {
     let pool = this.#pools[name].get(origin)
     if (pool === undefined) {
-      const { limits, server, lookup = sharedLookup } = this.#options
+      const { limits, server, lookup } = this.#options
       const calls = 2 * limits.callsInFlightMax + limits.notificationsInFlightMax
       // Every per-session connection may overlap with one that is closing.
-      const connections = name === 'calls' ? calls : 2 * server.isolatedMax + sparesMax
-      const connect = { timeout: limits.connectTimeoutMs, lookup }
-      pool = openPool(
-        origin,
-        { connections, connect, headersTimeout: 0, bodyTimeout: 0 },
-        process.env,
-        this.#options.lookup,
-      )
+      const requestsMax = name === 'calls' ? calls : 2 * server.isolatedMax + sparesMax
+      const key = { origin, host: this.#headers['host'], guard: lookup, connectTimeoutMs: limits.connectTimeoutMs }
+      pool = new PoolShare(key, requestsMax)
       this.#pools[name].set(origin, pool)
     }
     return pool

@@ -1,0 +1,158 @@
+/**
+ * Connection pools that all servers of one origin share, so that a thousand servers behind one host do not keep thousands of idle
+ * connections.
+ *
+ * A pool has no limit and no queue: a request that finds no idle connection opens one. Each user instead holds a share, which limits
+ * and queues its own requests. A server that never responds therefore delays no other.
+ *
+ * Users share a pool only if they would open identical connections. In particular, a user with an address guard never gets a
+ * connection that was opened without that guard.
+ */
+import type { IncomingHttpHeaders } from 'node:http'
+import type { LookupFunction } from 'node:net'
+import { ChurningMap } from '../../std/churning-map.ts'
+import { sharedLookup } from '../../std/shared-lookup.ts'
+import { openPool } from './http-pool.ts'
+import { proxyFor } from './proxy-settings.ts'
+import type { Controller, OutgoingRequest, ResponseHandler, Sender } from './sender.ts'
+
+/** Everything that decides how a connection is opened, apart from the proxy settings. */
+export type PoolKey = {
+  readonly origin: string
+  /** A `Host` header that replaces the origin's. TLS sends this name, and checks the certificate against it. */
+  readonly host: string | undefined
+  /** A DNS lookup that may refuse a host, also behind a proxy. */
+  readonly guard: LookupFunction | undefined
+  readonly connectTimeoutMs: number
+}
+
+export class PoolShare implements Sender {
+  readonly #pool: Pool
+  readonly #requestsMax: number
+  readonly #running = new ChurningMap<number, SharedRequest>()
+  readonly #waiting = new Set<SharedRequest>()
+  #nextId = 0
+  #isStarting = false
+  #isDestroyed = false
+
+  /** Requests beyond `requestsMax` wait for an earlier one of this share. */
+  constructor(key: PoolKey, requestsMax: number) {
+    this.#pool = joinPool(key)
+    this.#requestsMax = requestsMax
+  }
+
+  dispatch(outgoing: OutgoingRequest, handler: ResponseHandler): void {
+    if (this.#isDestroyed) return handler.onResponseError(null, destroyedError())
+    const request = new SharedRequest(this.#nextId++, outgoing, handler, this.#onEnded)
+    if (this.#running.size < this.#requestsMax) this.#start(request)
+    else this.#waiting.add(request)
+  }
+
+  /** Fails the requests of this share. The pool closes with its last share. */
+  async destroy(): Promise<void> {
+    if (this.#isDestroyed) return
+    this.#isDestroyed = true
+    const requests = [...this.#running.values(), ...this.#waiting]
+    this.#waiting.clear()
+    for (const request of requests) request.abort(destroyedError())
+    await this.#pool.leave()
+  }
+
+  #start(request: SharedRequest): void {
+    this.#running.set(request.id, request)
+    this.#pool.sender.dispatch(request.outgoing, request)
+  }
+
+  readonly #onEnded = (id: number): void => {
+    this.#running.delete(id)
+    // An invalid request ends while it starts, and a queue of those must not recurse.
+    if (this.#waiting.size === 0 || this.#isStarting) return
+    this.#isStarting = true
+    for (const request of this.#waiting) {
+      if (this.#running.size >= this.#requestsMax) break
+      this.#waiting.delete(request)
+      this.#start(request)
+    }
+    this.#isStarting = false
+  }
+}
+
+/** Passes a response on, and tells the share when it has ended. */
+class SharedRequest implements ResponseHandler {
+  readonly id: number
+  readonly outgoing: OutgoingRequest
+  readonly #onEnded: (id: number) => void
+  /** Null once the request has ended. */
+  #handler: ResponseHandler | null
+  #controller: Controller | null = null
+
+  constructor(id: number, outgoing: OutgoingRequest, handler: ResponseHandler, onEnded: (id: number) => void) {
+    this.id = id
+    this.outgoing = outgoing
+    this.#handler = handler
+    this.#onEnded = onEnded
+  }
+
+  abort(error: Error): void {
+    this.#controller?.abort(error)
+    this.onResponseError(this.#controller, error)
+  }
+
+  onRequestStart(controller: Controller): void {
+    this.#controller = controller
+    if (this.#handler === null) controller.abort(destroyedError())
+    else this.#handler.onRequestStart(controller)
+  }
+
+  onResponseStart(controller: Controller, status: number, headers: IncomingHttpHeaders): void {
+    this.#handler?.onResponseStart(controller, status, headers)
+  }
+
+  onResponseData(controller: Controller, chunk: Buffer): void {
+    this.#handler?.onResponseData(controller, chunk)
+  }
+
+  onResponseEnd(): void {
+    this.#end()?.onResponseEnd()
+  }
+
+  onResponseError(controller: Controller | null, error: Error): void {
+    this.#end()?.onResponseError(controller, error)
+  }
+
+  #end(): ResponseHandler | null {
+    const handler = this.#handler
+    this.#handler = null
+    if (handler !== null) this.#onEnded(this.id)
+    return handler
+  }
+}
+
+type Pool = { readonly sender: Sender; shares: number; leave(): Promise<void> }
+
+/** By lookup function, and then by the rest of the key. */
+const pools = new WeakMap<LookupFunction, Map<string, Pool>>()
+
+function joinPool({ origin, host, guard, connectTimeoutMs }: PoolKey): Pool {
+  const lookup = guard ?? sharedLookup
+  const named = pools.get(lookup) ?? new Map<string, Pool>()
+  const name = JSON.stringify([origin, host, connectTimeoutMs, proxyFor(origin, process.env)])
+  const options = { connect: { timeout: connectTimeoutMs, lookup }, headersTimeout: 0, bodyTimeout: 0 }
+  const pool: Pool = named.get(name) ?? {
+    sender: openPool(origin, options, process.env, guard),
+    shares: 0,
+    async leave() {
+      pool.shares -= 1
+      if (pool.shares > 0) return
+      named.delete(name)
+      await pool.sender.destroy()
+    },
+  }
+  pool.shares += 1
+  pools.set(lookup, named.set(name, pool))
+  return pool
+}
+
+function destroyedError(): Error {
+  return Object.assign(new Error('the client is closed'), { code: 'UND_ERR_DESTROYED' })
+}

@@ -1,0 +1,34 @@
+/** What a pool needs in order to send requests to one origin. The handler is a subset of undici's, so its dispatchers fit. */
+import type { IncomingHttpHeaders } from 'node:http'
+
+export type Sender = {
+  /** Calls either `onResponseEnd` or `onResponseError`, once. */
+  dispatch(request: OutgoingRequest, handler: ResponseHandler): unknown
+  /** Closes all connections. */
+  destroy(): Promise<void>
+}
+
+export type OutgoingRequest = {
+  readonly origin: string
+  readonly path: string
+  readonly method: 'POST' | 'GET' | 'DELETE'
+  /** By lower-case name. */
+  readonly headers: Readonly<Record<string, string>>
+  readonly body: string | null
+}
+
+export type ResponseHandler = {
+  /** The first byte is about to be written. A request that fails before this call was certainly not sent. */
+  onRequestStart(controller: Controller): void
+  onResponseStart(controller: Controller, status: number, headers: IncomingHttpHeaders): void
+  onResponseData(controller: Controller, chunk: Buffer): void
+  onResponseEnd(): void
+  onResponseError(controller: Controller | null, error: Error): void
+}
+
+export type Controller = {
+  /** Fails the request with `reason`, unless it has ended. */
+  abort(reason: Error): void
+  pause(): void
+  resume(): void
+}
