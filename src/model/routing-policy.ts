@@ -12,6 +12,8 @@ export type RoutingPolicy = Pick<
   readonly tools: ReadonlyMap<string, ToolPolicy>
   /** The executing node balances over `endpoints`, each of which has its own breaker. */
   readonly hasEndpoints: boolean
+  /** The server names a strategy, or the cluster's is not the default. */
+  readonly hasChosenBalancing: boolean
   /** The server has `placement.replicas`, so a lost replica is replaced on another node. */
   readonly isRescheduled: boolean
   /** The lease that must end before a lost replica is replaced; 0 unless the server is exclusive. */
@@ -40,6 +42,7 @@ export const defaultRoutingPolicy: RoutingPolicy = {
   queueMax: 256,
   tools: new Map(),
   hasEndpoints: false,
+  hasChosenBalancing: false,
   isRescheduled: false,
   leaseMs: 0,
   affinity: 'none',
@@ -58,6 +61,8 @@ export function routingPolicyOf(server: ServerPolicy | ConfiguredServer): Routin
     queueMax,
     tools: new Map(Object.entries(server.tools)),
     hasEndpoints: server.endpoints.length > 1,
+    hasChosenBalancing:
+      server.hasOwnBalancing === true || loadBalancing.strategy !== defaultRoutingPolicy.loadBalancing.strategy,
     isRescheduled: server.placement.replicas !== null,
     leaseMs: server.placement.exclusive ? server.placement.leaseMs : 0,
     affinity: effectiveAffinity(server),

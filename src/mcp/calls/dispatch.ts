@@ -43,6 +43,13 @@ export type DispatchCounters = {
   readonly retriesDenied: number
 }
 
+export type ChoiceHints = {
+  readonly prefer?: NodeId | undefined
+  readonly run?: Affinity | undefined
+  /** Saves the hop if this node has a healthy replica, unless an affinity, a limit or a chosen strategy decides. */
+  readonly mayStay?: boolean
+}
+
 /** No further attempt starts with less time left. */
 const attemptLeastMs = 50
 const replicaPollMs = 100
@@ -82,7 +89,7 @@ export class Dispatch implements Calls {
   /** Chooses a node without calling it. An error with the code `bad-request` means that no node could ever take the call. */
   choose(
     call: Pick<Call, 'server' | 'method' | 'params' | 'resources' | 'context'>,
-    { prefer, run }: { readonly prefer?: NodeId | undefined; readonly run?: Affinity | undefined } = {},
+    { prefer, run, mayStay = false }: ChoiceHints = {},
   ): NodeId | OperatingError {
     const { router, clock, view, principals } = this.#options
     if (call.server === builtinServerName) return view.self
@@ -93,8 +100,11 @@ export class Dispatch implements Calls {
     attempts.affinity = affinity && { ...affinity, pin: prefer ?? affinity.pin }
     const pin = attempts.affinity?.pin
     if (pin !== undefined && view.awayOf(call.server, pin) === 'alive') return pinAwayError(call.server, pin)
+    const { isLimited, policy } = attempts
+    const stays = mayStay && affinity === null && !isLimited && !policy.hasChosenBalancing
     // The caller cannot look for a free slot as `call` does, so it gets the least busy node.
-    const hints = { prefer, strategy: attempts.isLimited ? ('least_connections' as const) : undefined }
+    const strategy = isLimited ? ('least_connections' as const) : undefined
+    const hints = { prefer: prefer ?? (stays ? view.self : undefined), strategy }
     const target = route.choose(attempts, clock.monotonic(), hints)
     if (target instanceof OperatingError) return target
     if (affinity?.principal && prefer === undefined) principals.pin(affinity.principal.id, call.server, target.node)

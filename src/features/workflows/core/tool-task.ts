@@ -38,8 +38,9 @@ function sendAttempt(draft: Draft, ref: ToolRef, task: Task): void {
   const wasHeld = task.error?.code === 'approval-pending'
   // Checking again costs no commit. The approval's own deadline ends the wait.
   if (wasHeld && draft.ports.awaitsApproval?.(key)) return void draft.isDue(key, draft.now + approvalPollMs)
+  const mayStay = task.node === undefined && draft.watched.size === 0
   // Polls return to the replica that knows the job.
-  const route = draft.ports.route(action, task.polls === undefined ? undefined : task.node)
+  const route = draft.ports.route(action, task.polls === undefined ? undefined : task.node, mayStay)
   if (route.kind === 'not-sent') return waitForServer(draft, ref, route)
   const attempt = { id: `${draft.run.epoch}.${draft.run.sequence + 1}`, ...route.target }
   const attempts = (task.attempts ?? 0) + (task.isCollecting ? 0 : 1)

@@ -32,7 +32,7 @@ export class Assignments {
       const run = state.tables.runs.get(id)
       if (run === undefined) continue
       this.observe(run)
-      const owner = assignments.length === batchMax || this.#isSound(run.owner) ? null : this.#liveness.nextOwner()
+      const owner = assignments.length === batchMax || this.#isSound(run.owner) ? null : this.#liveness.ownerFor(id)
       if (owner !== null) assignments.push({ run: id, epoch: run.epoch, owner })
     }
     if (assignments.length === 0) return null

@@ -1,4 +1,5 @@
 /** Which nodes can own runs, and how long the others have been out of reach. */
+import { preferredNode } from '../../../mcp/routing/choose.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { Incarnation } from '../state/records.ts'
 import type { RuntimeOptions } from './options.ts'
@@ -6,7 +7,6 @@ import type { RuntimeOptions } from './options.ts'
 export class Liveness {
   readonly #options: RuntimeOptions
   readonly #unreachableSince = new Map<NodeId, number>()
-  #turn = 0
 
   constructor(options: RuntimeOptions) {
     this.#options = options
@@ -32,11 +32,14 @@ export class Liveness {
     return since === undefined ? 0 : clock.monotonic() - since
   }
 
-  /** Spreads runs over the nodes in turn, unless the preferred one is eligible. Null: no node is eligible now. */
-  nextOwner(preferred?: NodeId): Incarnation | null {
+  /**
+   * The run's home node, unless the preferred one is eligible. Null: no node is eligible now. The home is found with the hash
+   * that also chooses a run's replicas, so runs spread evenly, and each is owned where its calls execute.
+   */
+  ownerFor(run: string, preferred?: NodeId): Incarnation | null {
     const { members, isReachable, isDraining } = this.#options
     const eligible = members().filter(({ node }) => isReachable(node) && !isDraining(node))
-    const chosen = eligible.find(({ node }) => node === preferred) ?? eligible[this.#turn++ % eligible.length]
+    const chosen = preferredNode(eligible, { key: run, pin: preferred }, () => 0)
     return chosen === undefined ? null : { node: chosen.node, generation: chosen.generation }
   }
 }

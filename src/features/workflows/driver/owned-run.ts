@@ -178,9 +178,11 @@ export class OwnedRun {
   }
 
   #load(run: Run): RunEngine {
-    const { options, tables, definitions } = this.#services
+    const { options, tables, definitions, liveness } = this.#services
     const spec = this.#spec
     const affinity = new RunAffinity(spec, tables)
+    // An idle node owns whatever it receives. If all those runs called its replicas, one client would load one node.
+    const isAtHome = liveness.ownerFor(spec.id)?.node === options.self.node
     const ports: EnginePorts = {
       host: { now: () => this.#now(), signalUrl: (step) => this.#signalUrl(step) },
       store: (value) => this.#values.store(value),
@@ -188,7 +190,7 @@ export class OwnedRun {
       output: (result) => this.#values.output(result),
       takeWork: () => this.#values.takeWork(),
       cached: (key, build) => this.#values.cached(key, build),
-      route: (action, preferred) => options.tools.route(action, preferred, affinity),
+      route: (action, preferred, mayStay) => options.tools.route(action, preferred, mayStay && isAtHome, affinity),
       awaitsApproval: (task) => options.awaitsApproval?.(spec.id, task) === true,
       isIdempotent: (tool) => options.tools.isIdempotent(tool),
       quotaExceeded: (record) => quotaExceeded(tables, spec.id, record),
@@ -232,7 +234,7 @@ export class OwnedRun {
       const isSealed = this.#spec.isSealed ?? (options.sealer.hasKey ? spec.isSealed : undefined)
       return {
         spec: { ...spec, context, parent, isSealed, inputs: this.#values.store(inputs, spec.id, isSealed) },
-        owner: liveness.nextOwner(),
+        owner: liveness.ownerFor(spec.id),
       }
     } catch (error) {
       throw error instanceof OperatingError ? new ValueError(error.message) : error

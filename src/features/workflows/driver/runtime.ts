@@ -87,7 +87,7 @@ export class WorkflowRuntime implements RunServices {
   async start(spec: RunSpec, timeoutMs: number | undefined, text?: string): Promise<StartResult> {
     const { state, self, retention } = this.options
     const isIdle = this.#starting === 0 && this.attempts.isIdle && this.committer.isIdle
-    const owner = this.liveness.nextOwner(isIdle ? self.node : undefined)
+    const owner = this.liveness.ownerFor(spec.id, isIdle ? self.node : undefined)
     this.#starting += 1
     try {
       if (text !== undefined)

@@ -79,7 +79,10 @@ export class Schedules {
       const { spec, inputs } = definitions.prepareRun(name, schedule.inputs ?? {})
       options.admitStart?.(name, schedule.inputs ?? {}, record.context)
       const stored = await blobs.put(spec.id, JSON.stringify(inputs), spec.isSealed)
-      return { spec: { ...spec, context: record.context, scheduledAt, inputs: stored }, owner: liveness.nextOwner() }
+      return {
+        spec: { ...spec, context: record.context, scheduledAt, inputs: stored },
+        owner: liveness.ownerFor(spec.id),
+      }
     } catch (error) {
       if (!(error instanceof OperatingError) || !['bad-request', 'denied'].includes(error.code)) throw error
       options.log.warn('schedule-skipped', { workflow: name, error })

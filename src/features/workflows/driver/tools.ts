@@ -158,7 +158,7 @@ export function makeTools(options: ToolsOptions): Tools {
       const entry = find(tool)
       return entry === undefined ? null : calls.latencyOf(entry.server, entry.own)
     },
-    route(action, prefer, affinity) {
+    route(action, prefer, mayStay, affinity) {
       const call = callOf(action)
       if (call === null) return notSent(unknownTool(action.tool))
       if (options.isWorkflowServer(call.server))
@@ -166,7 +166,7 @@ export function makeTools(options: ToolsOptions): Tools {
           new OperatingError('bad-request', `"${action.tool}" is a workflow; run it with a "workflow" step`),
         )
       const run = calls.router.of(call.server).affinity === 'auto' ? affinity.of(call.server) : undefined
-      const own = calls.choose({ ...call, context: affinity.context }, { prefer, run })
+      const own = calls.choose({ ...call, context: affinity.context }, { prefer, run, mayStay })
       const mayFallBack = own instanceof OperatingError && !action.until && !action.files
       const node = (mayFallBack ? nodeOfFallback({ ...call, context: affinity.context }) : undefined) ?? own
       if (node instanceof OperatingError) return notSent(node)
