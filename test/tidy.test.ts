@@ -106,8 +106,9 @@ const src = path.join(root, 'src')
 const pureFile = /^(?:features\/.*\/(?:state\.ts$|state\/|core\/)|state\/machine\/|replica\/(?:lifecycle|model)\.ts$)/
 const importPattern =
   /(?:^|\n)\s*(?:import|export)\s(?:[^'"]*?\sfrom\s)?['"]([^'"]+)['"]|import\(\s*['"]([^'"]+)['"]\s*\)/g
-/** The dashboard may import the types of operation declarations, which add no code to it. */
-const operationTypes = /^import type [^']*'[./]+(?:features\/[\w/-]+\/operations|operations\/operation)\.ts'$/gm
+/** The dashboard may import the types of operation declarations, which add no code to it, and the defaults that it shares with the CLI. */
+const dashboardImports =
+  /^import (?:type [^']*'[./]+(?:features\/[\w/-]+\/operations|operations\/operation)|[^']*'[./]+model\/server-defaults)\.ts'$/gm
 
 function sourceFiles(folder: string): string[] {
   return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {
@@ -119,7 +120,7 @@ function sourceFiles(folder: string): string[] {
 
 function importsOf(file: string): string[] {
   const text = readFileSync(file, 'utf8')
-  const checked = folderOf(file) === 'dashboard' ? text.replaceAll(operationTypes, '') : text
+  const checked = folderOf(file) === 'dashboard' ? text.replaceAll(dashboardImports, '') : text
   return [...checked.matchAll(importPattern)].map((match) => match[1] ?? match[2] ?? '')
 }
 

@@ -5,7 +5,7 @@ import { quorumOf, serverState } from '../../src/dashboard/core/health.ts'
 import { patchOf } from '../../src/dashboard/core/merge-patch.ts'
 import { fieldsOf, startingEntries, valueOf } from '../../src/dashboard/core/schema-fields.ts'
 import { trendOf, weightedMean } from '../../src/dashboard/core/series.ts'
-import { defaultIsolation, serverEntryOf } from '../../src/dashboard/core/server-entry.ts'
+import { serverEntryOf } from '../../src/dashboard/core/server-entry.ts'
 import { decisionOf, tasksOf } from '../../src/dashboard/core/tasks.ts'
 import { nameIn, stepIn } from '../../src/dashboard/core/workflow-text.ts'
 
@@ -52,20 +52,8 @@ describe('forms', () => {
       command: 'c',
       args: ['a b', 'c'],
       env: { K: 'a=b' },
-      placement: { replicas: 1 },
     })
     expect(() => serverEntryOf({ command: 'c', env: 'K' })).toThrow('expected NAME=VALUE')
-  })
-
-  it.each([
-    [{ command: 'c', replicas: '' }, { replicas: 1 }],
-    [{ command: 'c', replicas: ' All ' }, undefined],
-    [{ url: 'u', replicas: '' }, undefined],
-    [{ json: '{"command":"c","placement":{"spread":"zone"}}' }, { replicas: 1, spread: 'zone' }],
-    [{ json: '{"command":"c","placement":{"replicas":null}}' }, { replicas: null }],
-    [{ json: '{"url":"u"}' }, undefined],
-  ])('gives a command one replica unless asked otherwise: %j', (fields, placement) => {
-    expect(serverEntryOf(fields).placement).toEqual(placement)
   })
 })
 
@@ -169,15 +157,4 @@ describe('editing', () => {
     const yaml = 'outputs:\n  a: 0\nsteps:\n  ab:\n    value: 1\n  a:\n    value: 2\nfinally:\n  z:\n    value: 3\n'
     expect([stepIn(yaml, 'a'), stepIn(yaml, 'z')]).toEqual(['a:\n  value: 2\n', 'z:\n  value: 3\n'])
   })
-})
-
-it.each([
-  [{ command: 'c' }, 4, { isolation: 'principal' }],
-  [{ command: 'c' }, 3, {}],
-  [{ command: 'c', volume: true }, 4, {}],
-  [{ command: 'c', placement: { exclusive: true } }, 4, {}],
-  [{ command: 'c', isolation: 'shared' }, 4, {}],
-  [{ url: 'u' }, 4, {}],
-])('isolates the principals of %j at feature level %i: %j', (entry, featureLevel, keys) => {
-  expect(defaultIsolation(entry, { featureLevel })).toEqual(keys)
 })

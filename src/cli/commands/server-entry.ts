@@ -68,21 +68,6 @@ export async function entryFrom(
   return entry
 }
 
-/**
- * The entry with one replica, if it is a command that names no number. Copies of a stdio server do not share their state.
- * Returns null if the entry needs no default.
- */
-export function withOneReplica(entry: Entry): Entry | null {
-  const { placement = {} } = entry
-  if (!isCommand(entry) || (placement !== null && !isObject(placement)) || placement?.['replicas'] !== undefined)
-    return null
-  return { ...entry, placement: { ...placement, replicas: 1 } }
-}
-
-export function isCommand({ command, transport }: Readonly<Entry>): boolean {
-  return (command ?? (isObject(transport) ? transport['command'] : null) ?? null) !== null
-}
-
 /** Null stands for every eligible node. */
 function replicasOption(text: string, { exclusive }: EntryOptions): number | null {
   if (text === 'all' && exclusive === true)

@@ -30,8 +30,8 @@ import {
   type NodeOptions,
 } from '../command.ts'
 import { printJson, printJsonText } from '../printers/printers.ts'
-import { defaultIsolation, isolationWithVolume } from './server-isolation.ts'
-import { entryFrom, takesEntry, withOneReplica, type EntryOptions } from './server-entry.ts'
+import { defaultsFor, isolationWithVolume } from './server-defaults.ts'
+import { entryFrom, takesEntry, type EntryOptions } from './server-entry.ts'
 import {
   printHeadroom,
   printLogLine,
@@ -135,12 +135,12 @@ async function headroom({ terminal, client, options }: Invocation): Promise<void
 async function add(invocation: Invocation): Promise<void> {
   const { terminal, client, name } = invocation
   const input = await withVolumeKey(invocation, await inputOf(invocation), 'add')
-  const single = withOneReplica(input)
-  const isolation = await defaultIsolation(client, input)
-  const added = await client.call(serverAdd, { ...(single ?? input), ...isolation, name })
-  if (isolation.isolation !== undefined)
+  const defaults = await defaultsFor(client, input)
+  const added = await client.call(serverAdd, { ...input, ...defaults, name })
+  if ('isolation' in defaults)
     say(terminal, `server ${name} gets one process for each principal; to share one, use --set isolation=shared`)
-  if (single !== null) say(terminal, `server ${name} gets one replica; for more, use --replicas N or --replicas all`)
+  if ('placement' in defaults)
+    say(terminal, `server ${name} gets one replica; for more, use --replicas N or --replicas all`)
   await awaitStart(invocation, 'registered', added)
 }
 

@@ -14,12 +14,10 @@ export function serverEntryOf({
   if (json !== undefined) {
     const entry = parseField('The entry', json)
     if (!isObject(entry)) throw new Error('The entry must be a JSON object with "url" or "command".')
-    const placement = entry['placement'] ?? {}
-    if (!('command' in entry) || !isObject(placement)) return entry
-    return { ...entry, placement: { replicas: 1, ...placement } }
+    return entry
   }
-  // Copies of a stdio server do not share their state, so a command gets one unless the form asks for more.
-  const placement = placementOf(replicas?.trim() || (url === undefined ? '1' : 'all'))
+  const count = replicas?.trim()
+  const placement = count ? (placementOf(count) ?? { replicas: null }) : undefined
   if (url !== undefined) return { url: url.trim(), headers: pairsOf('Headers', ':', headers), placement }
   return {
     command: command?.trim(),
@@ -29,26 +27,6 @@ export function serverEntryOf({
     ...(volume && { volume: true }),
   }
 }
-
-/** What a new command gets on a cluster with authentication. A volume and an exclusive placement both promise a single process. */
-export function defaultIsolation(entry: JsonObject, { featureLevel }: { readonly featureLevel: number }): JsonObject {
-  const { command, isolation, volume, placement } = entry
-  const isSingle = !!volume || (isObject(placement) && placement['exclusive'] === true)
-  const applies = !!command && isolation === undefined && !isSingle && featureLevel >= principalIsolationLevel
-  return applies ? { isolation: 'principal' } : {}
-}
-
-/** A server that is never told of its volume gets it as its home. */
-export function defaultVolume(
-  { args, env }: JsonObject,
-  { featureLevel }: { readonly featureLevel: number },
-): JsonObject {
-  const isTold = /QUORATE_VOLUME|"HOME":/.test(JSON.stringify([args, env]))
-  return { volume: isTold || featureLevel < volumeHomeLevel ? true : { home: true } }
-}
-
-const principalIsolationLevel = 4
-const volumeHomeLevel = 4
 
 export function placementOf(replicas: string): JsonObject | undefined {
   if (replicas.toLowerCase() === 'all') return undefined

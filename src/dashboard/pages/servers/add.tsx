@@ -1,8 +1,9 @@
 /** The dialog that registers a server. */
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
+import { defaultKeys, defaultVolume } from '../../../model/server-defaults.ts'
 import { ActionButton, Field, Segments, type FormValues } from '../../components/forms.tsx'
-import { defaultIsolation, defaultVolume, serverEntryOf } from '../../core/server-entry.ts'
+import { serverEntryOf } from '../../core/server-entry.ts'
 import type { Input } from '../../client/operations.ts'
 import { call } from '../../client/api.ts'
 import { identity } from '../../client/session.ts'
@@ -17,9 +18,10 @@ const volumeHint =
 
 async function entryOf({ name = '', ...fields }: FormValues): Promise<Input<'server.add'>> {
   const entry = serverEntryOf(fields)
-  const isolation = identity.value?.authentication ? defaultIsolation(entry, await call('cluster.status', {})) : {}
-  const volume = fields['volume'] && defaultVolume(entry, await call('cluster.status', {}))
-  return { ...entry, ...isolation, ...volume, name: name.trim() }
+  const { featureLevel } = await call('cluster.status', {})
+  const defaults = defaultKeys(entry, { featureLevel, authentication: identity.value?.authentication === true })
+  const volume = fields['volume'] && { volume: defaultVolume([entry], featureLevel) }
+  return { ...entry, ...defaults, ...volume, name: name.trim() }
 }
 
 export function AddServer(): VNode {
