@@ -1,15 +1,15 @@
 import { randomBytes } from 'node:crypto'
 import type { IncomingMessage, RequestListener } from 'node:http'
-import { RequestError, getRequestListener } from '@hono/node-server'
 import { InvariantError } from '../../std/assert.ts'
 import type { Clock } from '../../std/clock.ts'
 import type { Log } from '../../std/log/log.ts'
-import { OperatingError } from '../../model/operating-error.ts'
 import { makeApi } from './api.ts'
 import type { HealthAnswer } from './api.ts'
 import { answerError, isInternalError } from './error-response.ts'
 import type { ErrorAnswer } from './error-response.ts'
-import type { Api, RouteOptions } from './operation-routes.ts'
+import type { RouteOptions } from './operation-routes.ts'
+import { discardBody, sendError } from './responses.ts'
+import type { Router } from './router.ts'
 import { KvKeys } from './kv-keys.ts'
 import { LargeBodies } from './large-bodies.ts'
 import { anonymousContext } from '../../model/principal.ts'
@@ -33,12 +33,12 @@ export function makeAdmin(options: AdminOptions): RequestListener {
     mayInvoke = () => true,
     holdDrain = () => undefined,
   } = options
-  const answerFailure = (error: unknown, incoming?: IncomingMessage): ErrorAnswer => {
-    const traceId = traceIdOf(incoming && contextOf(incoming)) ?? randomBytes(8).toString('hex')
+  const answerFailure = (error: unknown, incoming: IncomingMessage): ErrorAnswer => {
+    const traceId = traceIdOf(contextOf(incoming)) ?? randomBytes(8).toString('hex')
     const answer = answerError(error, traceId)
     const fields = {
-      method: incoming?.method,
-      path: incoming?.url?.slice(0, loggedPathMax).replace(/qsig_[\w-]+/, redacted),
+      method: incoming.method,
+      path: incoming.url?.slice(0, loggedPathMax).replace(/qsig_[\w-]+/, redacted),
       status: answer.status,
       traceId,
       error,
@@ -57,25 +57,19 @@ export function makeAdmin(options: AdminOptions): RequestListener {
     clock,
     answerFailure,
   }
-  // A router cannot grow after its first request, so it is rebuilt if operations are registered later.
-  let built: { readonly api: Api; readonly size: number } | undefined
-  const api = (): Api => {
+  // The router is rebuilt if operations are registered later.
+  let built: { readonly api: Router; readonly size: number } | undefined
+  const api = (): Router => {
     if (built?.size !== operations.size) built = { api: makeApi(routeOptions, health), size: operations.size }
     return built.api
   }
-  const listener = getRequestListener((request, env) => api().fetch(request, env), {
-    overrideGlobalObjects: false,
-    errorHandler: (error) => {
-      const failure =
-        error instanceof RequestError ? new OperatingError('bad-request', unreadable, { cause: error }) : error
-      const { status, headers, body } = answerFailure(failure)
-      return new Response(body, { status, headers })
-    },
-  })
   const keys = new KvKeys(routeOptions)
   return (incoming, outgoing) => {
-    if (keys.serves(incoming)) keys.handle(incoming, outgoing)
-    else void listener(incoming, outgoing)
+    if (keys.serves(incoming)) return keys.handle(incoming, outgoing)
+    void api()
+      .serve(incoming, outgoing)
+      .catch((error: unknown) => sendError(outgoing, answerFailure(error, incoming)))
+      .then(() => discardBody(incoming, clock))
   }
 }
 
@@ -92,5 +86,4 @@ export type AdminOptions = {
   readonly onBroken: (error: InvariantError) => void
 }
 
-const unreadable = 'malformed request target or Host header'
 const loggedPathMax = 200

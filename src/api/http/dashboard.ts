@@ -5,34 +5,38 @@ import { packageRoot } from '../../std/package-root.ts'
 import { promisify } from 'node:util'
 import { gzip } from 'node:zlib'
 import { OperatingError } from '../../model/operating-error.ts'
-import type { Api } from './operation-routes.ts'
+import { send } from './responses.ts'
+import type { Route } from './router.ts'
 
 /** Serves the dashboard from memory, loading it on first use. `/index.html` still works if the health check takes `/`. */
-export function mountDashboard(api: Api): void {
+export function dashboardRoutes(): Route[] {
   let page: Page | undefined
-  api.on('GET', ['/', '/index.html'], async (c) => {
+  const handle: Route['handle'] = async ({ incoming, outgoing }) => {
     page ??= await loadPage()
-    c.header('Content-Security-Policy', page.policy)
-    c.header('Referrer-Policy', 'same-origin')
-    c.header('Cache-Control', 'no-cache')
-    c.header('Vary', 'Accept-Encoding')
-    c.header('ETag', page.etag)
-    if (c.req.header('If-None-Match')?.includes(page.etag) === true) return c.body(null, 304)
-    c.header('Content-Type', 'text/html; charset=utf-8')
-    if (!acceptsGzip.test(c.req.header('Accept-Encoding') ?? '')) return c.body(page.html)
-    c.header('Content-Encoding', 'gzip')
-    return c.body(page.gzipped)
-  })
+    const headers = Object.entries({
+      'content-security-policy': page.policy,
+      'referrer-policy': 'same-origin',
+      'cache-control': 'no-cache',
+      'x-content-type-options': 'nosniff',
+      vary: 'Accept-Encoding',
+      etag: page.etag,
+    }).flat()
+    if (incoming.headers['if-none-match']?.includes(page.etag) === true) return send(outgoing, { status: 304, headers })
+    const isGzipped = acceptsGzip.test(incoming.headers['accept-encoding'] ?? '')
+    headers.push('content-type', 'text/html; charset=utf-8', ...(isGzipped ? ['content-encoding', 'gzip'] : []))
+    return send(outgoing, { status: 200, headers, body: isGzipped ? page.gzipped : page.html })
+  }
+  return ['/', '/index.html'].map((each) => ({ method: 'GET', path: each, handle }))
 }
 
-type Page = { html: string; gzipped: Uint8Array<ArrayBuffer>; policy: string; etag: string }
+type Page = { html: string; gzipped: Uint8Array; policy: string; etag: string }
 
 const acceptsGzip = /\bgzip\b(?!\s*;\s*q=0(?:\.0*)?\s*(?:,|$))/i
 
 async function loadPage(): Promise<Page> {
   const [html, policy] = await Promise.all([readBuilt('index.html'), readBuilt('csp.txt')])
   const etag = `W/"${createHash('sha256').update(html).digest('base64url')}"`
-  return { html, policy, etag, gzipped: new Uint8Array(await promisify(gzip)(html)) }
+  return { html, policy, etag, gzipped: await promisify(gzip)(html) }
 }
 
 async function readBuilt(name: string): Promise<string> {

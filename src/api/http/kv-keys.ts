@@ -1,5 +1,4 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import { endWhole } from '../../std/end-whole.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { valueBytesMax } from '../../model/kv-limits.ts'
 import { kvDelete, kvGet, kvPut } from '../../features/kv/operations.ts'
@@ -20,9 +19,10 @@ import {
   restOfPath,
   timeoutOf,
 } from './request-input.ts'
+import { discardBody, jsonHeaders as headers, send, sendError } from './responses.ts'
 
 /**
- * The fast path for `/v1/kv/{key}`. It skips the router and the Request and Response objects, but invokes the same
+ * The fast path for `/v1/kv/{key}`. It skips the router and the generic input reader, but invokes the same
  * operations through the same stages. No response claims that a write did not happen when it may have.
  */
 export class KvKeys {
@@ -113,38 +113,15 @@ export class KvKeys {
   }
 
   #fail(error: unknown, incoming: IncomingMessage, outgoing: ServerResponse): void {
-    const { status, headers: own, body } = this.#options.answerFailure(error, incoming)
-    const allowed = status === httpStatus['method-not-allowed'] ? ['allow', allow] : []
-    send(outgoing, { status, headers: [...commonHeaders, ...Object.entries(own).flat(), ...allowed], body })
-    this.#leaveBody(incoming)
-  }
-
-  /** Discards the rest of a refused body for a moment, so that the response arrives, then closes the connection. */
-  #leaveBody(incoming: IncomingMessage): void {
-    if (incoming.readableEnded || incoming.destroyed) return
-    const timer = this.#options.clock.after(bodyGraceMs, () => incoming.destroy())
-    incoming.once('close', () => timer.cancel()).resume()
+    const answer = this.#options.answerFailure(error, incoming)
+    if (answer.status === httpStatus['method-not-allowed']) outgoing.setHeader('allow', allow)
+    sendError(outgoing, answer)
+    discardBody(incoming, this.#options.clock)
   }
 }
 
 const keyPrefix = '/v1/kv/'
 const allow = 'GET, PUT, DELETE, HEAD, OPTIONS'
-/** Alternating names and values. node:http takes several times as long to write headers from an object. */
-type Headers = readonly string[]
-const commonHeaders: Headers = ['cache-control', 'no-store', 'x-content-type-options', 'nosniff']
-const headers: Headers = [...commonHeaders, 'content-type', 'application/json']
-/** How long the rest of a refused body is read. */
-const bodyGraceMs = 500
-
-type Answer = {
-  readonly status: number
-  readonly headers: Headers
-  readonly body: string
-}
-
-function send(outgoing: ServerResponse, { status, headers, body }: Answer): void {
-  endWhole(outgoing.writeHead(status, [...headers, 'content-length', String(Buffer.byteLength(body))]), body)
-}
 
 type Write = { readonly key: string; readonly ifRevision: number | undefined; readonly idempotencyKey: string | null }
 

@@ -1,9 +1,5 @@
 /** Serves the operations of a registry as HTTP routes. */
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response'
-import type { HttpBindings } from '@hono/node-server'
-import type { Context, Hono } from 'hono'
-import type { ContentfulStatusCode } from 'hono/utils/http-status'
 import type { Clock } from '../../std/clock.ts'
 import type { RequestContext } from '../../model/principal.ts'
 import type { Operation, OperationContext } from '../../operations/operation.ts'
@@ -12,16 +8,15 @@ import { operationContext, type OperationRegistry } from '../../operations/regis
 import { ByteStream, EventStream } from '../../operations/streams.ts'
 import { Deadline, deadlineExceeded } from './deadline.ts'
 import type { ErrorAnswer } from './error-response.ts'
-import { hasBody, pathParameter } from './field-location.ts'
+import { hasBody } from './field-location.ts'
 import type { Limits } from './http-context.ts'
 import type { LargeBodies } from './large-bodies.ts'
 import { InputReader } from './operation-input.ts'
-import { idempotencyKeyOf, searchParamsOf, timeoutOf } from './request-input.ts'
+import { idempotencyKeyOf, timeoutOf } from './request-input.ts'
+import { commonHeaders, send } from './responses.ts'
+import type { Exchange, Route } from './router.ts'
 import { sendBytes, sendEvents } from './stream-responses.ts'
 import { streamProgress } from './progress-stream.ts'
-
-export type Api = Hono<{ Bindings: HttpBindings }>
-type ApiContext = Context<{ Bindings: HttpBindings }>
 
 export type RouteOptions = {
   readonly operations: OperationRegistry
@@ -41,24 +36,26 @@ export type RouteOptions = {
   readonly answerFailure: (error: unknown, incoming: IncomingMessage) => ErrorAnswer
 }
 
-export function mountOperations(api: Api, options: RouteOptions): void {
-  for (const operation of options.operations.list().toSorted(mostSpecificFirst)) {
-    const { method, selectedBy } = operation
-    const reader = new InputReader(operation)
-    api.on(method, routePath(operation), async (c, next) => {
-      if (selectedBy !== undefined && !searchParamsOf(c.env.incoming).has(selectedBy)) return next()
-      if (operation.drain === 'wait') options.holdDrain(c.env.outgoing)
-      const { incoming, outgoing } = c.env
-      await authorizeBody(incoming, operation, c.req.param(), options)
-      const input = await reader.read(incoming, c.req.param(), options.largeBodies.allowanceFor(incoming, outgoing))
-      const exchange = { operation, input }
-      const isStreamed = operation.reportsProgress === true && c.env.incoming.headers.accept === 'text/event-stream'
-      const output = await (isStreamed
-        ? streamProgress((progress) => invoke(c, exchange, options, progress))
-        : invoke(c, exchange, options))
-      return respond(c, { operation, input, output }, options)
+export function operationRoutes(options: RouteOptions): Route[] {
+  return options.operations
+    .list()
+    .toSorted(mostSpecificFirst)
+    .map((operation) => {
+      const { method, path, selectedBy } = operation
+      const reader = new InputReader(operation)
+      const handle = async (exchange: Exchange): Promise<void> => {
+        const { incoming, outgoing, params } = exchange
+        if (operation.drain === 'wait') options.holdDrain(outgoing)
+        await authorizeBody(incoming, operation, params, options)
+        const input = await reader.read(incoming, params, options.largeBodies.allowanceFor(incoming, outgoing))
+        const isStreamed = operation.reportsProgress === true && incoming.headers.accept === 'text/event-stream'
+        const output = await (isStreamed
+          ? streamProgress((progress) => invoke(exchange, { operation, input }, options, progress))
+          : invoke(exchange, { operation, input }, options))
+        return respond(exchange, { operation, input, output }, options)
+      }
+      return { method, path, selectedBy, handle }
     })
-  }
 }
 
 /** Rejects before the body is read if the caller may not invoke the operation. `known` is the input that is known without it. */
@@ -73,11 +70,7 @@ export function authorizeBody(
   return operations.refuse(operation, known, operationContext({ request, via: 'http' }))
 }
 
-type Exchange = { readonly operation: Operation; readonly input: unknown; readonly output?: unknown }
-
-function routePath({ path }: Operation): string {
-  return path.replaceAll(pathParameter, ':$1')
-}
+type Invocation = { readonly operation: Operation; readonly input: unknown; readonly output?: unknown }
 
 function mostSpecificFirst(a: Operation, b: Operation): number {
   const rank = ({ path, selectedBy }: Operation): number =>
@@ -86,13 +79,12 @@ function mostSpecificFirst(a: Operation, b: Operation): number {
 }
 
 function invoke(
-  c: ApiContext,
-  { operation, input }: Exchange,
+  { incoming, outgoing, params }: Exchange,
+  { operation, input }: Invocation,
   options: RouteOptions,
   progress: OperationContext['progress'] = () => undefined,
 ): Promise<unknown> {
   const { operations, clock, contextOf } = options
-  const { incoming, outgoing } = c.env
   const key = operation.mutates ? idempotencyKeyOf(incoming) : null
   const run = async (limits: Limits): Promise<unknown> =>
     operations.invoke(operation, input, {
@@ -107,7 +99,7 @@ function invoke(
     })
   if (operation.deadline === true) {
     const deadline = new Deadline({ clock, timeoutMs: timeoutOf(incoming), client: outgoing })
-    return deadline.step(() => deadlineExceeded(operation, Object.values<string>(c.req.param())), run)
+    return deadline.step(() => deadlineExceeded(operation, Object.values(params)), run)
   }
   return run({
     signal: disconnected(outgoing),
@@ -127,17 +119,15 @@ function disconnected(outgoing: ServerResponse): AbortSignal {
   return controller.signal
 }
 
-function respond(c: ApiContext, { operation, input, output }: Exchange, options: RouteOptions): Response {
+async function respond({ incoming, outgoing }: Exchange, { operation, input, output }: Invocation, options: RouteOptions): Promise<void> {
   if (output instanceof EventStream || output instanceof ByteStream) {
-    const report = (error: unknown): string => options.answerFailure(error, c.env.incoming).body
-    const target = { outgoing: c.env.outgoing, clock: options.clock, report }
-    void (output instanceof EventStream ? sendEvents(output.feed, target) : sendBytes(output.source, target))
-    return RESPONSE_ALREADY_SENT
+    const report = (error: unknown): string => options.answerFailure(error, incoming).body
+    const target = { outgoing, clock: options.clock, report }
+    return output instanceof EventStream ? sendEvents(output.feed, target) : sendBytes(output.source, target)
   }
   const status = operation.statusOf?.(output, operation.input.parse(input)) ?? operation.status ?? 200
-  if (status === 204) return c.body(null, status)
+  if (status === 204) return send(outgoing, { status, headers: commonHeaders })
   const { contentType } = operation
-  return c.body(contentType === undefined ? stringifyJson(output) : String(output), status as ContentfulStatusCode, {
-    'content-type': contentType ?? 'application/json',
-  })
+  const headers = [...commonHeaders, 'content-type', contentType ?? 'application/json']
+  return send(outgoing, { status, headers, body: contentType === undefined ? stringifyJson(output) : String(output) })
 }
