@@ -3,11 +3,11 @@ import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { build, type BuildOptions, type Metafile, type Plugin } from 'esbuild'
 
-/** `start` loads no client command, and messages are in English. */
+/** Messages are in English. */
 const withoutUnusedCode: Plugin = {
   name: 'without-unused-code',
   setup(bundler) {
-    const unused = /src[/\\]cli[/\\](?:commands|help[/\\]guidance)\.ts$|zod[/\\]v4[/\\]locales[/\\]index\.js$/
+    const unused = /zod[/\\]v4[/\\]locales[/\\]index\.js$/
     bundler.onLoad({ filter: unused }, () => ({ contents: '' }))
   },
 }

@@ -1,8 +1,9 @@
 /** The CLI's commands, for tests and for the generated reference. */
 import type { Command } from 'commander'
-import { addCommands } from '../../src/cli/commands.ts'
-import { addGuidance } from '../../src/cli/help/guidance.ts'
+import { loadAllCommands } from '../../src/cli/commands.ts'
 import { makeProgram } from '../../src/cli/program.ts'
+
+const addCommands = await loadAllCommands()
 
 /** Every command, with work that is recorded instead of run. */
 export function commandTree(): { program: Command; works: unknown[]; said: string[] } {
@@ -23,6 +24,5 @@ export function commandTree(): { program: Command; works: unknown[]; said: strin
   const context = { terminal, version: '1', run: (work: unknown) => void works.push(work) }
   const program = makeProgram(context)
   addCommands(program, context, () => Promise.reject(new Error('not asked for')))
-  addGuidance(program, context)
   return { program, works, said }
 }

@@ -1,72 +1,57 @@
+/** The table of commands. A command's file is loaded only if it runs, or if the whole tree is needed, as for help. */
 import type { Command } from 'commander'
 import type { CommandContext } from './command.ts'
-import { addAlert } from './commands/alert.ts'
-import { addApproval } from './commands/approval.ts'
-import { addAudit } from './commands/audit.ts'
-import { addCall } from './commands/call.ts'
-import { addClusterViews } from './commands/cluster-views.ts'
-import { addConfig } from './commands/config.ts'
-import { addCredential } from './commands/credential.ts'
-import { addDev } from './commands/dev.ts'
-import { addGrant } from './commands/grant.ts'
-import { addGroup } from './commands/group.ts'
-import { addHistory } from './commands/history.ts'
-import { addInit } from './commands/init.ts'
-import { addKey } from './commands/key.ts'
-import { addKv } from './commands/kv.ts'
-import { addLogin } from './commands/login.ts'
-import { addNode } from './commands/node.ts'
-import { addPolicy } from './commands/policy.ts'
-import { addPrompt } from './commands/prompt.ts'
-import { addQuery } from './commands/query.ts'
-import { addRaft } from './commands/raft.ts'
-import { addResource } from './commands/resource.ts'
-import { addRouting } from './commands/routing.ts'
-import { addRun } from './commands/run.ts'
-import { addSecret } from './commands/secret.ts'
-import { addServer } from './commands/server.ts'
-import { addSession } from './commands/session.ts'
-import { addSnapshot } from './commands/snapshot.ts'
-import { addStart, type StartNode } from './commands/start.ts'
-import { addStdio } from './commands/stdio.ts'
-import { addToken } from './commands/token.ts'
-import { addTool } from './commands/tool.ts'
-import { addUpgrade } from './commands/upgrade.ts'
-import { addWorkflow } from './commands/workflow.ts'
+import type { StartNode } from './commands/start.ts'
 
-/** Adds every command, in the order of the help text. */
-export function addCommands(program: Command, context: CommandContext, startNode: StartNode): void {
-  addInit(program, context)
-  addStart(program, context, startNode)
-  addDev(program, context)
-  addStdio(program, context)
-  addClusterViews(program, context)
-  addServer(program, context)
-  addNode(program, context)
-  addSession(program, context)
-  addUpgrade(program, context)
-  addSecret(program, context)
-  addToken(program, context)
-  addLogin(program, context)
-  addKey(program, context)
-  addGrant(program, context)
-  addCredential(program, context)
-  addPolicy(program, context)
-  addApproval(program, context)
-  addAudit(program, context)
-  addRaft(program, context)
-  addTool(program, context)
-  addGroup(program, context)
-  addResource(program, context)
-  addPrompt(program, context)
-  addQuery(program, context)
-  addWorkflow(program, context)
-  addRun(program, context)
-  addRouting(program, context)
-  addCall(program, context)
-  addAlert(program, context)
-  addHistory(program, context)
-  addKv(program, context)
-  addSnapshot(program, context)
-  addConfig(program, context)
+type Add = (program: Command, context: CommandContext, startNode: StartNode) => void
+
+/** The top-level commands that each file adds, in the order of the help text. */
+export const commandFiles: readonly (readonly [names: readonly string[], load: () => Promise<Add>])[] = [
+  [['init'], async () => (await import('./commands/init.ts')).addInit],
+  [['start'], async () => (await import('./commands/start.ts')).addStart],
+  [['dev'], async () => (await import('./commands/dev.ts')).addDev],
+  [['stdio'], async () => (await import('./commands/stdio.ts')).addStdio],
+  [['status'], async () => (await import('./commands/cluster-views.ts')).addClusterViews],
+  [['server'], async () => (await import('./commands/server.ts')).addServer],
+  [['node'], async () => (await import('./commands/node.ts')).addNode],
+  [['session'], async () => (await import('./commands/session.ts')).addSession],
+  [['upgrade'], async () => (await import('./commands/upgrade.ts')).addUpgrade],
+  [['secret'], async () => (await import('./commands/secret.ts')).addSecret],
+  [['token'], async () => (await import('./commands/token.ts')).addToken],
+  [['login', 'logout'], async () => (await import('./commands/login.ts')).addLogin],
+  [['key', 'whoami'], async () => (await import('./commands/key.ts')).addKey],
+  [['grant'], async () => (await import('./commands/grant.ts')).addGrant],
+  [['credential'], async () => (await import('./commands/credential.ts')).addCredential],
+  [['policy'], async () => (await import('./commands/policy.ts')).addPolicy],
+  [['approval'], async () => (await import('./commands/approval.ts')).addApproval],
+  [['audit'], async () => (await import('./commands/audit.ts')).addAudit],
+  [['raft'], async () => (await import('./commands/raft.ts')).addRaft],
+  [['tool'], async () => (await import('./commands/tool.ts')).addTool],
+  [['group'], async () => (await import('./commands/group.ts')).addGroup],
+  [['resource'], async () => (await import('./commands/resource.ts')).addResource],
+  [['prompt'], async () => (await import('./commands/prompt.ts')).addPrompt],
+  [['query'], async () => (await import('./commands/query.ts')).addQuery],
+  [['workflow'], async () => (await import('./commands/workflow.ts')).addWorkflow],
+  [['run'], async () => (await import('./commands/run.ts')).addRun],
+  [['routing'], async () => (await import('./commands/routing.ts')).addRouting],
+  [['call'], async () => (await import('./commands/call.ts')).addCall],
+  [['alert'], async () => (await import('./commands/alert.ts')).addAlert],
+  [['history'], async () => (await import('./commands/history.ts')).addHistory],
+  [['kv'], async () => (await import('./commands/kv.ts')).addKv],
+  [['snapshot'], async () => (await import('./commands/snapshot.ts')).addSnapshot],
+  [['config'], async () => (await import('./commands/config.ts')).addConfig],
+]
+
+/** Loads the file that adds the top-level command `name`, if there is one. */
+export function loadCommand(name: string): Promise<Add> | undefined {
+  return commandFiles.find(([names]) => names.includes(name))?.[1]()
+}
+
+export async function loadAllCommands(): Promise<Add> {
+  const adders = await Promise.all(commandFiles.map(([, load]) => load()))
+  const { addGuidance } = await import('./help/guidance.ts')
+  return (program, context, startNode) => {
+    for (const add of adders) add(program, context, startNode)
+    addGuidance(program, context)
+  }
 }

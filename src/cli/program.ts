@@ -8,7 +8,9 @@ import { describeError, OperatingError } from '../model/operating-error.ts'
 import { objectOf } from './client.ts'
 import { jsonOption, urlOption, type CommandContext, type Work } from './command.ts'
 import { exitCodeOf, exitCodes, type ExitCode } from './exit-codes.ts'
-import { addStart, type StartNode } from './commands/start.ts'
+import { loadAllCommands, loadCommand } from './commands.ts'
+import type { StartNode } from './commands/start.ts'
+import { commandAt } from './help/examples.ts'
 import { hasColour, harmless, textOnly, writeStyled, type Terminal } from './printers/terminal.ts'
 
 export type ProgramOptions = {
@@ -24,17 +26,7 @@ export async function runProgram(options: ProgramOptions): Promise<ExitCode> {
   const terminal = textOnly(options.terminal)
   let work: Work | null = null
   const context: CommandContext = { terminal, version, run: (given) => (work = given) }
-  const program = makeProgram(context)
-  // A node would otherwise load every client command and keep it in memory.
-  if (args[0] === 'start' && !args.includes('--help') && !args.includes('-h')) addStart(program, context, startNode)
-  else {
-    const [{ addCommands }, { addGuidance }] = await Promise.all([
-      import('./commands.ts'),
-      import('./help/guidance.ts'),
-    ])
-    addCommands(program, context, startNode)
-    addGuidance(program, context)
-  }
+  const program = await programFor(args, context, startNode)
   let chosen = program
   program.hook('preAction', (_, command) => void (chosen = command))
   try {
@@ -45,6 +37,21 @@ export async function runProgram(options: ProgramOptions): Promise<ExitCode> {
     printError(terminal, error, await suggestion(terminal, chosen, error))
     return error instanceof OperatingError ? exitCodeOf[error.code] : exitCodes.failed
   }
+}
+
+/** Holds only the command that the arguments name, unless they may lead to help, completion or a suggested command. */
+async function programFor(args: readonly string[], context: CommandContext, startNode: StartNode): Promise<Command> {
+  const words = args.filter((word, index) => args[index - 1] !== '--url' && !/^--(?:json$|url$|url=)/.test(word))
+  const addOwn = args.some((word) => /^(?:-h|--help$)/.test(word)) ? undefined : await loadCommand(words[0] ?? '')
+  if (addOwn !== undefined) {
+    const program = makeProgram(context)
+    addOwn(program, context, startNode)
+    if (commandAt(program, words).command.commands.length === 0) return program
+  }
+  const program = makeProgram(context)
+  const addAll = await loadAllCommands()
+  addAll(program, context, startNode)
+  return program
 }
 
 /** The root command, without subcommands. */

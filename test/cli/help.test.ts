@@ -1,5 +1,6 @@
-import type { Command } from 'commander'
+import { Command } from 'commander'
 import { expect, it } from 'vitest'
+import { commandFiles } from '../../src/cli/commands.ts'
 import { commandAt, examplesOf } from '../../src/cli/help/examples.ts'
 import { argumentsOf, commandTree, parse } from './command-tree.ts'
 import { runAgainst } from './fake-node.ts'
@@ -17,6 +18,23 @@ it('gives every command an example of that command', () => {
   expect(leaves.length).toBeGreaterThan(100)
   expect(leaves.filter((command) => !hasOwn(command)).map(pathOf)).toEqual([])
 })
+
+it('lists under each file the commands that it adds, so that a command loads only its own', async () => {
+  for (const [names, load] of commandFiles) {
+    const own = new Command()
+    const add = await load()
+    add(own, { terminal: { self: 'quorate' } } as never, undefined as never)
+    expect(own.commands.map((command) => command.name()).sort()).toEqual(names.toSorted())
+  }
+})
+
+it.each(['kv', 'kv help', 'kv help get', '--url http://127.0.0.1:1 kv get -h'])(
+  'shows examples for: quorate %s',
+  async (line) => {
+    const { stdout, stderr } = await runAgainst('', line.split(' '))
+    expect(stdout + stderr).toContain('  quorate kv get greeting\n')
+  },
+)
 
 const examples = new Set([program, ...below(program)].flatMap(examplesOf).filter((line) => !line.includes('--help')))
 

@@ -119,7 +119,11 @@ function disconnected(outgoing: ServerResponse): AbortSignal {
   return controller.signal
 }
 
-async function respond({ incoming, outgoing }: Exchange, { operation, input, output }: Invocation, options: RouteOptions): Promise<void> {
+async function respond(
+  { incoming, outgoing }: Exchange,
+  { operation, input, output }: Invocation,
+  options: RouteOptions,
+): Promise<void> {
   if (output instanceof EventStream || output instanceof ByteStream) {
     const report = (error: unknown): string => options.answerFailure(error, incoming).body
     const target = { outgoing, clock: options.clock, report }
