@@ -394,6 +394,9 @@ mcpServers:
     # A replicated directory at ${QUORATE_VOLUME} that follows the server: true, or
     # { bytesMax: 256MiB, home: true, exclude: ['cache/**'] }. With home, it is the server's $HOME. See docs/servers/volumes.md.
     volume: # default: none
+    # Installs what npx or uvx names once, and keeps it for all nodes: true, or
+    # { installHosts: [github.com], timeoutMs: 900000 }. See docs/servers/packages.md.
+    package: # default: none
     # A disabled server is not started, and its variables may be unset.
     disabled: false # default: false
     # Resolves conflicts between servers over a resource URI, entity or name (see orchestration.priorityOrder).

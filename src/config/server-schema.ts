@@ -27,6 +27,7 @@ import { policies } from './sections/orchestration.ts'
 import { rolloutKey } from './sections/rollout.ts'
 import { serverRateLimitKey } from './sections/rate-limit.ts'
 import { oauthKey } from './sections/oauth.ts'
+import { packageKey } from './sections/package.ts'
 import { volumeKey } from './sections/volume.ts'
 import { sandboxKey } from './sections/sandbox.ts'
 
@@ -88,6 +89,7 @@ export const serverSchema = z.strictObject({
   cwd: optionalText({ about: 'working directory of command', ...filled }),
   sandbox: sandboxKey,
   volume: volumeKey,
+  package: packageKey,
   url: optionalText({
     about: 'URL of an HTTP server',
     ...httpUrl,

@@ -5,6 +5,7 @@ import { assert } from '../std/assert.ts'
 import type { Config } from './schema.ts'
 import { enforcedFilters } from './sections/capabilities.ts'
 import type { OrchestrationConfig } from './sections/orchestration.ts'
+import { packageSettingsOf } from './sections/package.ts'
 import type { ServerConfig, ServerType } from './server-schema.ts'
 
 /** Converts the servers of a configuration to their runnable form, for one node or for all. */
@@ -58,6 +59,7 @@ export function resolveServer(name: string, server: ServerConfig, defaults: Orch
     ...(server.enforceCapabilities === true && enforcedFilters(server)),
     name,
     link,
+    ...(server.package && { package: packageSettingsOf(server) }),
     priority: defaults.priorityOrder === 'lowest-first' ? 0 - server.priority : server.priority,
     declaredPriority: server.priority,
     timeoutMaxMs: Math.max(server.timeoutMs, server.timeoutMaxMs),

@@ -17,6 +17,7 @@ import { approvalsState } from './security/approvals/state.ts'
 import { policiesState } from './security/policies/state.ts'
 import { personalCredentialsState } from './security/credentials/personal/state.ts'
 import { trustState } from './security/trust/state.ts'
+import { packagesState } from './servers/packages/state.ts'
 import { pinningState } from './servers/pinning/state.ts'
 import { volumesState } from './servers/volumes/state.ts'
 
@@ -25,6 +26,7 @@ export const stateModules: readonly StateModule[] = [
   // The order has no meaning.
   workflowState,
   volumesState,
+  packagesState,
   accessState,
   affinityState,
   processesState,

@@ -4,6 +4,7 @@ import type { ServerName } from './ids.ts'
 import type { ServerRateLimit } from './rate-limit.ts'
 import type { RolloutSettings } from './rollout-settings.ts'
 import type { OAuthSettings } from './oauth-settings.ts'
+import type { PackageSettings } from './package.ts'
 import type { SandboxBounds, SandboxSettings } from './sandbox.ts'
 import type { VolumeSettings } from './volume.ts'
 
@@ -35,6 +36,9 @@ export type ConfiguredServer = {
   readonly pinning?: 'off' | 'report' | 'withhold'
   readonly sandbox?: SandboxSettings | null
   readonly volume?: VolumeSettings | null
+  readonly package?: PackageSettings | null
+  /** The installed package or the upload that a node runs. Null while there is none yet. */
+  readonly packageId?: string | null
   /** The headers of a client's request that an HTTP server receives. */
   readonly forwardHeaders?: ForwardHeaders | null
   readonly identityHeaders?: Readonly<Record<string, IdentityField>> | null

@@ -28,6 +28,7 @@ const keysByLevel: Readonly<Record<number, readonly NewKey[]>> = {
     'fallback',
     'enforceCapabilities',
     ['healthCheck.method', (method) => method === 'resources'],
+    'package',
     'volume.home',
     'volume.exclude',
     ['isolation', (value) => value === 'principal'],

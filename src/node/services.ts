@@ -32,6 +32,7 @@ import type { NodeOptions, RunningNode } from './node.ts'
 import { WaitingCalls } from '../mcp/calls/waiting-calls.ts'
 import { wireBuiltinServer } from './builtin-server.ts'
 import { wireTrust } from './trust.ts'
+import { wirePackages } from './packages.ts'
 import { wireVolumes } from './volumes.ts'
 import { wirePolicies } from './policies.ts'
 import { declarePipelines } from './call-pipeline.ts'
@@ -211,6 +212,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const builtin = wireBuiltinServer(parts)
   const { serveBuiltinTools } = builtin
   declarePipelines(parts, { audit, limiter, keyed, serveBuiltinTools, storeVolumeChanges: wireVolumes(parts) })
+  wirePackages(parts)
   attach?.(parts, http)
   await startFeatures(parts)
   parts.blobsRegistered()

@@ -8,7 +8,7 @@ export const pathList = {
   test: (value: string) => value !== '' && !/[*\0]/.test(value),
 }
 
-const hostList = {
+export const hostList = {
   expected: 'a list of hosts without a scheme, for example [api.example.org, "*.example.org", "db.example.org:8443"]',
   test: (value: string) => /^(?:\*|(?:(?:\*\.)?[\w-]+(?:\.[\w-]+)*|\[[\da-f:.]+\])(?::\d{1,5})?)$/i.test(value),
 }

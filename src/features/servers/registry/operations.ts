@@ -5,6 +5,7 @@ import { integerBetween, nodeId, timestamp } from '../../../operations/fields.ts
 import { eventStream } from '../../../operations/streams.ts'
 import { defineOperation } from '../../../operations/operation.ts'
 import type { AuditRule, View } from '../../../operations/operation.ts'
+import { installView, packageView } from '../packages/operations.ts'
 import { replacementView, rolloutView, updatePlan } from '../rollout/operations.ts'
 import { volumeSummary } from '../volumes/operations.ts'
 
@@ -96,6 +97,8 @@ export const serverShow = defineOperation({
     updating: z.boolean().describe('A rollout is running, or a replica that is shown as ready is being replaced.'),
     replacements: z.array(replacementView).describe('The nodes that are replacing their process, or have failed to.'),
     volume: volumeSummary.nullable().describe('Null if the server has no volume.'),
+    package: packageView.nullable().describe('What the server runs. Null without a package, or before its install.'),
+    install: installView.nullable().describe('An install that is under way, or the latest one if it has failed.'),
     warnings: z.array(z.string()).describe('Risks of the definition, such as replicas that may disagree.'),
     ineligible: z
       .array(z.object({ node: z.string(), reason: z.string() }))
@@ -134,6 +137,7 @@ export const serverAdd = defineOperation({
     args: entryKey('array', 'Arguments of the command.').meta({ items: { type: 'string' } }),
     env: entryKey('object', 'Environment variables of the command.'),
     sandbox: z.unknown().meta({ description: 'true, or a map with read, write, allowHosts and memory.' }).optional(),
+    package: z.unknown().meta({ description: 'true installs what npx or uvx names once, for all nodes.' }).optional(),
     placement: entryKey('object', 'For example {"replicas": 2, "where": {"pool": "gpu"}, "spread": "zone"}.'),
     disabled,
   }),

@@ -92,6 +92,8 @@ export class ServerQueries {
       rollout,
       replacements: [...replacements].flatMap(([node, each]) => (each.state === 'none' ? [] : [{ node, ...each }])),
       volume: record || settings ? volumeView(record, settings) : null,
+      package: null,
+      install: null,
       definition,
       revision,
       updating,

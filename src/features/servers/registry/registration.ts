@@ -78,7 +78,7 @@ function confined(given: ServerEntry, guards: Config['registry'], parse: (entry:
 }
 
 /** Settings that are replicated as plain text, and that would stop working if they were masked. */
-const unsealedKeys = ['placement', 'groups', 'tools', 'allow', 'deny', 'healthCheck', 'sandbox']
+const unsealedKeys = ['placement', 'groups', 'tools', 'allow', 'deny', 'healthCheck', 'sandbox', 'package']
 
 function hasVariable(value: unknown): boolean {
   return /(?<!\$)\$\{/.test(JSON.stringify(value ?? null))

@@ -23,6 +23,7 @@ export function historyView(registry: Registry, name: string, isServing: boolean
       at,
       reason: failure === null ? '' : failureText(failure),
       changed: before === null || entry === null ? [] : changedPaths(before, entry).map((path) => path.join('.')),
+      package: null,
       definition: entry && maskDefinition(name, entry),
     }
   })

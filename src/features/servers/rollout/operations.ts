@@ -2,6 +2,7 @@
 import { z } from 'zod'
 import { timestamp } from '../../../operations/fields.ts'
 import { defineOperation, type View } from '../../../operations/operation.ts'
+import { packageView } from '../packages/operations.ts'
 
 export const rolloutView = z.object({
   status: z.enum(['none', 'running', 'paused', 'complete', 'rolled-back', 'failed']),
@@ -50,6 +51,7 @@ export const serverHistory = defineOperation({
         at: timestamp.nullable().describe('Null for a version from before feature level 3.'),
         reason: z.string().describe('Why the version failed.'),
         changed: z.array(z.string()).describe('The keys that differ from the version that it replaced.'),
+        package: packageView.nullable().describe('Null without a package, or if it was never installed.'),
         definition: z.record(z.string(), z.unknown()).nullable().describe('The entry with its secrets masked.'),
       }),
     ),

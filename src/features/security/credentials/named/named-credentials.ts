@@ -77,7 +77,8 @@ export class NamedCredentials implements RegistryCredentials {
   /** The digest is keyed, because the entry may hold secrets. */
   recipientOf(server: string, written: Entry): string {
     const keys = callerKeys.some((key) => written[key]) ? [...recipientKeys, ...callerKeys] : recipientKeys
-    const parts = keys.map((key) => written[key] ?? null)
+    // An entry without a package keeps the digest that earlier releases gave it.
+    const parts = [...keys, ...(written['package'] ? ['package'] : [])].map((key) => written[key] ?? null)
     const identity = jsonIdentity(parts, () => undefined)
     return this.#ports.sealer.sign(identity, `recipient/${server}`)
   }
@@ -123,7 +124,7 @@ const callerKeys = ['forwardHeaders', 'identityHeaders']
 
 /** Whether the digest of a recipient covers this key of an entry. Stored approvals depend on the list. */
 export function isBoundKey(key: string): boolean {
-  return recipientKeys.includes(key) || callerKeys.includes(key)
+  return recipientKeys.includes(key) || callerKeys.includes(key) || key === 'package'
 }
 
 const registrationGraceMs = 60_000

@@ -30,7 +30,7 @@ type Host = {
 }
 
 export function requirementsOf(
-  { link, endpoints, sandbox }: ConfiguredServer,
+  { link, endpoints, sandbox, package: settings }: ConfiguredServer,
   variables: readonly string[],
 ): Requirements {
   const hosts = endpoints.map(({ url }, index) => hostOf(`endpoints[${index}].url`, url))
@@ -41,6 +41,8 @@ export function requirementsOf(
   }
   for (const pattern of sandbox?.allowHosts ?? [])
     hosts.push({ field: 'sandbox.allowHosts', ...splitHostPattern(pattern) })
+  for (const pattern of settings?.installHosts ?? [])
+    hosts.push({ field: 'package.installHosts', ...splitHostPattern(pattern) })
   return { command: link.kind === 'stdio', variables, hosts, ...(sandbox && { sandbox }) }
 }
 

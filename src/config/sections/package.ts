@@ -1,0 +1,60 @@
+/** The `package` key of a stdio server. */
+import { z } from 'zod'
+import { readLauncherCommand } from '../../model/launcher-command.ts'
+import { installTimeoutMsDefault, isPackageDigest, type PackageSettings } from '../../model/package.ts'
+import { sha256Hex } from '../../std/hash.ts'
+import { optionalText, structure, textList, wholeNumber } from '../keys.ts'
+import type { ServerConfig } from '../server-schema.ts'
+import type { Source } from '../source.ts'
+import { hostList } from './sandbox.ts'
+
+const settings = z.strictObject({
+  installHosts: textList({ about: 'hosts that a sandboxed install may reach, and the server may not', ...hostList }),
+  timeoutMs: wholeNumber({
+    default: installTimeoutMsDefault,
+    unit: 'ms',
+    min: 1000,
+    max: 86_400_000,
+    about: 'time allowed for the install',
+  }),
+  upload: optionalText({
+    about: 'digest of an uploaded archive, in whose copy the command runs',
+    expected: 'the 64 hex digits that an upload has returned',
+    test: isPackageDigest,
+  }),
+})
+
+function withoutUnset({ upload, ...rest }: z.output<typeof settings>): PackageSettings {
+  return { ...rest, ...(upload !== null && { upload }) }
+}
+
+const fromFlag = (value: unknown): unknown => (value === true ? {} : value === false ? null : value)
+
+export const packageKey = structure(z.preprocess(fromFlag, settings.transform(withoutUnset).nullable()).default(null), {
+  about: 'install what npx or uvx names once, and keep it with the version',
+  expected: 'true, false or a map such as {installHosts: [github.com], timeoutMs: 900000}',
+})
+
+export function checkPackage(path: readonly string[], server: ServerConfig, source: Source): void {
+  const { package: given, command, args, cwd } = server
+  if (given === null || command === null) return
+  if (given.upload === undefined) {
+    const read = readLauncherCommand(command, args)
+    if (typeof read === 'string') source.reject([...path, 'package'], `${read}; to run it as it is, set package: false`)
+  } else if (cwd?.split('/').includes('..'))
+    source.reject([...path, 'cwd'], 'must not lead out of the uploaded directory; remove ".."')
+}
+
+/** The settings with their recipe. A changed token leaves it as it is, and a changed registry does not. */
+export function packageSettingsOf({ package: given, command, args, env }: ServerConfig): PackageSettings | null {
+  if (given === null || given.upload !== undefined) return given
+  const read = readLauncherCommand(command ?? '', args)
+  if (typeof read === 'string') return given
+  const sources = Object.entries(env).filter(([name]) => sourceVariable.test(name))
+  const python = read.installer === 'uv' ? read.runtimeOption : null
+  const text = JSON.stringify([read.installer, read.specs, read.options, read.program, python, sources.sort()])
+  return { ...given, recipe: sha256Hex(text.replaceAll(/\/\/[^/"]*@/g, '//')) }
+}
+
+const sourceVariable =
+  /^(?:npm_config_(?:@.+:)?registry|UV_(?:DEFAULT_INDEX|INDEX|(?:EXTRA_)?INDEX_URL|FIND_LINKS|PYTHON))$/i

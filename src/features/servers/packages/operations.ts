@@ -1,0 +1,26 @@
+/** The views of a server's package and of its install. */
+import { z } from 'zod'
+import { timestamp } from '../../../operations/fields.ts'
+import type { View } from '../../../operations/operation.ts'
+
+export const packageView = z.object({
+  name: z.string().nullable().describe('Null for an upload.'),
+  version: z.string().nullable().describe('The version that was resolved. Null for an upload.'),
+  digest: z.string().describe('The SHA-256 hash of the stored archive.'),
+  bytes: z.int().describe('The size of the stored archive.'),
+  nodes: z.array(z.string()).describe('The nodes that can start it without a registry.'),
+})
+export type PackageView = View<typeof packageView>
+
+export const installSteps = ['resolving', 'downloading', 'building', 'storing'] as const
+export type InstallStep = (typeof installSteps)[number]
+
+export const installView = z.object({
+  status: z.enum(['waiting', 'installing', 'failed']).describe('`waiting`: no node has begun yet.'),
+  node: z.string().nullable().describe('The node that installs, or that failed to.'),
+  step: z.enum(installSteps).nullable().describe('Null unless it is installing and its node has answered.'),
+  startedAt: timestamp.nullable(),
+  error: z.string().nullable().describe('Why the last attempt failed, and the way out.'),
+  output: z.array(z.string()).describe("The installer's last lines, masked."),
+})
+export type InstallView = View<typeof installView>
