@@ -28,14 +28,6 @@ export function isPinned({ installer, specs }: LauncherCommand): boolean {
   return specs.every((spec) => exact.test(spec))
 }
 
-/** Whether `server add` writes `package: true`. Code on the node's own disk is meant to be run as it is now. */
-export function isPackagedByDefault(entry: Readonly<Record<string, unknown>>): boolean {
-  const { command, args = [], cwd = null } = entry
-  if (typeof command !== 'string' || !Array.isArray(args) || cwd !== null) return false
-  const read = readLauncherCommand(command, args.map(String))
-  return typeof read !== 'string' && !read.specs.some((spec) => /^(?:file:|\/)/.test(spec))
-}
-
 /** What an option does: it is dropped, passed to the installer, or has a role. `=` marks one that takes a value. */
 type Roles = Readonly<Record<string, string>>
 

@@ -1,7 +1,6 @@
 /** The views of a server's package and of its install. */
 import { z } from 'zod'
 import { timestamp } from '../../../operations/fields.ts'
-import type { View } from '../../../operations/operation.ts'
 
 export const packageView = z.object({
   name: z.string().nullable().describe('Null for an upload.'),
@@ -10,10 +9,8 @@ export const packageView = z.object({
   bytes: z.int().describe('The size of the stored archive.'),
   nodes: z.array(z.string()).describe('The nodes that can start it without a registry.'),
 })
-export type PackageView = View<typeof packageView>
 
 export const installSteps = ['resolving', 'downloading', 'building', 'storing'] as const
-export type InstallStep = (typeof installSteps)[number]
 
 export const installView = z.object({
   status: z.enum(['waiting', 'installing', 'failed']).describe('`waiting`: no node has begun yet.'),
@@ -23,4 +20,3 @@ export const installView = z.object({
   error: z.string().nullable().describe('Why the last attempt failed, and the way out.'),
   output: z.array(z.string()).describe("The installer's last lines, masked."),
 })
-export type InstallView = View<typeof installView>
