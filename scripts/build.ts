@@ -1,18 +1,17 @@
 /**
- * Bundles `src/` into a few files in `dist/`, because loading a thousand modules would dominate a node's start. Runtime
- * dependencies stay in node_modules. `build.ts [FOLDER]` builds another checkout. Types are not checked here.
+ * Bundles `src/` into a few files in `dist/`, because loading a thousand modules would dominate a node's start.
+ * `build.ts [FOLDER]` builds another checkout. Types are not checked here.
  */
 import { copyFile, readFile, rm } from 'node:fs/promises'
 import path from 'node:path'
 import { build, type BuildOptions } from 'esbuild'
 import { buildDashboard } from './build-dashboard.ts'
 import { writeInventory } from './build-inventory.ts'
-import { buildNode } from './build-node.ts'
+import { buildScripts } from './build-scripts.ts'
 import { callOnFirstUse, loadFrom, loadOnFirstUse } from './build-plugins.ts'
 
 /** Output name to source file. Configuration files refer to the `demo/` paths, so those are public. */
 const entryPoints = {
-  'cli/main': 'src/cli/main.ts',
   'library/index': 'src/index.ts',
   'library/fastmcp': 'src/library/fastmcp/index.ts',
   'library/fastmcp-modules': 'src/library/fastmcp/modules.ts',
@@ -24,7 +23,7 @@ const entryPoints = {
 
 const root = path.resolve(process.argv[2] ?? path.join(import.meta.dirname, '..'))
 const dist = path.join(root, 'dist')
-// Each package ships once: `dependencies` are installed beside Quorate, and all other imports are bundled.
+// The library shares `dependencies` with the program that imports it. All other imports are bundled.
 const manifest = JSON.parse(await readFile(path.join(root, 'package.json'), 'utf8')) as { dependencies: object }
 const external = Object.keys(manifest.dependencies)
 await rm(dist, { recursive: true, force: true })
@@ -44,18 +43,17 @@ const common = {
   metafile: true,
   logLevel: 'warning',
 } satisfies BuildOptions
+const vendored = [
+  loadOnFirstUse('undici', '../vendor/undici.cjs'),
+  loadFrom('sql.js', '../vendor/sql.cjs'),
+  callOnFirstUse(/expressions[/\\]for-config\.ts$/, 'expressionProblem', '../vendor/expressions.cjs'),
+]
 const modules = {
   ...common,
   format: 'esm',
   // The default entry point is a UMD module whose imports a bundler cannot follow.
   alias: { 'jsonc-parser': 'jsonc-parser/lib/esm/main.js' },
-  plugins: [
-    loadOnFirstUse('undici', '../vendor/undici.cjs'),
-    loadFrom('sql.js', '../vendor/sql.cjs'),
-    loadOnFirstUse('ws'),
-    loadOnFirstUse('pino'),
-    callOnFirstUse(/expressions[/\\]for-config\.ts$/, 'expressionProblem', '../vendor/expressions.cjs'),
-  ],
+  plugins: [...vendored, loadOnFirstUse('ws'), loadOnFirstUse('pino')],
   // For packages in CommonJS.
   banner: { js: `import { createRequire } from 'node:module'; const require = createRequire(import.meta.url);` },
 } satisfies BuildOptions
@@ -63,9 +61,7 @@ const [dashboard, ...bundles] = await Promise.all([
   buildDashboard(root),
   // Chunks are as deep as the programs, so that the same relative paths work in both.
   build({ ...modules, entryPoints, splitting: true, chunkNames: 'shared/[name]-[hash]' }),
-  buildNode(modules),
-  // Threads share no loaded code, so shared chunks would only bring the worker code that it does not use.
-  build({ ...modules, entryPoints: { 'consensus/worker': 'src/cluster/consensus/worker.ts' } }),
+  buildScripts({ ...modules, plugins: vendored }),
   build({ ...modules, entryPoints: { 'documents/worker': 'src/config/document/worker.ts' } }),
   build({
     ...common,

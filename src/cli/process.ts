@@ -11,8 +11,8 @@ const sameSignalMs = 500
 /** How long to wait at exit for stderr to be read. */
 const unreadLogMs = 1000
 
-/** `onNodeStarted` is called before any V8 flag changes. */
-export async function runProcess(onNodeStarted?: () => void): Promise<void> {
+/** `onWarm` is called once a node has started, before any V8 flag changes, and after a command has succeeded. */
+export async function runProcess(onWarm?: () => void): Promise<void> {
   const interrupt = new AbortController()
   const insistence = new AbortController()
   let firstSignalMs = Infinity
@@ -66,12 +66,13 @@ export async function runProcess(onNodeStarted?: () => void): Promise<void> {
       // Only `start` loads the node, so that other commands start faster.
       const { startNode } = await import('../node/node.ts')
       const node = await startNode(config, options)
-      onNodeStarted?.()
+      onWarm?.()
       // Only now: changing a V8 flag invalidates the code cache of Node's built-in modules, in every thread.
       tuneHeapGrowth()
       return node
     },
   })
+  if (process.exitCode === exitCodes.done) onWarm?.()
   if (stdinIsUsed) process.stdin.destroy()
   // Unread log output would keep the process alive forever.
   setInterval(() => {

@@ -4,6 +4,9 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { buildSync } from 'esbuild'
 import { expect, it, onTestFinished } from 'vitest'
+import { scriptWrapper } from '../../src/std/code-cache.ts'
+
+const script = (code: string): string => `${scriptWrapper.start}${code}${scriptWrapper.end}`
 
 it('uses the cache of an earlier process, unless the cache is damaged or the bundle has changed', () => {
   const dir = mkdtempSync(path.join(tmpdir(), 'quorate-code-cache-'))
@@ -14,9 +17,9 @@ it('uses the cache of an earlier process, unless the cache is damaged or the bun
   const program = `const m = require(process.argv[1]).loadWithCodeCache(process.argv[2]); m.saveCache(); m.exports + ' ' + m.isCached`
   const run = () => execFileSync(process.execPath, ['-p', program, loader, bundle], { encoding: 'utf8' }).trim()
 
-  writeFileSync(bundle, 'module.exports = 1')
+  writeFileSync(bundle, script('module.exports = 1'))
   expect([run(), run()]).toEqual(['1 false', '1 true'])
-  writeFileSync(bundle, 'module.exports = 2')
+  writeFileSync(bundle, script('module.exports = 2'))
   expect([run(), run()]).toEqual(['2 false', '2 true'])
   const cache = path.join(
     dir,

@@ -22,7 +22,7 @@ import { ownBytes, packEntries, toPlainError, unpackCommands } from './thread-me
 import type { FromThread, Taken, ToThread } from './thread-messages.ts'
 
 /**
- * Entry point of the consensus thread. It runs the loop on the real disk and network, and connects it to the main
+ * The consensus thread. It runs the loop on the real disk and network, and connects it to the main
  * thread. After a stop, the thread exits because it has no handles left.
  */
 const port = portToMainThread()
@@ -38,14 +38,18 @@ let taken: Taken = { count: 0, bytes: 0 }
 let transport: WebSocketTransport | undefined
 let featureLevel = 1
 
-try {
-  const { consensus, ...started } = await startConsensus(options, makeEvents(), makePorts())
-  outbox.start(started.node)
-  post({ kind: 'started', started })
-  port.on('message', (message: ToThread) => receive(consensus, message))
-} catch (error) {
-  post({ kind: 'start-failed', error: toPlainError(error) })
-  leave()
+/** `onStarted` is called before the main thread learns of the start. */
+export async function runWorker(onStarted: () => void): Promise<void> {
+  try {
+    const { consensus, ...started } = await startConsensus(options, makeEvents(), makePorts())
+    onStarted()
+    outbox.start(started.node)
+    post({ kind: 'started', started })
+    port.on('message', (message: ToThread) => receive(consensus, message))
+  } catch (error) {
+    post({ kind: 'start-failed', error: toPlainError(error) })
+    leave()
+  }
 }
 
 function receive(consensus: Consensus, message: ToThread): void {

@@ -34,8 +34,8 @@ describe('the package that is packed from an unbuilt clone', () => {
     const { components } = JSON.parse(read('dist/sbom.cdx.json'))
     const { version } = JSON.parse(readFileSync(path.join(repositoryRoot, 'node_modules/yaml/package.json'), 'utf8'))
     expect(components).toContainEqual(expect.objectContaining({ name: 'yaml', purl: `pkg:npm/yaml@${version}` }))
-    // The script that a node starts from has its own copy of zod.
-    expect(components.map(({ name }) => name).filter((name) => dependencies.includes(name))).toEqual(['zod'])
+    // The CLI's script has its own copy of the dependencies.
+    expect(components.map(({ name }) => name)).toEqual(expect.arrayContaining(dependencies))
     const licences = read('dist/LICENSES.txt')
     expect(components.filter(({ name, version }) => !licences.includes(`${name} ${version} (`))).toEqual([])
   })
