@@ -4,7 +4,7 @@ import { buildCatalog } from '../../src/mcp/routing/catalog.ts'
 import { View } from '../../src/mcp/routing/view.ts'
 import type { NodeId } from '../../src/model/ids.ts'
 import { toJsonText } from '../../src/std/json-text.ts'
-import { member, offer, replica, tools } from '../../test/mcp/routing/replicas.ts'
+import { indexed, member, offer, replica, tools } from '../../test/mcp/routing/replicas.ts'
 import { routingOver } from '../../test/mcp/routing/router-under-test.ts'
 
 const toolsPerServer = 50
@@ -16,7 +16,11 @@ export function choiceTimer(toolCount: number): (choices: number) => number {
   const replicas = Array.from({ length: toolCount / toolsPerServer }, (_, at) =>
     nodes.map((node) => replica({ server: `server${at}`, node, offer: listed })),
   ).flat()
-  const state = { catalogVersion: 1, members: () => nodes.map((node) => member(node)), replicas: () => replicas }
+  const state = indexed({
+    catalogVersion: 1,
+    members: () => nodes.map((node) => member(node)),
+    replicas: () => replicas,
+  })
   const { router } = routingOver(
     new View({ self: 'n1' as NodeId, state, reachable: () => true, draining: () => false, liveness: () => 'alive' }),
   )

@@ -17,7 +17,7 @@ import type { Condition } from '../features/observability/alerts/core/tracker.ts
 import { SharedConditions } from '../features/observability/alerts/shared-conditions.ts'
 import type { Usage } from '../features/observability/history/process-usage.ts'
 import { pendingApprovals } from '../features/security/approvals/core/notifications.ts'
-import { serverViews } from '../features/servers/registry/views.ts'
+import { troubledServers } from '../features/servers/registry/views.ts'
 import { volumesFailing, volumesFull } from '../features/observability/alerts/core/full-volumes.ts'
 import { volumesState } from '../features/servers/volumes/state.ts'
 import { volumeView } from '../features/servers/volumes/views.ts'
@@ -88,7 +88,7 @@ export function startAlerts(
       const down = new Set(open.filter(({ rule }) => rule === 'server_down').map(({ subject }) => subject))
       return [
         ...membershipConditions(parts),
-        ...serversDown(serverViews(views), (server) => down.has(server)),
+        ...serversDown(troubledServers(views), (server) => down.has(server)),
         ...volumesFull(volumeViews(), rules.volume_full.thresholdPercent),
         ...volumesFailing(volumeViews()),
         ...stuckRuns.conditions(clock.now(), rules.run_stuck.thresholdMs),

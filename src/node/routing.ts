@@ -1,6 +1,7 @@
 import { Dispatch } from '../mcp/calls/dispatch.ts'
 import { headroomOf } from '../mcp/routing/headroom.ts'
-import { Router } from '../mcp/routing/router.ts'
+import { Router, type ReplicaState } from '../mcp/routing/router.ts'
+import type { ServerName } from '../model/ids.ts'
 import { routingPolicies } from '../model/routing-policy.ts'
 import { gossipedAmounts } from '../features/cluster/membership/capacity.ts'
 import { drainingKey } from '../features/cluster/drain/draining-members.ts'
@@ -67,7 +68,7 @@ export function wireRouting(
     breakerChanged(server, replica, breaker) {
       log[breaker === 'open' ? 'warn' : 'info']('breaker-changed', { server, replica, breaker })
       events.publish('server-breaker', { server, node: replica, breaker })
-      healthChanged()
+      healthChanged([server])
     },
     random,
   })
@@ -124,17 +125,14 @@ function wireReporting(
   parts: Parts<'cluster' | 'catalog' | 'events' | 'metrics' | 'operations' | 'servers' | 'peers'>,
   calls: Dispatch,
   keyed: Readonly<Record<string, number>>,
-): () => void {
+): ReturnType<typeof healthEvents> {
   const { node, cluster, catalog, peers, operations, events, metrics, clock } = parts
   const { admission, upstreams } = parts.servers
   const { router } = calls
+  const servers = (): ServerName[] => [...cluster.state.replicasByServer().keys()].sort() as ServerName[]
+  const statesOf = (server: ServerName): readonly ReplicaState[] => router.of(server).states(clock.monotonic())
   const states = (): ServerReplicaState[] =>
-    [...new Set(cluster.state.replicas().map(({ server }) => server))].flatMap((server) =>
-      router
-        .of(server)
-        .states(clock.monotonic())
-        .map((state) => ({ server, ...state })),
-    )
+    servers().flatMap((server) => statesOf(server).map((state) => ({ server, ...state })))
   handleRouting(operations, {
     router,
     rpc: peers.rpc,
@@ -152,10 +150,12 @@ function wireReporting(
   upstreams.onEndpoint((server, { index, health, breaker, reason }) =>
     events.publish('endpoint-health', { server, node, endpoint: index, health, breaker, reason }),
   )
-  const healthChanged = healthEvents(states, (kind, data) => events.publish(kind, data))
-  catalog.onChanged(healthChanged)
-  peers.onLinked(healthChanged)
-  peers.gossip.onMember(healthChanged)
+  const healthChanged = healthEvents({ servers, statesOf, publish: (kind, data) => events.publish(kind, data) })
+  const changedServers = cluster.state.followReplicas()
+  catalog.onChanged(() => healthChanged(changedServers()))
+  cluster.watch(({ members }) => members && healthChanged())
+  peers.onLinked(() => healthChanged())
+  peers.gossip.onMember(() => healthChanged())
   peers.gossip.onChange(({ key }) => key.startsWith(drainingKey) && healthChanged())
   return healthChanged
 }

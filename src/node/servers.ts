@@ -5,6 +5,7 @@ import { planNode } from '../features/servers/placement/plan-input.ts'
 import { Scheduler } from '../features/servers/placement/scheduler.ts'
 import { headroomView } from '../features/servers/placement/views.ts'
 import { RegistryChanges } from '../features/servers/registry/changes.ts'
+import { coalescingMs } from '../features/servers/registry/coalescing.ts'
 import { publishDeclarations } from '../features/servers/registry/declarations.ts'
 import { Diagnostics } from '../features/servers/registry/diagnostics.ts'
 import { handleServerChanges, handleServers } from '../features/servers/registry/handlers.ts'
@@ -57,7 +58,7 @@ export function startServers(
     if (isListed) await publishDeclarations(registry, parts)
   }, parts)
   stops.add('declarations', () => declarations.stop())
-  registry.onChange(() => declarations.trigger())
+  registry.onChange(() => declarations.trigger(coalescingMs(registry.state.tables.declared.size)))
   cluster.watch(({ members }) => members && declarations.trigger())
   declarations.trigger()
 

@@ -19,7 +19,7 @@ import { PersonalCredentials } from '../features/security/credentials/personal/p
 import { PersonalListings } from '../features/security/credentials/personal/personal-listings.ts'
 import { personalCredentialsState } from '../features/security/credentials/personal/state.ts'
 import { credentialsState } from '../features/security/credentials/state.ts'
-import { replicaIndex, type ReplicaIndex } from '../features/servers/registry/replica-index.ts'
+import type { ReplicaIndex } from '../model/replica-table.ts'
 import { instanceOf } from '../mcp/routing/personal-servers.ts'
 import type { Invocation, Invoke } from '../operations/registry.ts'
 import { ReconcileLoop } from '../state/reconcile-loop.ts'
@@ -44,7 +44,7 @@ export function makeStoredCredentials(
   })
   const owners = new Owners(() => access.policies.current)
   const personal = new PersonalCredentials({ state: cluster.module(personalCredentialsState), owners, named, sealer })
-  const runningInstances = instancesIn(replicaIndex(cluster.state))
+  const runningInstances = instancesIn(() => cluster.state.replicasByServer())
   const listings = new PersonalListings({ personal, catalog, runningInstances, sealer, log })
   access.useCatalogs((context) => listings.catalogOf(context))
   return { named, personal, listings }

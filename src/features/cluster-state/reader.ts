@@ -1,7 +1,8 @@
 import type { SessionRecord } from '../../model/client-session.ts'
-import type { NodeId, SessionId } from '../../model/ids.ts'
+import type { NodeId, ServerName, SessionId } from '../../model/ids.ts'
 import type { Drain, Member } from '../../model/member.ts'
 import type { Replica } from '../../model/replica.ts'
+import type { ReplicasByServer } from '../../model/replica-table.ts'
 import type { MachineReader } from '../../state/machine/state-machine.ts'
 import type { KvEntry } from '../kv/state/codec.ts'
 import type { KvEvent } from '../kv/state/key-values.ts'
@@ -22,8 +23,11 @@ export type StateReader = MachineReader & {
   }
   /** Sorted by node id. */
   members(): readonly Member[]
-  /** Sorted by server, then node id. */
+  /** Sorted by server, then node id. The first call after a change sorts all of them. */
   replicas(): readonly Replica[]
+  replicasByServer(): ReplicasByServer
+  /** Returns a function that names the servers whose replicas have changed since its last call. Its first call names all. */
+  followReplicas(): () => ServerName[]
   /** All known join tokens, including those that are no longer valid, sorted by creation and then id. */
   tokens(): readonly JoinToken[]
   token(id: string): JoinToken | undefined

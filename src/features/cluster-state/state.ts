@@ -1,7 +1,8 @@
 import type { SessionRecord } from '../../model/client-session.ts'
-import type { NodeId, SessionId } from '../../model/ids.ts'
+import type { NodeId, ServerName, SessionId } from '../../model/ids.ts'
 import type { Drain, Member } from '../../model/member.ts'
 import type { Replica } from '../../model/replica.ts'
+import type { ReplicasByServer } from '../../model/replica-table.ts'
 import { isOneOf } from '../../state/machine/command-codec.ts'
 import type { Position } from '../../state/machine/module-store.ts'
 import type { RecordCodec, RecordObserver } from '../../state/machine/records.ts'
@@ -76,6 +77,14 @@ export class ClusterState extends StateMachine<FeatureCommand, FeatureLists> imp
 
   replicas(): readonly Replica[] {
     return this.#replicas.sorted()
+  }
+
+  replicasByServer(): ReplicasByServer {
+    return this.#replicas.table.byServer
+  }
+
+  followReplicas(): () => ServerName[] {
+    return this.#replicas.table.follow()
   }
 
   tokens(): readonly JoinToken[] {

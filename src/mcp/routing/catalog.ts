@@ -1,5 +1,7 @@
 import type { JsonText } from '../../std/json-text.ts'
 import type { Replica } from '../../model/replica.ts'
+import type { Offer } from '../../model/offer.ts'
+import { sameValue } from '../../std/same-value.ts'
 import { assert } from '../../std/assert.ts'
 import type { GroupDefinition } from '../../model/group.ts'
 import { compareIds } from '../../model/ids.ts'
@@ -84,23 +86,104 @@ export function buildCatalog(
   naming: Naming = 'always',
   definitions: ReadonlyMap<string, GroupDefinition> = new Map(),
 ): Catalog {
-  const servers = new Map<ServerName, ServerCatalog>()
-  const selected = new Map<ServerName, SelectedListings>()
+  const builder = new CatalogBuilder(naming, definitions)
+  for (const [server, own] of groupByServer(replicas)) builder.set(server, own)
+  return builder.snapshot()
+}
+
+/**
+ * Keeps a catalog up to date server by server. The combined endpoints depend on all servers, so they are merged only when they
+ * are read, and are shared between snapshots until some server contributes something else to them.
+ */
+export class CatalogBuilder {
+  readonly #naming: Naming
+  readonly #parts = new Map<ServerName, ServerPart>()
+  #definitions: ReadonlyMap<string, GroupDefinition>
+  /** Sorted. Null after a server was added or removed. */
+  #names: readonly ServerName[] | null = null
+  #combined: (() => Combined) | null = null
+
+  constructor(naming: Naming, definitions: ReadonlyMap<string, GroupDefinition> = new Map()) {
+    this.#naming = naming
+    this.#definitions = definitions
+  }
+
+  /** Replaces the replicas of one server. A server without replicas leaves the catalog. */
+  set(server: ServerName, replicas: readonly Replica[]): void {
+    const before = this.#parts.get(server)
+    const ordered = replicas.toSorted((a, b) => compareIds(a.node, b.node))
+    const after = ordered.length === 0 ? undefined : partOf(server, ordered)
+    if (before === after) return
+    if (after === undefined) this.#parts.delete(server)
+    else this.#parts.set(server, after)
+    if (before === undefined || after === undefined) this.#names = null
+    if (before === undefined || after === undefined || !contributesAlike(before, after)) this.#combined = null
+  }
+
+  setGroups(definitions: ReadonlyMap<string, GroupDefinition>): void {
+    this.#definitions = definitions
+    this.#combined = null
+  }
+
+  /** Later changes do not affect the result. */
+  snapshot(): Catalog {
+    const [naming, definitions] = [this.#naming, this.#definitions]
+    this.#names ??= [...this.#parts.keys()].sort(compareIds)
+    const sorted = this.#names.map((name) => this.#parts.get(name) as ServerPart)
+    const servers = new Map(sorted.map(({ catalog }) => [catalog.server, catalog]))
+    const combined = (this.#combined ??= lazy(() => combine(sorted, { servers, naming, definitions })))
+    const faults = lazy(() => sorted.flatMap(faultsOf))
+    return {
+      servers,
+      get all() {
+        return combined().all
+      },
+      get groups() {
+        return combined().groups
+      },
+      get collisions() {
+        return combined().collisions
+      },
+      get faults() {
+        return faults()
+      },
+    }
+  }
+}
+
+function lazy<Value>(build: () => Value): () => Value {
+  let value: Value | undefined
+  return () => (value ??= build())
+}
+
+function faultsOf({ source }: ServerPart): CatalogFault[] {
+  return source?.contents.faults.map((fault) => ({ ...fault, server: source.server, node: source.node })) ?? []
+}
+
+/** Compares everything that `combine` reads of a server. That leaves out its status, and which replica's listings are shown. */
+function contributesAlike(a: ServerPart, b: ServerPart): boolean {
+  return (
+    (a.source === null) === (b.source === null) &&
+    a.catalog.priority === b.catalog.priority &&
+    sameValue([...a.groups], [...b.groups]) &&
+    sameValue(a.offer, b.offer)
+  )
+}
+
+type Combined = Pick<Catalog, 'all' | 'groups' | 'collisions'>
+type Combination = Pick<Catalog, 'servers'> & {
+  readonly naming: Naming
+  readonly definitions: ReadonlyMap<string, GroupDefinition>
+}
+
+function combine(sorted: readonly ServerPart[], { servers, naming, definitions }: Combination): Combined {
+  const selected = new Map(sorted.map((part) => [part.catalog.server, part]))
   const groups = new Map<string, ServerName[]>(Array.from(definitions.keys(), (group) => [group, []]))
-  const faults: CatalogFault[] = []
-  const ordered = [...replicas].sort((a, b) => compareIds(a.server, b.server) || compareIds(a.node, b.node))
-  for (const [server, own] of groupByServer(ordered)) {
-    const part = partOf(server, own)
-    const { source } = part
-    selected.set(server, part)
-    servers.set(server, part.catalog)
+  for (const [server, part] of selected)
     for (const group of part.groups) {
       if (!groups.has(group)) groups.set(group, [])
       groups.get(group)?.push(server)
     }
-    if (source === null) continue
-    for (const fault of source.contents.faults) faults.push({ ...fault, server, node: source.node })
-  }
   const collisions: Collision[] = []
   const scopeOf = (
     names: readonly ServerName[],
@@ -129,12 +212,10 @@ export function buildCatalog(
   }
   return {
     all: shared([...servers.keys()], { path: '/mcp', naming }),
-    servers,
     groups: new Map(
       [...groups].sort(([a], [b]) => compareIds(a, b)).map(([group, names]) => [group, groupScope(group, names)]),
     ),
     collisions,
-    faults,
   }
 }
 
@@ -169,7 +250,12 @@ export const emptyScope: CatalogScope = {
 }
 
 /** The replica whose listings are shown, and what the server declared when it was last ready. */
-type SelectedListings = { readonly source: ListingSource | null; readonly declared: ListingContents | null }
+type SelectedListings = {
+  readonly source: ListingSource | null
+  readonly declared: ListingContents | null
+  /** The text of both. */
+  readonly offer: Offer | null
+}
 
 /** What one server contributes to the catalog. */
 type ServerPart = SelectedListings & {
@@ -199,9 +285,9 @@ function partOf(server: ServerName, replicas: readonly Replica[]): ServerPart {
   return part
 }
 
-function groupByServer(ordered: readonly Replica[]): Map<ServerName, Replica[]> {
+function groupByServer(replicas: readonly Replica[]): Map<ServerName, Replica[]> {
   const groups = new Map<ServerName, Replica[]>()
-  for (const replica of ordered) {
+  for (const replica of replicas) {
     const group = groups.get(replica.server)
     if (group === undefined) groups.set(replica.server, [replica])
     else group.push(replica)
@@ -221,10 +307,11 @@ function selectListings(own: readonly Replica[]): SelectedListings {
   const chosen = withTools ?? own.find(isServing) ?? own.find(isKept)
   const past = (chosen ?? own.find((replica) => replica.offer !== null))?.offer ?? null
   const declared = past === null ? null : listingContents(past)
-  if (chosen === undefined || declared === null) return { source: null, declared }
+  if (chosen === undefined || declared === null) return { source: null, declared, offer: past }
   return {
     source: { server: chosen.server, node: chosen.node, priority: chosen.priority, contents: declared },
     declared,
+    offer: past,
   }
 }
 

@@ -1,14 +1,19 @@
 import type { Member } from '../../model/member.ts'
 import { acceptsCalls, isSleeping, type NodeCondition, type Replica } from '../../model/replica.ts'
+import type { ReplicasByServer } from '../../model/replica-table.ts'
 import type { NodeId, ServerName } from '../../model/ids.ts'
 
 /**
- * A node's read model for routing: the replicas of each server, and which nodes are reachable. It is rebuilt only when
- * the catalog version changes, so a query costs one lookup. It makes no decisions.
+ * A node's read model for routing: the replicas of each server, and which nodes are reachable. A server's list is
+ * built when it is first asked for after a change, so the number of servers does not matter. It makes no decisions.
  */
 export type ViewOptions = {
   readonly self: NodeId
-  readonly state: { readonly catalogVersion: number; members(): readonly Member[]; replicas(): readonly Replica[] }
+  readonly state: {
+    readonly catalogVersion: number
+    members(): readonly Member[]
+    replicasByServer(): ReplicasByServer
+  }
   /** Whether a call could be sent to the peer now. */
   reachable(node: NodeId): boolean
   /** Whether calls should avoid the node if possible. */
@@ -34,8 +39,7 @@ export class View {
   readonly #servesSessions: ViewOptions['servesSessions']
   readonly #closed: ViewOptions['closed']
   readonly #leaving: ViewOptions['leaving']
-  #version = -1
-  #replicas: ReadonlyMap<ServerName, readonly Replica[]> = new Map()
+  readonly #present = new WeakMap<object, { readonly version: number; readonly replicas: readonly Replica[] }>()
 
   constructor(options: ViewOptions) {
     this.self = options.self
@@ -52,11 +56,17 @@ export class View {
    * Sorted by node id. A replica published by an earlier generation of its node takes no calls until it is republished.
    */
   replicasOf(server: ServerName): readonly Replica[] {
-    if (this.#version !== this.#state.catalogVersion) {
-      this.#replicas = presentReplicas(this.#state.members(), this.#state.replicas(), this.#replicas)
-      this.#version = this.#state.catalogVersion
-    }
-    return this.#replicas.get(server) ?? []
+    const published = this.#state.replicasByServer().get(server)
+    if (published === undefined) return none
+    const known = this.#present.get(published)
+    const version = this.#state.catalogVersion
+    if (known?.version === version) return known.replicas
+    const present = presentReplicas(this.#state.members(), published.values())
+    // Routes cache by the identity of a server's list, so a change to another server must not replace it.
+    const isSame = known?.replicas.length === present.length && known.replicas.every((each, at) => each === present[at])
+    const replicas = isSame ? known.replicas : present
+    this.#present.set(published, { version, replicas })
+    return replicas
   }
 
   conditionOf(node: NodeId): NodeCondition {
@@ -105,29 +115,14 @@ export class View {
 const started = { status: 'ready', reason: '' } as const
 const unreported = { status: 'failed', reason: 'its node has restarted and has not reported it yet' } as const
 
-function presentReplicas(
-  members: readonly Member[],
-  replicas: readonly Replica[],
-  previous: ReadonlyMap<ServerName, readonly Replica[]>,
-): Map<ServerName, readonly Replica[]> {
-  const generations = new Map(members.map((member) => [member.node, member.generation]))
-  const present = new Map<ServerName, Replica[]>()
-  for (const replica of replicas) {
-    const generation = generations.get(replica.node)
-    if (generation === undefined) continue
-    const now = generation === replica.generation ? routable(replica) : { ...replica, ...unreported }
-    const group = present.get(replica.server)
-    if (group === undefined) present.set(replica.server, [now])
-    else group.push(now)
-  }
-  // Routes cache by the identity of a server's list, so a change to one server must not replace the lists of the others.
-  const reusing = new Map<ServerName, readonly Replica[]>()
-  for (const [server, group] of present) {
-    const before = previous.get(server)
-    const isSame = before?.length === group.length && before.every((replica, at) => replica === group[at])
-    reusing.set(server, isSame ? before : group)
-  }
-  return reusing
+const none: readonly Replica[] = []
+
+function presentReplicas(members: readonly Member[], replicas: Iterable<Replica>): Replica[] {
+  return [...replicas].flatMap((replica) => {
+    const member = members.find(({ node }) => node === replica.node)
+    if (member === undefined) return []
+    return member.generation === replica.generation ? routable(replica) : { ...replica, ...unreported }
+  })
 }
 
 const awakeForms = new WeakMap<Replica, Replica>()

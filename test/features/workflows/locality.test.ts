@@ -4,7 +4,7 @@ import { makeTools } from '../../../src/features/workflows/driver/tools.ts'
 import { Dispatch } from '../../../src/mcp/calls/dispatch.ts'
 import { View } from '../../../src/mcp/routing/view.ts'
 import { defaultRoutingPolicy } from '../../../src/model/routing-policy.ts'
-import { member, replica } from '../../mcp/routing/replicas.ts'
+import { indexed, member, replica } from '../../mcp/routing/replicas.ts'
 import { routingOver } from '../../mcp/routing/router-under-test.ts'
 import { SimulatedCluster } from './simulated-cluster.ts'
 
@@ -17,11 +17,11 @@ const chain = (length: number, step: object = act) =>
 /** `peerRequests` counts the requests that leave their node. Each is answered, so it costs two frames. */
 function routedCluster(policy: object, { hosts = nodes, reasons = {} } = {}) {
   const cluster = Object.assign(new SimulatedCluster(), { peerRequests: 0 })
-  const state = {
+  const state = indexed({
     catalogVersion: 1,
     members: () => nodes.map((node) => member(node)),
     replicas: () => hosts.map((node) => replica({ server: 's', node, offer, reason: reasons[node] })),
-  }
+  })
   const routing = { ...defaultRoutingPolicy, ...policy }
   for (const { id, process } of cluster.nodes) {
     const { options } = process.services.runtime

@@ -10,7 +10,7 @@ import { asJsonText } from '../../../src/std/json-text.ts'
 import type { CallId, NodeId, ServerName, SessionId } from '../../../src/model/ids.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 import { defaultRoutingPolicy, type RoutingPolicy } from '../../../src/model/routing-policy.ts'
-import { member, replica } from '../routing/replicas.ts'
+import { indexed, member, replica } from '../routing/replicas.ts'
 import { WaitingCalls } from '../../../src/mcp/calls/waiting-calls.ts'
 
 const waitingCalls = new WaitingCalls()
@@ -72,13 +72,13 @@ function cluster(
     ...routingOver(
       new View({
         self: 'n1' as NodeId,
-        state: {
+        state: indexed({
           get catalogVersion() {
             return (version += 1)
           },
           members: () => nodes.map((node) => member(node)),
           replicas: () => (options.on ?? nodes).map(replicaOn),
-        },
+        }),
         reachable: (node) => !away.includes(node) && !dead.includes(node),
         draining: () => false,
         liveness: (node) => (dead.includes(node) ? null : suspects.includes(node) ? 'suspect' : 'alive'),

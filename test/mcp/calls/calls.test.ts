@@ -11,7 +11,7 @@ import { asJsonText } from '../../../src/std/json-text.ts'
 import { deferred } from '../../../src/std/deferred.ts'
 import type { CallId, NodeId, ServerName, SessionId } from '../../../src/model/ids.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
-import { member, replica } from '../routing/replicas.ts'
+import { indexed, member, replica } from '../routing/replicas.ts'
 import { observing, type CallEnd } from '../../../src/mcp/calls/stages.ts'
 
 const call: Call = {
@@ -58,11 +58,11 @@ function scripted(options: { replicas: readonly Replica[]; answer: (node: string
     ...routingOver(
       new View({
         self: 'n1' as NodeId,
-        state: {
+        state: indexed({
           catalogVersion: 1,
           members: () => ['n1', 'n2', 'n3', 'n4', 'n5'].map((node) => member(node)),
           replicas: () => options.replicas,
-        },
+        }),
         reachable: () => true,
         draining: () => false,
         liveness: () => 'alive',

@@ -15,7 +15,7 @@ import { realClock } from '../../../src/std/clock.ts'
 import { silentLog } from '../../../src/std/log/log.ts'
 import { Random } from '../../../src/std/random.ts'
 import { LightSignal } from '../../../src/std/signal.ts'
-import { member, replica } from '../routing/replicas.ts'
+import { indexed, member, replica } from '../routing/replicas.ts'
 import { routingOver } from '../routing/router-under-test.ts'
 import { guarding, observing } from '../../../src/mcp/calls/stages.ts'
 import { WaitingCalls } from '../../../src/mcp/calls/waiting-calls.ts'
@@ -48,11 +48,11 @@ function simulate({ nodes = ['a', 'b', 'c'], policy = {}, isolation = 'shared', 
     answer: () => ok,
     latency: () => 10,
   }
-  const state = {
+  const state = indexed({
     catalogVersion: 1,
     members: () => nodes.map((node) => member(node)),
     replicas: () => nodes.map((node) => replica({ server: 's', node, isolation, reason: reasons[node] })),
-  }
+  })
   const view = new View({
     self: 'self',
     state,

@@ -4,7 +4,7 @@ import { View } from '../../../src/mcp/routing/view.ts'
 import type { Member } from '../../../src/model/member.ts'
 import type { Replica } from '../../../src/model/replica.ts'
 import type { NodeId, ServerName } from '../../../src/model/ids.ts'
-import { member, replica } from './replicas.ts'
+import { indexed, member, replica } from './replicas.ts'
 
 const server = 'files' as ServerName
 const everyone = [member('n1'), member('n2'), member('n3')]
@@ -18,7 +18,7 @@ function viewFromN1(
 ): View {
   return new View({
     self: 'n1' as NodeId,
-    state: { catalogVersion: 1, members: () => members, replicas: () => replicas },
+    state: indexed({ catalogVersion: 1, members: () => members, replicas: () => replicas }),
     reachable: (node) => reachable.includes(node),
     draining: (node) => draining.includes(node),
     liveness: () => 'alive',
@@ -160,7 +160,7 @@ describe('the choice of a replica', () => {
   })
 
   it('is refreshed only when the catalog version changes', () => {
-    const state = { catalogVersion: 1, members: () => everyone, replicas: (): readonly Replica[] => [] }
+    const state = indexed({ catalogVersion: 1, members: () => everyone, replicas: (): readonly Replica[] => [] })
     const view = new View({
       self: 'n1' as NodeId,
       state,
@@ -176,7 +176,7 @@ describe('the choice of a replica', () => {
   })
 
   it('keeps the list of a server when only other servers change', () => {
-    const state = { catalogVersion: 1, members: () => everyone, replicas: () => three }
+    const state = indexed({ catalogVersion: 1, members: () => everyone, replicas: () => three })
     const view = new View({ self: 'n1', state })
     const before = view.replicasOf(server)
     Object.assign(state, { catalogVersion: 2, replicas: () => [...three, replica({ server: 'sql', node: 'n1' })] })
@@ -195,7 +195,7 @@ describe('the choice of a replica for a session', () => {
   it('is the same on every node', () => {
     const fromN3 = new View({
       self: 'n3' as NodeId,
-      state: { catalogVersion: 1, members: () => everyone, replicas: () => three.toReversed() },
+      state: indexed({ catalogVersion: 1, members: () => everyone, replicas: () => three.toReversed() }),
       reachable: () => true,
       draining: () => false,
       liveness: () => 'alive',

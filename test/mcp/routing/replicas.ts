@@ -1,6 +1,7 @@
 import { asJsonText } from '../../../src/std/json-text.ts'
 import type { Member } from '../../../src/model/member.ts'
 import type { Replica } from '../../../src/model/replica.ts'
+import { ReplicaTable, type ReplicasByServer } from '../../../src/model/replica-table.ts'
 import type { NodeId, ServerName } from '../../../src/model/ids.ts'
 import type { Offer } from '../../../src/model/offer.ts'
 
@@ -55,4 +56,19 @@ export function member(node: string, generation = 1): Member {
     version: '0',
     startedAt: 0,
   }
+}
+
+/** Adds the index that a view reads to a state that only lists its replicas. It follows `catalogVersion`. */
+export function indexed<State extends { readonly catalogVersion: number; replicas(): readonly Replica[] }>(
+  state: State,
+): State & { replicasByServer(): ReplicasByServer } {
+  const table = new ReplicaTable()
+  let version: number | undefined
+  const replicasByServer = (): ReplicasByServer => {
+    const { catalogVersion } = state
+    if (version !== catalogVersion) table.replaceAll(state.replicas())
+    version = catalogVersion
+    return table.byServer
+  }
+  return Object.assign(state, { replicasByServer })
 }

@@ -84,9 +84,8 @@ export class Directory {
   #down(raft: RaftStatus): Command[] {
     const { state, gossip } = this.#options
     const seen = { raft, gossip: new Map(gossip().map(({ node, status }) => [node, status])) }
-    const replicas = state.replicas()
     const isPublished = (node: NodeId): boolean =>
-      replicas.some((replica) => replica.node === node && replica.status !== 'failed')
+      state.replicas().some((replica) => replica.node === node && replica.status !== 'failed')
     const missed = state
       .members()
       .filter(({ node }) => raft.role === 'leader' && isDeadToBoth(node, seen) && isPublished(node))

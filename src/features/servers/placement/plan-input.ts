@@ -3,7 +3,7 @@ import { writingTools } from '../../../mcp/routing/writing-tools.ts'
 import type { Member } from '../../../model/member.ts'
 import { acceptsCalls, type Replica } from '../../../model/replica.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
-import type { ReplicaIndex } from '../registry/replica-index.ts'
+import type { ReplicaIndex } from '../../../model/replica-table.ts'
 import type { Placement, PlanInput, PlanNode, PlanServer } from './core/model.ts'
 
 /** Translates the registry into the planner's terms. Servers that only have a record left are planned down to zero. */

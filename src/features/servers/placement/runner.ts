@@ -9,7 +9,7 @@ import { differsBySecrets, runsAlike, type ReplicaSpec } from '../../../replica/
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { LoopPorts } from '../../../state/reconcile-loop.ts'
 import type { Registry, RegistryEntry, Runnable } from '../registry/registry.ts'
-import { changedServers, type ReplicaIndex } from '../registry/replica-index.ts'
+import type { ReplicaIndex } from '../../../model/replica-table.ts'
 import type { Step, Turn } from '../rollout/core/model.ts'
 import { isRolloutHost, turnOn } from '../rollout/entry.ts'
 import type { Assignment } from './core/model.ts'
@@ -27,7 +27,6 @@ export class Runner {
   readonly leases: Leases
   readonly #options: RunnerOptions
   readonly #reporter: Reporter
-  readonly #changedServers: () => string[]
   /** Servers whose last assignment here was `leaving`. */
   readonly #moved = new Set<ServerName>()
   #plannerWait: Timer | null = null
@@ -36,7 +35,6 @@ export class Runner {
 
   constructor(options: RunnerOptions) {
     this.#options = options
-    this.#changedServers = changedServers(options.replicas)
     this.leases = new Leases({
       ...options,
       hasVolume: (name) => Boolean(options.registry.entries.get(name)?.policy.volume),
@@ -81,7 +79,7 @@ export class Runner {
 
   /** The published replicas or the leader may have changed. */
   replicasChanged(): void {
-    this.#reconcile(this.#changedServers() as ServerName[])
+    this.#reconcile(this.#options.changedServers())
   }
 
   /** Looks at every server, so it is only for changes that may affect them all. */
@@ -270,6 +268,8 @@ export type RunnerOptions = LoopPorts & {
   readonly placement: ModuleHandle<typeof placementState>
   readonly upstreams: Pick<LocalReplicas, 'get' | 'of' | 'all' | 'has' | 'forget' | 'onChange'>
   readonly replicas: ReplicaIndex
+  /** The servers whose published replicas have changed since the last call. */
+  readonly changedServers: () => readonly ServerName[]
   readonly units?: NamedUnits | undefined
   readonly guardedLookup: LookupFunction
   /** Whether the state lists this node. Before that, the cluster's feature level is unknown. */

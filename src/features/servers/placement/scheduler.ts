@@ -7,7 +7,7 @@ import { firstBatch, ReconcileLoop, type LoopPorts } from '../../../state/reconc
 import { sameValue } from '../../../std/same-value.ts'
 import { coalescingMs } from '../registry/coalescing.ts'
 import type { Registry } from '../registry/registry.ts'
-import type { ReplicaIndex } from '../registry/replica-index.ts'
+import type { ReplicaIndex } from '../../../model/replica-table.ts'
 import { RolloutController } from '../rollout/controller.ts'
 import { Liveness, type Contact } from './core/liveness.ts'
 import type { Assignment, PlanInput, PlanNode } from './core/model.ts'
@@ -180,7 +180,8 @@ export class Scheduler {
     const members = new Set<string>(state.members().map(({ node }) => node))
     const departed = profiles.keys().filter((node) => !members.has(node))
     const down = new Set(nodes.filter(({ id, status }) => status === 'down' && profiles.has(id)).map(({ id }) => id))
-    const obsolete = state.replicas().filter((replica) => down.has(replica.node) && this.#isObsolete(replica, down))
+    const candidates = down.size === 0 ? [] : state.replicas()
+    const obsolete = candidates.filter((replica) => down.has(replica.node) && this.#isObsolete(replica, down))
     await Promise.all([
       ...departed.slice(0, cleanUpsMax).map((node) => registry.state.propose('forgetNode', { node })),
       ...obsolete.slice(0, cleanUpsMax).map(deleteReplica),

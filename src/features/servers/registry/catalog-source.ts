@@ -1,4 +1,4 @@
-import { buildCatalog } from '../../../mcp/routing/catalog.ts'
+import { buildCatalog, CatalogBuilder } from '../../../mcp/routing/catalog.ts'
 import type { AbsentServer, Catalog } from '../../../mcp/routing/catalog.ts'
 import type { GroupDefinition } from '../../../model/group.ts'
 import type { ServerName } from '../../../model/ids.ts'
@@ -10,8 +10,9 @@ import type { Log } from '../../../std/log/log.ts'
 import { coalescingMs } from './coalescing.ts'
 
 /**
- * The current catalog, rebuilt on demand after the replicas change. Listeners do work for every server, so in a large
- * cluster they are called at intervals that grow with its size. Collisions and unusable entries are logged once.
+ * The current catalog. It takes in the servers that have changed when it is next read, so it is never behind the state. Listeners
+ * may compare whole lists, so in a large cluster they are called at intervals that grow with its size. Collisions and unusable
+ * entries are logged once.
  */
 export class CatalogSource {
   readonly #state: StateReader
@@ -19,10 +20,13 @@ export class CatalogSource {
   readonly #log: Log
   readonly #clock: Clock
   readonly #listeners = new Set<() => void>()
+  readonly #builder: CatalogBuilder
+  readonly #changedServers: () => readonly ServerName[]
   #local: readonly Replica[] = []
   #groups: ReadonlyMap<string, GroupDefinition> = new Map()
   #cooldown: Timer | null = null
   #isNotificationDue = false
+  #reportTimer: Timer | null = null
   #version = -1
   #defined: () => Iterable<Defined> = () => []
   #catalog: Catalog = buildCatalog([])
@@ -33,13 +37,18 @@ export class CatalogSource {
     this.#state = state
     this.#naming = naming
     this.#log = log
+    this.#builder = new CatalogBuilder(naming)
+    this.#changedServers = state.followReplicas()
   }
 
   current(): Catalog {
     if (this.#version !== this.#state.catalogVersion) {
       this.#version = this.#state.catalogVersion
-      const catalog = buildCatalog([...this.#state.replicas(), ...this.#local], this.#naming, this.#groups)
-      this.#catalog = { ...catalog, findAbsent: (matches) => this.#findAbsent(catalog, matches) }
+      for (const server of this.#changedServers()) this.#update(server)
+      const catalog = this.#builder.snapshot()
+      const findAbsent: Catalog['findAbsent'] = (matches) => this.#findAbsent(catalog, matches)
+      // A spread would merge the combined endpoints now.
+      this.#catalog = Object.assign(catalog, { findAbsent })
     }
     return this.#catalog
   }
@@ -55,7 +64,9 @@ export class CatalogSource {
 
   /** Lists servers on this node alone, beside the replicated ones. */
   setLocal(replicas: readonly Replica[]): void {
+    const affected = [...this.#local, ...replicas]
     this.#local = replicas
+    for (const { server } of affected) this.#update(server)
     this.#version = -1
     this.changed()
   }
@@ -63,6 +74,7 @@ export class CatalogSource {
   setGroups(groups: ReadonlyMap<string, GroupDefinition>): void {
     if (groups.size + this.#groups.size === 0) return
     this.#groups = groups
+    this.#builder.setGroups(groups)
     this.#version = -1
     this.changed()
   }
@@ -81,9 +93,11 @@ export class CatalogSource {
     this.#isNotificationDue = this.#cooldown !== null
     if (this.#isNotificationDue) return
     const startedAt = this.#clock.monotonic()
-    this.#report()
+    const leastMs = coalescingMs(this.#state.replicasByServer().size)
+    // Finding the collisions merges all lists, which a cluster without clients has no other reason to do.
+    if (leastMs === 0) this.#report()
+    else this.#reportTimer ??= this.#clock.after(cooldownFactor * leastMs, () => this.#report())
     for (const listener of this.#listeners) listener()
-    const leastMs = coalescingMs(this.#catalog.servers.size)
     if (leastMs === 0) return
     // On a busy machine a fixed interval would leave no time between the passes.
     const tookMs = this.#clock.monotonic() - startedAt
@@ -96,6 +110,12 @@ export class CatalogSource {
 
   stop(): void {
     this.#cooldown?.cancel()
+    this.#reportTimer?.cancel()
+  }
+
+  #update(server: ServerName): void {
+    const published = this.#state.replicasByServer().get(server)?.values() ?? []
+    this.#builder.set(server, [...published, ...this.#local.filter((each) => each.server === server)])
   }
 
   #findAbsent({ servers }: Catalog, matches: (server: string) => boolean): AbsentServer | undefined {
@@ -105,6 +125,8 @@ export class CatalogSource {
   }
 
   #report(): void {
+    this.#reportTimer?.cancel()
+    this.#reportTimer = null
     const { collisions, faults } = this.current()
     const reported = new Set<string>()
     const report = (event: string, fields: Readonly<Record<string, unknown>>): void => {

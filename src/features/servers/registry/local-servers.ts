@@ -24,7 +24,7 @@ import { guardedLookup } from './guarded-lookup.ts'
 import type { Publisher } from './publisher.ts'
 import { guardRemedy } from './guard-remedy.ts'
 import { Registry } from './registry.ts'
-import { replicaIndex, type ReplicaIndex } from './replica-index.ts'
+import type { ReplicaIndex } from '../../../model/replica-table.ts'
 import { registryState } from './state/registry.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { ServeCalls } from '../../../mcp/forwarding/inbound-calls.ts'
@@ -123,7 +123,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     remedyFor: (violation) => guardRemedy(violation, config, options.configFile),
   })
   const placement = cluster.module(placementState)
-  const replicas = replicaIndex(cluster.state)
+  const replicas = (): ReturnType<ReplicaIndex> => cluster.state.replicasByServer()
   const notificationQueues = new NotificationQueues({ epoch: generation, clock })
   const { dataDir } = config.node
   const connections = new Upstreams({ node, generation, sessions, dataDir, log, clock, random, version })
@@ -162,6 +162,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     placement,
     upstreams,
     replicas,
+    changedServers: cluster.state.followReplicas(),
     units,
     guardedLookup: guardedLookup(sharedLookup),
     isMember: () => cluster.state.members().some((member) => member.node === node),

@@ -17,6 +17,8 @@ export class Publisher {
   readonly #options: PublisherOptions
   readonly #replicas = new Map<ServerName, Replica>()
   readonly #reconciler: CommandReconciler
+  /** The servers whose first record the last pass held back. */
+  #held = new Set<ServerName>()
 
   constructor(options: PublisherOptions) {
     this.#options = options
@@ -69,13 +71,17 @@ export class Publisher {
     // Propose it alone: the records of earlier generations are all visible only once it is applied.
     if (!sameValue(agreed, member)) return [{ kind: 'member-set', member }]
     for (const server of this.#replicas.keys()) if (!servers.has(server)) this.#replicas.delete(server)
-    const own = state.replicas().filter((replica) => replica.node === node)
-    const published = new Map(own.map((replica) => [replica.server, replica]))
-    const gone = own.filter(({ server }) => !servers.has(server))
+    const published = state.replicasByServer()
+    const gone = [...published.values()]
+      .flatMap((byNode) => byNode.get(node) ?? [])
+      .filter(({ server }) => !servers.has(server))
+    const held = this.#held
+    this.#held = new Set()
     return [
       ...gone.map(({ generation, server }) => ({ kind: 'replica-delete', node, generation, server }) as const),
       ...[...this.#replicas.values()].flatMap((replica) => {
-        const before = published.get(replica.server)
+        const before = published.get(replica.server)?.get(node)
+        if (before === undefined && !held.has(replica.server) && this.#holdsBack(replica)) return []
         const wanted = this.#remembering(replica, before)
         if (before === undefined || !sameValue(before, wanted))
           return [{ kind: 'replica-set', replica: wanted } as const]
@@ -84,6 +90,14 @@ export class Publisher {
         return []
       }),
     ]
+  }
+
+  /** Among many servers, a first record waits one pass while its replica starts. Most are ready by then, which saves an entry. */
+  #holdsBack({ server, status }: Replica): boolean {
+    if (status !== 'starting' || coalescingMs(this.#replicas.size) === 0) return false
+    this.#held.add(server)
+    this.trigger()
+    return true
   }
 
   /** The last published listings stand until the server is ready again. Its filters may have changed since. */
@@ -108,5 +122,5 @@ export type PublisherOptions = {
 
 /** How much of a server's failure message is replicated. */
 const reasonLengthMax = 500
-/** Each batch that is applied makes every node rebuild its catalog, so changes are proposed together. */
+/** Each batch that is applied makes every node notify its clients, so changes are proposed together. */
 const batchMax = 512

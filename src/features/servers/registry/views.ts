@@ -8,13 +8,27 @@ import { isRolloutHost } from '../rollout/entry.ts'
 import { rolloutViewOf } from '../rollout/views.ts'
 import type { ServerView } from './operations.ts'
 import type { Registry, RegistryEntry } from './registry.ts'
-import type { ReplicaIndex } from './replica-index.ts'
+import type { ReplicaIndex } from '../../../model/replica-table.ts'
 
 /** The servers of the cluster as this node sees them, sorted by name. */
-export function serverViews(parts: ServerViewParts): ServerView[] {
-  const names = new Set([...parts.registry.entries.keys(), ...parts.replicas().keys()])
-  return [...names].sort().flatMap((name) => serverView(name as ServerName, parts) ?? [])
+export function serverViews(
+  parts: ServerViewParts,
+  isWanted: (name: ServerName) => boolean = () => true,
+): ServerView[] {
+  const names = new Set([...parts.registry.entries.keys(), ...parts.replicas().keys()] as ServerName[])
+  return [...names]
+    .filter(isWanted)
+    .sort()
+    .flatMap((name) => serverView(name, parts) ?? [])
 }
+
+/** The part of `serverViews` that alerts judge. A server with a healthy replica that serves is left out. */
+export function troubledServers(parts: ServerViewParts): ServerView[] {
+  return serverViews(parts, (name) => !parts.replicas().has(name) || !parts.routingOf(name).some(isSound))
+}
+
+const isSound = ({ isServing, health }: Pick<ReplicaView, 'isServing' | 'health'>): boolean =>
+  isServing && health === 'healthy'
 
 export function serverView(name: ServerName, parts: ServerViewParts): ServerView | undefined {
   const entry = parts.registry.entries.get(name)

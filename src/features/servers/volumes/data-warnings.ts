@@ -8,7 +8,7 @@ import { volumeReference, volumeVariable } from '../../../model/volume.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import { asNull } from '../registry/diagnostics.ts'
 import type { Registry } from '../registry/registry.ts'
-import type { ReplicaIndex } from '../registry/replica-index.ts'
+import type { ReplicaIndex } from '../../../model/replica-table.ts'
 import type { VolumeRecord } from './state.ts'
 
 export type DataWarningParts = {

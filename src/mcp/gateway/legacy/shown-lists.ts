@@ -62,7 +62,8 @@ export class ShownLists {
     if (catalog === before) return
     const now = this.#options.revision()
     const since = new Map<string, Since>()
-    for (const scope of scopesOf(catalog)) {
+    // Without sessions nobody holds a list, and every later session opens after this change.
+    for (const scope of this.#options.sessions.count === 0 ? [] : scopesOf(catalog)) {
       const diff = catalogDiff(shownAt(before, scope), shownAt(catalog, scope))
       const known = { ...this.#sinceOf(scope) }
       for (const list of changingLists) if (diff[list]) known[list] = now

@@ -9,6 +9,8 @@ import type { RequestContext } from '../../../model/principal.ts'
  * `overloaded` or `outcome-unknown`.
  */
 export type ClusterSessions = {
+  /** The sessions of the whole cluster, by this node's copy of the state. */
+  readonly count: number
   /** Rejects with `overloaded` at the cluster's session limit. */
   open(opening: SessionOpening, context?: RequestContext): Promise<void>
   /** Reads this node's copy of the state. */

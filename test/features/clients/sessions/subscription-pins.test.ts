@@ -6,6 +6,7 @@ import type { Replica } from '../../../../src/model/replica.ts'
 import type { SessionRecord } from '../../../../src/model/client-session.ts'
 import type { StateReader } from '../../../../src/features/cluster-state/reader.ts'
 import type { NodeId, ServerName, SessionId } from '../../../../src/model/ids.ts'
+import { indexed } from '../../../mcp/routing/replicas.ts'
 
 const [n1, n2, n3] = ['n1', 'n2', 'n3'] as [NodeId, NodeId, NodeId]
 const files = 'files' as ServerName
@@ -30,7 +31,7 @@ function leader(options: { isLeader?: boolean; subscriptions?: string[] } = {}) 
     state: state as StateReader,
     view: new View({
       self: 'n4' as NodeId,
-      state: state as StateReader,
+      state: indexed(state as StateReader),
       reachable: (node) => !unreachable.has(node),
       draining: () => false,
       liveness: (node) => (alive.has(node) ? 'alive' : 'suspect'),

@@ -12,8 +12,8 @@ import { RegistryChanges } from '../../../../src/features/servers/registry/chang
 import { publishDeclarations } from '../../../../src/features/servers/registry/declarations.ts'
 import { Publisher } from '../../../../src/features/servers/registry/publisher.ts'
 import { Registry } from '../../../../src/features/servers/registry/registry.ts'
-import { changedServers, replicaIndex } from '../../../../src/features/servers/registry/replica-index.ts'
 import { registryState } from '../../../../src/features/servers/registry/state/registry.ts'
+import { ReplicaTable } from '../../../../src/model/replica-table.ts'
 import { moduleHandle } from '../../../../src/state/module-handle.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'
 import { Random } from '../../../../src/std/random.ts'
@@ -73,7 +73,7 @@ async function workToRegister(count: number, settings: object) {
     sandboxProblem: () => null,
   })
   const placement = moduleHandle(placementState, host)
-  const replicas = replicaIndex(state)
+  const replicas = () => state.replicasByServer()
   const upstreams = new LocalReplicas({
     ...ports,
     node,
@@ -89,6 +89,7 @@ async function workToRegister(count: number, settings: object) {
     ...ports,
     node,
     labels: { node },
+    changedServers: state.followReplicas(),
     placement,
     replicas,
     registry: {
@@ -171,7 +172,9 @@ describe('registering servers', () => {
   ])('takes work in proportion to their number: servers %s', { timeout: 120_000 }, async (_, settings) => {
     const [few, many] = [await workToRegister(200, settings), await workToRegister(800, settings)]
     // Linear growth gives 4 and quadratic growth 16. Small clusters wait for fixed delays, which saves them some passes.
-    for (const part of Object.keys(few)) expect(many[part] / few[part], part).toBeLessThan(6)
+    const { sorted, ...growing } = many
+    for (const part of Object.keys(growing)) expect(many[part] / few[part], part).toBeLessThan(6)
+    expect(sorted).toBe(0)
   })
 
   it('reconciles a server when it is added and when its replica changes, and not when others do', async () => {
@@ -179,15 +182,21 @@ describe('registering servers', () => {
     expect((await workToRegister(200, {})).runner).toBeLessThanOrEqual(4 * 200 + 10)
   })
 
+  it('spends two log entries on a server that starts at once: its definition and its ready replica', async () => {
+    // The first twenty are also published while they start.
+    expect((await workToRegister(400, {})).entries).toBeLessThan(2.1 * 400)
+  })
+
   it('reports only the servers whose replicas were added, replaced or removed', () => {
     const [kept, replaced, removed, shrunk] = ['kept', 'replaced', 'removed', 'shrunk'].map((server) => ({
       server,
       node,
     }))
-    let published = [kept, replaced, removed, shrunk, { server: 'shrunk', node: 'n2' }]
-    const changed = changedServers(replicaIndex({ replicas: () => published }))
+    const table = new ReplicaTable()
+    table.replaceAll([kept, replaced, removed, shrunk, { server: 'shrunk', node: 'n2' }])
+    const changed = table.follow()
     expect(changed()).toEqual(['kept', 'replaced', 'removed', 'shrunk'])
-    published = [kept, { ...replaced }, shrunk, { server: 'added', node }]
+    table.replaceAll([kept, { ...replaced }, shrunk, { server: 'added', node }])
     expect(changed().toSorted()).toEqual(['added', 'removed', 'replaced', 'shrunk'])
     expect(changed()).toEqual([])
   })

@@ -6,12 +6,11 @@ import type { NodeId, ServerName } from '../../../../src/model/ids.ts'
 import type { Offer } from '../../../../src/model/offer.ts'
 import { member, offer, replica } from '../../../mcp/routing/replicas.ts'
 import { serverViews } from '../../../../src/features/servers/registry/views.ts'
-import { replicaIndex } from '../../../../src/features/servers/registry/replica-index.ts'
 
 const partsOf = (state) => ({
   node: 'n1',
   registry: { entries: new Map() },
-  replicas: replicaIndex(state),
+  replicas: () => state.replicasByServer(),
   placementOf: () => undefined,
   routingOf: () => [],
 })

@@ -14,6 +14,7 @@ import { Registry } from '../../../../src/features/servers/registry/registry.ts'
 import { registryState } from '../../../../src/features/servers/registry/state/registry.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
 import { acceptsCalls, isSleeping } from '../../../../src/model/replica.ts'
+import { ReplicaTable } from '../../../../src/model/replica-table.ts'
 import { LocalReplicas } from '../../../../src/replica/local-replicas.ts'
 import { moduleHandle } from '../../../../src/state/module-handle.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'
@@ -144,6 +145,7 @@ class SimulatedNode {
   })
   readonly #listeners = new Set<(...change) => void>()
   readonly #replicas = new Map()
+  readonly #table = new ReplicaTable()
   readonly #runner: Runner
   readonly #scheduler: Scheduler
   #waiters: { index: number; resolve: (result?) => void }[] = []
@@ -189,6 +191,7 @@ class SimulatedNode {
     })
     this.#runner = new Runner({
       ...ports,
+      changedServers: this.#table.follow(),
       labels: labelsOf(node),
       upstreams: this.upstreams,
       isMember: () => true,
@@ -283,6 +286,7 @@ class SimulatedNode {
     for (const change of this.#state.modules.takeChanges()) for (const listener of this.#listeners) listener(...change)
     for (const { index, resolve } of this.#waiters) resolve(results.get(index))
     this.#waiters = []
+    this.#table.replaceAll([...this.#replicas.values()])
     this.#runner.replicasChanged()
     this.#scheduler.trigger()
   }

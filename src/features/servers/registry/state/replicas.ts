@@ -3,6 +3,7 @@ import { compareIds } from '../../../../model/ids.ts'
 import type { NodeId } from '../../../../model/ids.ts'
 import type { Member } from '../../../../model/member.ts'
 import type { Replica } from '../../../../model/replica.ts'
+import { ReplicaTable } from '../../../../model/replica-table.ts'
 import type { Revision } from '../../../../model/revision.ts'
 import type { Position } from '../../../../state/machine/module-store.ts'
 import type { RecordObserver } from '../../../../state/machine/records.ts'
@@ -16,6 +17,7 @@ import type { ReplicaCommand } from './replica-codec.ts'
  * The operator decides whether their listings are still shown.
  */
 export class Replicas {
+  readonly table = new ReplicaTable()
   #replicas = new Map<string, Replica>()
   #sorted: readonly Replica[] | null = null
   readonly #changing: RecordObserver<Replica>
@@ -85,6 +87,7 @@ export class Replicas {
   /** Replaces all replicas. */
   restore(replicas: readonly Replica[]): void {
     this.#replicas = new Map(replicas.map((replica) => [replicaKey(replica), replica]))
+    this.table.replaceAll(replicas)
     this.#sorted = null
   }
 
@@ -92,6 +95,7 @@ export class Replicas {
     const key = replicaKey(replica)
     this.#changing(key, { before: this.#replicas.get(key), after: replica })
     this.#replicas.set(key, replica)
+    this.table.set(replica)
     this.#sorted = null
   }
 
@@ -99,6 +103,7 @@ export class Replicas {
     const key = replicaKey(replica)
     this.#changing(key, { before: replica, after: undefined })
     this.#replicas.delete(key)
+    this.table.delete(replica)
     this.#sorted = null
   }
 }
