@@ -9,6 +9,11 @@ export function hostAndPortOf(url: string): HostAndPort {
   return { name: hostname.replace(/\.$/, ''), port: port || (protocol === 'https:' ? '443' : '80') }
 }
 
+/** Without the brackets of an IPv6 address. */
+export function bareHost(name: string): string {
+  return name.replaceAll(/^\[|\]$/g, '')
+}
+
 /** A pattern is `host`, `host:port` or `*.domain`. */
 export function matchesHost(written: string, { name, port }: HostAndPort): boolean {
   const pattern = written.toLowerCase()

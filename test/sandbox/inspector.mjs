@@ -1,6 +1,7 @@
 #!/usr/bin/env node
 // An MCP server that reports what it can see and reach. It is one file, so that it needs no sandbox.read.
-import { spawn } from 'node:child_process'
+import { execFile, spawn } from 'node:child_process'
+import dns from 'node:dns/promises'
 import { once } from 'node:events'
 import fs from 'node:fs'
 import http from 'node:http'
@@ -35,6 +36,24 @@ const tools = {
     new Promise((resolve, reject) => {
       const socket = net.connect(port, '127.0.0.1', () => resolve(socket.destroy() && 'connected')).on('error', reject)
     }),
+  run: ({ command: [file, ...args] }) =>
+    new Promise((resolve) => execFile(file, args, (_error, stdout, stderr) => resolve(stdout + stderr))),
+  resolve: ({ name, type }) => dns.resolve(name, type),
+  fetch: ({ url }) =>
+    fetch(url).then(
+      (response) => response.text(),
+      (error) => error.cause.code,
+    ),
+  // Like a database driver: it knows no proxy, and it reads after it has finished writing.
+  async exchange({ host, port, text = 'ping' }) {
+    const socket = net.connect({ host, port, allowHalfOpen: true }).end(text)
+    return (await socket.toArray()).join('')
+  },
+  async serve({ host, port }) {
+    const helper = http.createServer((_request, response) => response.end('own helper'))
+    await once(helper.listen(port, host).unref(), 'listening')
+    return helper.address().port
+  },
   async get({ url }) {
     const [response] = await once(http.get({ ...proxy(), path: url }), 'response')
     return `${response.statusCode} ${(await response.toArray()).join('')}`

@@ -1,46 +1,68 @@
 /** Builds the bubblewrap command line of a sandbox. */
 import type { Environment } from '../../../net/http-client/proxy-settings.ts'
+import { homeLinksScript, type HomeLinks } from './home-links.ts'
 import type { Mount } from './mount-plan.ts'
-import type { Bubblewrap } from './support.ts'
+import type { ListenAddress } from './network-plan.ts'
+import { lowPortsSetting, type Bubblewrap } from './support.ts'
 
 export type CommandLineOptions = {
   readonly bubblewrap: Bubblewrap
   readonly mounts: readonly Mount[]
-  readonly hasProxy: boolean
+  /** Null shares the node's network. */
+  readonly network: OwnNetwork | null
+  readonly homeLinks: HomeLinks | null
   readonly tmpBytes: number
   readonly cwd: string
   readonly command: readonly string[]
   readonly env: Environment
 }
 
+export type OwnNetwork = {
+  /** The beginning of a command that creates the network, if bubblewrap's own does not suffice. */
+  readonly routing: readonly string[] | null
+  readonly listeners: readonly ListenAddress[]
+  readonly nameServer: ListenAddress
+}
+
+/** A path is opened in advance, because a descriptor cannot be swapped for a link after its check. A text goes through a pipe. */
+export type Source = { readonly path: string } | { readonly text: string }
+
 export type CommandLine = {
   readonly command: readonly string[]
   readonly env: Environment
-  /** Paths to open and pass as descriptors, from number 4 on. A descriptor cannot be swapped for a link after its check. */
-  readonly sources: readonly string[]
+  /** To pass as descriptors, from number 4 on. */
+  readonly sources: readonly Source[]
 }
 
-/** The proxy's port in the sandbox's own network. It is above the ephemeral range, and unlikely to be a server's choice. */
-export const proxyPort = 63_128
 const firstSource = 4
 
 /**
- * Runs first in the sandbox: listens in its network namespace, hands the socket to the node over descriptor 3, and exits.
- * The node then accepts the sandbox's connections itself, so no relay process remains.
+ * Runs first in the sandbox: opens sockets in its network namespace, hands them to the node over descriptor 3, and exits.
+ * Only the first one is essential. The others fail where the kernel has no IPv6, or the address has no route.
  */
-const listenerHandover = `const listener = require('node:net').createServer().listen(${proxyPort}, '127.0.0.1', () =>
-  process.send('listening', listener, (error) => process.exit(error ? 1 : 0)))`
+const socketHandover = `const [listeners, nameServer] = JSON.parse(process.env.QUORATE_SOCKETS)
+const hand = (socket) => new Promise((resolve) => socket.on('error', resolve).on('listening', () => process.send('socket', socket, resolve)))
+Promise.all([
+  ...listeners.map(({ address, port }) => hand(require('node:net').createServer().listen({ host: address, port, ipv6Only: address === '::' }))),
+  hand(require('node:dgram').createSocket('udp4').bind(nameServer)),
+]).then(([error]) => process.exit(error ? 1 : 0))`
 
 export function commandLine(options: CommandLineOptions): CommandLine {
-  const { bubblewrap, mounts, hasProxy, cwd } = options
-  const sources: string[] = []
-  const descriptorOf = (source: string): string => String(firstSource + sources.push(source) - 1)
+  const { bubblewrap, mounts, network, cwd } = options
+  const sources: Source[] = []
+  const descriptorOf = (source: Source): string => String(firstSource + sources.push(source) - 1)
   const size = bubblewrap.canSizeTmpfs ? ['--size', String(options.tmpBytes)] : []
   const hidden = mounts.filter(({ kind }) => kind === 'hide-directory').map(({ path }) => path)
+  const createsNetwork = network !== null && network.routing === null
   const { script, env } = startScript(options)
   const command = [
-    [bubblewrap.file, ...bubblewrap.isolation, ...(hasProxy ? [] : ['--share-net'])],
+    network?.routing ?? [],
+    [bubblewrap.file, ...bubblewrap.isolation, ...(createsNetwork ? [] : ['--share-net'])],
+    network?.routing ? ['--uid', String(process.getuid?.()), '--gid', String(process.getgid?.())] : [],
     ['--proc', '/proc', '--dev', '/dev', ...size, '--tmpfs', '/dev/shm', ...size, '--tmpfs', '/tmp'],
+    createsNetwork && bubblewrap.canOpenLowPorts ? ['--file', descriptorOf({ text: '0' }), lowPortsSetting] : [],
+    // The kernel lets the user root change most of its settings, even without capabilities.
+    process.getuid?.() === 0 ? ['--ro-bind', '/proc/sys', '/proc/sys'] : [],
     ...mounts.map((mount) => mountOptions(mount, descriptorOf)),
     ['--dir', cwd],
     // A write to these would seem to succeed, and be lost at the next start.
@@ -50,18 +72,19 @@ export function commandLine(options: CommandLineOptions): CommandLine {
   return { command, env, sources }
 }
 
-function mountOptions(mount: Mount, descriptorOf: (source: string) => string): string[] {
+function mountOptions(mount: Mount, descriptorOf: (source: Source) => string): string[] {
   if (mount.kind === 'symlink') return ['--symlink', mount.target, mount.path]
+  if (mount.kind === 'text') return ['--ro-bind-data', descriptorOf({ text: mount.text }), mount.path]
   if (mount.kind === 'hide-directory') return ['--tmpfs', mount.path]
   if (mount.kind === 'hide-file') return ['--ro-bind', '/dev/null', mount.path]
-  return [mount.kind === 'write' ? '--bind-fd' : '--ro-bind-fd', descriptorOf(mount.path), mount.path]
+  return [mount.kind === 'write' ? '--bind-fd' : '--ro-bind-fd', descriptorOf({ path: mount.path }), mount.path]
 }
 
 /**
  * The server's variables travel under other names until the last moment. Otherwise LD_PRELOAD or NODE_OPTIONS would run
  * the entry's code in bubblewrap, outside the sandbox, or in the handover, which has a channel to the node.
  */
-function startScript({ env, hasProxy }: CommandLineOptions): { script: string; env: Environment } {
+function startScript({ env, network, homeLinks }: CommandLineOptions): { script: string; env: Environment } {
   const variables = Object.entries(env).flatMap(([name, value], index) =>
     value === undefined ? [] : [{ carrier: `QUORATE_ENV_${index}`, name, value }],
   )
@@ -69,14 +92,17 @@ function startScript({ env, hasProxy }: CommandLineOptions): { script: string; e
     variables.filter(({ name }) => /^[A-Za-z_]\w*$/.test(name) === isForShell).map(({ carrier }) => `"$${carrier}"`)
   const others = references(false)
   const script = [
-    ...(hasProxy ? ['"$QUORATE_NODE" -e "$QUORATE_HANDOVER" </dev/null || exit'] : []),
+    ...(network === null ? [] : ['"$QUORATE_NODE" -e "$QUORATE_HANDOVER" </dev/null || exit']),
     'exec 3>&-',
-    'unset QUORATE_NODE QUORATE_HANDOVER NODE_CHANNEL_FD NODE_CHANNEL_SERIALIZATION_MODE',
+    ...(homeLinks === null ? [] : [homeLinksScript(homeLinks)]),
+    'unset QUORATE_NODE QUORATE_HANDOVER QUORATE_SOCKETS NODE_CHANNEL_FD NODE_CHANNEL_SERIALIZATION_MODE',
     `export ${references(true).join(' ')}`,
     ...(others.length > 0 ? [`set -- /usr/bin/env -- ${others.join(' ')} "$@"`] : []),
     `unset ${variables.map(({ carrier }) => carrier).join(' ')}`,
     'exec "$@"',
   ].join('\n')
   const carriers = Object.fromEntries(variables.map(({ carrier, name, value }) => [carrier, `${name}=${value}`]))
-  return { script, env: { ...carriers, QUORATE_NODE: process.execPath, QUORATE_HANDOVER: listenerHandover } }
+  const sockets = JSON.stringify([network?.listeners, network?.nameServer])
+  const handover = { QUORATE_NODE: process.execPath, QUORATE_HANDOVER: socketHandover, QUORATE_SOCKETS: sockets }
+  return { script, env: { ...carriers, ...handover } }
 }

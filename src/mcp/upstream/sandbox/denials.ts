@@ -7,9 +7,9 @@ export type SandboxFacts = {
   readonly cwd: string
   /** A server must not learn, or make the node tell, what exists in them. */
   readonly privatePaths: readonly string[]
-  /** Whether its only way to the network is the proxy. */
+  /** Whether it has a network of its own. */
   readonly isOffline: boolean
-  /** The last host that the proxy refused. */
+  /** The last host that the filter refused. */
   readonly refusedHost: string | null
 }
 
@@ -21,10 +21,11 @@ export function denialIn(stderr: readonly string[], facts: SandboxFacts): string
   if (shows(/^bwrap: /)) return 'the sandbox could not be set up'
   const hidden = hiddenName(lines, facts)
   if (hidden !== undefined) return `the sandbox hides ${hidden}`
+  if (shows(/EBUSY.*rename|resource busy.* -> /i)) return 'a file that sandbox.write names cannot be replaced; name its directory'
   if (shows(/EROFS|read-only file system/i)) return 'the sandbox does not let it write there'
   if (refusedHost !== null && (shows(refusal) || lines.some((line) => line.includes(refusedHost))))
     return `the sandbox refused ${refusedHost}`
-  return isOffline && shows(noNetwork) ? 'the sandbox reaches other hosts only through its proxy' : null
+  return isOffline && shows(noNetwork) ? 'the sandbox reaches only the hosts and ports in sandbox.allowHosts' : null
 }
 
 const missing = /ENOENT|no such file|cannot find (?:module|package)|no module named|can't open file|does not exist/i

@@ -1,109 +1,100 @@
-import type { LookupAddress } from 'node:dns'
-import { Agent } from 'node:http'
-import { isIP, type LookupFunction, type Server as Listener } from 'node:net'
-import { networkInterfaces } from 'node:os'
+import { Agent, type IncomingMessage } from 'node:http'
+import { Agent as SecureAgent } from 'node:https'
+import { isIP, type Socket } from 'node:net'
+import { connect as connectSecurely } from 'node:tls'
 import { RequestError, Server, type PrepareRequestFunctionOpts, type PrepareRequestFunctionResult } from 'proxy-chain'
-import { hostAndPortOf, matchesHost, namesLoopback, type HostAndPort } from '../../../model/hosts.ts'
-import { noProxyOf, proxyVariable, type Environment } from '../../../net/http-client/proxy-settings.ts'
-import { addressRefusal, hostRefusal, type EgressPolicy } from './egress-rules.ts'
+import { bareHost, hostAndPortOf, type HostAndPort } from '../../../model/hosts.ts'
+import { EgressError, type Egress, type Route } from './egress.ts'
 
-/** The HTTP proxy of one sandbox, which is its only way to the network. */
+/** The HTTP proxy of one sandbox, for programs that follow `HTTP_PROXY`. It reaches any port of an allowed host. */
 export class EgressProxy {
   readonly #options: EgressProxyOptions
   readonly #proxy: Server
   /** A shared agent would reuse connections that were checked under other rules. */
   readonly #agent = new Agent()
-  readonly #listener: Listener
+  readonly #origins = new WeakMap<Socket, string>()
 
-  /** `listener` is bound in the sandbox's network namespace. */
-  constructor(listener: Listener, options: EgressProxyOptions) {
+  constructor(options: EgressProxyOptions) {
     this.#options = options
-    this.#listener = listener
-    this.#proxy = new Server({ authRealm: 'Quorate', prepareRequestFunction: (request) => this.#prepare(request) })
-    listener.maxConnections = connectionsMax
-    listener.on('connection', (socket) => this.#proxy.server.emit('connection', socket))
-    // A failed accept affects only that connection.
-    listener.on('error', () => undefined)
+    this.#proxy = new AnySchemeServer({ authRealm: 'Quorate', prepareRequestFunction: (each) => this.#prepare(each) })
+    this.#proxy.server.prependListener('request', (request: IncomingMessage) => {
+      const origin = this.#origins.get(request.socket)
+      if (origin !== undefined && request.url?.startsWith('/') === true) request.url = origin + request.url
+    })
+  }
+
+  /** With `origin`, the program believes that it talks to that origin, and so its requests name no host. */
+  accept(socket: Socket, origin?: string): void {
+    if (origin !== undefined) this.#origins.set(socket, origin)
+    this.#proxy.server.emit('connection', socket)
   }
 
   close(): void {
-    this.#listener.close()
-    this.#proxy.closeConnections()
     this.#agent.destroy()
   }
 
-  async #prepare({
-    request,
-    hostname,
-    port,
-    isHttp,
-  }: PrepareRequestFunctionOpts): Promise<PrepareRequestFunctionResult> {
-    const { policy, listeners, onRefused, env } = this.#options
+  async #prepare(options: PrepareRequestFunctionOpts): Promise<PrepareRequestFunctionResult> {
+    const { request, hostname, port, isHttp } = options
     const target = request.url ?? ''
     const origin = `http://${hostname}:${port}`
     // Node's HTTP client throws on some targets, and proxy-chain does not catch that.
     if (!URL.canParse(origin) || /[^!-~]/.test(target) || (isHttp && hasCredentials(new URL(target))))
       throw new RequestError('invalid request target', 400)
     const host = hostAndPortOf(origin)
-    const enforce = (reason: string | null): void => {
-      if (reason === null) return
-      onRefused(`${host.name}:${host.port}`, reason)
-      throw new RequestError(`the sandbox refuses ${host.name}:${host.port}: ${reason}\n`, 403)
-    }
-    enforce(hostRefusal(host, policy))
-    const upstreamProxyUrl = nodeProxyFor(host, isHttp, env)
-    const found = await this.#resolve(host.name)
-    const addresses = found.map(({ address }) => address)
-    enforce(addressRefusal(host, addresses, policy, { listeners: listeners(), localAddresses: localAddresses() }))
-    // In many networks only the node's proxy can resolve external names.
-    if (upstreamProxyUrl !== null) return { upstreamProxyUrl, httpAgent: this.#agent }
-    const [first] = found
-    if (first === undefined) throw new RequestError(`cannot resolve ${host.name}\n`, 502)
-    // Connecting to the checked addresses defeats DNS rebinding.
-    const pinned: LookupFunction = (_name, { all }, done) =>
-      process.nextTick(() => (all === true ? done(null, found) : done(null, first.address, first.family)))
-    return { dnsLookup: pinned as never, httpAgent: this.#agent }
+    const needsTls = isHttp && target.startsWith('https:')
+    const route = await this.#options.egress.route(host, isHttp && !needsTls ? 'http' : 'https').catch(asResponse)
+    if (needsTls) return { httpsAgent: await this.#secureAgent(host, route, request.socket) }
+    if (route.proxy !== null) return { upstreamProxyUrl: route.proxy, httpAgent: this.#agent }
+    return { dnsLookup: route.lookup as never, httpAgent: this.#agent }
   }
 
-  #resolve(name: string): Promise<LookupAddress[]> {
-    const address = name.replaceAll(/^\[|\]$/g, '')
-    if (isIP(address) !== 0) return Promise.resolve([{ address, family: isIP(address) }])
-    return new Promise((resolve) =>
-      this.#options.lookup(name, { all: true }, (error, found) =>
-        resolve(error === null && Array.isArray(found) ? found : []),
-      ),
-    )
+  /** An agent for one request, with a connection that the filter has routed and whose certificate the node has verified. */
+  async #secureAgent(host: HostAndPort, route: Route, client: Socket): Promise<SecureAgent> {
+    const { egress, authorities, onFailed } = this.#options
+    const abandoned = new AbortController()
+    const abandon = (): void => abandoned.abort()
+    if (client.destroyed) abandon()
+    client.once('close', abandon)
+    const socket = await egress.connect(host, route, abandoned.signal).catch(() => {
+      throw new RequestError(`cannot reach ${host.name}:${host.port}\n`, 502)
+    })
+    socket.on('error', () => undefined).once('close', () => client.off('close', abandon))
+    const name = bareHost(host.name)
+    const identity = { host: name, ...(isIP(name) === 0 && { servername: name }), ca: authorities() }
+    const createConnection = (): Socket =>
+      connectSecurely({ socket, ...identity }).on('error', ({ code, message }: NodeJS.ErrnoException) => {
+        if (!abandoned.signal.aborted) onFailed(`${host.name}:${host.port}`, code ?? message)
+      })
+    return Object.assign(new SecureAgent(), { createConnection })
   }
 }
 
 export type EgressProxyOptions = {
-  readonly policy: EgressPolicy
-  readonly listeners: () => readonly string[]
-  readonly lookup: LookupFunction
-  /** The node's environment, for its own proxy settings. */
-  readonly env: Environment
-  readonly onRefused: (host: string, reason: string) => void
+  readonly egress: Egress
+  /** The certificate authorities that the server trusts, if they are not simply the node's. */
+  readonly authorities: () => string[] | undefined
+  readonly onFailed: (host: string, cause: string) => void
 }
 
-const connectionsMax = 256
+/** Some clients, such as axios before 1.16, send an https URL as a plain request and leave TLS to the proxy. */
+class AnySchemeServer extends Server {
+  override getHandlerOpts(request: IncomingMessage): ReturnType<Server['getHandlerOpts']> {
+    const { url = '', method } = request
+    if (method === 'CONNECT' || !url.startsWith('https://')) return super.getHandlerOpts(request)
+    request.url = url.replace('https', 'http')
+    const options = super.getHandlerOpts(request)
+    request.url = url
+    return { ...options, trgParsed: new URL(url) }
+  }
+}
 
 // proxy-chain recognizes its errors by the name of this class, which the bundler changes.
 Object.defineProperty(RequestError, 'name', { value: 'RequestError' })
 
+function asResponse(error: unknown): never {
+  throw error instanceof EgressError ? new RequestError(`${error.message}\n`, error.status) : error
+}
+
 function hasCredentials({ username, password }: URL): boolean {
   return username !== '' || password !== ''
-}
-
-function localAddresses(): string[] {
-  return Object.values(networkInterfaces()).flatMap((each = []) => each.map(({ address }) => address))
-}
-
-function nodeProxyFor(host: HostAndPort, isHttp: boolean, env: Environment): string | null {
-  const url = (isHttp ? '' : proxyVariable(env, 'https_proxy')) || proxyVariable(env, 'http_proxy')
-  const bypasses = (entry: string): boolean => {
-    const domain = entry.replace(/^\*?\./, '')
-    return entry === '*' || matchesHost(domain, host) || matchesHost(`*.${domain}`, host)
-  }
-  if (url === '' || namesLoopback(host.name) || noProxyOf(env).some(bypasses)) return null
-  return url.includes('://') ? url : `http://${url}`
 }

@@ -1,4 +1,4 @@
-/** Decides which connections the proxy of a sandbox makes. Resolves no names and opens no sockets. */
+/** Decides which connections may leave a sandbox. Resolves no names and opens no sockets. */
 import {
   isLinkLocal,
   matchesHost,
@@ -31,9 +31,20 @@ export function hostRefusal(host: HostAndPort, policy: EgressPolicy): string | n
   if (isLinkLocal(host.name)) return linkLocalRefusal
   if (policy.denied.some(matches)) return 'it is listed in sandbox.denyHosts'
   if (policy.trusted.some(matches)) return null
+  if (!policy.registered.some(matches) && namesLoopback(host.name))
+    return `the sandbox's own loopback needs no proxy; only if the server needs this port of the node, add ${host.name}:${host.port} to sandbox.allowHosts in a configuration file`
   if (!policy.registered.some(matches)) return `add ${suggestion(host)} to sandbox.allowHosts`
   const isInBounds = policy.bounds.length === 0 || policy.bounds.some((pattern) => matchesHost(pattern, host))
   return isInBounds ? null : `add ${suggestion(host)} to registry.allowHosts`
+}
+
+/** Why no port of the host is allowed, or null. A port in `mentioned` makes the advice exact. */
+export function nameRefusal(name: string, policy: EgressPolicy, mentioned: readonly HostAndPort[] = []): string | null {
+  const named = [...policy.trusted, ...policy.registered, ...policy.bounds].map((each) => splitHostPattern(each).port)
+  const ports = new Set([...named, '443', '80'].filter((port) => port !== ''))
+  if ([...ports].some((port) => hostRefusal({ name, port }, policy) === null)) return null
+  const meant = mentioned.filter((host) => host.name === name)
+  return hostRefusal({ name, port: meant.length === 1 ? (meant[0]?.port ?? '443') : '443' }, policy)
 }
 
 /** Why the addresses of an allowed host are refused, or null. */

@@ -63,6 +63,8 @@ export function fileViewOf(request: ViewRequest): View {
 }
 
 const kernelDirectories = ['/proc', '/sys', '/dev']
+/** A directory in place of such a file would break the server, and an empty file is not valid in most of these formats. */
+const dataFile = /[^/]\.(?:jsonl?|ndjson|db|sqlite3?|duckdb|txt|log|csv|tsv|md|ya?ml|toml|xml|ini|env|pem|pickle|pkl|bin|dat)$/i
 const interpreterDepthMax = 4
 
 class Grants {
@@ -98,6 +100,10 @@ class Grants {
     const isWritable = key === 'sandbox.write'
     if (real.kind === 'missing') {
       if (!isWritable) throw refusal('does not exist on this node')
+      if (dataFile.test(written))
+        throw refusal(
+          'does not exist, and looks like a file; name its directory instead, or keep the file in a volume. For a directory of this name, end it with "/"',
+        )
       mkdirSync(real.path, { recursive: true })
     }
     // The working directory only has to be visible, so it must not make part of a writable path read-only.

@@ -16,6 +16,8 @@ export type LauncherNeeds = {
   /** `host:port` of the registries that the node's settings name, and of those that the entry names. */
   readonly nodeHosts: readonly string[]
   readonly entryHosts: readonly string[]
+  /** The proxy that the node's settings name for the registries, as proxy variables. It is for the node, not the server. */
+  readonly proxy: Environment
   readonly commands: readonly string[]
   readonly files: readonly string[]
 }
@@ -39,7 +41,7 @@ export function launcherNeeds(
   const name = path.basename(entry.command)
   if (/^(?:npx|npm|pnpx|pnpm|yarn|bunx)$/.test(name)) return npmNeeds(entry, program, { env, read })
   if (/^(?:uvx|uv|pipx)$/.test(name)) return pythonNeeds(entry, { env, read })
-  return { env: {}, nodeHosts: [], entryHosts: [], commands: [], files: [] }
+  return { env: {}, nodeHosts: [], entryHosts: [], proxy: {}, commands: [], files: [] }
 }
 
 function npmNeeds({ args, env }: Entry, program: string | null, { env: nodeEnv, read }: NodeSettings): LauncherNeeds {
@@ -71,6 +73,11 @@ function npmNeeds({ args, env }: Entry, program: string | null, { env: nodeEnv, 
     env: Object.fromEntries(settings.map(([key, value]) => [`npm_config_${key}`, value])),
     nodeHosts: hostsOf(inherited.map(([, url]) => url)),
     entryHosts: hostsOf([...named.map(([, url]) => url), ...flagged]),
+    proxy: proxyVariables({
+      // npm uses either proxy for both schemes, and prefers this one.
+      http: configured['https_proxy'] ?? configured['https-proxy'] ?? configured['proxy'],
+      bypass: configured['noproxy'],
+    }),
     commands: [],
     files: cafile === undefined ? [] : [cafile],
   }
@@ -112,19 +119,24 @@ function pythonNeeds({ command, args, env }: Entry, { env: nodeEnv, read }: Node
     },
     nodeHosts: hostsOf([...(isMainNamed ? [] : [main]), ...extra]),
     entryHosts: hostsOf([...named, ...flagged]),
+    proxy: Object.assign(
+      {},
+      ...fromFiles.map((each) => each.proxy).toReversed(),
+      isPip && proxyVariables({ http: nodeEnv['PIP_PROXY'] }),
+    ) as Environment,
     commands: ['uv', 'python3'],
     files: hasPythons ? [pythons] : [],
   }
 }
 
-type Indexes = { readonly main: readonly string[]; readonly extra: readonly string[] }
+type Indexes = { readonly main: readonly string[]; readonly extra: readonly string[]; readonly proxy: Environment }
 
 function uvIndexes(text: string): Indexes {
   let settings: Record<string, unknown>
   try {
     settings = parseToml(text)
   } catch {
-    return { main: [], extra: [] }
+    return { main: [], extra: [], proxy: {} }
   }
   const tables = [settings['index']].flat().filter(isObject)
   const urls = (isDefault: boolean): unknown[] =>
@@ -132,12 +144,21 @@ function uvIndexes(text: string): Indexes {
   return {
     main: [...urls(true), settings['index-url']].flatMap(indexUrls),
     extra: [...urls(false), settings['extra-index-url']].flat().flatMap(indexUrls),
+    proxy: proxyVariables({ http: settings['http-proxy'], https: settings['https-proxy'], bypass: settings['no-proxy'] }),
   }
 }
 
 function pipIndexes(text: string): Indexes {
   const settings = parseIni(text, {})
-  return { main: indexUrls(settings['index-url']), extra: indexUrls(settings['extra-index-url']) }
+  return { main: indexUrls(settings['index-url']), extra: indexUrls(settings['extra-index-url']), proxy: proxyVariables({ http: settings['proxy'] }) }
+}
+
+function proxyVariables(settings: { http: unknown; https?: unknown; bypass?: unknown }): Environment {
+  const [http] = indexUrls(settings.http)
+  const [https = http] = indexUrls(settings.https)
+  if (https === undefined) return {}
+  const bypass = [settings.bypass].flat().filter((each) => typeof each === 'string')
+  return { ...(http && { http_proxy: http }), https_proxy: https, ...(bypass.length > 0 && { no_proxy: bypass.join(',') }) }
 }
 
 /** A list separated by spaces, in which uv also accepts `name=URL`. */

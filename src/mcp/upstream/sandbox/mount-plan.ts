@@ -11,6 +11,9 @@ export type Grant = {
 
 export type Symlink = { readonly path: string; readonly target: string }
 
+/** Shown in place of the node's file, if that `exists`. */
+export type GeneratedFile = { readonly path: string; readonly text: string; readonly exists: boolean }
+
 export type View = {
   readonly grants: readonly Grant[]
   readonly symlinks: readonly Symlink[]
@@ -20,10 +23,12 @@ export type View = {
   /** Hidden, unless a grant names them or something in them. */
   readonly shieldedDirectories: readonly string[]
   readonly readOnly: readonly string[]
+  readonly generated?: readonly GeneratedFile[]
 }
 
 export type Mount =
   | { readonly kind: 'read' | 'write' | 'hide-directory' | 'hide-file'; readonly path: string }
+  | { readonly kind: 'text'; readonly path: string; readonly text: string }
   | ({ readonly kind: 'symlink' } & Symlink)
 
 /** Parents precede their children. */
@@ -61,6 +66,9 @@ function candidates(view: View): Candidate[] {
   const all: Candidate[] = [
     ...view.hiddenDirectories.map((each) => ({ kind: 'hide-directory', path: each }) as const),
     ...view.hiddenFiles.map((each) => ({ kind: 'hide-file', path: each }) as const),
+    ...(view.generated ?? [])
+      .filter((file) => !isWithinAny(file.path, hidden))
+      .map(({ exists, ...file }) => ({ kind: 'text', ...file, isImplied: !exists }) as const),
     ...grants.filter((grant) => grant.isWritable).map(bind),
     ...grants.filter((grant) => !grant.isWritable).map(bind),
     ...view.shieldedDirectories
@@ -72,6 +80,11 @@ function candidates(view: View): Candidate[] {
     ...view.symlinks.map((link) => ({ kind: 'symlink', ...link, isImplied: true }) as const),
   ]
   return all.sort((a, b) => a.path.length - b.path.length)
+}
+
+/** The innermost mount around a path. */
+export function mountAround(target: string, mounts: readonly Mount[]): Mount | undefined {
+  return mounts.findLast((mount) => isWithin(target, mount.path))
 }
 
 export function isWithinAny(target: string, directories: readonly string[]): boolean {

@@ -11,13 +11,18 @@ const systemSettings = [
   'localtime timezone os-release mime.types fonts ca-certificates crypto-policies',
   'ssl/certs ssl/cert.pem ssl/openssl.cnf pki/ca-trust pki/tls/certs pki/tls/cert.pem pki/tls/openssl.cnf',
 ].flatMap((line) => line.split(' '))
+/** Distributions move parts of these programs to /etc, and the programs fail without them. */
+const programSettings =
+  /^(?:java|python|perl|php|ImageMagick|firefox|(?:chromium\.d|chromium-browser|libreoffice|ghostscript|texmf|matplotlibrc|magic|papersize|R|mono|dotnet)$)/
+/** Google's packages of Chrome and Microsoft's of Edge are in /opt. Without the cache, every start would index all fonts. */
+const programData = ['/opt/google/chrome', '/opt/microsoft/msedge', '/var/cache/fontconfig', '/var/lib/texmf', '/var/lib/ghostscript']
 
 /** Settings below /usr, such as a global npmrc with its tokens. */
 export const systemSettingsDirectories = ['/usr/etc', '/usr/local/etc']
 
 export function systemPaths(): string[] {
-  const runtimes = readdirSync('/etc').filter((name) => /^(?:java|python|perl|php)/.test(name))
-  return [...systemDirectories, ...[...systemSettings, ...runtimes].map((name) => `/etc/${name}`)]
+  const runtimes = readdirSync('/etc').filter((name) => programSettings.test(name))
+  return [...systemDirectories, ...programData, ...[...systemSettings, ...runtimes].map((name) => `/etc/${name}`)]
 }
 
 /** The program itself, and the parts of its installation that hold code. Some of the paths may not exist. */

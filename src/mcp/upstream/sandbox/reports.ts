@@ -1,0 +1,47 @@
+import type { ChildOptions } from '../stdio/child-process.ts'
+import { LogBudget } from '../stdio/log-budget.ts'
+
+/** Tells what a sandbox did, in the server's log and in the node's. */
+export class SandboxReports {
+  /** The last one, with its port if that is known. */
+  refusedHost: string | null = null
+  readonly #options: Options
+  readonly #budget: LogBudget
+  readonly #notes = new Set<string>()
+
+  constructor(options: Options) {
+    this.#options = options
+    this.#budget = new LogBudget(options.clock, linesPerSecond)
+  }
+
+  refused(host: string, reason: string): void {
+    this.refusedHost = host
+    this.#report('sandbox-host-refused', host, reason, `the sandbox refused ${host}: ${reason}`)
+  }
+
+  failed(host: string, reason: string): void {
+    this.#report('sandbox-host-unreachable', host, reason, `${host} is allowed, but cannot be reached: ${reason}`)
+  }
+
+  /** Advice, which appears once for each process. */
+  note(text: string): void {
+    if (this.#notes.has(text) || this.#notes.size === notesMax) return
+    this.#notes.add(text)
+    const { log, mask, onStderr } = this.#options
+    log.info('sandbox-note', { text: mask(text) })
+    onStderr?.(`quorate: ${text}`)
+  }
+
+  #report(event: 'sandbox-host-refused' | 'sandbox-host-unreachable', host: string, reason: string, line: string): void {
+    const { log, mask, onStderr } = this.#options
+    const suppressed = this.#budget.take()
+    if (suppressed === null) return
+    log.warn(event, { host: mask(host), reason: mask(reason), ...(suppressed > 0 && { suppressed }) })
+    onStderr?.(`quorate: ${line}`)
+  }
+}
+
+type Options = Pick<ChildOptions, 'log' | 'clock' | 'mask' | 'onStderr'>
+
+const linesPerSecond = 10
+const notesMax = 32
