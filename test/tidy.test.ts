@@ -239,7 +239,8 @@ describe('source layout', () => {
       'oauth.*Request\\(': 'customFetch',
     }
     // Links between nodes are direct, the sandbox's proxy applies the settings itself, and the dashboard runs in a browser.
-    const exempt = /^(?:net\/(?:http-client|transport|peers)\/|dashboard\/|mcp\/upstream\/sandbox\/egress(?:-proxy)?\.ts)/
+    const exempt =
+      /^(?:net\/(?:http-client|transport|peers)\/|dashboard\/|mcp\/upstream\/sandbox\/egress(?:-proxy)?\.ts)/
     const violations = files.filter((file) => {
       const text = withoutComments(readFileSync(file, 'utf8'))
       const bypasses =

@@ -35,14 +35,21 @@ describe('a program that knows no proxy', () => {
         env: { ...direct, NODE_EXTRA_CA_CERTS: caFile },
         sandbox: {
           read: [caFile],
-          allowHosts: ['api.test', 'wrong-name.test', 'db.test:7000', 'db.test:7002', '*.svc.test:7000', 'localhost:7001'],
+          allowHosts: [
+            'api.test',
+            'wrong-name.test',
+            'db.test:7000',
+            'db.test:7002',
+            '*.svc.test:7000',
+            'localhost:7001',
+          ],
           denyHosts: ['secret.svc.test'],
         },
       },
       literal: allowing([`${mockAddress}:7000`, `[${mockAddress6}]:7001`], direct),
       mentioning: allowing(['db.test', 'api.test:443'], {
         DATABASE_URL: 'postgres://user:password@db.test/main',
-        OTHER: 'api.test:7001',
+        OTHER: 'tcp://api.test:7001/queue',
         CACHE_URL: 'redis://localhost',
       }),
       anywhere: allowing(['*'], direct),
@@ -76,7 +83,9 @@ describe('a program that knows no proxy', () => {
 
   it('gets a large exchange through whole', async () => {
     const text = 'x'.repeat(500_000)
-    expect(await ask('named__exchange', { host: 'db.test', port: 7000, text })).toBe(answer(mockAddress).replace('ping', text))
+    expect(await ask('named__exchange', { host: 'db.test', port: 7000, text })).toBe(
+      answer(mockAddress).replace('ping', text),
+    )
   })
 
   it('finds hosts through the service records of an allowed name', async () => {
@@ -100,7 +109,9 @@ describe('a program that knows no proxy', () => {
     ['anywhere', 'api.test', 80, 'covers only public addresses; add api.test to sandbox.allowHosts'],
     ['anywhere', mockAddress, 80, `covers only public addresses; add ${mockAddress} to sandbox.allowHosts`],
   ])('%s is refused %s:%d, and its log says what to do', async (server, host, port, line) => {
-    expect(await exchange(server, host, port)).toMatch(/^(?:ENOTFOUND|ECONNRESET|EPIPE|ENOTCONN|ECONNREFUSED|ENETUNREACH)$/)
+    expect(await exchange(server, host, port)).toMatch(
+      /^(?:ENOTFOUND|ECONNRESET|EPIPE|ENOTCONN|ECONNREFUSED|ENETUNREACH)$/,
+    )
     await logged(server, line)
     expect(await network.seen()).toEqual([])
   })

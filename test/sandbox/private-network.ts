@@ -75,7 +75,9 @@ function startMocks(identity: { cert: string; key: string }, seen: string[]) {
       const parts: Buffer[] = []
       socket.on('error', () => undefined).write('greeting ')
       socket.on('data', (part) => parts.push(part))
-      socket.on('end', () => socket.end(`${socket.localAddress?.replace('::ffff:', '')} ${Buffer.concat(parts).toString()}`))
+      socket.on('end', () =>
+        socket.end(`${socket.localAddress?.replace('::ffff:', '')} ${Buffer.concat(parts).toString()}`),
+      )
     }).listen(port)
 
   const secure = createSecureServer(identity, hello)
@@ -96,7 +98,11 @@ function startMocks(identity: { cert: string; key: string }, seen: string[]) {
     const [{ name, type }] = questions
     seen.push(`query ${name}`)
     const answers = type === 'SRV' ? [{ name, type, data: { target: 'a.svc.test', port: 7000 } }] : []
-    nameServer.send(encode({ type: 'response', id, flags: type === 'SRV' ? 0 : 3, questions, answers }), from.port, from.address)
+    nameServer.send(
+      encode({ type: 'response', id, flags: type === 'SRV' ? 0 : 3, questions, answers }),
+      from.port,
+      from.address,
+    )
   })
 }
 

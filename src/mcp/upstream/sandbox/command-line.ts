@@ -61,8 +61,8 @@ export function commandLine(options: CommandLineOptions): CommandLine {
     network?.routing ? ['--uid', String(process.getuid?.()), '--gid', String(process.getgid?.())] : [],
     ['--proc', '/proc', '--dev', '/dev', ...size, '--tmpfs', '/dev/shm', ...size, '--tmpfs', '/tmp'],
     createsNetwork && bubblewrap.canOpenLowPorts ? ['--file', descriptorOf({ text: '0' }), lowPortsSetting] : [],
-    // The kernel lets the user root change most of its settings, even without capabilities.
-    process.getuid?.() === 0 ? ['--ro-bind', '/proc/sys', '/proc/sys'] : [],
+    // The kernel lets the owner of a setting change it even without capabilities, and root owns those of the machine.
+    ['--ro-bind', '/proc/sys', '/proc/sys'],
     ...mounts.map((mount) => mountOptions(mount, descriptorOf)),
     ['--dir', cwd],
     // A write to these would seem to succeed, and be lost at the next start.

@@ -21,7 +21,8 @@ export function denialIn(stderr: readonly string[], facts: SandboxFacts): string
   if (shows(/^bwrap: /)) return 'the sandbox could not be set up'
   const hidden = hiddenName(lines, facts)
   if (hidden !== undefined) return `the sandbox hides ${hidden}`
-  if (shows(/EBUSY.*rename|resource busy.* -> /i)) return 'a file that sandbox.write names cannot be replaced; name its directory'
+  if (shows(/EBUSY.*rename|resource busy.* -> /i))
+    return 'a file that sandbox.write names cannot be replaced; name its directory'
   if (shows(/EROFS|read-only file system/i)) return 'the sandbox does not let it write there'
   if (refusedHost !== null && (shows(refusal) || lines.some((line) => line.includes(refusedHost))))
     return `the sandbox refused ${refusedHost}`

@@ -21,7 +21,10 @@ export class FailedConnections {
       return Number(values[names.indexOf(name)] ?? 0)
     }
     const before = this.#before
-    const now = (this.#before = { unrouted: counter('Ip:', 'OutNoRoutes'), unanswered: counter('Tcp:', 'AttemptFails') })
+    const now = (this.#before = {
+      unrouted: counter('Ip:', 'OutNoRoutes'),
+      unanswered: counter('Tcp:', 'AttemptFails'),
+    })
     return { isUnrouted: now.unrouted > before.unrouted, isUnanswered: now.unanswered > before.unanswered }
   }
 

@@ -64,7 +64,8 @@ export function fileViewOf(request: ViewRequest): View {
 
 const kernelDirectories = ['/proc', '/sys', '/dev']
 /** A directory in place of such a file would break the server, and an empty file is not valid in most of these formats. */
-const dataFile = /[^/]\.(?:jsonl?|ndjson|db|sqlite3?|duckdb|txt|log|csv|tsv|md|ya?ml|toml|xml|ini|env|pem|pickle|pkl|bin|dat)$/i
+const dataFile =
+  /[^/]\.(?:jsonl?|ndjson|db|sqlite3?|duckdb|txt|log|csv|tsv|md|ya?ml|toml|xml|ini|env|pem|pickle|pkl|bin|dat)$/i
 const interpreterDepthMax = 4
 
 class Grants {

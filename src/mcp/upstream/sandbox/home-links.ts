@@ -21,7 +21,11 @@ export type HomeLinks = {
 const record = '.quorate-links'
 
 /** Null if there is nothing to link or to remove. */
-export function homeLinksOf({ read, write }: SandboxSettings, home: string, mounts: readonly Mount[]): HomeLinks | null {
+export function homeLinksOf(
+  { read, write }: SandboxSettings,
+  home: string,
+  mounts: readonly Mount[],
+): HomeLinks | null {
   const nodeHome = path.resolve(homedir())
   const real = realPath(home)
   if (real.kind !== 'directory' || home === nodeHome || mountAround(real.path, mounts)?.kind !== 'write') return null

@@ -144,13 +144,21 @@ function uvIndexes(text: string): Indexes {
   return {
     main: [...urls(true), settings['index-url']].flatMap(indexUrls),
     extra: [...urls(false), settings['extra-index-url']].flat().flatMap(indexUrls),
-    proxy: proxyVariables({ http: settings['http-proxy'], https: settings['https-proxy'], bypass: settings['no-proxy'] }),
+    proxy: proxyVariables({
+      http: settings['http-proxy'],
+      https: settings['https-proxy'],
+      bypass: settings['no-proxy'],
+    }),
   }
 }
 
 function pipIndexes(text: string): Indexes {
   const settings = parseIni(text, {})
-  return { main: indexUrls(settings['index-url']), extra: indexUrls(settings['extra-index-url']), proxy: proxyVariables({ http: settings['proxy'] }) }
+  return {
+    main: indexUrls(settings['index-url']),
+    extra: indexUrls(settings['extra-index-url']),
+    proxy: proxyVariables({ http: settings['proxy'] }),
+  }
 }
 
 function proxyVariables(settings: { http: unknown; https?: unknown; bypass?: unknown }): Environment {
@@ -158,7 +166,11 @@ function proxyVariables(settings: { http: unknown; https?: unknown; bypass?: unk
   const [https = http] = indexUrls(settings.https)
   if (https === undefined) return {}
   const bypass = [settings.bypass].flat().filter((each) => typeof each === 'string')
-  return { ...(http && { http_proxy: http }), https_proxy: https, ...(bypass.length > 0 && { no_proxy: bypass.join(',') }) }
+  return {
+    ...(http && { http_proxy: http }),
+    https_proxy: https,
+    ...(bypass.length > 0 && { no_proxy: bypass.join(',') }),
+  }
 }
 
 /** A list separated by spaces, in which uv also accepts `name=URL`. */

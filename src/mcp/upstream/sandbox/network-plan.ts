@@ -39,7 +39,9 @@ export function planNetwork(policy: EgressPolicy, mentioned: readonly HostAndPor
     ...webPorts.map((port) => ({ name: '*', port })),
     ...(portless.length > 0 ? servicePorts.map((port) => ({ name: '*', port })) : []),
     ...patterns.filter(({ port }) => port !== ''),
-    ...portless.filter(({ name }) => name.startsWith('[')).flatMap(({ name }) => webPorts.map((port) => ({ name, port }))),
+    ...portless
+      .filter(({ name }) => name.startsWith('['))
+      .flatMap(({ name }) => webPorts.map((port) => ({ name, port }))),
     ...mentioned.filter(isWorthListening),
   ].filter(({ port }) => Number(port) > 0 && Number(port) < 65_536 && Number(port) !== proxyAddress.port)
 

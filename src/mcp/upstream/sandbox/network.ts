@@ -94,7 +94,9 @@ export class SandboxNetwork {
     if (isUnrouted) onNote('the sandbox refused a connection to an IP address: add ADDRESS:PORT to sandbox.allowHosts')
     if (!isUnanswered) return
     for (const name of this.#unusedNames)
-      onNote(`the sandbox refused a port of ${name} that the entry does not name: add ${name}:PORT to sandbox.allowHosts`)
+      onNote(
+        `the sandbox refused a port of ${name} that the entry does not name: add ${name}:PORT to sandbox.allowHosts`,
+      )
     if (this.#unusedNames.size === 0) {
       const local = mentioned.filter(({ name }) => namesLoopback(name))
       const example = local.length === 1 ? `localhost:${local[0]?.port}` : 'HOST:PORT'

@@ -15,7 +15,13 @@ const systemSettings = [
 const programSettings =
   /^(?:java|python|perl|php|ImageMagick|firefox|(?:chromium\.d|chromium-browser|libreoffice|ghostscript|texmf|matplotlibrc|magic|papersize|R|mono|dotnet)$)/
 /** Google's packages of Chrome and Microsoft's of Edge are in /opt. Without the cache, every start would index all fonts. */
-const programData = ['/opt/google/chrome', '/opt/microsoft/msedge', '/var/cache/fontconfig', '/var/lib/texmf', '/var/lib/ghostscript']
+const programData = [
+  '/opt/google/chrome',
+  '/opt/microsoft/msedge',
+  '/var/cache/fontconfig',
+  '/var/lib/texmf',
+  '/var/lib/ghostscript',
+]
 
 /** Settings below /usr, such as a global npmrc with its tokens. */
 export const systemSettingsDirectories = ['/usr/etc', '/usr/local/etc']

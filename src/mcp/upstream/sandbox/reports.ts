@@ -8,6 +8,7 @@ export class SandboxReports {
   readonly #options: Options
   readonly #budget: LogBudget
   readonly #notes = new Set<string>()
+  #last = { line: '', at: 0 }
 
   constructor(options: Options) {
     this.#options = options
@@ -32,8 +33,17 @@ export class SandboxReports {
     onStderr?.(`quorate: ${text}`)
   }
 
-  #report(event: 'sandbox-host-refused' | 'sandbox-host-unreachable', host: string, reason: string, line: string): void {
+  #report(
+    event: 'sandbox-host-refused' | 'sandbox-host-unreachable',
+    host: string,
+    reason: string,
+    line: string,
+  ): void {
     const { log, mask, onStderr } = this.#options
+    // A resolver asks again after a refusal.
+    const now = this.#options.clock.monotonic()
+    if (line === this.#last.line && now - this.#last.at < repeatMs) return
+    this.#last = { line, at: now }
     const suppressed = this.#budget.take()
     if (suppressed === null) return
     log.warn(event, { host: mask(host), reason: mask(reason), ...(suppressed > 0 && { suppressed }) })
@@ -44,4 +54,5 @@ export class SandboxReports {
 type Options = Pick<ChildOptions, 'log' | 'clock' | 'mask' | 'onStderr'>
 
 const linesPerSecond = 10
+const repeatMs = 1000
 const notesMax = 32

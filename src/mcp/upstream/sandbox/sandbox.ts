@@ -205,9 +205,12 @@ export class Sandbox implements Confinement {
     })
     this.#resources.push(this.#network)
     if (plan.omitted > 0)
-      reports.note(`the sandbox forwards only ${forwardedMax} ports; name fewer hosts in sandbox.allowHosts, or use *.DOMAIN:PORT`)
+      reports.note(
+        `the sandbox forwards only ${forwardedMax} ports; name fewer hosts in sandbox.allowHosts, or use *.DOMAIN:PORT`,
+      )
     const routing = plan.routes.length === 0 ? null : routingStage(bubblewrap, plan.routes)
-    if (routing?.problem) reports.note(`only programs that follow HTTP_PROXY can connect to an IP address: ${routing.problem}`)
+    if (routing?.problem)
+      reports.note(`only programs that follow HTTP_PROXY can connect to an IP address: ${routing.problem}`)
     if (routing?.command) this.#monitors = 2
     return {
       routing: routing?.command ?? null,
@@ -277,7 +280,12 @@ function authoritiesOf(file: string | undefined, mounts: readonly Mount[]): stri
 /** Linux's O_PATH: refers to a file of any type without opening it for reading. */
 const pathOnly = 0o10000000
 
-function spawnWith(command: readonly string[], env: Environment, hasChannel: boolean, sources: readonly Source[]): ChildProcess {
+function spawnWith(
+  command: readonly string[],
+  env: Environment,
+  hasChannel: boolean,
+  sources: readonly Source[],
+): ChildProcess {
   const [file = '', ...args] = command
   const descriptors: number[] = []
   const open = (source: string): number => {

@@ -36,13 +36,18 @@ export function probeSandbox(
   if (found === null) return unsupported('bwrap is not in PATH; install the package bubblewrap')
   const file = realpathSync(found)
   const help = runBriefly(file, ['--help'])
-  if (help.failure !== null) return unsupported(`bwrap does not run (${help.failure}); reinstall the package bubblewrap`)
+  if (help.failure !== null)
+    return unsupported(`bwrap does not run (${help.failure}); reinstall the package bubblewrap`)
   const offers = (option: string): boolean => help.output.includes(option)
   if (!offers('--bind-fd')) return unsupported('bwrap lacks --bind-fd; update the package bubblewrap')
   const isolation = ['--unshare-all', '--unshare-user', '--die-with-parent', '--cap-drop', 'ALL']
   if (offers('--disable-userns')) isolation.push('--disable-userns')
   const trial = (...options: string[]): string | null =>
-    runBriefly(file, [...isolation, '--ro-bind', '/', '/', '--proc', '/proc', '--dev', '/dev', ...options, '/bin/sh', '-c', ':'], '0').failure
+    runBriefly(
+      file,
+      [...isolation, '--ro-bind', '/', '/', '--proc', '/proc', '--dev', '/dev', ...options, '/bin/sh', '-c', ':'],
+      '0',
+    ).failure
   const lowPortsFailure = trial('--file', '0', lowPortsSetting)
   const failure = lowPortsFailure === null ? null : trial()
   if (failure !== null)
@@ -60,7 +65,8 @@ export function probeSandbox(
 function limitationsOf(versionText: string, offers: (option: string) => boolean): string[] {
   const [version = 'of an unknown version', major = '0', minor = '0'] = /(\d+)\.(\d+)[\d.]*/.exec(versionText) ?? []
   const gaps = [
-    !offers('--size') && 'cannot limit /tmp and /dev/shm, so a server can fill memory beyond sandbox.memory (needs 0.7)',
+    !offers('--size') &&
+      'cannot limit /tmp and /dev/shm, so a server can fill memory beyond sandbox.memory (needs 0.7)',
     !offers('--disable-userns') &&
       'cannot keep a server from creating user namespaces, which expose more of the kernel (needs 0.8)',
     Number(major) === 0 &&
@@ -72,7 +78,11 @@ function limitationsOf(versionText: string, offers: (option: string) => boolean)
 }
 
 /** `failure` is the first line of the error, or null. */
-export function runBriefly(file: string, args: readonly string[], input = ''): { output: string; failure: string | null } {
+export function runBriefly(
+  file: string,
+  args: readonly string[],
+  input = '',
+): { output: string; failure: string | null } {
   const options = { encoding: 'utf8', env: {}, input, timeout: probeTimeoutMs, killSignal: 'SIGKILL' } as const
   const { status, signal, error, stdout, stderr } = spawnSync(file, args, options)
   if (status === 0) return { output: stdout, failure: null }

@@ -16,6 +16,14 @@ function directoryWith(files: Record<string, string>): string {
   return root
 }
 
+const unrestricted = {
+  supervisor: null,
+  hasSeccompFilter: false,
+  isRestrictedByAppArmor: false,
+  neededSysctl: null,
+  isRoot: false,
+}
+
 describe('the probe', () => {
   const bwrap = (help: string) =>
     `#!/bin/sh\n[ "$1" = --help ] && echo "${help}" && exit\necho "no uid map" >&2; exit 1`
@@ -26,7 +34,7 @@ describe('the probe', () => {
     [{ bwrap: bwrap('--bind') }, 'linux', 'update the package bubblewrap'],
     [{ bwrap: bwrap('--bind-fd') }, 'linux', 'fails (no uid map); allow it to create user namespaces'],
   ] as const)('names what is missing: %#', (files, platform, problem) => {
-    expect(probeSandbox(directoryWith(files), platform)).toEqual({
+    expect(probeSandbox(directoryWith(files), platform, () => unrestricted)).toEqual({
       bubblewrap: null,
       problem: expect.stringContaining(problem),
     })
