@@ -117,7 +117,7 @@ describe('a program that knows no proxy', () => {
   })
 
   it('learns why an allowed host cannot be reached', async () => {
-    await exchange('named', 'db.test', 7002)
+    expect(await exchange('named', 'db.test', 7002)).toMatch(/^(?:ECONNRESET|EPIPE|ENOTCONN)$/)
     await logged('named', 'db.test:7002 is allowed, but cannot be reached: ECONNREFUSED')
   })
 

@@ -15,10 +15,11 @@ const proven = new WeakSet<Bubblewrap>()
 export function routingStage(bubblewrap: Bubblewrap, routes: readonly string[]): RoutingStage {
   const ip = findOnPath('ip', `${process.env['PATH'] ?? ''}:/usr/sbin:/sbin`, '/')
   if (ip === null) return { command: null, problem: 'install the package iproute2 on the node' }
-  const stage = (ranges: readonly string[]): string[] => [
-    ...['--unshare-user', '--unshare-net', '--die-with-parent', '--uid', '0', '--gid', '0', '--cap-add', 'ALL'],
-    ...['--dev-bind', '/', '/', '--', '/bin/sh', '-c', script(ranges), ip],
-  ]
+  const stage = (ranges: readonly string[]): string[] =>
+    [
+      ['--unshare-user', '--unshare-net', '--die-with-parent', '--uid', '0', '--gid', '0', '--cap-add', 'ALL'],
+      ['--dev-bind', '/', '/', '--', '/bin/sh', '-c', script(ranges), ip],
+    ].flat()
   if (!proven.has(bubblewrap)) {
     const inner = [bubblewrap.file, ...bubblewrap.isolation, '--share-net', '--ro-bind', '/', '/', '/bin/sh', '-c', ':']
     const { failure } = runBriefly(bubblewrap.file, [...stage(['0.0.0.0/0']), ...inner])
