@@ -12,6 +12,8 @@ import type { IncomingHttpHeaders } from 'node:http'
 import type { LookupFunction } from 'node:net'
 import { ChurningMap } from '../../std/churning-map.ts'
 import { sharedLookup } from '../../std/shared-lookup.ts'
+import { clientError } from './client-error.ts'
+import { DirectPool } from './direct-pool.ts'
 import { openPool } from './http-pool.ts'
 import { proxyFor } from './proxy-settings.ts'
 import type { Controller, OutgoingRequest, ResponseHandler, Sender } from './sender.ts'
@@ -42,7 +44,7 @@ export class PoolShare implements Sender {
   }
 
   dispatch(outgoing: OutgoingRequest, handler: ResponseHandler): void {
-    if (this.#isDestroyed) return handler.onResponseError(null, destroyedError())
+    if (this.#isDestroyed) return handler.onResponseError(null, clientError('client closed'))
     const request = new SharedRequest(this.#nextId++, outgoing, handler, this.#onEnded)
     if (this.#running.size < this.#requestsMax) this.#start(request)
     else this.#waiting.add(request)
@@ -54,7 +56,7 @@ export class PoolShare implements Sender {
     this.#isDestroyed = true
     const requests = [...this.#running.values(), ...this.#waiting]
     this.#waiting.clear()
-    for (const request of requests) request.abort(destroyedError())
+    for (const request of requests) request.abort(clientError('client closed'))
     await this.#pool.leave()
   }
 
@@ -100,7 +102,7 @@ class SharedRequest implements ResponseHandler {
 
   onRequestStart(controller: Controller): void {
     this.#controller = controller
-    if (this.#handler === null) controller.abort(destroyedError())
+    if (this.#handler === null) controller.abort(clientError('client closed'))
     else this.#handler.onRequestStart(controller)
   }
 
@@ -113,7 +115,12 @@ class SharedRequest implements ResponseHandler {
   }
 
   onResponseEnd(): void {
-    this.#end()?.onResponseEnd()
+    const handler = this.#end()
+    try {
+      handler?.onResponseEnd()
+    } catch (error) {
+      handler?.onResponseError(this.#controller, error as Error)
+    }
   }
 
   onResponseError(controller: Controller | null, error: Error): void {
@@ -136,10 +143,14 @@ const pools = new WeakMap<LookupFunction, Map<string, Pool>>()
 function joinPool({ origin, host, guard, connectTimeoutMs }: PoolKey): Pool {
   const lookup = guard ?? sharedLookup
   const named = pools.get(lookup) ?? new Map<string, Pool>()
-  const name = JSON.stringify([origin, host, connectTimeoutMs, proxyFor(origin, process.env)])
+  const proxy = proxyFor(origin, process.env)
+  const name = JSON.stringify([origin, host, connectTimeoutMs, proxy])
   const options = { connect: { timeout: connectTimeoutMs, lookup }, headersTimeout: 0, bodyTimeout: 0 }
   const pool: Pool = named.get(name) ?? {
-    sender: openPool(origin, options, process.env, guard),
+    sender:
+      proxy === null
+        ? new DirectPool({ origin, host, lookup, connectTimeoutMs })
+        : openPool(origin, options, process.env, guard),
     shares: 0,
     async leave() {
       pool.shares -= 1
@@ -151,8 +162,4 @@ function joinPool({ origin, host, guard, connectTimeoutMs }: PoolKey): Pool {
   pool.shares += 1
   pools.set(lookup, named.set(name, pool))
   return pool
-}
-
-function destroyedError(): Error {
-  return Object.assign(new Error('the client is closed'), { code: 'UND_ERR_DESTROYED' })
 }

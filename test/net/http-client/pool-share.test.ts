@@ -40,23 +40,25 @@ async function startOrigin() {
 }
 
 describe('shares of a connection pool', () => {
-  it('serves fifty servers of one origin with a few connections', async () => {
+  it('serves fifty servers of one origin in turn with one connection', async () => {
     let connections = 0
     const { server, url, close } = await listen(async (request, response) => {
       const { id, method } = await readMessage(request)
-      if (id === undefined) response.writeHead(202).end()
+      if (id === undefined) response.writeHead(405).end()
       else if (method === 'initialize') answerInitialize(response, id)
       else answerResult(response, id, {})
     })
     onTestFinished(close)
+    server.keepAliveTimeout = 600_000
     server.on('connection', () => (connections += 1))
     for (let at = 0; at < 50; at += 1) {
-      const link = openLink(`${url}/${at}`)
+      const link = openLink(`${url}/${at}`, { limits: { listenWaitMs: 60_000 } })
       onTestFinished(() => link.close())
-      await link.begin()
+      await link.request('initialize')
+      await link.link.listen()
       expect(await link.request('ping')).toMatchObject({ kind: 'answer' })
     }
-    expect(connections).toBeLessThanOrEqual(3)
+    expect(connections).toBe(1)
   })
 
   it('queues the requests of a full share, and no others', async () => {
