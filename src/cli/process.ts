@@ -65,7 +65,7 @@ export async function runProcess(onWarm?: () => void): Promise<void> {
       makeTerminalNonBlocking()
       // Only `start` loads the node, so that other commands start faster.
       const { startNode } = await import('../node/node.ts')
-      const node = await startNode(config, options)
+      const node = await startNode(config, { ...options, ownsProcess: true })
       onWarm?.()
       // Only now: changing a V8 flag invalidates the code cache of Node's built-in modules, in every thread.
       tuneHeapGrowth()

@@ -50,6 +50,8 @@ export type NodeOptions = {
   readonly version: string
   /** The cluster's name is configured, rather than the default. */
   readonly isNameGiven: boolean
+  /** No other program runs in this process, so the node may pause it to release memory. */
+  readonly ownsProcess?: boolean
   /** Without it the node cannot reload its configuration. */
   readonly configSource?: ConfigSource
   /** Lets the library connect to the node's parts, before features and servers start. */

@@ -31,6 +31,7 @@ import { startTracing } from './tracing.ts'
 import type { NodeOptions, RunningNode } from './node.ts'
 import { WaitingCalls } from '../mcp/calls/waiting-calls.ts'
 import { wireBuiltinServer } from './builtin-server.ts'
+import { releaseMemoryWhenIdle } from './memory.ts'
 import { wireTrust } from './trust.ts'
 import { wirePackages } from './packages.ts'
 import { wireVolumes } from './volumes.ts'
@@ -232,6 +233,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   }
   // Until the stored state is loaded, the node would deny keys, tools and members that it has on disk.
   void consensus.regained.then(() => foundation.isStateLost() || http.serve(front))
+  if (options.ownsProcess === true) releaseMemoryWhenIdle(base)
 
   const { addresses } = peers
   log.info('node-started', { node, generation, version, addresses })

@@ -36,6 +36,8 @@ export type Consensus = {
   requireLevel(level: number): void
   /** Implemented by the thread, which owns the network transport. */
   setSecrets?(secrets: Secrets<string>): void
+  /** Shrinks the heap of the consensus thread, which pauses it briefly. */
+  releaseMemory?(): void
   stop(): Promise<void>
 }
 

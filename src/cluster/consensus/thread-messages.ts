@@ -26,6 +26,7 @@ export type ToThread =
   | { readonly kind: 'require-level'; readonly level: number }
   | { readonly kind: 'set-secrets'; readonly secrets: Secrets<string> }
   | { readonly kind: 'mark-for-deletion'; readonly why: string }
+  | { readonly kind: 'release-memory' }
   | { readonly kind: 'stop' }
 
 export type Command = { readonly id: ProposalId; readonly data: Uint8Array }

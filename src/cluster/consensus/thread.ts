@@ -110,6 +110,10 @@ class ConsensusThread implements Consensus {
     if (this.#state === 'running') this.#post({ kind: 'set-secrets', secrets })
   }
 
+  releaseMemory(): void {
+    if (this.#state === 'running') this.#post({ kind: 'release-memory' })
+  }
+
   markForDeletion(why: string): void {
     if (this.#state === 'running') this.#post({ kind: 'mark-for-deletion', why })
   }

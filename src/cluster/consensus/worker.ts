@@ -6,6 +6,7 @@ import type { Log, LogFields } from '../../std/log/log.ts'
 import { assert, unreachable } from '../../std/assert.ts'
 import { realClock } from '../../std/clock.ts'
 import { Random } from '../../std/random.ts'
+import { releaseMemory } from '../../std/release-memory.ts'
 import { freeBytes } from '../storage/disk-space.ts'
 import { firstGenerationNow, LevelLogStore } from '../storage/level-log-store.ts'
 import { SnapshotFileStore } from '../storage/snapshot-file-store.ts'
@@ -84,6 +85,9 @@ function receive(consensus: Consensus, message: ToThread): void {
       return consensus.requireLevel(message.level)
     case 'mark-for-deletion':
       return consensus.markForDeletion(message.why)
+    case 'release-memory':
+      void releaseMemory()
+      return undefined
     case 'stop':
       void consensus.stop().then(leave)
       return undefined
