@@ -7,7 +7,7 @@ import path from 'node:path'
 import { build, type BuildOptions, type Metafile, type Plugin } from 'esbuild'
 import { scriptWrapper } from '../src/std/code-cache.ts'
 
-type Options = BuildOptions & { readonly outdir: string }
+type Options = BuildOptions & { readonly absWorkingDir: string; readonly outdir: string }
 
 /** Messages are in English. */
 const withoutLocales: Plugin = {
@@ -30,8 +30,28 @@ const nativeCodeInstalled: Plugin = {
 const prelude = `'use strict'; const __url = require('node:url').pathToFileURL(__filename).href;
 const __requireFrom = (owner, name) => require('node:module').createRequire(require.resolve(owner))(name);`
 
+/** Large packages that few runs need. V8 keeps a script's whole source in memory, so each of these is a file of its own. */
+const rarelyUsed = /^(?:@opentelemetry|@peculiar|@marcbachmann|ajv|re2js|jose|tough-cookie|proxy-chain)(?:\/|$)/
+
+/** Loads the packages of one scope or name from one file, and collects in `imports` what that file must offer. */
+function keptApart(imports: Map<string, Set<string>>): Plugin {
+  const namespace = 'kept-apart'
+  return {
+    name: namespace,
+    setup(bundler) {
+      bundler.onResolve({ filter: /./, namespace }, () => ({ external: true }))
+      bundler.onResolve({ filter: rarelyUsed }, (found) => ({ path: found.path, namespace }))
+      bundler.onLoad({ filter: /./, namespace }, ({ path: name }) => {
+        const file = `vendor/${/[\w-]+/.exec(name)?.[0]}`
+        imports.set(file, (imports.get(file) ?? new Set<string>()).add(name))
+        return { contents: `module.exports = require('../${file}.cjs')['${name}']()` }
+      })
+    },
+  }
+}
+
 /** `options` are those of the other bundles. */
-export async function buildScripts(options: Options): Promise<{ metafile: Metafile }> {
+export async function buildScripts(options: Options): Promise<{ metafile: Metafile }[]> {
   const commonJs = {
     ...options,
     format: 'cjs',
@@ -41,15 +61,17 @@ export async function buildScripts(options: Options): Promise<{ metafile: Metafi
     define: { 'import.meta.dirname': '__dirname', 'import.meta.url': '__url' },
   } satisfies BuildOptions
   const entryPoints = { 'cli/program': 'src/cli/process.ts', 'consensus/thread': 'src/cluster/consensus/worker.ts' }
-  const [{ metafile }] = await Promise.all([
+  const imports = new Map<string, Set<string>>()
+  const [scripts] = await Promise.all([
     build({
       ...commonJs,
       entryPoints,
       outExtension: { '.js': '.script' },
+      minifySyntax: true,
       external: ['bufferutil', 'utf-8-validate'],
       banner: { js: `${scriptWrapper.start}${prelude}` },
       footer: { js: scriptWrapper.end },
-      plugins: [...(options.plugins ?? []), withoutLocales, nativeCodeInstalled],
+      plugins: [...(options.plugins ?? []), withoutLocales, nativeCodeInstalled, keptApart(imports)],
     }),
     build({
       ...commonJs,
@@ -67,5 +89,11 @@ export async function buildScripts(options: Options): Promise<{ metafile: Metafi
     // The loaders are CommonJS, so that Node need not start its ES module loader.
     await writeFile(path.join(path.dirname(file), 'package.json'), '{ "type": "commonjs" }\n')
   }
-  return { metafile }
+  const apart = Array.from(imports, ([file, names]) => {
+    const contents = [...names].sort().map((name) => `exports['${name}'] = () => require('${name}')`).join('\n')
+    const stdin = { contents, resolveDir: options.absWorkingDir }
+    const { outdir, ...rest } = commonJs
+    return build({ ...rest, stdin, outfile: path.join(outdir, `${file}.cjs`), banner: { js: prelude } })
+  })
+  return [scripts, ...(await Promise.all(apart))]
 }
