@@ -21,14 +21,24 @@ const withoutLocales: Plugin = {
 const nativeCodeInstalled: Plugin = {
   name: 'native-code-installed',
   setup(bundler) {
-    const load = (contents: string) => () => ({ contents: `module.exports = ${contents}` })
-    bundler.onLoad({ filter: /classic-level[/\\]binding\.js$/ }, load(`__requireFrom('classic-level', './binding.js')`))
-    bundler.onLoad({ filter: /msgpackr-extract[/\\]index\.js$/ }, load(`__requireFrom('msgpackr', 'msgpackr-extract')`))
+    const loadFrom = (loader: string, manifest: string) => () => ({
+      contents: `module.exports = require('${loader}')(require('node:path').dirname(${manifest}))`,
+    })
+    bundler.onLoad(
+      { filter: /classic-level[/\\]binding\.js$/ },
+      loadFrom('node-gyp-build', `require.resolve('classic-level')`),
+    )
+    bundler.onLoad(
+      { filter: /msgpackr-extract[/\\]index\.js$/ },
+      loadFrom(
+        'node-gyp-build-optional-packages',
+        `require('node:module').createRequire(require.resolve('msgpackr')).resolve('msgpackr-extract')`,
+      ),
+    )
   },
 }
 
-const prelude = `'use strict'; const __url = require('node:url').pathToFileURL(__filename).href;
-const __requireFrom = (owner, name) => require('node:module').createRequire(require.resolve(owner))(name);`
+const prelude = `'use strict'; const __url = require('node:url').pathToFileURL(__filename).href;`
 
 /** Large packages that few runs need. V8 keeps a script's whole source in memory, so each of these is a file of its own. */
 const rarelyUsed = /^(?:@opentelemetry|@peculiar|@marcbachmann|ajv|re2js|jose|tough-cookie|proxy-chain)(?:\/|$)/
@@ -39,8 +49,12 @@ function keptApart(imports: Map<string, Set<string>>): Plugin {
   return {
     name: namespace,
     setup(bundler) {
+      const isOwn = (file: string): boolean =>
+        file.startsWith(path.join(bundler.initialOptions.absWorkingDir ?? '', 'src'))
       bundler.onResolve({ filter: /./, namespace }, () => ({ external: true }))
-      bundler.onResolve({ filter: rarelyUsed }, (found) => ({ path: found.path, namespace }))
+      bundler.onResolve({ filter: rarelyUsed }, (found) =>
+        isOwn(found.importer) ? { path: found.path, namespace } : undefined,
+      )
       bundler.onLoad({ filter: /./, namespace }, ({ path: name }) => {
         const file = `vendor/${/[\w-]+/.exec(name)?.[0]}`
         imports.set(file, (imports.get(file) ?? new Set<string>()).add(name))
@@ -69,6 +83,7 @@ export async function buildScripts(options: Options): Promise<{ metafile: Metafi
       outExtension: { '.js': '.script' },
       minifySyntax: true,
       external: ['bufferutil', 'utf-8-validate'],
+      logOverride: { 'require-resolve-not-external': 'silent' },
       banner: { js: `${scriptWrapper.start}${prelude}` },
       footer: { js: scriptWrapper.end },
       plugins: [...(options.plugins ?? []), withoutLocales, nativeCodeInstalled, keptApart(imports)],
@@ -90,7 +105,10 @@ export async function buildScripts(options: Options): Promise<{ metafile: Metafi
     await writeFile(path.join(path.dirname(file), 'package.json'), '{ "type": "commonjs" }\n')
   }
   const apart = Array.from(imports, ([file, names]) => {
-    const contents = [...names].sort().map((name) => `exports['${name}'] = () => require('${name}')`).join('\n')
+    const contents = [...names]
+      .sort()
+      .map((name) => `exports['${name}'] = () => require('${name}')`)
+      .join('\n')
     const stdin = { contents, resolveDir: options.absWorkingDir }
     const { outdir, ...rest } = commonJs
     return build({ ...rest, stdin, outfile: path.join(outdir, `${file}.cjs`), banner: { js: prelude } })

@@ -1,0 +1,59 @@
+// What a node and a client command load. The limits leave room for new features; raise one only for code that every run needs.
+import { execFile } from 'node:child_process'
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import { promisify } from 'node:util'
+import { afterAll, beforeAll, expect, it } from 'vitest'
+import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
+import { builtCli } from '../../../scripts/lib/node-process.ts'
+import { api } from '../../../scripts/lib/workflow-api.ts'
+
+type Loaded = { files: string[]; bytes: number; evaluated: string[]; builtins: string[] }
+
+const dir = mkdtempSync(path.join(tmpdir(), 'quorate-loading-'))
+const nodeArgs = ['--require', path.resolve(import.meta.dirname, '../../fixtures/report-loaded.cjs')]
+const env = { REPORT_LOADED_TO: dir }
+const report = (thread: string): Loaded => JSON.parse(readFileSync(path.join(dir, thread), 'utf8'))
+const matching = (names: string[], pattern: RegExp): string[] => names.filter((name) => pattern.test(name))
+let status: Loaded, node: Loaded, consensus: Loaded
+
+beforeAll(async () => {
+  const cluster = await startLocalCluster({ nodes: 1, nodeArgs, env })
+  try {
+    await api(cluster.node('n1'), 'PUT /v1/kv/first', 1)
+    const args = [...nodeArgs, builtCli, 'status', '--url', cluster.node('n1').url]
+    await promisify(execFile)(process.execPath, args, { env: { ...process.env, ...env } })
+    status = report('main')
+  } finally {
+    await cluster.stop()
+  }
+  ;[node, consensus] = [report('main'), report('worker')]
+})
+afterAll(() => rmSync(dir, { recursive: true }))
+
+it('starts a node, and serves a write and a status, from a few files', () => {
+  expect(node.files.length).toBeLessThan(10)
+  expect(node.bytes).toBeLessThan(5_500_000)
+  expect(node.evaluated).toContain('src/node/services.ts')
+  expect(node.evaluated.length).toBeLessThan(1450)
+  expect(matching(consensus.files, /\.node$/)).toHaveLength(2)
+  expect(consensus.files.length).toBeLessThan(10)
+  expect(consensus.bytes).toBeLessThan(700_000)
+})
+
+it('leaves the features of a node that nobody uses unloaded', () => {
+  expect(matching([...node.builtins, ...consensus.builtins], /undici/)).toEqual([])
+  expect(matching(node.files, /vendor/)).toEqual([])
+  expect(matching(node.evaluated, /workflow-engine|policy-engine|sandbox\/sandbox\.ts|api\/oauth\/endpoints/)).toEqual(
+    [],
+  )
+  expect(matching(node.evaluated, /cli\/commands\//)).toEqual(['src/cli/commands/start.ts'])
+})
+
+it('loads only its own command for quorate status', () => {
+  expect(matching(status.evaluated, /cli\/commands\//)).toEqual(['src/cli/commands/cluster-views.ts'])
+  expect(matching(status.evaluated, /^src\/(?:node|cluster|state)\//)).toEqual([])
+  expect(status.evaluated.length).toBeLessThan(150)
+  expect(status.files.length).toBeLessThan(4)
+})
