@@ -11,7 +11,10 @@ export function releaseMemoryWhenIdle({ config, consensus, traffic, stops, clock
   const idle = new IdleRelease({
     clock,
     work: traffic,
-    busyMs: () => performance.eventLoopUtilization().active,
+    busyMs() {
+      const { user, system } = process.cpuUsage()
+      return (user + system) / 1000
+    },
     residentBytes: () => process.memoryUsage.rss(),
     release() {
       // A node without a leader may be in an election.

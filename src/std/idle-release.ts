@@ -36,12 +36,13 @@ export type IdleReleaseOptions = {
   readonly clock: Clock
   /** Requests in flight, and the monotonic time at which the last one ended. */
   readonly work: { readonly active: number; readonly lastEndMs: number }
-  /** The time for which the event loop has run so far. It shows work that belongs to no request. */
+  /** The CPU time of the process so far. It shows work that belongs to no request. */
   readonly busyMs: () => number
   readonly residentBytes: () => number
   readonly release: () => void
 }
 
 const idleMs = 10_000
-const busyShareMax = 0.05
+/** Heartbeats and gossip take a few percent of a core. */
+const busyShareMax = 0.1
 const growthBytesMin = 12 * 1024 * 1024

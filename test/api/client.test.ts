@@ -103,8 +103,8 @@ describe('the CLI', () => {
     const node = await nodeThat(undefined)
     let socket
     const remember = (message) => (socket = message.socket)
-    subscribe('undici:client:sendHeaders', remember)
-    onTestFinished(() => void unsubscribe('undici:client:sendHeaders', remember))
+    subscribe('net.client.socket', remember)
+    onTestFinished(() => void unsubscribe('net.client.socket', remember))
     const run = runAgainst(node.url, ['kv', 'put', 'a', '1'])
     await waitFor('the write to arrive', () => node.seen.length === 1)
     socket.destroy(Object.assign(new Error('read ETIMEDOUT'), { code: 'ETIMEDOUT' }))

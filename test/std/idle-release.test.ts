@@ -40,7 +40,7 @@ it('releases once after the start, and again only after the process has grown', 
 it.each([
   ['a request is in flight', () => ({ active: 1 })],
   ['requests keep ending', (nowMs: number) => ({ lastEndMs: nowMs })],
-  ['the event loop is busy', (nowMs: number) => ({ busyMs: nowMs / 10 })],
+  ['the process is busy', (nowMs: number) => ({ busyMs: nowMs / 5 })],
 ])('waits while %s', (_, work) => {
   const { clock, process } = watched()
   for (let second = 0; second < 60; second += 1) {

@@ -1,10 +1,13 @@
 import { Readable } from 'node:stream'
 import type { Dispatcher } from 'undici'
 import { OperatingError } from '../../model/operating-error.ts'
+import { DirectPool } from '../../net/http-client/direct-pool.ts'
 import { openPool } from '../../net/http-client/http-pool.ts'
-import type { Environment } from '../../net/http-client/proxy-settings.ts'
+import { proxyFor, type Environment } from '../../net/http-client/proxy-settings.ts'
+import { sendRequest } from '../../net/http-client/send-request.ts'
+import type { Sender } from '../../net/http-client/sender.ts'
 import { tlsHint, trusting } from '../../net/http-client/trust.ts'
-import { reportUnsent } from '../../net/http-client/unsent.ts'
+import { sharedLookup } from '../../std/shared-lookup.ts'
 import { missingOperation, parseError, unexpectedResponse } from './errors.ts'
 import type { EncodedRequest } from './request.ts'
 
@@ -17,10 +20,9 @@ import type { EncodedRequest } from './request.ts'
 export class Transport {
   readonly #options: TransportOptions
   /** By origin. */
-  readonly #pools = new Map<string, Dispatcher>()
+  readonly #directPools = new Map<string, DirectPool>()
+  readonly #undiciPools = new Map<string, Dispatcher>()
   #isClosed = false
-  /** An error code cannot show that a request was never sent: ETIMEDOUT also occurs on an established connection. */
-  readonly #connectErrors = new WeakSet<Error>()
   /** The node that answered last comes first. */
   #urls: readonly string[]
   /** Where the API of each URL that ends in `/mcp` turned out to be. */
@@ -77,19 +79,26 @@ export class Transport {
 
   async close(): Promise<void> {
     this.#isClosed = true
-    await Promise.all([...this.#pools.values()].map((pool) => pool.destroy()))
+    await Promise.all([...this.#directPools.values(), ...this.#undiciPools.values()].map((pool) => pool.destroy()))
   }
 
-  #pool(origin: string): Dispatcher {
+  /** Only proxied requests and uploads use undici, because loading it would double the cost of a command. */
+  #sender(origin: string, host: string | undefined, { body, waitMs }: TransportRequest): Pick<Sender, 'dispatch'> {
     const { ca, env = process.env } = this.#options
     if (this.#isClosed) throw new Error('the client is closed')
-    const pool =
-      this.#pools.get(origin) ??
-      openPool(origin, { connect: { timeout: connectTimeoutMs, ...trusting(ca) } }, env).compose(
-        reportUnsent((error) => this.#connectErrors.add(error)),
-      )
-    this.#pools.set(origin, pool)
-    return pool
+    if (!isUpload(body) && proxyFor(origin, env) === null) {
+      const direct =
+        this.#directPools.get(origin) ?? new DirectPool({ origin, host, ca, lookup: sharedLookup, connectTimeoutMs })
+      this.#directPools.set(origin, direct)
+      return direct
+    }
+    const options = { connect: { timeout: connectTimeoutMs, ...trusting(ca) }, headersTimeout: 0, bodyTimeout: 0 }
+    const pool = this.#undiciPools.get(origin) ?? openPool(origin, options, env)
+    this.#undiciPools.set(origin, pool)
+    if (!isUpload(body)) return pool
+    // undici's own timeout starts again while an upload makes progress.
+    const upload = { body: Readable.from(body, { objectMode: false }), headersTimeout: waitMs }
+    return { dispatch: (request, handler) => pool.dispatch({ ...request, ...upload }, handler) }
   }
 
   /** A final `/mcp` is a reverse proxy's prefix or a node's MCP path. A read decides, so that no write goes astray. */
@@ -107,27 +116,27 @@ export class Transport {
     const apiKey = this.#options.apiKey || ((await tokenFor?.(url)) ?? '')
     const signals = [this.#options.signal, request.signal].filter((signal) => signal !== undefined)
     const signal = signals.length > 1 ? AbortSignal.any(signals) : signals[0]
+    // An error code cannot show that a request was never sent: ETIMEDOUT also occurs on an established connection.
+    let isSent = false
     const failure = (cause: unknown): OperatingError => {
       if (signal?.aborted === true || this.#isClosed) return new OperatingError('cancelled', 'interrupted')
-      if (cause instanceof Error && this.#connectErrors.has(cause))
+      if (!isSent && cause instanceof Error)
         return new OperatingError('timeout', `cannot connect to ${url}; ${tlsHint(cause) ?? connectHint}`, { cause })
       return noResponse(url, request, cause)
     }
     const { origin } = new URL(url)
-    const { body } = request
+    const { method, body, waitMs, silenceMs } = request
+    const given = { ...(apiKey === '' ? {} : { authorization: `Bearer ${apiKey}` }), ...headers, ...request.headers }
+    const named = Object.fromEntries(Object.entries(given).map(([name, value]) => [name.toLowerCase(), value]))
+    // The path is passed separately, because a URL would resolve a key named "..".
+    const path = `${url.slice(origin.length)}${request.path}`
     try {
-      // The path is passed separately, because a URL would resolve a key named "..".
-      const response = await this.#pool(origin).request({
-        origin,
-        path: `${url.slice(origin.length)}${request.path}`,
-        method: request.method,
-        body: body === null || typeof body === 'string' ? body : Readable.from(body, { objectMode: false }),
-        headers: { ...(apiKey === '' ? {} : { authorization: `Bearer ${apiKey}` }), ...headers, ...request.headers },
-        signal: signal ?? null,
-        headersTimeout: request.waitMs,
-        bodyTimeout: request.silenceMs,
-      })
-      return { status: response.statusCode, body: mapErrors(response.body, failure) }
+      const response = await sendRequest(
+        this.#sender(origin, named['host'], request),
+        { origin, path, method, headers: named, body: isUpload(body) ? null : body },
+        { signal, waitMs: isUpload(body) ? 0 : waitMs, silenceMs, onSent: () => void (isSent = true) },
+      )
+      return { status: response.status, body: mapErrors(response.body, failure) }
     } catch (cause) {
       throw failure(cause)
     }
@@ -176,6 +185,10 @@ export async function readText(body: Body): Promise<string> {
     chunks.push(chunk)
   }
   return Buffer.concat(chunks).toString()
+}
+
+function isUpload(body: EncodedRequest['body']): body is Body {
+  return body !== null && typeof body !== 'string'
 }
 
 /** Keeps the path prefix of a reverse proxy. */

@@ -2,6 +2,8 @@
 const codes = {
   'invalid request': 'UND_ERR_INVALID_ARG',
   'connect timeout': 'UND_ERR_CONNECT_TIMEOUT',
+  'response timeout': 'UND_ERR_HEADERS_TIMEOUT',
+  'body timeout': 'UND_ERR_BODY_TIMEOUT',
   'connection closed': 'UND_ERR_SOCKET',
   'response headers too large': 'UND_ERR_HEADERS_OVERFLOW',
   'invalid response': 'HTTPParserError',

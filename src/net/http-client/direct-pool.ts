@@ -1,5 +1,5 @@
 /**
- * An HTTP/1.1 client for one origin that is reached without a proxy. It does only what calls to MCP servers need: text bodies, streamed
+ * An HTTP/1.1 client for one origin that is reached without a proxy. It does only what calls to MCP servers and nodes need: text bodies, streamed
  * responses and keep-alive. Redirects, cookies, compression and timeouts after connecting belong to its users. It exists because
  * it needs a third less CPU per request than undici, and no WebAssembly.
  *
@@ -12,12 +12,15 @@ import { clientError } from './client-error.ts'
 import { DirectConnection, type ConnectionOwner, type UnsentRequest } from './direct-connection.ts'
 import { requestHead } from './request-head.ts'
 import type { OutgoingRequest, ResponseHandler, Sender } from './sender.ts'
+import { trusting } from './trust.ts'
 
 export type DirectPoolOptions = {
   readonly origin: string
   /** The `Host` header of the requests, if it is not the origin's. The certificate must be valid for it. */
   readonly host: string | undefined
   readonly lookup: LookupFunction
+  /** PEM certificates to trust instead of the default authorities. */
+  readonly ca?: string | undefined
   /** Includes the lookup and the TLS handshake. */
   readonly connectTimeoutMs: number
 }
@@ -124,7 +127,12 @@ export class DirectPool implements Sender, ConnectionOwner {
     const options = { host: withoutPort(hostname), lookup: this.#options.lookup }
     if (protocol !== 'https:') return connect({ ...options, port: Number(port || 80) })
     const name = withoutPort(this.#options.host || hostname)
-    const tls: ConnectionOptions = { ...options, port: Number(port || 443), ALPNProtocols: ['http/1.1'] }
+    const tls: ConnectionOptions = {
+      ...options,
+      ...trusting(this.#options.ca),
+      port: Number(port || 443),
+      ALPNProtocols: ['http/1.1'],
+    }
     // TLS allows no IP address as the server's name.
     tls.servername = [name, options.host].find((each) => isIP(each) === 0)
     tls.session = this.#tlsSession

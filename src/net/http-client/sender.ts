@@ -11,7 +11,7 @@ export type Sender = {
 export type OutgoingRequest = {
   readonly origin: string
   readonly path: string
-  readonly method: 'POST' | 'GET' | 'DELETE'
+  readonly method: 'GET' | 'PUT' | 'POST' | 'PATCH' | 'DELETE'
   /** By lower-case name. */
   readonly headers: Readonly<Record<string, string>>
   readonly body: string | null
