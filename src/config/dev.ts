@@ -31,13 +31,15 @@ type DevOptions = {
   readonly dataDir: string
   /** Overrides the file's value. */
   readonly allowCommands?: true | 'sandboxed' | undefined
+  /** Adds to the file's. */
+  readonly allowPaths?: readonly string[]
   /** From `devAdminKey`. */
   readonly adminKey?: string | undefined
 }
 
 /** Writes a configuration for each node and returns the nodes to start. Existing data under `dataDir` is kept. */
 export function deriveDevNodes(options: DevOptions): DevNode[] {
-  const { base, baseFile, count, dataDir, allowCommands, adminKey } = options
+  const { base, baseFile, count, dataDir, allowCommands, allowPaths = [], adminKey } = options
   refuseOtherCount(dataDir, count)
   const { listen } = base.config
   const certificate = readServerCertificate(base.config.tls)
@@ -49,6 +51,10 @@ export function deriveDevNodes(options: DevOptions): DevNode[] {
     ...[baseFile, base.config.cluster.secretFile].filter((file) => typeof file === 'string'),
     ...peers.map((_, index) => path.join(dataDir, nodeName(index))),
   ]
+  const guards = {
+    ...(allowCommands && { allowCommands }),
+    ...(allowPaths.length > 0 && { allowPaths: [...new Set([...base.config.registry.allowPaths, ...allowPaths])] }),
+  }
   return peers.map((peer, index) => {
     const id = nodeName(index)
     const nodeDir = path.join(dataDir, id)
@@ -57,7 +63,7 @@ export function deriveDevNodes(options: DevOptions): DevNode[] {
       ...base.written,
       cluster: { name: base.config.cluster.name, join: count === 1 ? [] : peers, bootstrapExpect: count, secretFile },
       node: { ...section(base, 'node'), id, dataDir: nodeDir, privatePaths },
-      ...(allowCommands && { registry: { ...section(base, 'registry'), allowCommands } }),
+      ...(Object.keys(guards).length > 0 && { registry: { ...section(base, 'registry'), ...guards } }),
       ...(adminKey !== undefined && { auth: withAdminKey(section(base, 'auth'), adminKey) }),
       listen: { http, peer, raft: shifted(listen.raft, index) },
       advertise: {},

@@ -20,6 +20,11 @@ export type SandboxBounds = {
   readonly allowsAnyProgram: boolean
 }
 
+/** A writable file is a mount point, which cannot be replaced, in a directory where nothing can be created. */
+export function singleFileWarning(file: string): string {
+  return `sandbox.write names the single file ${file}, which the server can change only in place; if it saves by renaming or keeps a journal, name the file's directory instead`
+}
+
 /** Whether `path` is `directory` or lies below it. Both must be normalized. */
 export function isWithin(path: string, directory: string): boolean {
   return path === directory || path.startsWith(directory.endsWith('/') ? directory : `${directory}/`)

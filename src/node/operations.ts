@@ -122,6 +122,7 @@ function nodeStatus(
     ],
     reachable: (other) => peers.reachable(other),
     sandboxProblem: (other) => parts.servers.registry.sandboxProblemOf(other),
+    sandboxLimitations: (other) => parts.servers.registry.sandboxLimitationsOf(other),
     caughtUp: () => catchUp.isDone && publisher.isDone,
     isStopping: () => stops.isRunning,
   })

@@ -106,7 +106,11 @@ function marked(kind: string, isTerminal: boolean, columns: readonly Column<Row>
 function sandboxRows(view: Row): (readonly [string, string])[] {
   const sandbox = objectOf(view['sandbox'])
   if (!('supported' in sandbox)) return []
-  return [['sandbox', sandbox['supported'] === true ? 'supported' : `unsupported: ${fieldText(sandbox, 'reason')}`]]
+  const limitations: readonly unknown[] = Array.isArray(sandbox['limitations']) ? sandbox['limitations'] : []
+  return [
+    ['sandbox', sandbox['supported'] === true ? 'supported' : `unsupported: ${fieldText(sandbox, 'reason')}`],
+    ...limitations.map((text) => ['limitation', fieldText({ text }, 'text')] as const),
+  ]
 }
 
 /** The leader's autopilot verdict. Up to 0.2.0, only the leader knows it. */

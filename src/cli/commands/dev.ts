@@ -20,6 +20,7 @@ import type { ApiClient } from '../../api/client/client.ts'
 import { makeClient } from '../client.ts'
 import { wholeNumberOption, type CommandContext } from '../command.ts'
 import { loadFor } from '../config-file.ts'
+import { allowedPaths, allowPathOption } from './allow-path.ts'
 import { startDevNode, type DevProcess } from './dev-process.ts'
 import { reportServers, type DevCluster } from './dev-servers.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
@@ -31,6 +32,7 @@ type DevOptions = {
   readonly config?: string
   readonly dataDir: string
   readonly allowCommands?: boolean
+  readonly allowPath?: readonly string[]
   readonly auth?: boolean
 }
 
@@ -49,6 +51,7 @@ export function addDev(program: Command, context: CommandContext): void {
     .option('--nodes <n>', 'number of nodes: 1, 3, 5 or 7', '3')
     .option('--config <file>', 'Quorate or MCP client configuration file (default: the example)')
     .option('--data-dir <dir>', 'directory for node data, configurations and logs', 'data')
+    .addOption(allowPathOption())
     .option('--allow-commands', 'let "server add" register any command, also without a sandbox')
     .option('--auth', 'require API keys from now on, and write an admin key to the data directory')
     .action((options: DevOptions) => context.run(() => runCluster(context, options)))
@@ -66,7 +69,8 @@ async function runCluster(context: CommandContext, options: DevOptions): Promise
     count,
     baseFile: options.config,
     dataDir: options.dataDir,
-    allowCommands: allowedCommands(options),
+    allowCommands: allowedCommands(options, base),
+    allowPaths: allowedPaths(options.allowPath),
     adminKey: generatedKey,
   })
   for (const node of nodes) await refuseTaken(node)
@@ -103,8 +107,10 @@ async function runCluster(context: CommandContext, options: DevOptions): Promise
 }
 
 /** The example cluster accepts commands where it can confine them. A user's own file decides for itself. */
-function allowedCommands({ allowCommands, config }: DevOptions): true | 'sandboxed' | undefined {
+function allowedCommands({ allowCommands, allowPath, config }: DevOptions, base: LoadedConfig): true | 'sandboxed' | undefined {
   if (allowCommands === true) return true
+  // Paths would mean nothing without commands.
+  if (allowPath !== undefined && base.config.registry.allowCommands === false) return 'sandboxed'
   return config === undefined && probeSandbox().problem === null ? 'sandboxed' : undefined
 }
 

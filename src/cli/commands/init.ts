@@ -12,12 +12,14 @@ import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { printJson } from '../printers/printers.ts'
 import { say, shellWord, type Terminal } from '../printers/terminal.ts'
 import { withExamples } from '../help/examples.ts'
+import { allowedPaths, allowPathOption } from './allow-path.ts'
 import { writeAll } from './init-files.ts'
 import { addNode } from './init-node.ts'
 
 type InitOptions = Readonly<
   Partial<Record<'hosts' | 'aliases' | 'port' | 'addNode' | 'nodeId' | 'from', string>> & {
     name: string
+    allowPath?: string[]
     json?: boolean
   }
 >
@@ -34,8 +36,9 @@ export function addInit(program: Command, context: CommandContext): void {
     .option('--aliases <host,...>', "further names that clients use, such as a load balancer's")
     .option('--name <name>', 'cluster name', 'quorate')
     .option('--port <port>', 'HTTP port; the peer and Raft listeners use the next two (default: 6270)')
+    .addOption(allowPathOption())
     .addOption(
-      new Option('--add-node <host>', 'add a node to the cluster in the directory').conflicts(['hosts', 'name']),
+      new Option('--add-node <host>', 'add a node to the cluster in the directory').conflicts(['hosts', 'name', 'allowPath']),
     )
     .option('--node-id <id>', 'id of the added node (default: the next of n1, n2, ...)')
     .option('--from <id>', 'node whose settings the added node gets (default: the first)')
@@ -103,7 +106,7 @@ function layoutOf(dir: string, options: InitOptions): ClusterLayout {
   if (!isLocal && hosts.some(isLoopbackHost))
     throw badUsage('--hosts includes a loopback address, which the other hosts cannot reach')
   if (!isNodeId(options.name)) throw badUsage('--name must have 1 to 64 characters from A-Z a-z 0-9 . _ -')
-  return { name: options.name, hosts, aliases, port, root: isLocal ? dir : null }
+  return { name: options.name, hosts, aliases, port, allowPaths: allowedPaths(options.allowPath), root: isLocal ? dir : null }
 }
 
 function hostList(flag: string, text: string): string[] {

@@ -87,10 +87,7 @@ export function warn(terminal: Terminal, text: string): void {
   say(terminal, `warning: ${text}`)
 }
 
-/** Quotes an argument for a command that the user can paste into a shell. */
-export function shellWord(text: string): string {
-  return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`
-}
+export { shellWord } from '../../std/shell-word.ts'
 
 /** Colour is used only on a terminal, and only if the user has not turned it off. */
 export function hasColour(terminal: Terminal, output: Output): boolean {

@@ -120,7 +120,8 @@ export class NodeStatus {
 
   #sandbox(node: string): StatusView['sandbox'] {
     const reason = this.#parts.sandboxProblem(node)
-    return { supported: reason === null, reason }
+    const limitations = [...(this.#parts.sandboxLimitations?.(node) ?? [])]
+    return { supported: reason === null, reason, ...(limitations.length > 0 && { limitations }) }
   }
 
   /** A node is ready when it is a member, knows a leader, has caught up once, and is neither draining nor stopping. */
@@ -169,6 +170,7 @@ export type StatusParts = {
   readonly reachable: (node: NodeId) => boolean
   readonly gossip: Pick<GossipDriver, 'members' | 'published' | 'status' | 'counters'>
   readonly sandboxProblem: (node: string) => string | null
+  readonly sandboxLimitations?: (node: string) => readonly string[]
   readonly caughtUp: () => boolean
   readonly isStopping: () => boolean
 }

@@ -13,6 +13,8 @@ export type ClusterLayout = {
   readonly port: number
   /** Further names of every node, such as a load balancer's. */
   readonly aliases: readonly string[]
+  /** For `registry.allowPaths`. */
+  readonly allowPaths?: readonly string[]
   /** The absolute output directory, or null for paths relative to each node's directory. */
   readonly root: string | null
 }
@@ -24,7 +26,7 @@ export type InitialFiles = {
 }
 
 export async function initialFiles(
-  { name, hosts, port, aliases, root }: ClusterLayout,
+  { name, hosts, port, aliases, root, allowPaths = [] }: ClusterLayout,
   now: number,
 ): Promise<InitialFiles> {
   const authority = await createAuthority(`Quorate CA ${randomBytes(4).toString('hex')}`, now)
@@ -57,7 +59,7 @@ export async function initialFiles(
       }),
       tls: { certFile: at('cert.pem'), keyFile: at('key.pem') },
       auth: { apiKeys: [{ name: 'admin', sha256: sha256Hex(adminKey), roles: ['admin'] }], authorizationServer: true },
-      registry: { allowCommands: 'sandboxed' },
+      registry: { allowCommands: 'sandboxed', ...(allowPaths.length > 0 && { allowPaths }) },
       mcpServers: {},
     }
     const { cert, key } = await authority.issue(id, certificateNames(host, aliases))

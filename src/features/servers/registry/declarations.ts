@@ -19,6 +19,8 @@ export async function publishDeclarations(
     return sameValue(own, declarationOf(declared.get(name), node)) ? [] : [[name, own ?? null] as const]
   })
   const profile: NodeProfile = { generation, ...abilitiesOf(registry), capacity: declaredAmounts(config.node.capacity) }
+  const sandboxLimitations = state.featureLevel >= 4 ? registry.sandboxLimitations() : []
+  if (sandboxLimitations.length > 0) Object.assign(profile, { sandboxLimitations })
   if (changed.length === 0 && sameValue(profile, profiles.get(node))) return
   const servers = firstBatch(changed)
   await state.propose('declare', { node, servers, profile: servers.length === changed.length ? profile : null })

@@ -1,17 +1,34 @@
 import { isDevNode } from '../../../config/dev-files.ts'
 import type { Config } from '../../../config/schema.ts'
+import { shellWord } from '../../../std/shell-word.ts'
 
-/** Tells an operator how to change the guard that a violation names. That depends on how the node was started. */
-export function guardRemedy(
-  violation: string,
-  config: Pick<Config, 'cluster'>,
-  configFile: string | undefined,
-): string {
+export type GuardedNode = {
+  readonly config: Pick<Config, 'cluster' | 'registry'>
+  readonly configFile: string | undefined
+  readonly sandboxProblem: () => string | null
+}
+
+/**
+ * Tells an operator how to change the guard that a violation names. That depends on how the node was started. `paths` are those
+ * that `registry.allowPaths` lacks. Running unconfined is never the first advice.
+ */
+export function guardRemedy(violation: string, paths: readonly string[], node: GuardedNode): string {
+  const { config, configFile } = node
   if (!violation.includes('registry.')) return ''
-  if (isDevNode(config))
-    return violation.includes('registry.allowCommands')
-      ? '; restart the cluster with "quorate dev --allow-commands", or in a clone with "npm start -- --allow-commands"'
-      : '; set it in a file, and restart the cluster with "quorate dev --config FILE"'
+  const needsPaths = violation.includes('registry.allowPaths')
+  const flags = (all: readonly string[]): string => [...new Set(all)].map((each) => `--allow-path ${shellWord(each)}`).join(' ')
+  if (isDevNode(config)) {
+    if (needsPaths) return restartDev(flags([...config.registry.allowPaths, ...paths]))
+    if (violation.includes('registry.allowCommands: true')) return restartDev('--allow-commands')
+    const problem = violation.includes('registry.allowCommands') ? node.sandboxProblem() : null
+    if (problem === null) return '; set it in a file, and restart the cluster with "quorate dev --config FILE"'
+    return `; this machine cannot run a sandbox: ${problem}; then restart the cluster. If you trust every command, it can also run unconfined${restartDev('--allow-commands')}`
+  }
   if (configFile === undefined) return '; set it in a file, and restart the node with "quorate start --config FILE"'
-  return `; set it in ${configFile} and in the files of the other nodes, then run "quorate config reload --all"`
+  const edit = `; set it in ${configFile} and in the files of the other nodes, then run "quorate config reload --all"`
+  return needsPaths ? `${edit}; a new cluster gets it from "quorate init ${flags(paths)}"` : edit
+}
+
+function restartDev(flags: string): string {
+  return `; restart the cluster with "quorate dev ${flags}", or in a clone with "npm start -- ${flags}"`
 }

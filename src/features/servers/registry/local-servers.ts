@@ -120,7 +120,9 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     sealer: options.sealer,
     credentials: options.credentials,
     sandboxProblem: () => sandboxHost.support().problem,
-    remedyFor: (violation) => guardRemedy(violation, config, options.configFile),
+    sandboxLimitations: () => sandboxHost.support().bubblewrap?.limitations ?? [],
+    remedyFor: (violation, paths) =>
+      guardRemedy(violation, paths, { config, configFile: options.configFile, sandboxProblem: registry.sandboxProblem }),
   })
   const placement = cluster.module(placementState)
   const replicas = (): ReturnType<ReplicaIndex> => cluster.state.replicasByServer()

@@ -14,7 +14,7 @@ import { capabilityMatrix, matchesFilter } from './discovery.ts'
 import { ineligibleNodes } from './eligibility.ts'
 import type { serverList, serverLogs, serverMatrix, serverShow, ServerView } from './operations.ts'
 import { serverView, serverViews, type ServerViewParts } from './views.ts'
-import { refusedProgram, serverWarnings, sharedProcess, unknownFallbacks } from './warnings.ts'
+import { limitedSandboxes, refusedProgram, serverWarnings, sharedProcess, unknownFallbacks } from './warnings.ts'
 
 /** Answers questions about servers from this node's state, with diagnostics from the nodes that run them. */
 export class ServerQueries {
@@ -75,6 +75,7 @@ export class ServerQueries {
         : [
             ...serverWarnings(entry, published),
             ...unknownFallbacks(entry, registry.entries),
+            ...limitedSandboxes(entry, published, registry),
             ...refusedProgram(published, registry.remedyFor),
             ...sharedProcess(entry, this.#parts.isShared(name)),
           ]

@@ -6,7 +6,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { redacted } from '../../../model/secrets.ts'
 import { toPolicy } from '../../../model/server-policy.ts'
 import type { Sealer } from '../../../state/sealer.ts'
-import { guardViolation, requirementsOf, type Guards, type Requirements } from './core/guards.ts'
+import { guardViolation, pathsOutside, requirementsOf, type Guards, type Requirements } from './core/guards.ts'
 import type { Registration } from './state/registry.ts'
 
 /** Converts between an `mcpServers` entry from the API and its replicated form, under this node's guards. */
@@ -15,7 +15,7 @@ export type RegistrationContext = {
   readonly env: Readonly<Record<string, string | undefined>>
   readonly sealer: Pick<Sealer, 'seal' | 'open' | 'onUnlocked'>
   /** A suffix for the message of a guard violation. */
-  readonly remedyFor?: ((violation: string) => string) | undefined
+  readonly remedyFor?: ((violation: string, paths: readonly string[]) => string) | undefined
 }
 
 type Checked = ServerEntry & { readonly requirements: Requirements }
@@ -42,10 +42,12 @@ export function checkEntry(name: string, entry: unknown, context: RegistrationCo
       ...(parsed.written['sandbox'] === false && { sandbox: false as const }),
     }
     const violation = guardViolation(requirements, guardsOf(config))
+    const { read = [], write = [] } = parsed.server.sandbox ?? {}
+    const paths = pathsOutside([...read, ...write], guardsOf(config).allowPaths ?? [])
     if (violation !== null)
       throw new OperatingError(
         'denied',
-        `this node refuses server "${name}": ${violation}${context.remedyFor?.(violation) ?? ''}`,
+        `this node refuses server "${name}": ${violation}${context.remedyFor?.(violation, paths) ?? ''}`,
       )
     return { ...parsed, requirements }
   } catch (error) {

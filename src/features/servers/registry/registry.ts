@@ -26,6 +26,7 @@ export class Registry implements RegistrationContext {
   readonly env: RegistryOptions['env']
   readonly sealer: RegistryOptions['sealer']
   readonly sandboxProblem: RegistryOptions['sandboxProblem']
+  readonly sandboxLimitations: () => readonly string[]
   readonly credentials: RegistryOptions['credentials']
   readonly remedyFor: RegistryOptions['remedyFor']
   readonly #node: NodeId
@@ -35,13 +36,15 @@ export class Registry implements RegistrationContext {
   #fromFile = new Map<string, OwnServer>()
   #config: Config
 
-  constructor({ node, config, state, env, sealer, sandboxProblem, credentials, remedyFor }: RegistryOptions) {
+  constructor(options: RegistryOptions) {
+    const { node, config, state, env, sealer, sandboxProblem, credentials, remedyFor } = options
     this.#node = node
     this.#config = config
     this.state = state
     this.env = env
     this.sealer = sealer
     this.sandboxProblem = sandboxProblem
+    this.sandboxLimitations = options.sandboxLimitations ?? (() => [])
     this.credentials = credentials
     this.remedyFor = remedyFor
     this.configure(config)
@@ -89,6 +92,10 @@ export class Registry implements RegistrationContext {
   sandboxProblemOf(node: string): string | null {
     const problem = node === this.#node ? this.sandboxProblem() : this.state.tables.profiles.get(node)?.sandboxProblem
     return problem === undefined ? 'has not reported sandbox support yet' : problem
+  }
+
+  sandboxLimitationsOf(node: string): readonly string[] {
+    return node === this.#node ? this.sandboxLimitations() : (this.state.tables.profiles.get(node)?.sandboxLimitations ?? [])
   }
 
   /** Throws if reloading this configuration would stop a server until the cluster is upgraded. */
@@ -284,6 +291,8 @@ export type RegistryOptions = Omit<RegistrationContext, 'config'> & {
   readonly state: ModuleHandle<typeof registryState>
   /** Why this node cannot run sandboxes, or null. */
   readonly sandboxProblem: () => string | null
+  /** What this node's sandboxes do not enforce. */
+  readonly sandboxLimitations?: () => readonly string[]
   readonly credentials?: RegistryCredentials | undefined
 }
 

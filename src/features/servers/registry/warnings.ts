@@ -1,4 +1,7 @@
+import path from 'node:path'
 import { writingTools } from '../../../mcp/routing/writing-tools.ts'
+import { realPath } from '../../../mcp/upstream/sandbox/real-path.ts'
+import { singleFileWarning } from '../../../model/sandbox.ts'
 import type { Replica } from '../../../model/replica.ts'
 import { effectiveAffinity } from '../../../model/routing-policy.ts'
 import { jsonAt } from '../../../std/json-text.ts'
@@ -9,6 +12,7 @@ export function serverWarnings(entry: RegistryEntry, replicas: readonly Replica[
   return [
     disagreeingReplicas(entry, replicas),
     exitInSandbox(entry, replicas),
+    singleFile(entry),
     unmetCapabilities(entry, replicas),
   ].filter((warning) => warning !== null)
 }
@@ -44,12 +48,27 @@ function exitInSandbox({ source }: RegistryEntry, replicas: readonly Replica[]):
   return `a sandbox hides the files and hosts that its entry does not name; if the server needs one, ${remedy}`
 }
 
+/** Judged by this node's files. The server's own node says the same in the server's log. */
+function singleFile({ policy }: RegistryEntry): string | null {
+  const file = policy.sandbox?.write.find((each) => realPath(each).kind === 'file')
+  return file === undefined ? null : singleFileWarning(file)
+}
+
 /** A user's own script is outside `allowPaths` by default. `remedyFor` says how to change a guard on this node. */
 export function refusedProgram(replicas: readonly Replica[], remedyFor: Registry['remedyFor']): string[] {
-  if (!replicas.some(({ reason }) => reason?.includes("neither in the node's PATH nor under registry.allowPaths")))
-    return []
-  const needs = 'the program needs its directory in registry.allowPaths, or registry.allowCommands: true'
-  return [needs + (remedyFor?.(needs) ?? '')]
+  const outside = /(cwd:|command|script) "([^"]+)" (?:is neither in the node's PATH nor under|leads outside) registry\.allowPaths/
+  const [, what, file] = replicas.map(({ reason }) => outside.exec(reason ?? '')).find((found) => found !== null) ?? []
+  if (file === undefined) return []
+  const needs = 'the program needs its directory in registry.allowPaths'
+  return [needs + (remedyFor?.(needs, [what === 'cwd:' ? file : path.dirname(file)]) ?? '')]
+}
+
+/** What the sandboxes on the server's nodes do not enforce. */
+export function limitedSandboxes({ policy }: RegistryEntry, replicas: readonly Replica[], registry: Registry): string[] {
+  const nodesOf = new Map<string, string[]>()
+  for (const { node } of policy.sandbox ? replicas : [])
+    for (const text of registry.sandboxLimitationsOf(node)) nodesOf.set(text, [...(nodesOf.get(text) ?? []), node])
+  return Array.from(nodesOf, ([text, nodes]) => `on ${nodes.sort().join(', ')}, ${text}`)
 }
 
 /** `isShared`: a second principal has used the server's shared process. An explicit `shared` says that this is intended. */

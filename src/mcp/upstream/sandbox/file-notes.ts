@@ -1,6 +1,6 @@
 /** Advice about files that an entry names, and that the server will not find or cannot save. Many servers fail only in a call. */
 import path from 'node:path'
-import type { SandboxSettings } from '../../../model/sandbox.ts'
+import { singleFileWarning, type SandboxSettings } from '../../../model/sandbox.ts'
 import { mentionedPaths, type Mentioning } from './mentions.ts'
 import { isWithinAny, mountAround, type Mount } from './mount-plan.ts'
 import { realPath } from './real-path.ts'
@@ -34,9 +34,6 @@ export function fileNotes(
     })
   const single = mounts
     .filter((mount) => mount.kind === 'write' && realPath(mount.path).kind === 'file')
-    .map(
-      (mount) =>
-        `sandbox.write names the single file ${mount.path}, which the server can change only in place; if it saves by renaming or keeps a journal, name ${path.dirname(mount.path)} instead`,
-    )
+    .map((mount) => singleFileWarning(mount.path))
   return [...hidden, ...single]
 }

@@ -7,6 +7,7 @@ import { lstatSync } from 'node:fs'
 import { homedir } from 'node:os'
 import path from 'node:path'
 import { isWithin, type SandboxSettings } from '../../../model/sandbox.ts'
+import { shellWord } from '../../../std/shell-word.ts'
 import { mountAround, type Mount } from './mount-plan.ts'
 import { realPath } from './real-path.ts'
 
@@ -42,10 +43,10 @@ export function homeLinksOf(
 /** Shell commands. Several processes may share the home, so a link that stays is never removed. The server's own files win. */
 export function homeLinksScript({ home, nodeHome, paths }: HomeLinks): string {
   return `(
-PATH=/usr/bin:/bin:/run/current-system/sw/bin outside=${quoted(nodeHome)}
-cd ${quoted(home)} || exit
+PATH=/usr/bin:/bin:/run/current-system/sw/bin outside=${shellWord(nodeHome)}
+cd ${shellWord(home)} || exit
 is_linked() { [ "$(readlink "./$1")" = "$outside/$1" ]; }
-set -- ${paths.map(quoted).join(' ')}
+set -- ${paths.map(shellWord).join(' ')}
 [ -f ${record} ] && while IFS= read -r old; do
   for name; do [ "$name" = "$old" ] && continue 2; done
   is_linked "$old" && rm -f "./$old"
@@ -57,8 +58,4 @@ for name; do
     printf 'quorate: ~/%s is a file of the server, so the one that the entry names is only at %s\\n' "$name" "$outside/$name" >&2
 done
 ) </dev/null >/dev/null`
-}
-
-function quoted(text: string): string {
-  return `'${text.replaceAll("'", String.raw`'\''`)}'`
 }

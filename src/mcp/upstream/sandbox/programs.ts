@@ -23,6 +23,9 @@ const programData = [
   '/var/lib/ghostscript',
 ]
 
+/** Chromium's own sandbox needs user namespaces or a setuid helper, and a sandbox allows neither. */
+export const programDefaults = { PLAYWRIGHT_MCP_SANDBOX: 'false' }
+
 /** Settings below /usr, such as a global npmrc with its tokens. */
 export const systemSettingsDirectories = ['/usr/etc', '/usr/local/etc']
 

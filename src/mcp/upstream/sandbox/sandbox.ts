@@ -28,6 +28,7 @@ import { mentionedHosts } from './mentions.ts'
 import { mountAround, planMounts, type Mount } from './mount-plan.ts'
 import { forwardedMax, nameServerAddress, planNetwork, proxyAddress } from './network-plan.ts'
 import { SandboxNetwork } from './network.ts'
+import { programDefaults } from './programs.ts'
 import { readHead, realPath } from './real-path.ts'
 import { SandboxReports } from './reports.ts'
 import { routingStage } from './routing-stage.ts'
@@ -122,6 +123,7 @@ export class Sandbox implements Confinement {
         ...(server.volume?.home && launcherHome({ HOME: home })),
         HOME: home,
         TMPDIR: '/tmp',
+        ...programDefaults,
         ...managers.env,
         ...launcher.env,
         ...link.env,

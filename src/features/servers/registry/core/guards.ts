@@ -49,7 +49,7 @@ export function requirementsOf(
 /** Why the guards refuse the definition, or null. */
 export function guardViolation(requirements: Requirements, guards: Guards): string | null {
   const { command, variables, hosts } = requirements
-  if (command && guards.allowCommands === false) return 'command: needs registry.allowCommands: true or sandboxed'
+  if (command && guards.allowCommands === false) return 'command: needs registry.allowCommands: sandboxed or true'
   const variable = variables.find((name) => !guards.allowEnv.includes(name))
   if (variable !== undefined) return `variable ${variable} is not in registry.allowEnv`
   for (const host of hosts) {
@@ -67,12 +67,16 @@ function sandboxViolation({ sandbox }: Requirements, { allowCommands, allowPaths
     return 'sandbox.network: host needs registry.allowCommands: true'
   const loopback = sandbox.allowHosts.find((pattern) => namesLoopback(splitHostPattern(pattern).name))
   if (loopback !== undefined) return `sandbox.allowHosts: only an entry in a configuration file may name ${loopback}`
-  const allowed = allowPaths.map(normalized)
   for (const key of ['read', 'write'] as const) {
-    const outside = sandbox[key].find((path) => !isUnder(normalized(path), allowed))
+    const [outside] = pathsOutside(sandbox[key], allowPaths)
     if (outside !== undefined) return `sandbox.${key}: ${outside} is not under registry.allowPaths`
   }
   return null
+}
+
+export function pathsOutside(paths: readonly string[], allowPaths: readonly string[]): string[] {
+  const allowed = allowPaths.map(normalized)
+  return paths.filter((path) => !isUnder(normalized(path), allowed))
 }
 
 /** The node that starts the server also checks where symbolic links lead. */

@@ -40,6 +40,8 @@ export type NodeProfile = {
   readonly guards: Guards
   /** Why the node cannot run sandboxes, or null if it can. Absent below feature level 3. */
   readonly sandboxProblem?: string | null
+  /** What its sandboxes do not enforce. Absent if there is nothing, and below feature level 4. */
+  readonly sandboxLimitations?: readonly string[]
   readonly capacity: Readonly<Record<string, number>>
 }
 
