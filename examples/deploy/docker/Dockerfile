@@ -7,7 +7,8 @@ COPY . .
 RUN npm run build && npm prune --omit=dev --ignore-scripts
 
 FROM node:22-bookworm-slim
-RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates tini && rm -rf /var/lib/apt/lists/*
+# Sandboxes need bubblewrap, and iproute2 if an entry allows an IP address.
+RUN apt-get update && apt-get install -y --no-install-recommends bubblewrap ca-certificates iproute2 tini && rm -rf /var/lib/apt/lists/*
 COPY --from=build /opt/quorate/package.json /opt/quorate/LICENSE /opt/quorate/cluster.example.yaml /opt/quorate/
 COPY --from=build /opt/quorate/node_modules /opt/quorate/node_modules
 COPY --from=build /opt/quorate/dist /opt/quorate/dist

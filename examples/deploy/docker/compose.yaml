@@ -12,7 +12,13 @@ x-node: &node
   restart: unless-stopped
   stop_grace_period: 45s
   cap_drop: [ALL]
-  security_opt: ['no-new-privileges:true']
+  security_opt:
+    - no-new-privileges:true
+    # Sandboxed servers need these three: Docker's defaults forbid user namespaces, mounts and a new /proc. They grant no
+    # capability. Remove them if the cluster runs no commands.
+    - seccomp=unconfined
+    - apparmor=unconfined
+    - systempaths=unconfined
   healthcheck:
     test:
       - CMD
