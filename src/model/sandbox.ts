@@ -20,6 +20,9 @@ export type SandboxBounds = {
   readonly allowsAnyProgram: boolean
 }
 
+/** Lists the links that the node has made in a sandbox's home, so that those of an earlier definition can be removed. */
+export const homeLinksRecord = '.quorate-links'
+
 /** A writable file is a mount point, which cannot be replaced, in a directory where nothing can be created. */
 export function singleFileWarning(file: string): string {
   return `sandbox.write names the single file ${file}, which the server can change only in place; if it saves by renaming or keeps a journal, name the file's directory instead`

@@ -7,6 +7,7 @@ import { sandboxKeysOf } from '../../src/cli/commands/server-sandbox.ts'
 import { deriveDevNodes } from '../../src/config/dev.ts'
 import { initialFiles } from '../../src/features/security/tls/initial-files.ts'
 import { loadConfig, loadConfigObject } from '../../src/config/load.ts'
+import { guardRemedy } from '../../src/features/servers/registry/guard-remedy.ts'
 import { checkEntry } from '../../src/features/servers/registry/registration.ts'
 
 const load = (file: object, env = {}) => loadConfigObject(file, { needsSecret: false, env })
@@ -110,12 +111,32 @@ describe('a registered entry', () => {
   })
 })
 
+describe('the remedy for a guard', () => {
+  const remedy = (violation: string, secretFile: string, problem: string | null = null) => {
+    const { config } = load({ registry: { allowPaths: ['/srv/a'] } })
+    const node = { config: { ...config, cluster: { ...config.cluster, secretFile } }, configFile: 'cluster.yaml' }
+    return guardRemedy(violation, ['/srv/b c'], { ...node, sandboxProblem: () => problem })
+  }
+
+  it('gives the command that allows a path', () => {
+    const violation = 'sandbox.read: /srv/b c is not under registry.allowPaths'
+    expect(remedy(violation, 'dev-secret')).toContain(`"quorate dev --allow-path /srv/a --allow-path '/srv/b c'"`)
+    expect(remedy(violation, 'secret')).toMatch(/set it in cluster\.yaml.*"quorate init --allow-path '\/srv\/b c'"/)
+  })
+
+  it('says how to repair the sandbox before it mentions running without one', () => {
+    const violation = 'command: needs registry.allowCommands: sandboxed or true'
+    expect(remedy(violation, 'dev-secret', 'install it')).toMatch(/^; this machine cannot run a sandbox: install it.*--allow-commands/)
+    expect(remedy(violation, 'dev-secret')).not.toContain('--allow-commands')
+  })
+})
+
 describe('generated configurations', () => {
   it('of init allow sandboxed commands, and hide the keys and the other nodes on the machine', async () => {
-    const layout = { name: 'a', hosts: ['127.0.0.1', '127.0.0.1'], port: 6270, aliases: [], root: '/c' }
+    const layout = { name: 'a', hosts: ['127.0.0.1', '127.0.0.1'], port: 6270, aliases: [], allowPaths: ['/srv'], root: '/c' }
     const { files } = await initialFiles(layout, Date.now())
     expect(parse(files.get('n1/cluster.yaml') ?? '')).toMatchObject({
-      registry: { allowCommands: 'sandboxed' },
+      registry: { allowCommands: 'sandboxed', allowPaths: ['/srv'] },
       node: { privatePaths: ['/c/admin.key', '/c/ca-key.pem', '/c/n2'] },
     })
   })
@@ -123,9 +144,9 @@ describe('generated configurations', () => {
   it('of dev hide the original file and every node, and allow commands on request', () => {
     const dataDir = mkdtempSync(path.join(tmpdir(), 'quorate-dev-'))
     onTestFinished(() => rmSync(dataDir, { recursive: true }))
-    const nodes = deriveDevNodes({ base: load({}), baseFile: 'mcp.json', count: 3, dataDir, allowCommands: true })
+    const nodes = deriveDevNodes({ base: load({ registry: { allowPaths: ['/a'] } }), baseFile: 'mcp.json', count: 3, dataDir, allowCommands: true, allowPaths: ['/b'] })
     expect(loadConfig({ file: nodes[0].configFile }).config).toMatchObject({
-      registry: { allowCommands: true },
+      registry: { allowCommands: true, allowPaths: ['/a', '/b'] },
       node: { privatePaths: ['mcp.json', ...nodes.map((node) => node.dataDir)] },
     })
   })

@@ -13,6 +13,9 @@ const root = directoryWith({
   'shared/c.txt': 'shared',
   'work/locked/d.txt': 'locked',
   'work/server.env': 'KEY=first',
+  'home/.gitconfig': '[user]\nname = Ada\n',
+  'home/.config/tool/settings': 'settings',
+  'home/.config/tool/token': 'token',
   'unnamed.txt': 'unnamed',
   'project/package.json': '{"type": "module"}',
   'project/.env': 'KEY=decoy',
@@ -72,7 +75,7 @@ beforeAll(async () => {
     nodes: 1,
     dir: at('deep/cluster'),
     servers,
-    env: { NODE_ONLY_TOKEN: 'of-the-node' },
+    env: { NODE_ONLY_TOKEN: 'of-the-node', HOME: at('home') },
     config: { registry: { allowCommands: 'sandboxed', allowPaths: [at('shared'), import.meta.dirname] } },
   })
   node = cluster.node('n1')
@@ -148,6 +151,50 @@ describe('files', () => {
     expect(await failureOf(name)).toContain(`sandbox.read: "${at(file)}" ${reason}`)
   })
 
+  it('refuses to create a directory for what looks like a file', async () => {
+    await addToFile('file', { sandbox: { write: [at('work/memory.jsonl')] } })
+    expect(await failureOf('file')).toContain('looks like a file; name its directory instead')
+    expect(existsSync(at('work/memory.jsonl'))).toBe(false)
+  })
+
+  it('says which named files are hidden, or cannot be replaced', async () => {
+    const env = { STORE: at('shared/new.db'), PRIVATE: path.join(node.dataDir, 'decoy'), SEEN: at('unnamed.txt') }
+    await addToFile('hinted', { args: [inspectorFile, `--root=${at('notes')}`], env, sandbox: { write: [at('unnamed.txt')] } })
+    await hostsOf(node, 'hinted')
+    const { lines } = (await api(node, 'GET /servers/hinted/logs')).body
+    expect(lines.map(({ text }) => text).filter((text) => text.startsWith('quorate: '))).toEqual([
+      expect.stringContaining('which args names; add it to sandbox.read'),
+      expect.stringContaining('where env.STORE names a file; add it to sandbox.write'),
+      expect.stringContaining('can change only in place'),
+    ])
+    expect((await api(node, 'GET /servers/hinted')).body.warnings).toEqual([expect.stringContaining('only in place')])
+  })
+
+  it("shows paths of the node's home in the server's home, for as long as the entry names them", async () => {
+    const sandbox = { read: ['~/.gitconfig', at('home/.config/tool')], denyRead: ['~/.config/tool/token'] }
+    await addToFile('homely', { sandbox })
+    await hostsOf(node, 'homely')
+    const { HOME } = await ask('homely__env')
+    expect(await ask('homely__run', { command: ['git', 'config', 'user.name'] })).toBe('Ada\n')
+    expect(await read('homely', `${HOME}/.config/tool/settings`)).toBe('settings')
+    expect(await read('homely', `${HOME}/.config/tool/token`)).toBe('EACCES')
+    expect(await write('homely', `${HOME}/.gitconfig`)).toBe('EROFS')
+    expect((await api(node, 'GET /servers/homely')).body.warnings).toEqual([])
+
+    await addToFile('homely', { sandbox: true })
+    await waitFor('the link to go', async () => (await write('homely', `${HOME}/.gitconfig`).catch(String)) === 'done')
+    expect(readFileSync(at('home/.gitconfig'), 'utf8')).toContain('Ada')
+  })
+
+  it("has the server's home in the user database, where Java looks for it", async () => {
+    const command = [process.execPath, '-p', 'os.userInfo().homedir === process.env.HOME']
+    expect(await ask('plain__run', { command })).toBe('true\n')
+  })
+
+  it.runIf(existsSync('/etc/chromium.d'))("runs Debian's Chromium", async () => {
+    expect(await ask('plain__run', { command: ['chromium', '--version'] })).toMatch(/^Chromium \d+/m)
+  })
+
   it('explains a mistyped command', async () => {
     await addToFile('typo', { command: 'nodee', sandbox: true })
     expect(await failureOf('typo')).toContain('command "nodee" not found in PATH')
@@ -172,6 +219,14 @@ describe('processes', () => {
     await ask('named__lingerUntilTerminated', { path: at('work/farewell') })
     await restarted('named', () => api(node, 'POST /servers/named/restart', {}))
     expect(readFileSync(at('work/farewell'), 'utf8')).toBe('terminated')
+  })
+
+  it('does so too if its network has routes', async () => {
+    await addToFile('routed', { sandbox: { write: [at('work')], allowHosts: ['10.77.0.1:7000'] } })
+    await hostsOf(node, 'routed')
+    await ask('routed__lingerUntilTerminated', { path: at('work/routed') })
+    await restarted('routed', () => api(node, 'POST /servers/routed/restart', {}))
+    expect(readFileSync(at('work/routed'), 'utf8')).toBe('terminated')
   })
 
   it('restarts a server that exceeds its memory, and says why', async () => {

@@ -204,7 +204,8 @@ describe('quorate dev', () => {
     // Without a sandbox the command is refused, and with one its script is.
     writeFileSync(path.join(folder, 'own.js'), '')
     const { stderr } = await runAgainst(urls(dev)[0], ['server', 'add', 'own', '--', 'node', 'own.js'])
-    expect(stderr).toContain('restart the cluster with "quorate dev --allow-commands"')
+    const flags = probeSandbox().problem === null ? '--allow-path ' : '--allow-commands'
+    expect(stderr).toContain(`restart the cluster with "quorate dev ${flags}`)
     expect(stderr.includes('is registered')).toBe(probeSandbox().problem === null)
   })
 

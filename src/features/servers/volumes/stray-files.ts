@@ -11,7 +11,7 @@ import type { Dirent } from 'node:fs'
 import { lstat, opendir, readdir, readlink, realpath, statfs } from 'node:fs/promises'
 import { uptime } from 'node:os'
 import path from 'node:path'
-import { isWithin, type SandboxSettings } from '../../../model/sandbox.ts'
+import { homeLinksRecord, isWithin, type SandboxSettings } from '../../../model/sandbox.ts'
 import { processTree, readProc } from '../../../std/process-tree.ts'
 
 export type StraySubject = {
@@ -54,7 +54,8 @@ class Search {
   }
 
   async home(home: string, since: number, label: string | undefined): Promise<void> {
-    await this.#walk(home, { since, depth: 8, label, skips: (file) => tooling.test(path.relative(home, file)) })
+    const skips = (file: string): boolean => tooling.test(path.relative(home, file)) || file === path.join(home, homeLinksRecord)
+    await this.#walk(home, { since, depth: 8, label, skips })
     // A package that npx has installed may keep its data beside its own code.
     const installs = path.join(home, '.npm', '_npx')
     for (const install of await this.#entriesOf(installs)) {

@@ -6,7 +6,7 @@
 import { lstatSync } from 'node:fs'
 import { homedir } from 'node:os'
 import path from 'node:path'
-import { isWithin, type SandboxSettings } from '../../../model/sandbox.ts'
+import { homeLinksRecord as record, isWithin, type SandboxSettings } from '../../../model/sandbox.ts'
 import { shellWord } from '../../../std/shell-word.ts'
 import { mountAround, type Mount } from './mount-plan.ts'
 import { realPath } from './real-path.ts'
@@ -17,9 +17,6 @@ export type HomeLinks = {
   /** Relative to both homes. None lies below another. */
   readonly paths: readonly string[]
 }
-
-/** Lists the links in a home, so that those of an earlier definition can be removed. */
-const record = '.quorate-links'
 
 /** Null if there is nothing to link or to remove. */
 export function homeLinksOf(

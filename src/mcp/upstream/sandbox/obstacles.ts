@@ -37,13 +37,17 @@ function supervisorOf(env: NodeJS.ProcessEnv): Restrictions['supervisor'] {
 const appArmorRemedy =
   'AppArmor restricts user namespaces; run "sudo apt install apparmor-profiles && sudo cp /usr/share/apparmor/extra-profiles/bwrap-userns-restrict /etc/apparmor.d/ && sudo apparmor_parser -r /etc/apparmor.d/bwrap-userns-restrict"'
 
-/** By the error that each setting causes. The first match counts. */
-const unitRemedies: readonly (readonly [RegExp, string])[] = [
-  [/not implemented/i, 'remove RestrictSUIDSGID='],
-  [/NETLINK|Address family/i, 'add AF_NETLINK to RestrictAddressFamilies='],
+type Remedies = readonly (readonly [failure: RegExp, remedy: string])[]
+
+/** The settings of a systemd unit, by the error that each causes. The first match counts. */
+const procRemedies: Remedies = [
   [/overflow[ug]id/, 'remove ProcSubset='],
   [/mount proc|max_user_namespaces/, 'remove ProtectKernelTunables=, ProtectKernelLogs= and ProtectHostname='],
-  [/SIGSYS|slave|pivot_root|mount/i, 'add @mount to SystemCallFilter='],
+]
+const seccompRemedies: Remedies = [
+  [/not implemented/i, 'remove RestrictSUIDSGID='],
+  [/NETLINK|Address family/i, 'add AF_NETLINK to RestrictAddressFamilies='],
+  [/SIGSYS|slave|pivot_root|mount(?! proc)/i, 'add @mount to SystemCallFilter='],
   [/namespace/i, 'remove RestrictNamespaces='],
 ]
 
@@ -64,12 +68,14 @@ export function remedyFor(failure: string, restrictions: Restrictions): string {
     return "the pod's seccomp profile, AppArmor profile or masked /proc forbids it; set sandbox.enabled: true in the Helm chart's values"
   if (supervisor === 'container')
     return "the container's seccomp profile, AppArmor profile or masked /proc forbids it; in Compose, add seccomp=unconfined, apparmor=unconfined and systempaths=unconfined to security_opt"
-  const unitRemedy = unitRemedies.find(([pattern]) => pattern.test(failure))?.[1]
-  if (unitRemedy !== undefined && (supervisor === 'systemd' || hasSeccompFilter))
+  const suspects = [...(supervisor === 'systemd' ? procRemedies : []), ...(hasSeccompFilter ? seccompRemedies : [])]
+  const unitRemedy = suspects.find(([pattern]) => pattern.test(failure))?.[1]
+  if (unitRemedy !== undefined)
     return `in the node's systemd unit, ${unitRemedy}, then run "systemctl daemon-reload" and restart the node`
   if (isRestrictedByAppArmor) return appArmorRemedy
   if (/not implemented/i.test(failure)) return 'this bubblewrap needs the system call openat2; use Linux 5.6 or newer'
-  return /mount proc/.test(failure)
+  if (/shared librar|ENOENT|ENOEXEC/.test(failure)) return 'reinstall the package bubblewrap'
+  return /mount proc|overflow[ug]id/.test(failure)
     ? 'parts of /proc are covered by other mounts; run the node with an unmasked /proc'
     : 'allow it to create user namespaces'
 }

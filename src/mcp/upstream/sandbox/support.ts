@@ -36,8 +36,9 @@ export function probeSandbox(
   if (found === null) return unsupported('bwrap is not in PATH; install the package bubblewrap')
   const file = realpathSync(found)
   const help = runBriefly(file, ['--help'])
-  if (help.failure !== null)
-    return unsupported(`bwrap does not run (${help.failure}); reinstall the package bubblewrap`)
+  const blocked = (failure: string): SandboxSupport =>
+    unsupported(`bubblewrap is installed but fails (${failure}); ${remedyFor(failure, restrictions())}`)
+  if (help.failure !== null) return blocked(help.failure)
   const offers = (option: string): boolean => help.output.includes(option)
   if (!offers('--bind-fd')) return unsupported('bwrap lacks --bind-fd; update the package bubblewrap')
   const isolation = ['--unshare-all', '--unshare-user', '--die-with-parent', '--cap-drop', 'ALL']
@@ -50,8 +51,7 @@ export function probeSandbox(
     ).failure
   const lowPortsFailure = trial('--file', '0', lowPortsSetting)
   const failure = lowPortsFailure === null ? null : trial()
-  if (failure !== null)
-    return unsupported(`bubblewrap is installed but fails (${failure}); ${remedyFor(failure, restrictions())}`)
+  if (failure !== null) return blocked(failure)
   const limitations = limitationsOf(runBriefly(file, ['--version']).output, offers)
   if (lowPortsFailure !== null)
     limitations.push(
