@@ -126,14 +126,23 @@ describe('the remedy for a guard', () => {
 
   it('says how to repair the sandbox before it mentions running without one', () => {
     const violation = 'command: needs registry.allowCommands: sandboxed or true'
-    expect(remedy(violation, 'dev-secret', 'install it')).toMatch(/^; this machine cannot run a sandbox: install it.*--allow-commands/)
+    expect(remedy(violation, 'dev-secret', 'install it')).toMatch(
+      /^; this machine cannot run a sandbox: install it.*--allow-commands/,
+    )
     expect(remedy(violation, 'dev-secret')).not.toContain('--allow-commands')
   })
 })
 
 describe('generated configurations', () => {
   it('of init allow sandboxed commands, and hide the keys and the other nodes on the machine', async () => {
-    const layout = { name: 'a', hosts: ['127.0.0.1', '127.0.0.1'], port: 6270, aliases: [], allowPaths: ['/srv'], root: '/c' }
+    const layout = {
+      name: 'a',
+      hosts: ['127.0.0.1', '127.0.0.1'],
+      port: 6270,
+      aliases: [],
+      allowPaths: ['/srv'],
+      root: '/c',
+    }
     const { files } = await initialFiles(layout, Date.now())
     expect(parse(files.get('n1/cluster.yaml') ?? '')).toMatchObject({
       registry: { allowCommands: 'sandboxed', allowPaths: ['/srv'] },
@@ -144,7 +153,14 @@ describe('generated configurations', () => {
   it('of dev hide the original file and every node, and allow commands on request', () => {
     const dataDir = mkdtempSync(path.join(tmpdir(), 'quorate-dev-'))
     onTestFinished(() => rmSync(dataDir, { recursive: true }))
-    const nodes = deriveDevNodes({ base: load({ registry: { allowPaths: ['/a'] } }), baseFile: 'mcp.json', count: 3, dataDir, allowCommands: true, allowPaths: ['/b'] })
+    const nodes = deriveDevNodes({
+      base: load({ registry: { allowPaths: ['/a'] } }),
+      baseFile: 'mcp.json',
+      count: 3,
+      dataDir,
+      allowCommands: true,
+      allowPaths: ['/b'],
+    })
     expect(loadConfig({ file: nodes[0].configFile }).config).toMatchObject({
       registry: { allowCommands: true, allowPaths: ['/a', '/b'] },
       node: { privatePaths: ['mcp.json', ...nodes.map((node) => node.dataDir)] },

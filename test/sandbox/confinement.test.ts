@@ -159,7 +159,11 @@ describe('files', () => {
 
   it('says which named files are hidden, or cannot be replaced', async () => {
     const env = { STORE: at('shared/new.db'), PRIVATE: path.join(node.dataDir, 'decoy'), SEEN: at('unnamed.txt') }
-    await addToFile('hinted', { args: [inspectorFile, `--root=${at('notes')}`], env, sandbox: { write: [at('unnamed.txt')] } })
+    await addToFile('hinted', {
+      args: [inspectorFile, `--root=${at('notes')}`],
+      env,
+      sandbox: { write: [at('unnamed.txt')] },
+    })
     await hostsOf(node, 'hinted')
     const { lines } = (await api(node, 'GET /servers/hinted/logs')).body
     expect(lines.map(({ text }) => text).filter((text) => text.startsWith('quorate: '))).toEqual([

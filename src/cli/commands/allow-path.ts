@@ -4,7 +4,10 @@ import { OperatingError } from '../../model/operating-error.ts'
 
 export function allowPathOption(): Option {
   const about = 'path that "server add" may give to a sandbox with --read or --write (repeatable)'
-  return new Option('--allow-path <path>', about).argParser((value, values: string[] | undefined) => [...(values ?? []), value])
+  return new Option('--allow-path <path>', about).argParser((value, values: string[] | undefined) => [
+    ...(values ?? []),
+    value,
+  ])
 }
 
 /** They stay as written, because an entry's paths are compared with them as written. */

@@ -107,7 +107,10 @@ async function runCluster(context: CommandContext, options: DevOptions): Promise
 }
 
 /** The example cluster accepts commands where it can confine them. A user's own file decides for itself. */
-function allowedCommands({ allowCommands, allowPath, config }: DevOptions, base: LoadedConfig): true | 'sandboxed' | undefined {
+function allowedCommands(
+  { allowCommands, allowPath, config }: DevOptions,
+  base: LoadedConfig,
+): true | 'sandboxed' | undefined {
   if (allowCommands === true) return true
   // Paths would mean nothing without commands.
   if (allowPath !== undefined && base.config.registry.allowCommands === false) return 'sandboxed'

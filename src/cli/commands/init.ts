@@ -38,7 +38,11 @@ export function addInit(program: Command, context: CommandContext): void {
     .option('--port <port>', 'HTTP port; the peer and Raft listeners use the next two (default: 6270)')
     .addOption(allowPathOption())
     .addOption(
-      new Option('--add-node <host>', 'add a node to the cluster in the directory').conflicts(['hosts', 'name', 'allowPath']),
+      new Option('--add-node <host>', 'add a node to the cluster in the directory').conflicts([
+        'hosts',
+        'name',
+        'allowPath',
+      ]),
     )
     .option('--node-id <id>', 'id of the added node (default: the next of n1, n2, ...)')
     .option('--from <id>', 'node whose settings the added node gets (default: the first)')
@@ -106,7 +110,14 @@ function layoutOf(dir: string, options: InitOptions): ClusterLayout {
   if (!isLocal && hosts.some(isLoopbackHost))
     throw badUsage('--hosts includes a loopback address, which the other hosts cannot reach')
   if (!isNodeId(options.name)) throw badUsage('--name must have 1 to 64 characters from A-Z a-z 0-9 . _ -')
-  return { name: options.name, hosts, aliases, port, allowPaths: allowedPaths(options.allowPath), root: isLocal ? dir : null }
+  return {
+    name: options.name,
+    hosts,
+    aliases,
+    port,
+    allowPaths: allowedPaths(options.allowPath),
+    root: isLocal ? dir : null,
+  }
 }
 
 function hostList(flag: string, text: string): string[] {

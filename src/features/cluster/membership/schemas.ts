@@ -7,8 +7,11 @@ const ids = z.array(z.string())
 const amount = z.number().nullable()
 
 export const sandboxSupportSchema = z
-  .object({ supported: z.boolean(), reason: z.string().nullable().describe('What the node lacks.'),
-    limitations: z.array(z.string()).describe('What its sandboxes do not enforce, with the remedy.').optional() })
+  .object({
+    supported: z.boolean(),
+    reason: z.string().nullable().describe('What the node lacks.'),
+    limitations: z.array(z.string()).describe('What its sandboxes do not enforce, with the remedy.').optional(),
+  })
   .describe('Whether the node can run sandboxed servers.')
 
 const affectedServer = z.object({ server: z.string(), reason: z.string() })

@@ -16,7 +16,8 @@ export function guardRemedy(violation: string, paths: readonly string[], node: G
   const { config, configFile } = node
   if (!violation.includes('registry.')) return ''
   const needsPaths = violation.includes('registry.allowPaths')
-  const flags = (all: readonly string[]): string => [...new Set(all)].map((each) => `--allow-path ${shellWord(each)}`).join(' ')
+  const flags = (all: readonly string[]): string =>
+    [...new Set(all)].map((each) => `--allow-path ${shellWord(each)}`).join(' ')
   if (isDevNode(config)) {
     if (needsPaths) return restartDev(flags([...config.registry.allowPaths, ...paths]))
     if (violation.includes('registry.allowCommands: true')) return restartDev('--allow-commands')

@@ -122,7 +122,11 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     sandboxProblem: () => sandboxHost.support().problem,
     sandboxLimitations: () => sandboxHost.support().bubblewrap?.limitations ?? [],
     remedyFor: (violation, paths) =>
-      guardRemedy(violation, paths, { config, configFile: options.configFile, sandboxProblem: registry.sandboxProblem }),
+      guardRemedy(violation, paths, {
+        config,
+        configFile: options.configFile,
+        sandboxProblem: registry.sandboxProblem,
+      }),
   })
   const placement = cluster.module(placementState)
   const replicas = (): ReturnType<ReplicaIndex> => cluster.state.replicasByServer()

@@ -95,7 +95,9 @@ export class Registry implements RegistrationContext {
   }
 
   sandboxLimitationsOf(node: string): readonly string[] {
-    return node === this.#node ? this.sandboxLimitations() : (this.state.tables.profiles.get(node)?.sandboxLimitations ?? [])
+    return node === this.#node
+      ? this.sandboxLimitations()
+      : (this.state.tables.profiles.get(node)?.sandboxLimitations ?? [])
   }
 
   /** Throws if reloading this configuration would stop a server until the cluster is upgraded. */

@@ -56,7 +56,8 @@ function singleFile({ policy }: RegistryEntry): string | null {
 
 /** A user's own script is outside `allowPaths` by default. `remedyFor` says how to change a guard on this node. */
 export function refusedProgram(replicas: readonly Replica[], remedyFor: Registry['remedyFor']): string[] {
-  const outside = /(cwd:|command|script) "([^"]+)" (?:is neither in the node's PATH nor under|leads outside) registry\.allowPaths/
+  const outside =
+    /(cwd:|command|script) "([^"]+)" (?:is neither in the node's PATH nor under|leads outside) registry\.allowPaths/
   const [, what, file] = replicas.map(({ reason }) => outside.exec(reason ?? '')).find((found) => found !== null) ?? []
   if (file === undefined) return []
   const needs = 'the program needs its directory in registry.allowPaths'
@@ -64,7 +65,11 @@ export function refusedProgram(replicas: readonly Replica[], remedyFor: Registry
 }
 
 /** What the sandboxes on the server's nodes do not enforce. */
-export function limitedSandboxes({ policy }: RegistryEntry, replicas: readonly Replica[], registry: Registry): string[] {
+export function limitedSandboxes(
+  { policy }: RegistryEntry,
+  replicas: readonly Replica[],
+  registry: Registry,
+): string[] {
   const nodesOf = new Map<string, string[]>()
   for (const { node } of policy.sandbox ? replicas : [])
     for (const text of registry.sandboxLimitationsOf(node)) nodesOf.set(text, [...(nodesOf.get(text) ?? []), node])

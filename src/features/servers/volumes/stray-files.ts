@@ -54,7 +54,8 @@ class Search {
   }
 
   async home(home: string, since: number, label: string | undefined): Promise<void> {
-    const skips = (file: string): boolean => tooling.test(path.relative(home, file)) || file === path.join(home, homeLinksRecord)
+    const skips = (file: string): boolean =>
+      tooling.test(path.relative(home, file)) || file === path.join(home, homeLinksRecord)
     await this.#walk(home, { since, depth: 8, label, skips })
     // A package that npx has installed may keep its data beside its own code.
     const installs = path.join(home, '.npm', '_npx')

@@ -36,6 +36,8 @@ const url = new RegExp(String.raw`\b([a-z][a-z\d]*)(?:\+\w+)?://(?:[^\s/]*@)?${h
 const hostWithPort = new RegExp(String.raw`(?<=^|[\s=,;@/("'])${host}:(\d{1,5})(?=$|[\s,;/?)"'])`, 'gi')
 const hostSetting = new RegExp(String.raw`(?:^|[\s;])([\w-]*?)(?:host(?:name)?|server)[= ]${host}(?=$|[\s;])`, 'gi')
 const textLengthMax = 2048
+const hostSettingsMax = 16
+const hostsMax = 256
 
 /** Covers URLs, `host:port`, and pairs of settings such as `PGHOST` and `PGPORT` or `--host` and `--port`. */
 export function mentionedHosts({ args, env }: Mentioning): HostAndPort[] {
@@ -53,12 +55,13 @@ export function mentionedHosts({ args, env }: Mentioning): HostAndPort[] {
       return (port ?? usual) === undefined ? [] : [`${name}${port ?? usual}`]
     }),
     ...[...text.matchAll(hostWithPort)].map(([whole]) => whole),
-    ...[...text.matchAll(hostSetting)].flatMap(([, prefix = '', name]) =>
-      portsOf(prefix).map((port) => `${name}:${port}`),
-    ),
   ])
+  const settings = texts.flatMap((text) => [...text.matchAll(hostSetting)]).slice(0, hostSettingsMax)
+  const paired = settings.flatMap(([, prefix = '', name]) => portsOf(prefix).map((port) => `${name}:${port}`))
   // URL parsing would take a time such as 12:30 for an address.
-  const valid = [...new Set(found)].filter((each) => !/^\d+:/.test(each) && URL.canParse(`http://${each}`))
+  const valid = [...new Set([...found, ...paired])]
+    .slice(0, hostsMax)
+    .filter((each) => !/^\d+:/.test(each) && URL.canParse(`http://${each}`))
   return valid.map((each) => hostAndPortOf(`http://${each}`))
 }
 

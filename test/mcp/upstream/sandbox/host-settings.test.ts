@@ -57,7 +57,9 @@ describe('a bubblewrap that works', () => {
     ['0.12.0', '--size --disable-userns', []],
     ['1.0', '--size --disable-userns', []],
   ])('lists what %s cannot enforce', (version, options, needs) => {
-    expect(probe(version, options)?.limitations).toEqual(needs.map((each) => expect.stringContaining(`(${each}); install`)))
+    expect(probe(version, options)?.limitations).toEqual(
+      needs.map((each) => expect.stringContaining(`(${each}); install`)),
+    )
   })
 
   it('still runs sandboxes if it cannot open low ports', () => {
@@ -102,7 +104,8 @@ describe('version managers', () => {
     const home = directoryWith({
       'bin/mise': '',
       'mise/shims/.keep': '',
-      '.config/mise/config.toml': '[tools]\nnode = "22"\ngo = { version = "1", token = "secret" }\n[env]\nKEY = "secret"',
+      '.config/mise/config.toml':
+        '[tools]\nnode = "22"\ngo = { version = "1", token = "secret" }\n[env]\nKEY = "secret"',
       'project/.tool-versions': 'node 20 # pinned',
     })
     symlinkSync('../../bin/mise', path.join(home, 'mise/shims/node'))

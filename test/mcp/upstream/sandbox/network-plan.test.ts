@@ -23,17 +23,25 @@ describe('hosts that an entry mentions', () => {
   })
 
   it('assumes the usual ports of databases for a host without one', () => {
-    expect(mentionedHosts({ args: [], env: { MYSQL_HOST: 'db.corp' } })).toContainEqual({ name: 'db.corp', port: '3306' })
+    expect(mentionedHosts({ args: [], env: { MYSQL_HOST: 'db.corp' } })).toContainEqual({
+      name: 'db.corp',
+      port: '3306',
+    })
   })
 })
 
 describe('the plan of a network', () => {
-  const plan = (trusted: string[], ...args: string[]) => planNetwork({ ...none, trusted }, mentionedHosts({ args, env: {} }))
+  const plan = (trusted: string[], ...args: string[]) =>
+    planNetwork({ ...none, trusted }, mentionedHosts({ args, env: {} }))
   const highPorts = ({ forwarded, names }: ReturnType<typeof plan>) =>
-    forwarded.filter(({ port }) => port > 1023).map(({ address, port }) => `${names.nameAt(address) ?? address} ${port}`)
+    forwarded
+      .filter(({ port }) => port > 1023)
+      .map(({ address, port }) => `${names.nameAt(address) ?? address} ${port}`)
 
   it("leaves the server's own loopback alone", () => {
-    expect(highPorts(plan(['a.corp:8080'], 'http://localhost:3000', 'http://refused.corp:4000'))).toEqual(['a.corp 8080'])
+    expect(highPorts(plan(['a.corp:8080'], 'http://localhost:3000', 'http://refused.corp:4000'))).toEqual([
+      'a.corp 8080',
+    ])
   })
 
   it('listens once on a port that a wildcard names', () => {
@@ -81,7 +89,12 @@ describe('names', () => {
     const property = fc.asyncProperty(damage, async (changes) => {
       const damaged = Buffer.from(query)
       for (const [index, byte] of changes) damaged[index] = byte
-      expect(await server.respond(damaged).then((each) => each.readUInt16BE(6), () => 0)).toBe(0)
+      expect(
+        await server.respond(damaged).then(
+          (each) => each.readUInt16BE(6),
+          () => 0,
+        ),
+      ).toBe(0)
     })
     await fc.assert(property, { numRuns: 2000 })
     expect(decode(await server.respond(query))).toMatchObject({ id: 1, rcode: 'NXDOMAIN' })
