@@ -1,5 +1,5 @@
 import { decode, encode } from 'dns-packet'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { nameRefusal } from '../../../../src/mcp/upstream/sandbox/egress-rules.ts'
 import { mentionedHosts } from '../../../../src/mcp/upstream/sandbox/mentions.ts'
