@@ -33,14 +33,14 @@ function routedCluster(policy: object, { hosts = nodes, reasons = {} } = {}) {
       draining: () => false,
       liveness: () => null,
     })
-    const { route, track } = makeTools({
+    const tools = makeTools({
       ...options,
       catalog: () => ({ all: { tools: { find: () => ({ server: 's', own: 'act' }) } } }),
       calls: new Dispatch({ ...options, ...routingOver(view, { policyOf: () => routing }) }),
       isWorkflowServer: () => false,
       nextCallId: () => 'c',
     })
-    Object.assign(options.tools, { route, track })
+    Object.assign(options.tools, { route: tools.route.bind(tools), track: tools.track.bind(tools) })
     const { request } = options.rpc
     options.rpc.request = (to, ...rest) => ((cluster.peerRequests += Number(to !== id)), request(to, ...rest))
   }
