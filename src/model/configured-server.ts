@@ -86,6 +86,8 @@ export type ConfiguredServer = {
         readonly cwd: string | null
         /** Set for a sandboxed server that was registered through the API. */
         readonly sandboxBounds?: SandboxBounds
+        /** Set for a process of a package: its own copy, and the node's interpreter that runs it. */
+        readonly package?: { readonly directory: string; readonly programs: readonly string[] }
       }
     | {
         readonly kind: 'http'

@@ -52,3 +52,9 @@ export function isServerName(text: string): text is ServerName {
 export function compareIds(a: string, b: string): number {
   return a < b ? -1 : a > b ? 1 : 0
 }
+
+/** Names that differ only in case must not share a directory on any file system. */
+export const folderOf = (server: string): string => server.replaceAll(/[A-Z]/g, (letter) => `+${letter.toLowerCase()}`)
+
+export const serverOfFolder = (folder: string): string =>
+  folder.replaceAll(/\+([a-z])/g, (_, letter: string) => letter.toUpperCase())

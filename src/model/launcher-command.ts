@@ -1,4 +1,5 @@
 /** Reads an `npx` or `uvx` command line: what it installs, from where, and what it then runs. */
+import { isSecretName } from './secrets.ts'
 
 export type LauncherCommand = {
   readonly installer: 'npm' | 'uv'
@@ -118,4 +119,25 @@ function splitRequirements(text: string): string[] {
 function requirementOf(spec: string): string {
   const [, name, version] = /^([\w.-]+(?:\[[^\]]*\])?)@(latest|v?\d[\w.!+-]*)$/.exec(spec) ?? []
   return name === undefined ? spec : version === 'latest' ? name : `${name}==${version}`
+}
+
+/** The variables of an entry that hold a registry's credentials. Only the download gets them. */
+export function isRegistryToken(name: string): boolean {
+  return /^(?:NPM_TOKEN|npm_config_(?:\/\/.+:)?(?:_auth|_authToken|_password|username)|UV_INDEX_\w+_(?:USERNAME|PASSWORD))$/i.test(name)
+}
+
+/** The variables of an entry that its install gets: settings of the installer, of the network, and of well-known install scripts. */
+export function isInstallSetting(name: string): boolean {
+  return installSettings.test(name) && !isSecretName(name) && !isRegistryToken(name)
+}
+
+const installSettings =
+  /^(?:(?:npm_config|UV)_.+|PATH|(?:https?|all|no)_proxy|NODE_EXTRA_CA_CERTS|SSL_CERT_(?:FILE|DIR)|\w+_(?:MIRROR|BINARY_HOST|BINARY_SITE|DOWNLOAD_HOST|DOWNLOAD_BASE_URL|SKIP_\w*DOWNLOAD))$/i
+
+/** Whether `server add` writes `package: true`. Code on the node's own disk is meant to be run as it is now. */
+export function isPackagedByDefault(entry: Readonly<Record<string, unknown>>): boolean {
+  const { command, args = [], cwd = null } = entry
+  if (typeof command !== 'string' || !Array.isArray(args) || cwd !== null) return false
+  const read = readLauncherCommand(command, args.map(String))
+  return typeof read !== 'string' && !read.specs.some((spec) => /^(?:file:|\/)/.test(spec))
 }

@@ -4,6 +4,7 @@
  */
 import { isObject } from '../std/is-object.ts'
 import { levelNeededBy } from './key-levels.ts'
+import { isPackagedByDefault } from './launcher-command.ts'
 import { volumeVariable } from './volume.ts'
 
 type Entry = Readonly<Record<string, unknown>>
@@ -25,6 +26,7 @@ export function defaultKeys(entry: Entry, { featureLevel, authentication }: Clus
   return {
     // Copies of a stdio server do not share their state.
     ...(isObject(placement) && placement['replicas'] === undefined && { placement: { ...placement, replicas: 1 } }),
+    ...(isPackagedByDefault(entry) && ifUnset('package', true)),
     ...(authentication && !isSingle && ifUnset('isolation', 'principal')),
   }
 }

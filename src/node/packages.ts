@@ -1,8 +1,19 @@
-/** Wires server packages. Must run before any server starts. */
+/** Wires server packages. Must run before any server starts. Their code is loaded when the first one appears. */
+import { existsSync } from 'node:fs'
+import path from 'node:path'
+import type { PackageAgent } from '../features/servers/packages/agent.ts'
+import type { LocalMachine } from '../features/servers/packages/machine.ts'
 import { ownsBlobGroup, packagesState } from '../features/servers/packages/state.ts'
+import { readFilesBesideCode, readProgress } from '../features/servers/packages/views.ts'
+import type { NodeId } from '../model/ids.ts'
 import type { Parts } from './parts.ts'
 
-export function wirePackages({ blobs, cluster }: Parts<'blobs' | 'cluster'>): void {
+type PackageParts = Parts<'blobs' | 'cluster' | 'consensus' | 'isLeader' | 'peers' | 'revocations' | 'servers'>
+type Loaded = { readonly machine: LocalMachine; readonly agent: PackageAgent }
+
+export function wirePackages(parts: PackageParts): void {
+  const { config, blobs, cluster, consensus, peers, revocations, stops, log } = parts
+  const { registry, upstreams } = parts.servers
   const state = cluster.module(packagesState)
   const changed = blobs.register({
     referenced: state.tables.blobs,
@@ -10,5 +21,71 @@ export function wirePackages({ blobs, cluster }: Parts<'blobs' | 'cluster'>): vo
     mayBeCommitted: () => false,
     graceMs: 5000,
   })
-  state.watch(({ keys }) => changed(keys.blobs))
+  let loading: Promise<Loaded> | undefined
+  const load = (): Promise<Loaded> => (loading ??= consensus.regained.then(() => start(parts)))
+  const loadIf = (isNeeded: boolean): void => {
+    if (isNeeded && !stops.isRunning) load().catch((error: unknown) => log.error('packages-not-started', { error }))
+  }
+  const hasRecords = (): boolean => state.tables.blobs.size + state.tables.jobs.size > 0
+  state.watch(({ keys }) => {
+    changed(keys.blobs)
+    loadIf(loading === undefined && hasRecords())
+  })
+  registry.onChange((changes) => loadIf(loading === undefined && changes.some(({ after }) => after?.package)))
+  const hasCopies = existsSync(path.join(config.node.dataDir, 'packages'))
+  loadIf(hasCopies || hasRecords() || [...registry.entries.values()].some((entry) => entry.package))
+
+  upstreams.provide({ packages: { prepare: async (server, stopped) => (await load()).machine.prepare(server, stopped) } })
+  peers.rpc.handle(readProgress, async ({ job }) => (await load()).agent.progressOf(job))
+  peers.rpc.handle(readFilesBesideCode, async ({ server }) => (await load()).machine.filesBesideCode(server))
+  revocations.onRevoked(async (hasEnded) => (await loading)?.machine.removeCopiesOf(hasEnded))
+}
+
+async function start(parts: PackageParts): Promise<Loaded> {
+  const [{ LocalMachine }, { PackageAgent }, { RegistryChanges }, { volumeDirectory }] = await Promise.all([
+    import('../features/servers/packages/machine.ts'),
+    import('../features/servers/packages/agent.ts'),
+    import('../features/servers/registry/changes.ts'),
+    import('../features/servers/volumes/local-volumes.ts'),
+  ])
+  const { node, generation, config, blobs, cluster, consensus, peers, isLeader, stops, clock, random, log } = parts
+  const { registry, upstreams, replicas, sandboxHost, connections } = parts.servers
+  const { dataDir } = config.node
+  const common = { state: cluster.module(packagesState), registry, clock, log }
+  const machine = new LocalMachine({
+    ...common,
+    records: connections.records,
+    limits: connections.limits,
+    dataDir,
+    blobs,
+    sandboxHost,
+    replicas: upstreams,
+    volumeOf: ({ name }) => volumeDirectory(dataDir, name),
+    onCopied: () => agent.recheck(),
+  })
+  const generationOf = (id: string): number | undefined =>
+    cluster.state.members().find((member) => member.node === id)?.generation
+  const agent = new PackageAgent({
+    ...common,
+    node,
+    generation,
+    labels: { ...config.node.labels, node },
+    changes: new RegistryChanges(registry, replicas),
+    machine,
+    isLeader,
+    isMember: (id) => generationOf(id) !== undefined,
+    isAlive: (job) => peers.reachable(job.node as NodeId) && (generationOf(job.node) ?? Infinity) <= job.generation,
+    isHost: (server) => replicas().get(server)?.has(node) === true,
+    random,
+  })
+  let wasLeader = isLeader()
+  consensus.onStatus(() => wasLeader !== (wasLeader = isLeader()) && agent.trigger())
+  cluster.watch(({ members }) => members && agent.trigger())
+  const stop = (): Promise<void> => {
+    machine.stop()
+    return agent.stop()
+  }
+  if (stops.isRunning) await stop()
+  else stops.add('packages', stop)
+  return { machine, agent }
 }

@@ -1,4 +1,5 @@
 import { drainingKey } from '../features/cluster/drain/draining-members.ts'
+import { readProgress } from '../features/servers/packages/views.ts'
 import { serverHeadroom } from '../features/servers/placement/operations.ts'
 import type { PlanNode } from '../features/servers/placement/core/model.ts'
 import { planNode } from '../features/servers/placement/plan-input.ts'
@@ -172,6 +173,7 @@ function serveOperations(
     ...views,
     volumes: parts.cluster.module(volumesState).tables.volumes,
     dataWarning: (server, node) => dataWarning(dataWarningParts(parts), server, node),
+    progressOf: (node, job) => peers.rpc.request(node, readProgress, { job }, { timeoutMs: 1000 }).catch(() => null),
     isShared: (server) => parts.servers.processes.isShared(server),
     catchUp: () => ignoreRefusal(sessions.catchUp()),
     diagnostics: new Diagnostics({ generation, rpc: peers.rpc, reachable, registry, upstreams, reloader }),

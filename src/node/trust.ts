@@ -43,6 +43,7 @@ export function wireTrust(parts: TrustParts): TrustChecks {
   }
   return {
     authorize: async (change, request) => (await load()).servers.authorize(change, request),
+    mayReplaceCode: async (change, request) => (await load()).servers.mayReplaceCode(change, request),
     beforeRemoval: async (name, request) => (await load()).servers.beforeRemoval(name, request),
     operations: (next) => (invocation) => {
       const { operation, input, context } = invocation

@@ -13,11 +13,12 @@ import type { AttachedVolume, VolumeProvider } from '../mcp/upstream/stdio/volum
 import type { Launch } from '../mcp/upstream/upstreams.ts'
 import type { ConfiguredServer } from '../model/configured-server.ts'
 import { isPersonal, withCredentialValues } from '../model/credential-references.ts'
+import { OperatingError } from '../model/operating-error.ts'
 import { assert } from '../std/assert.ts'
 import type { Signal } from '../std/signal.ts'
 import type { ReplicaSpec } from './spec.ts'
 
-const startSteps: readonly StartStep[] = [credentials, fencingToken, devices, volume, sandbox]
+const startSteps: readonly StartStep[] = [packaged, credentials, fencingToken, devices, volume, sandbox]
 
 /** A step that does not concern the server returns the launch at once, so that it costs other servers nothing. */
 type StartStep = (launch: Launch, context: StartContext) => Launch | Promise<Launch>
@@ -33,10 +34,17 @@ export type StartContext = StartProviders & {
 /** What the steps need from the node's features. */
 export type StartProviders = {
   readonly tokensOf?: (server: ConfiguredServer) => TokenSource | undefined
+  /** Without it, a launcher runs as it is written. */
+  readonly packages?: PackageProvider
   readonly volumes?: VolumeProvider
   readonly units?: NamedUnits | undefined
   /** Without it, a server with `sandbox` fails to start. */
   readonly sandboxHost?: SandboxHost
+}
+
+export type PackageProvider = {
+  /** Resolves once this node has the server's package. It stays pending if the instance stops first. */
+  prepare(server: ConfiguredServer, stopped: Signal): Promise<Pick<Launch, 'server' | 'locate'>>
 }
 
 /** Runs the steps. The result is a promise only if a step had to wait. */
@@ -47,6 +55,18 @@ export function prepareLaunch(context: StartContext): Launch | Promise<Launch> {
       launch instanceof Promise ? launch.then((ready) => step(ready, context)) : step(launch, context),
     { server, links, lookup, secrets: [], tokens: undefined },
   )
+}
+
+/** Waits for the server's package. Every process then runs in a copy of it, in place of the launcher. */
+function packaged(launch: Launch, context: StartContext): Launch | Promise<Launch> {
+  const { server } = launch
+  if (!server.package) return launch
+  if (context.packages === undefined) {
+    if (server.package.upload === undefined) return launch
+    throw new OperatingError('bad-config', 'an uploaded package runs only on a node')
+  }
+  const preparing = context.packages.prepare(server, context.stopped())
+  return context.fetching('its package', preparing).then((prepared) => ({ ...launch, ...prepared }))
 }
 
 /** Fills in the shared credentials. A personal server gets each principal's when that principal connects. */

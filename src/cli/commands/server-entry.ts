@@ -6,6 +6,7 @@ import { wholeNumberOption } from '../command.ts'
 import type { Terminal } from '../printers/terminal.ts'
 import { checkCommand, checkServerName, explainsCommandOptions } from './server-mistakes.ts'
 import { entryFromFile, parse } from './server-file.ts'
+import { packageKeysOf, takesPackage, type PackageOptions } from './server-package.ts'
 import { sandboxKeysOf, takesSandbox, type SandboxOptions } from './server-sandbox.ts'
 
 export type EntryOptions = Readonly<
@@ -14,13 +15,14 @@ export type EntryOptions = Readonly<
       Record<'env' | 'header' | 'input' | 'where' | 'domain' | 'set', string[]>
   >
 > &
+  PackageOptions &
   SandboxOptions & { readonly exclusive?: boolean; readonly volume?: boolean }
 
 type Entry = Record<string, unknown>
 
 export function takesEntry(command: Command): Command {
   const collect = (value: string, values: string[] = []): string[] => [...values, value]
-  return takesSandbox(explainsCommandOptions(command))
+  return takesPackage(takesSandbox(explainsCommandOptions(command)))
     .argument('[target...]', "the server's URL, an entry as JSON, or -- followed by a command and its arguments")
     .option('-f, --file <file>', "read an entry, a client's file or a server.json; - for stdin")
     .option('--from <remote|npm|pypi>', 'the part of a server.json to use (default: the first that it has)')
@@ -59,6 +61,7 @@ export async function entryFrom(
   if (given.volume && !entry['volume']) set(['volume'], true)
   set(['domains'], given.domain)
   for (const [path, value] of sandboxKeysOf(given, entry['sandbox'])) set(path, value)
+  for (const [path, value] of packageKeysOf(given, entry['package'])) set(path, value)
   for (const [key, value] of pairs('--set', given.set, /=/)) set(key.split('.'), parse(`--set ${key}`, value, 'yaml'))
   if (Object.keys(entry).length === 0)
     throw new OperatingError(

@@ -9,6 +9,7 @@ import { printJson } from '../printers/printers.ts'
 import { printHistory, printPlan } from '../printers/rollout-printers.ts'
 import { printServers } from '../printers/server-printers.ts'
 import { oneLine, say, warn } from '../printers/terminal.ts'
+import { followInstall, printInstallOutput, sayPackage } from './server-package.ts'
 import type { Invocation, Verb } from './server.ts'
 
 export function addRolloutVerbs(verb: Verb): void {
@@ -56,7 +57,8 @@ async function rollback(invocation: Invocation): Promise<void> {
 /** Prints the rollout's progress until it ends, and throws unless it completes. The cluster bounds each step. */
 export async function followRollout(invocation: Invocation, started: Started): Promise<void> {
   const { terminal, client, name } = invocation
-  let [server, shown] = [await client.call(serverShow, { name }), '']
+  let { server } = await followInstall(invocation, await client.call(serverShow, { name }))
+  let shown = ''
   while (server.rollout.status === 'running' || isBehind(server, started)) {
     const { updated, total, reason } = server.rollout
     const progress = oneLine(`  ${updated} of ${total} updated; ${reason}`)
@@ -65,12 +67,16 @@ export async function followRollout(invocation: Invocation, started: Started): P
     server = await client.call(serverShow, { name })
   }
   const { rollout } = server
-  if (rollout.id !== started.rolloutId && rollout.status !== 'failed')
+  if (rollout.id !== started.rolloutId && rollout.status !== 'failed' && !invocation.options.force)
     warn(terminal, 'a later change took over this rollout')
   const isFailure = rollout.status !== 'complete' && rollout.status !== 'none'
   const final = await settled(invocation)
   print(invocation, final)
-  if (!isFailure) return
+  if (!isFailure) {
+    for (const warning of final.warnings) if (warning.includes('its installed package')) warn(terminal, warning)
+    return sayPackage(invocation, final)
+  }
+  if (final.install?.error) printInstallOutput(terminal, final.install)
   const lines = final.rollout.stderr ?? rollout.stderr ?? []
   if (lines.length > 0) say(terminal, '\nlast stderr of the new process:')
   for (const line of lines) say(terminal, `  ${line}`)

@@ -41,6 +41,7 @@ import {
   warningsOf,
 } from '../printers/server-printers.ts'
 import { say, warn, type Terminal } from '../printers/terminal.ts'
+import { followInstall, installFailure, packageWithCommand, sayPackage, withoutOptOut } from './server-package.ts'
 import { addLoginVerbs } from './server-login.ts'
 import { addVolumeVerbs, withVolumeKey } from './server-volume.ts'
 import { addPinVerbs } from './server-pins.ts'
@@ -78,7 +79,7 @@ export function addServer(program: Command, context: CommandContext): void {
   verb('disable <name>', 'stop a server on all nodes and keep its definition', disable)
   verb('restart <name>', 'restart every replica of a server', restart)
     .option('--rolling', 'one replica at a time, replacement first; resumes a paused rollout')
-    .option('--no-wait', 'do not wait for a rolling restart')
+    .option('--no-wait', 'do not wait for a rolling restart, or for the search for a newer package')
   addRolloutVerbs(verb)
   verb('remove <name>', 'stop and remove a registered server', remove)
   verb('logs <name>', "print a server's recent stderr", logs)
@@ -136,7 +137,7 @@ async function add(invocation: Invocation): Promise<void> {
   const { terminal, client, name } = invocation
   const input = await withVolumeKey(invocation, await inputOf(invocation), 'add')
   const defaults = await defaultsFor(client, input)
-  const added = await client.call(serverAdd, { ...input, ...defaults, name })
+  const added = await client.call(serverAdd, withoutOptOut({ ...input, ...defaults, name }))
   if ('isolation' in defaults)
     say(terminal, `server ${name} gets one process for each principal; to share one, use --set isolation=shared`)
   if ('placement' in defaults)
@@ -149,7 +150,8 @@ async function update(invocation: Invocation): Promise<void> {
   const { dryRun, force } = options
   const input = await withVolumeKey(invocation, await inputOf(invocation), 'update')
   const isolation = await isolationWithVolume(invocation, input)
-  const changed = await client.call(serverUpdate, { ...isolation, ...input, dryRun, force })
+  const unpackaged = await packageWithCommand(invocation, input)
+  const changed = await client.call(serverUpdate, { ...isolation, ...input, ...unpackaged, dryRun, force })
   // An older node's answer has no `rolloutId`.
   const { plan, rolloutId = null, version } = changed
   if (plan === undefined && rolloutId === null) return awaitStart(invocation, 'updated', changed)
@@ -182,6 +184,11 @@ async function restart(invocation: Invocation): Promise<void> {
   const { terminal, client, options, name } = invocation
   const restarted = await client.call(serverRestart, { name, rolling: options.rolling })
   const { rolloutId = null } = restarted
+  for (const warning of restarted.warnings ?? []) warn(terminal, warning)
+  if (restarted.resolving === true && options.wait) {
+    const server = await client.call(serverShow, { name })
+    return awaitStart(invocation, 'restarting', { ...server, warnings: [] }, rolloutId)
+  }
   if (rolloutId === null || !options.wait) return report(invocation, 'restarting', restarted)
   say(terminal, `server ${name} is restarting, replica by replica`)
   await followRollout(invocation, { rolloutId, version: null })
@@ -196,15 +203,28 @@ function report({ terminal, options, name }: Invocation, state: string, body: un
   else say(terminal, `server ${name} is ${state}`)
 }
 
+/** `rolloutId` is that of a rolling restart. */
 async function awaitStart(
   invocation: Invocation,
   state: string,
   changed: View<typeof serverAdd.output>,
+  rolloutId: number | null = null,
 ): Promise<void> {
   const { terminal, client, options, name } = invocation
   for (const warning of changed.warnings) warn(terminal, warning)
   if (!options.wait || changed.disabled) return report(invocation, state, changed)
   say(terminal, `server ${name} is ${state}; waiting for it to start`)
+  const { server: installed, failed } = await followInstall(invocation, changed)
+  if (failed !== null) {
+    if (options.json) printJson(terminal, installed)
+    throw installFailure(invocation, failed, installed.package ? 'it keeps the one that it has' : 'it cannot start')
+  }
+  // A newer package has become a new version.
+  const started = installed.version === changed.version ? rolloutId : installed.rollout.id
+  if (started !== null) {
+    if (started !== rolloutId) say(terminal, `rolling out version ${installed.version} of server ${name}`)
+    return followRollout(invocation, { rolloutId: started, version: installed.version })
+  }
   const deadline = performance.now() + startWaitMs
   let server: View<typeof serverShow.output>
   do {
@@ -214,7 +234,11 @@ async function awaitStart(
   if (options.json) printJson(terminal, server)
   else printServers(terminal, [server])
   for (const warning of warningsOf(server)) if (!changed.warnings.includes(warning)) warn(terminal, warning)
+  sayPackage(invocation, server)
+  if (server.package && server.rollout.status === 'failed' && server.source === 'file')
+    throw new OperatingError('server-failed', `server ${name} does not start with its package ${server.rollout.reason}`)
   if (serves(server)) return
+  if (server.install?.error) throw installFailure(invocation, server.install, 'it cannot start')
   const message = `server ${name} is ${state}, but its status is ${server.status}; see: ${onward(terminal, options, `server show ${name}`)}`
   if (server.status === 'failed') throw new OperatingError('server-failed', message)
   warn(terminal, message)

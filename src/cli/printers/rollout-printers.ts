@@ -13,7 +13,13 @@ export function printHistory(terminal: Terminal, { versions }: View<typeof serve
     { title: 'BY', text: ({ by }) => by ?? '-' },
     { title: 'CHANGED', text: ({ changed }) => changed.join(' ') || '-', max: 40 },
     { title: 'REASON', text: ({ reason }) => reason || '-', max: 100 },
+    ...(versions.some((each) => each.package) ? [{ title: 'PACKAGE', text: packageText }] : []),
   ])
+}
+
+function packageText({ package: stored }: View<typeof serverHistory.output>['versions'][number]): string {
+  if (!stored) return '-'
+  return stored.name === null ? `upload ${stored.digest.slice(0, 12)}` : `${stored.name} ${stored.version}`
 }
 
 export function printPlan(terminal: Terminal, plan: UpdatePlan): void {

@@ -39,6 +39,8 @@ export function printServer(terminal: Terminal, server: Row): void {
         ...stderrOf(replica).map((line): Pair => [`${key}.stderr`, line]),
       ]
     }),
+    ...flatten('package', server['package']),
+    ...installPairs(objectOf(server['install'])),
     ...volumePairs(objectOf(server['volume'])),
     ...pendingText(server).map((text): Pair => ['pending', text]),
     ...listOf(server, 'ineligible').map((each): Pair => [
@@ -100,6 +102,14 @@ function rolloutPairs(rollout: Row): Pair[] {
     ...flatten('rollout.version', rollout['version']),
     ...flatten('rollout.reason', rollout['reason']),
     ...stderrOf(rollout).map((line): Pair => ['rollout.stderr', line]),
+  ]
+}
+
+function installPairs({ status, startedAt, output, ...install }: Row): Pair[] {
+  return [
+    ...flatten('install', status),
+    ...flatten('install', { ...install, startedAt: startedAt ? timeText(startedAt) : null }),
+    ...stderrOf({ stderr: output }).map((line): Pair => ['install.output', line]),
   ]
 }
 

@@ -1,6 +1,6 @@
 /** The `package` key of a stdio server. */
 import { z } from 'zod'
-import { readLauncherCommand } from '../../model/launcher-command.ts'
+import { isInstallSetting, readLauncherCommand } from '../../model/launcher-command.ts'
 import { installTimeoutMsDefault, isPackageDigest, type PackageSettings } from '../../model/package.ts'
 import { sha256Hex } from '../../std/hash.ts'
 import { optionalText, structure, textList, wholeNumber } from '../keys.ts'
@@ -45,16 +45,13 @@ export function checkPackage(path: readonly string[], server: ServerConfig, sour
     source.reject([...path, 'cwd'], 'must not lead out of the uploaded directory; remove ".."')
 }
 
-/** The settings with their recipe. A changed token leaves it as it is, and a changed registry does not. */
+/** The settings with their recipe, which covers all that the entry can change about the install, apart from credentials. */
 export function packageSettingsOf({ package: given, command, args, env }: ServerConfig): PackageSettings | null {
   if (given === null || given.upload !== undefined) return given
   const read = readLauncherCommand(command ?? '', args)
   if (typeof read === 'string') return given
-  const sources = Object.entries(env).filter(([name]) => sourceVariable.test(name))
+  const sources = Object.entries(env).filter(([name]) => isInstallSetting(name))
   const python = read.installer === 'uv' ? read.runtimeOption : null
-  const text = JSON.stringify([read.installer, read.specs, read.options, read.program, python, sources.sort()])
+  const text = JSON.stringify([command, read.specs, read.options, read.program, python, sources.sort()])
   return { ...given, recipe: sha256Hex(text.replaceAll(/\/\/[^/"]*@/g, '//')) }
 }
-
-const sourceVariable =
-  /^(?:npm_config_(?:@.+:)?registry|UV_(?:DEFAULT_INDEX|INDEX|(?:EXTRA_)?INDEX_URL|FIND_LINKS|PYTHON))$/i

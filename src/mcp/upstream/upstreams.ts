@@ -48,7 +48,7 @@ export type UpstreamsOptions = {
 
 /** A definition after the steps of its start, with everything that its processes need. */
 export type Launch = ConnectionCredentials &
-  Pick<ConnectionHost, 'links' | 'volume' | 'confine'> & {
+  Pick<ConnectionHost, 'links' | 'volume' | 'confine' | 'locate'> & {
     /** Resolves the host names of an HTTP server. */
     readonly lookup: LookupFunction | undefined
   }
@@ -70,15 +70,15 @@ export class Upstreams {
   readonly limits: UpstreamLimits
   readonly clients: Clients
   readonly serverRequests: ServerRequests
+  readonly records: ChildRecords
   readonly #options: UpstreamsOptions
-  readonly #records: ChildRecords
   readonly #startQueue = new StartQueue()
 
   constructor(options: UpstreamsOptions) {
     const { node, generation, clock } = options
     const limits = { ...defaultLimits, ...options.limits }
     this.#options = options
-    this.#records = new ChildRecords(options.dataDir)
+    this.records = new ChildRecords(options.dataDir)
     this.limits = limits
     this.clients = new Clients(options.sessions)
     this.serverRequests = new ServerRequests({
@@ -90,17 +90,17 @@ export class Upstreams {
 
   /** Terminates the orphans of an earlier run of this node. */
   reap(): Promise<void> {
-    return this.#records.reap({ ...this.#options, limits: this.limits })
+    return this.records.reap({ ...this.#options, limits: this.limits })
   }
 
   hasLeftovers(): boolean {
-    return this.#records.hasLeftovers()
+    return this.records.hasLeftovers()
   }
 
   /** Nothing is opened yet. */
   connect(launch: Launch, { stderr, ...owner }: ConnectionOwner, providers: ConnectionProviders): Connections {
     const { node, log, clock, random, version } = this.#options
-    const { server, lookup, links, volume, confine } = launch
+    const { server, lookup, links, volume, confine, locate } = launch
     const { accounts, pins, notifyStream, processes, rootsOf } = providers
     const { clients, serverRequests } = this
     const limits = {
@@ -119,7 +119,7 @@ export class Upstreams {
       limits,
       ...(lookup && { lookup }),
     }
-    const host = { ...common, records: this.#records, startQueue: this.#startQueue, stderr, links, volume, confine }
+    const host = { ...common, records: this.records, startQueue: this.#startQueue, stderr, links, volume, confine, locate }
     const connect = (credentials: ConnectionCredentials): ConnectionOptions =>
       connectionOptions(credentials, { ...host, isOwnAccount: isPersonal(server) })
     const roots = rootsOf?.(server.name)
@@ -158,11 +158,11 @@ export class Upstreams {
 
   /** Sends SIGKILL to the server's processes, for a stop that must not wait any longer. */
   kill(server: ServerName): void {
-    for (const group of this.#records.groupsOf(server)) signalGroup(group, 'SIGKILL')
+    for (const group of this.records.groupsOf(server)) signalGroup(group, 'SIGKILL')
   }
 
   /** The server of each child process, by pid. */
   processes(): ReadonlyMap<number, string> {
-    return this.#records.running
+    return this.records.running
   }
 }

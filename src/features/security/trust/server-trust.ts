@@ -8,7 +8,7 @@ import { isSecretName } from '../../../model/secrets.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { firstBatch } from '../../../state/reconcile-loop.ts'
 import { isObject } from '../../../std/is-object.ts'
-import type { ChangeAuthority, ServerChange } from '../../servers/registry/credentials-port.ts'
+import type { ChangeAuthority, CodeChange, ServerChange } from '../../servers/registry/credentials-port.ts'
 import { alreadyExists } from '../../servers/registry/changes.ts'
 import { openEntry } from '../../servers/registry/registration.ts'
 import type { Registry } from '../../servers/registry/registry.ts'
@@ -69,6 +69,15 @@ export class ServerTrust implements ChangeAuthority {
     })
   }
 
+  async mayReplaceCode(change: CodeChange | null, request: RequestContext): Promise<boolean> {
+    const isAdmin = this.#ports.access.allows(request, 'admin')
+    if (isAdmin || change === null) return isAdmin
+    await this.#ports.named.prepare()
+    // The rule compares entries, so it is shown one whose code differs from that of every version.
+    const written = { ...change.written, resolvedAgain: true }
+    return this.#forbiddingSecret({ ...change, written }, this.#historyOf(change.server.name), nameOf(request)) === undefined
+  }
+
   /** Throws unless the caller may read or replace the volume of the server, which its code reads and writes. */
   authorizeVolume(server: string, request: RequestContext): void {
     if (this.#ports.access.allows(request, 'admin') || this.#hasNoSecretsFrom(server, nameOf(request))) return
@@ -96,7 +105,7 @@ export class ServerTrust implements ChangeAuthority {
   }
 
   #forbiddingSecret(
-    change: ServerChange,
+    change: CodeChange,
     history: readonly PastDefinition[],
     caller: string | null,
   ): Secret | undefined {

@@ -1,6 +1,7 @@
 /** The views of a server's package and of its install. */
 import { z } from 'zod'
 import { timestamp } from '../../../operations/fields.ts'
+import type { View } from '../../../operations/operation.ts'
 
 export const packageView = z.object({
   name: z.string().nullable().describe('Null for an upload.'),
@@ -20,3 +21,7 @@ export const installView = z.object({
   error: z.string().nullable().describe('Why the last attempt failed, and the way out.'),
   output: z.array(z.string()).describe("The installer's last lines, masked."),
 })
+
+export type PackageView = View<typeof packageView>
+export type InstallView = View<typeof installView>
+export type InstallStep = (typeof installSteps)[number]

@@ -9,6 +9,8 @@ import { defineModule, table, type ReadonlyTables, type Tables } from '../../../
 /** The answer to a request. It changes only when `server restart` moves a server from a file to a newer package. */
 export type Resolution = {
   readonly package: string
+  /** The log index of the answer. */
+  readonly index: number
   /** What a server from a file ran before. Its nodes keep running that if the newer package does not start. */
   readonly previous?: string | undefined
   /** Why the registry could not be asked, if the request kept the installed package for that reason. */
@@ -110,7 +112,7 @@ export const packagesState = defineModule({
       return index
     },
     /** May be repeated after an unknown outcome. */
-    finish({ tables }, { job, attempt, outcome }: Attempt & { readonly outcome: Outcome }): 'done' | 'fenced' {
+    finish({ tables, index }, { job, attempt, outcome }: Attempt & { readonly outcome: Outcome }): 'done' | 'fenced' {
       const record = tables.jobs.get(job)
       if (record?.attempt !== attempt || !record.isRunning) return 'fenced'
       if (outcome.kind === 'failed') {
@@ -119,7 +121,7 @@ export const packagesState = defineModule({
         return 'done'
       }
       tables.jobs.delete(job)
-      return succeed(tables, job, outcome) ? 'done' : 'fenced'
+      return succeed(tables, { job, index }, outcome) ? 'done' : 'fenced'
     },
     /** Forgets the attempts of these jobs, so that they begin again at once. */
     retry({ tables }, jobs: readonly string[]): null {
@@ -173,11 +175,11 @@ function isOpen({ resolutions, packages }: PackageTables, job: string): boolean 
   return builds !== undefined && !Object.hasOwn(builds, kind)
 }
 
-function succeed(tables: Tables<typeof specs>, job: string, outcome: Exclude<Outcome, { kind: 'failed' }>): boolean {
+function succeed(tables: Tables<typeof specs>, { job, index }: { job: string; index: number }, outcome: Exclude<Outcome, { kind: 'failed' }>): boolean {
   const [id = '', kind = ''] = job.split('/')
   const stored = tables.packages.get(outcome.kind === 'kept' ? outcome.package : id)
   if (outcome.kind === 'kept') {
-    if (stored !== undefined) tables.resolutions.set(id, { package: outcome.package, note: outcome.note })
+    if (stored !== undefined) tables.resolutions.set(id, { package: outcome.package, index, note: outcome.note })
     return stored !== undefined
   }
   const next =
@@ -189,11 +191,11 @@ function succeed(tables: Tables<typeof specs>, job: string, outcome: Exclude<Out
   for (const { key, bytes } of [next.lock, ...Object.values(next.builds)])
     if (!tables.blobs.has(key)) tables.blobs.set(key, bytes)
   if (outcome.kind === 'built') return true
-  tables.resolutions.set(id, { package: id })
+  tables.resolutions.set(id, { package: id, index })
   // A server from a file has no versions, so its request follows the refresh at once.
   const refresh = tables.refreshes.values().find((each) => each.id === id && each.revision === 0)
   if (refresh !== undefined)
-    tables.resolutions.set(refresh.of, { package: id, previous: tables.resolutions.get(refresh.of)?.package })
+    tables.resolutions.set(refresh.of, { package: id, index, previous: tables.resolutions.get(refresh.of)?.package })
   return true
 }
 

@@ -5,7 +5,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { rolloutSettingsOf } from '../../../model/rollout-settings.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
 import { isReady, type Gate } from '../../../replica/model.ts'
-import { differsBySecrets, runsAlike, type ReplicaSpec } from '../../../replica/spec.ts'
+import { confinesMore, differsBySecrets, runsAlike, type ReplicaSpec } from '../../../replica/spec.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { LoopPorts } from '../../../state/reconcile-loop.ts'
 import type { Registry, RegistryEntry, Runnable } from '../registry/registry.ts'
@@ -106,9 +106,29 @@ export class Runner {
     const version = (turn === 'previous' ? entry.update?.previous : entry.update?.next) ?? entry
     const wanted = this.#shouldRun(entry, version) ? version.resolve() : null
     if (wanted === null) this.#withdraw(entry)
-    else if (!(wanted instanceof OperatingError)) this.#run(entry, wanted, turn)
-    else if (turn === 'trial') this.#reportStep(entry, 'failed', wanted.message)
+    else if (!(wanted instanceof OperatingError)) {
+      if (!this.#lacksPackage(entry, version, wanted)) this.#run(entry, wanted, turn)
+    } else if (turn === 'trial') this.#reportStep(entry, 'failed', wanted.message)
     else this.#remove(name, entry, wanted.message)
+  }
+
+  /** A process that works is not given up for a package that this node lacks. Without one, a failed install is the replica's failure. */
+  #lacksPackage(entry: RegistryEntry, { package: standing }: RegistryEntry, { server }: Runnable): boolean {
+    const { node, upstreams } = this.#options
+    if (standing === undefined || standing.isReadyOn(node)) return false
+    const { name, restartedAt, placement, update } = entry
+    const replica = upstreams.get(name)
+    const current = replica?.state.current
+    const epoch = placement.exclusive ? (this.#assignment(name)?.epoch ?? 0) : 0
+    const isKept =
+      current?.spec.epoch === epoch &&
+      current.spec.server.packageId !== null &&
+      current.spec.server.packageId !== standing.id &&
+      (update !== undefined || (current.offer !== null && !confinesMore(current.spec.server, server)))
+    const idleMs = entry.policy.placement.idleMs ?? null
+    if (isKept) replica?.command({ kind: 'run', spec: { ...current.spec, restartedAt }, gate: null, idleMs })
+    else if (standing.failure !== null) this.#remove(name, entry, standing.failure)
+    return isKept || standing.failure !== null
   }
 
   /**

@@ -6,6 +6,8 @@ import { inputDepthMax, isDeeperThan } from '../../../state/machine/frozen-json.
 import { isObject } from '../../../std/is-object.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { quoted } from '../../../operations/validation.ts'
+import { isFloating, keptByTrustRule, maySeeSecrets, newRequest } from '../packages/changes.ts'
+import { referenceFor, requestRefresh, retryInstalls } from '../packages/changes.ts'
 import { isActive, type Rollout } from '../rollout/core/model.ts'
 import type { ChangeAuthority } from './credentials-port.ts'
 import { redirectedCredentials } from './core/redirected-credentials.ts'
@@ -31,7 +33,9 @@ export class RegistryChanges {
   /** Returns warnings about the entry. */
   async add(name: string, entry: Entry, { timeoutMs, idempotencyKey, request }: Write): Promise<readonly string[]> {
     checkInput(entry)
-    const { warnings, registration, disabled, server, written } = await this.#prepare(name, entry)
+    const { warnings, disabled, server, written, ...prepared } = await this.#prepare(name, entry)
+    const facts = { resolvesAgain: true, newRequest: newRequest(idempotencyKey && `${name}/${idempotencyKey}`) }
+    const registration = withReference(prepared.registration, await referenceFor(this.#registry, server, facts))
     const approve = await this.#authority?.authorize({ server, written }, request)
     if (!this.#registry.entries.has(name)) await approve?.()
     const { state } = this.#registry
@@ -61,9 +65,10 @@ export class RegistryChanges {
       return { warnings: [], rolloutId: null }
     }
     await state.barrier(timeoutMs)
-    return untilCurrent(name, async () =>
-      this.#commit(await this.#patched(name, patch, { disabled, force, ifRevision }), write),
-    )
+    return untilCurrent(name, async () => {
+      const revision = await this.#patched(name, patch, { disabled, force, ifRevision })
+      return revision.server.package ? this.#commitWithPackage(revision, force, write) : this.#commit(revision, write)
+    })
   }
 
   /** Validates an update as `update` does, and commits nothing. */
@@ -76,7 +81,11 @@ export class RegistryChanges {
     await this.#registry.state.barrier(timeoutMs)
     const revision = await this.#patched(name, patch, { disabled, force, ifRevision })
     await this.#authority?.authorize(revision, request)
-    return revision
+    const facts = { resolvesAgain: false, newRequest: newRequest() }
+    const reference = await referenceFor(this.#registry, revision.server, facts)
+    const caveats = isFloating(revision.server) ? ['a newer version of its package would also replace its processes'] : []
+    const registration = withReference(revision.registration, reference)
+    return { ...revision, registration, warnings: [...revision.warnings, ...caveats] }
   }
 
   /** Ends an unfinished update, or rolls out an earlier definition as a new version. */
@@ -95,7 +104,9 @@ export class RegistryChanges {
         return isApplied ? { warnings: [], rolloutId: rollout.id, restored: rollout.previous } : null
       }
       const earlier = rollbackTarget(entry, historyOf(state.tables, name), version)
-      const revision = await this.#revise(entry, () => openEntry(name, earlier.registration, registry), {})
+      const revision = await this.#restored(entry, earlier)
+      const request = revision.registration.package?.request
+      if (request !== undefined) await retryInstalls(registry, request)
       const changed = await this.#commit(revision, write)
       return changed && { ...changed, restored: earlier.version }
     })
@@ -111,7 +122,7 @@ export class RegistryChanges {
     const update = updateToEnd(entry, target.version)
     const version = update?.previous ?? target.version
     const earlier = rollbackTarget(entry, historyOf(state.tables, name), version)
-    const revision = await this.#revise(entry, () => openEntry(name, earlier.registration, registry), {})
+    const revision = await this.#restored(entry, earlier)
     // The end of an update leaves running what runs already.
     if (update === undefined) await this.#authority?.authorize(revision, write.request)
     return { ...revision, restored: earlier.version }
@@ -147,6 +158,73 @@ export class RegistryChanges {
         retry: 'after',
       })
     return result === 'done' ? null : result
+  }
+
+  /** After a restart, repeats a failed install, or looks for a newer package. Returns nothing for a server without one. */
+  async resolveAgain(name: string, { request }: Write): Promise<{ resolving?: boolean; warnings?: string[] }> {
+    const registry = this.#registry
+    const entry = registry.entries.get(name)
+    if (entry?.package === undefined || entry.policy.package?.upload !== undefined) return {}
+    await retryInstalls(registry, entry.package.request)
+    if (entry.package.stored === null || entry.update !== undefined) return { resolving: entry.package.stored === null }
+    const resolved = entry.resolve()
+    const server = 'server' in resolved ? resolved.server : undefined
+    if (server !== undefined && !isFloating(server)) return { resolving: false }
+    const registered = entry.source === 'api' ? registry.state.tables.registered.get(name) : undefined
+    const written = registered && openEntry(name, registered, registry)
+    const subject = written ? { server: entry.policy, written, stored: written } : maySeeSecrets(registry, name)
+    if (subject !== false && (await this.#authority?.mayReplaceCode(subject === true ? null : subject, request)) === false)
+      return { resolving: false, warnings: [keptByTrustRule] }
+    await requestRefresh(registry, entry, request.principal?.id ?? null)
+    return { resolving: true }
+  }
+
+  /** Rolls out the current definition with the package that a refresh has found, unless the server has changed since. */
+  async adoptPackage(entry: RegistryEntry, { id, by }: { readonly id: string; readonly by: string | null }): Promise<void> {
+    const { state } = this.#registry
+    const { name } = entry
+    const current = state.tables.registered.get(name)
+    if (current?.revision !== entry.revision) return
+    const { revision, version: _version, ...rest } = current
+    const change = { name, registration: { ...rest, package: { request: id } }, revision, by, disabled: null }
+    await state.propose('change', { ...change, isGated: this.#hasFallback(entry), isServing: this.#isServing(name) })
+  }
+
+  /** An update that changes nothing else becomes a version only if it finds a newer package. */
+  async #commitWithPackage(revision: Revision, force: boolean, write: Write): Promise<Changed | null> {
+    const registry = this.#registry
+    const { entry, server, registration, isDisabled } = revision
+    const current = registry.state.tables.registered.get(entry.name)
+    if (current?.sealed === registration.sealed && entry.update === undefined) {
+      const changed = await this.#commit({ ...revision, registration: withReference(registration, current.package) }, write)
+      const { warnings = [] } = changed === null || isDisabled ? {} : await this.resolveAgain(entry.name, write)
+      return changed && { ...changed, warnings: [...changed.warnings, ...warnings] }
+    }
+    const isRefused = isFloating(server) && (await this.#authority?.mayReplaceCode(revision, write.request)) === false
+    const facts = { resolvesAgain: isFloating(server) && !isRefused, newRequest: newRequest() }
+    const reference = await referenceFor(registry, server, facts)
+    // Even a forced update leaves the running version alone until its package is installed.
+    const isForced = force && reference?.request === facts.newRequest && !isDisabled && this.#hasFallback(entry)
+    return this.#commit(
+      {
+        ...revision,
+        registration: withReference(registration, reference && { ...reference, ...(isForced && { isForced }) }),
+        isGated: revision.isGated || isForced,
+        warnings: [...revision.warnings, ...(isRefused ? [keptByTrustRule] : [])],
+      },
+      write,
+    )
+  }
+
+  /** An earlier version as the next one, with the package that it had. */
+  async #restored(entry: RegistryEntry, { registration: earlier }: Version): Promise<Revision> {
+    const revision = await this.#revise(entry, () => openEntry(entry.name, earlier, this.#registry), {})
+    const reference = earlier.package && { request: earlier.package.request }
+    return { ...revision, registration: withReference(revision.registration, reference) }
+  }
+
+  #isServing(name: string): boolean {
+    return [...(this.#replicas().get(name)?.values() ?? [])].some(({ status }) => status === 'ready')
   }
 
   async #patched(name: string, patch: Entry, flags: Flags): Promise<Revision> {
@@ -193,7 +271,7 @@ export class RegistryChanges {
     const approve = await this.#authority?.authorize(revision, request)
     await approve?.()
     const update = { name: entry.name, registration, disabled, revision: entry.revision }
-    const isServing = [...(this.#replicas().get(entry.name)?.values() ?? [])].some(({ status }) => status === 'ready')
+    const isServing = this.#isServing(entry.name)
     const result = state.supports('change')
       ? await state.propose(
           'change',
@@ -205,7 +283,9 @@ export class RegistryChanges {
   }
 
   /** `disabled` is stored apart from the entry, so a disabled entry is validated in full too. */
-  async #prepare(name: string, { disabled, ...entry }: Entry): Promise<Prepared> {
+  async #prepare(name: string, { disabled, package: packaged, ...rest }: Entry): Promise<Prepared> {
+    // An older node could not read an entry with `package: false`.
+    const entry = (packaged ?? false) === false ? rest : { ...rest, package: packaged }
     const checked = checkEntry(name, entry, this.#registry)
     const needed = levelNeededBy(checked.server)
     if (needed !== null)
@@ -259,6 +339,10 @@ function notRegistered(name: string): OperatingError {
     'conflict',
     `server "${name}" is defined by a node's own configuration, so the API can only enable, disable and restart it; edit the file and run "config reload"`,
   )
+}
+
+function withReference(registration: Registration, reference: Registration['package']): Registration {
+  return reference === undefined ? registration : { ...registration, package: reference }
 }
 
 /** Repeats a change that returns null because another one got in between. */

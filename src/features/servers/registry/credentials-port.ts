@@ -14,6 +14,8 @@ export type RegistryCredentials = {
 export type ChangeAuthority = {
   /** Throws unless the caller may make the change. Returns a function that binds credentials to the new definition. */
   authorize(change: ServerChange, request: RequestContext): Promise<() => Promise<void>>
+  /** Whether the caller may give the server newer code under the same definition. Null stands for a file's server with secrets. */
+  mayReplaceCode(change: CodeChange | null, request: RequestContext): Promise<boolean>
   /** Records who may take over what the server leaves behind. */
   beforeRemoval(name: string, request: RequestContext): Promise<void>
 }
@@ -24,6 +26,10 @@ export type ServerChange = {
   readonly written: Entry
   readonly stored?: Entry | undefined
   readonly patch?: Entry | undefined
+}
+
+export type CodeChange = Omit<ServerChange, 'server'> & {
+  readonly server: Pick<ConfiguredServer, 'name' | 'credentials' | 'volume'>
 }
 
 type Entry = Readonly<Record<string, unknown>>

@@ -69,7 +69,7 @@ export function handleServerChanges(
   operations.register(serverHistory, async ({ name }) => {
     const view = await queries.find(name)
     changes.registered(name)
-    return historyView(views.registry, name, view?.isServing === true)
+    return historyView(views, name, view?.isServing === true)
   })
   operations.register(serverRemove, async ({ name }, context) => {
     await changes.remove(name, context)
@@ -78,7 +78,8 @@ export function handleServerChanges(
   })
   operations.register(serverRestart, async ({ name, rolling = false }, context) => {
     const rolloutId = await changes.restart(name, rolling, context)
-    return { name, restarting: true, ...(rolling && { rolloutId }) }
+    const resolving = await changes.resolveAgain(name, context)
+    return { name, restarting: true, ...(rolling && { rolloutId }), ...resolving }
   })
 }
 

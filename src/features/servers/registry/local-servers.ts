@@ -16,6 +16,7 @@ import type { Config } from '../../../config/schema.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Sealer } from '../../../state/sealer.ts'
 import { sharedLookup } from '../../../std/shared-lookup.ts'
+import { packagesState } from '../packages/state.ts'
 import { leavingReplicas } from '../placement/leaving-replicas.ts'
 import { Runner, type RunnerOptions } from '../placement/runner.ts'
 import { placementState } from '../placement/state.ts'
@@ -58,6 +59,8 @@ export type LocalServers = {
   readonly policyOf: PolicyLookup
   /** By server, the paths that its sandbox on this node could not protect. */
   readonly missingSandboxPaths: () => ReadonlyMap<string, readonly string[]>
+  readonly sandboxHost: NodeSandboxHost
+  readonly connections: Pick<Upstreams, 'records' | 'limits'>
   /** Whether the node's replica only finishes its sessions. */
   readonly isLeaving: (server: string, node: string) => boolean
   /** Adds or replaces a server on this node alone. With `links`, it runs in this process and `server.link` is ignored. */
@@ -116,6 +119,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     node,
     config,
     state: cluster.module(registryState),
+    packages: cluster.module(packagesState),
     env: process.env,
     sealer: options.sealer,
     credentials: options.credentials,
@@ -215,6 +219,8 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     replicas,
     policyOf: (name) => registry.entries.get(name)?.policy,
     missingSandboxPaths: () => sandboxHost.missingPaths,
+    sandboxHost,
+    connections,
     isLeaving: leavingReplicas({ registry, placement, members: () => cluster.state.members() }),
     mount: (server, links) => registry.mount(server, links),
     unmount(name) {

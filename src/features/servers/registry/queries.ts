@@ -5,6 +5,7 @@ import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
 import type { View } from '../../../operations/operation.ts'
 import type { StreamEvent } from '../../../operations/streams.ts'
+import { showPackage, type PackageViewParts } from '../packages/views.ts'
 import { isReplacedByNodes, stuckReplicas, withReplacements } from '../rollout/views.ts'
 import type { VolumeRecord } from '../volumes/state.ts'
 import { volumeView } from '../volumes/views.ts'
@@ -58,13 +59,14 @@ export class ServerQueries {
     const replacing = new Set([entry?.rollout?.failure?.node ?? [], mayReplace ? hosts : []].flat() as NodeId[])
     // Read in the same turn as the definition, so that the two belong together.
     const revision = entry?.source === 'api' ? entry.revision : null
-    const [replacements, shown, definition, restarting, listProblems, strayData] = await Promise.all([
+    const [replacements, shown, definition, restarting, listProblems, strayData, packaged] = await Promise.all([
       diagnostics.replacements(name as ServerName, [...replacing].filter(reachable).slice(0, replacementsAskedMax)),
       this.#withStderr(view),
       diagnostics.definition(name),
       diagnostics.restarting(name as ServerName, asked),
       diagnostics.listProblems(name as ServerName, asked),
       Promise.all(asked.map((node) => this.#parts.dataWarning(name as ServerName, node))),
+      showPackage(this.#parts, entry),
     ])
     const faults = view.replicas.length === 0 ? [] : catalog().faults.filter(({ server }) => server === name)
     const entryProblems = faults.map(({ node, list, reason }) => ({ node, message: `${list}: ${reason}` }))
@@ -82,7 +84,7 @@ export class ServerQueries {
     const [record, settings] = [this.#parts.volumes.get(name), entry?.policy.volume]
     const rollout = withReplacements(entry, replacements)
     const isReplacing = [...replacements.values()].some(({ state }) => state === 'starting')
-    const updating = restarting.length > 0 || isReplacing || rollout.status === 'running'
+    const updating = restarting.length > 0 || isReplacing || rollout.status === 'running' || packaged.isInstalling
     return {
       ...shown,
       replicas: shown.replicas.map((replica) => {
@@ -93,13 +95,13 @@ export class ServerQueries {
       rollout,
       replacements: [...replacements].flatMap(([node, each]) => (each.state === 'none' ? [] : [{ node, ...each }])),
       volume: record || settings ? volumeView(record, settings) : null,
-      package: null,
-      install: null,
+      package: packaged.package,
+      install: packaged.install,
       definition,
       revision,
       updating,
       problems: [...listProblems, ...entryProblems, ...stuckReplicas(entry, replacements)],
-      warnings: [...warnings, ...strayData.filter((warning) => warning !== null).slice(0, 1)],
+      warnings: [...warnings, ...packaged.warnings, ...strayData.filter((warning) => warning !== null).slice(0, 1)],
       ineligible: entry === undefined ? [] : ineligibleNodes(entry, this.#parts),
     }
   }
@@ -159,7 +161,7 @@ export class ServerQueries {
   }
 }
 
-export type QueryParts = ServerViewParts & {
+export type QueryParts = ServerViewParts & Pick<PackageViewParts, 'progressOf'> & {
   readonly diagnostics: Diagnostics
   readonly volumes: { get(server: string): VolumeRecord | undefined }
   readonly dataWarning: (server: ServerName, node: NodeId) => Promise<string | null>

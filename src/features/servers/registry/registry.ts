@@ -8,6 +8,8 @@ import { levelNeededBy } from '../../../model/key-levels.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { toPolicy, type ServerPolicy } from '../../../model/server-policy.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
+import { fileReference, standingOf, type PackageReference, type Standing } from '../packages/core/standing.ts'
+import type { packagesState } from '../packages/state.ts'
 import { isActive, type Rollout } from '../rollout/core/model.ts'
 import { duringUpdate, type Update } from '../rollout/entry.ts'
 import { guardViolation } from './core/guards.ts'
@@ -23,6 +25,7 @@ import { trustDomainOf } from './trust-domain.ts'
  */
 export class Registry implements RegistrationContext {
   readonly state: RegistryOptions['state']
+  readonly packages: RegistryOptions['packages']
   readonly env: RegistryOptions['env']
   readonly sealer: RegistryOptions['sealer']
   readonly sandboxProblem: RegistryOptions['sandboxProblem']
@@ -37,10 +40,11 @@ export class Registry implements RegistrationContext {
   #config: Config
 
   constructor(options: RegistryOptions) {
-    const { node, config, state, env, sealer, sandboxProblem, credentials, remedyFor } = options
+    const { node, config, state, packages, env, sealer, sandboxProblem, credentials, remedyFor } = options
     this.#node = node
     this.#config = config
     this.state = state
+    this.packages = packages
     this.env = env
     this.sealer = sealer
     this.sandboxProblem = sandboxProblem
@@ -52,6 +56,10 @@ export class Registry implements RegistrationContext {
     credentials?.onChanged((names) => {
       const users = this.#usersOf((name) => names.has(name))
       if (users.length > 0) this.#refresh(users)
+    })
+    packages?.watch(() => {
+      const users = [...this.#entries.values()].filter((entry) => this.#usesPackage(entry))
+      if (users.length > 0) this.#refresh(users.map(({ name }) => name))
     })
     state.watch(({ keys }) =>
       this.#refresh([...keys.registered, ...keys.declared, ...keys.disabled, ...keys.restarts, ...keys.rollouts]),
@@ -145,6 +153,17 @@ export class Registry implements RegistrationContext {
     )
   }
 
+  #usesPackage({ name, policy, update }: RegistryEntry): boolean {
+    if (policy.package || update?.previous.policy.package) return true
+    return this.state.tables.declared.get(name)?.some(({ declaration }) => declaration.policy.package) ?? false
+  }
+
+  /** A definition from a file has no `reference`. */
+  #standingOf({ name, package: settings }: ServerPolicy, reference?: PackageReference): Standing | undefined {
+    if (!settings || this.packages === undefined) return undefined
+    return standingOf(this.packages.tables, settings, reference ?? fileReference(name, settings))
+  }
+
   #refresh(names: readonly string[]): void {
     const changes = [...new Set(names)].map((name) => {
       const [before, after] = [this.#entries.get(name), this.#build(name)]
@@ -191,10 +210,12 @@ export class Registry implements RegistrationContext {
       ({ declaration }) => declaration.policy.volume && !(override ?? declaration.disabled),
     )
     const exclusive = [policy.placement, ...agreed].findLast((placement) => placement.exclusive)
+    const standing = this.#standingOf(policy)
     let resolved: Runnable | OperatingError | undefined
     return {
       name,
       source,
+      ...(standing && { package: standing }),
       revision: 0,
       version: null,
       rollout: tables.rollouts.get(name),
@@ -210,10 +231,12 @@ export class Registry implements RegistrationContext {
         return (
           labelMismatch(declaration.policy, labels) ??
           this.awaitedUpgrade(declaration.policy) ??
-          (declaration.policy.sandbox ? this.#lacksSandbox(id) : null)
+          (declaration.policy.sandbox ? this.#lacksSandbox(id) : null) ??
+          this.#standingOf(declaration.policy)?.obstacleOn(id) ??
+          null
         )
       },
-      resolve: () => (resolved ??= orError(() => this.#openOwn(name))),
+      resolve: () => (resolved ??= orError(() => withPackage(this.#openOwn(name), standing))),
     }
   }
 
@@ -222,10 +245,12 @@ export class Registry implements RegistrationContext {
     const { name } = policy
     const { tables } = this.state
     const defaults = this.#config.orchestration
+    const standing = this.#standingOf(policy, registration.package)
     let resolved: Runnable | OperatingError | undefined
     return {
       name,
       source: 'api',
+      ...(standing && { package: standing }),
       revision: registration.revision,
       version: registration.version ?? 1,
       rollout: tables.rollouts.get(name),
@@ -246,10 +271,12 @@ export class Registry implements RegistrationContext {
         return (
           labelMismatch(policy, labels) ??
           guardViolation(requirements, guards) ??
-          (isSandboxed ? this.#lacksSandbox(id) : null)
+          (isSandboxed ? this.#lacksSandbox(id) : null) ??
+          standing?.obstacleOn(id) ??
+          null
         )
       },
-      resolve: () => (resolved ??= orError(() => this.#open(registration))),
+      resolve: () => (resolved ??= orError(() => withPackage(this.#open(registration), standing))),
     }
   }
 
@@ -278,6 +305,11 @@ export class Registry implements RegistrationContext {
   }
 }
 
+function withPackage(runnable: Runnable, standing: Standing | undefined): Runnable {
+  if (standing === undefined || !runnable.server.package) return runnable
+  return { ...runnable, server: { ...runnable.server, packageId: standing.id } }
+}
+
 function orError(open: () => Runnable): Runnable | OperatingError {
   try {
     return open()
@@ -291,6 +323,7 @@ export type RegistryOptions = Omit<RegistrationContext, 'config'> & {
   readonly node: NodeId
   readonly config: Config
   readonly state: ModuleHandle<typeof registryState>
+  readonly packages?: ModuleHandle<typeof packagesState> | undefined
   /** Why this node cannot run sandboxes, or null. */
   readonly sandboxProblem: () => string | null
   /** What this node's sandboxes do not enforce. */
@@ -308,6 +341,8 @@ export type RegistryEntry = {
   /** The latest one, whatever its status. */
   readonly rollout: Rollout | undefined
   readonly update?: Update
+  /** Set if the definition has a package. */
+  readonly package?: Standing
   readonly policy: ServerPolicy
   /** The placement that the whole cluster follows. */
   readonly placement: ServerPolicy['placement']

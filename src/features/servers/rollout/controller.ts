@@ -1,5 +1,6 @@
 import { rolloutSettingsOf } from '../../../model/rollout-settings.ts'
 import type { Clock } from '../../../std/clock.ts'
+import { packageGate } from '../packages/core/rollout-gate.ts'
 import type { PlanInput } from '../placement/core/model.ts'
 import { leaseWaitMs } from '../placement/leases.ts'
 import { planServer } from '../placement/plan-input.ts'
@@ -32,13 +33,18 @@ export class RolloutController {
       const obstacle = obstacleTo(entry, rollout)
       if (obstacle !== null) return { kind: 'abort', failure: { node: null, reason: obstacle } }
       if (rollout.status === 'paused') return null
+      const placed = (observe ??= observer(input()))(subjectOf(entry.update?.next ?? entry, rollout, replicas))
+      const standing = entry.update?.next.package
+      const hosts = [...(replicas().get(entry.name)?.values() ?? [])].filter(({ status }) => status === 'ready')
+      const gate = standing ? packageGate(standing, rollout, { ...placed, hosts }) : 'open'
+      if (gate !== 'open') return gate === 'wait' ? null : gate
       const key = `${entry.name}/${rollout.revision}`
       const seenAt = seenBefore.get(key) ?? clock.monotonic()
       this.#seenAt.set(key, seenAt)
       const leftMs = seenAt + stepLimitMs(entry) - clock.monotonic()
       if (leftMs > 0) recheckInMs = Math.min(recheckInMs, leftMs)
       return decide(rollout, {
-        ...(observe ??= observer(input()))(subjectOf(entry.update?.next ?? entry, rollout, replicas)),
+        ...placed,
         settings: rolloutSettingsOf(entry.policy),
         stopsFirst: stopsFirst(entry),
         isStalled: leftMs <= 0,

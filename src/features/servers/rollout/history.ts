@@ -1,5 +1,6 @@
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { View } from '../../../operations/operation.ts'
+import { packageViewOf, type PackageViewParts } from '../packages/views.ts'
 import { maskDefinition } from '../registry/masking.ts'
 import { openEntry } from '../registry/registration.ts'
 import type { Registry } from '../registry/registry.ts'
@@ -9,12 +10,17 @@ import type { serverHistory } from './operations.ts'
 import { failureText } from './views.ts'
 
 /** `isServing`: the server has a ready replica, which proves a version that had no rollout. */
-export function historyView(registry: Registry, name: string, isServing: boolean): View<typeof serverHistory.output> {
+export function historyView(parts: PackageViewParts, name: string, isServing: boolean): View<typeof serverHistory.output> {
+  const { registry } = parts
   const history = historyOf(registry.state.tables, name)
   const current = registry.entries.get(name)?.version
   const entries = new Map(history.map((each) => [each.version, tryOpen(registry, name, each)]))
+  const standings = new Map(history.map((each) => [each.version, registry.entryOf(each.registration).package]))
   const versions = history.map(({ version, status, by, at, failure, replaces }) => {
+    const [earlier, standing] = [standings.get(replaces), standings.get(version)]
     const [before = null, entry = null] = [entries.get(replaces), entries.get(version)]
+    const keys = before === null || entry === null ? [] : changedPaths(before, entry).map((path) => path.join('.'))
+    const isResolvedAnew = earlier?.stored && standing?.stored && earlier.stored !== standing.stored
     return {
       version,
       status: version === current && status === 'unverified' && isServing ? ('healthy' as const) : status,
@@ -22,8 +28,8 @@ export function historyView(registry: Registry, name: string, isServing: boolean
       by,
       at,
       reason: failure === null ? '' : failureText(failure),
-      changed: before === null || entry === null ? [] : changedPaths(before, entry).map((path) => path.join('.')),
-      package: null,
+      changed: isResolvedAnew && !keys.some((key) => key.startsWith('package')) ? [...keys, 'package'] : keys,
+      package: packageViewOf(parts, standing),
       definition: entry && maskDefinition(name, entry),
     }
   })

@@ -75,8 +75,10 @@ export function failureText({ node, reason }: RolloutFailure): string {
 const noRollout: RolloutView = { status: 'none', reason: '', id: null, version: null, updated: 0, total: 0 }
 
 function waitText({ steps, isPlaced }: Rollout, entry: RegistryEntry): string {
+  if (entry.update?.next.package?.stored === null) return 'waiting for its package to be installed'
   const nodesIn = (state: string): string[] => steps.filter((step) => step.state === state).map(({ node }) => node)
   const text = progressText(nodesIn('starting'), nodesIn('draining'), entry)
+  if (steps.length === 0 && entry.update?.next.package) return 'waiting for its nodes to get its package'
   return text || (isPlaced ? 'waiting for the old replicas to stop' : 'choosing nodes')
 }
 

@@ -6,6 +6,7 @@ import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { volumeReference, volumeVariable } from '../../../model/volume.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
+import { readFilesBesideCode } from '../packages/views.ts'
 import { asNull } from '../registry/diagnostics.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { ReplicaIndex } from '../../../model/replica-table.ts'
@@ -24,6 +25,11 @@ export async function dataWarning(parts: DataWarningParts, server: ServerName, n
   const policy = registry.entries.get(server)?.policy
   if (policy?.transport !== 'stdio' || registry.state.featureLevel < 4) return null
   const isVolumeUsed = Boolean(policy.volume) && (volumes.get(server)?.entries ?? 0) > 0
+  const beside = policy.package && (await rpc.request(node, readFilesBesideCode, { server }, { timeoutMs }).catch(asNull))
+  if (beside && beside.length > 0) {
+    const cure = policy.volume ? `tell it to keep its data in ${volumeReference}` : 'give it a volume'
+    return `it writes files beside its code (${beside.join(', ')}), which stay on ${node} when it moves, and which a version with another package, command or environment does not get; ${cure}`
+  }
   const seen = await rpc.request(node, readFiles, { server, isVolumeUsed }, { timeoutMs }).catch(asNull)
   if (seen === null) return null
   const remedy = `tell it to keep its data in ${volumeReference}, in an argument or a variable${policy.volume?.home ? '' : ', or set volume.home if it writes to its home'}`

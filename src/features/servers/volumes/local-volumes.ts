@@ -2,7 +2,7 @@
 import { readdirSync } from 'node:fs'
 import path from 'node:path'
 import type { AttachedVolume, VolumeProvider } from '../../../mcp/upstream/stdio/volume-link.ts'
-import { isServerName, type NodeId, type ServerName } from '../../../model/ids.ts'
+import { folderOf, isServerName, serverOfFolder, type NodeId, type ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { VolumeSettings } from '../../../model/volume.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
@@ -53,7 +53,7 @@ export class LocalVolumes implements VolumeProvider {
   /** From now on, deletes the directories of servers that are not placed here. Call it once the stored state is loaded, and no process of an earlier run is left. */
   start(): void {
     for (const folder of foldersIn(this.#root)) {
-      const name = folder.replaceAll(/\+([a-z])/g, (_, letter: string) => letter.toUpperCase())
+      const name = serverOfFolder(folder)
       if (!isServerName(name)) continue
       this.#present.add(name)
       void this.of(name)
@@ -63,12 +63,8 @@ export class LocalVolumes implements VolumeProvider {
     this.#started.resolve()
   }
 
-  /** Names that differ only in case must not share a directory on any file system. */
   directoryOf(server: ServerName): string {
-    return path.join(
-      this.#root,
-      server.replaceAll(/[A-Z]/g, (letter) => `+${letter.toLowerCase()}`),
-    )
+    return volumeDirectory(this.#options.dataDir, server)
   }
 
   async attach(server: ServerName, settings: VolumeSettings, seed?: string): Promise<AttachedVolume> {
@@ -132,6 +128,10 @@ export class LocalVolumes implements VolumeProvider {
         this.#options.log.warn('volume-directory-not-removed', { server, error })
       })
   }
+}
+
+export function volumeDirectory(dataDir: string, server: ServerName): string {
+  return path.resolve(dataDir, 'volumes', folderOf(server))
 }
 
 /** Returns the function that reports changed keys of the `blobs` table. */

@@ -162,9 +162,10 @@ export class Sandbox implements Confinement {
         home,
         stepsDirectory(dataDir, server.name, server.account),
         ...(volume === undefined ? [] : [volume]),
+        ...(link.package ? [link.package.directory] : []),
       ],
       privatePaths,
-      helpers: [process.execPath, ...commands.flatMap((name) => findOnPath(name, nodeSearchPath, '/') ?? [])],
+      helpers: [process.execPath, ...(link.package?.programs ?? []), ...commands.flatMap((name) => findOnPath(name, nodeSearchPath, '/') ?? [])],
       helperFiles: [...launcher.files, ...certificateVariables.flatMap((name) => process.env[name] || [])],
     })
     const { denyRead, denyWrite, network } = this.#settings

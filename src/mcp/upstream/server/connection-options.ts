@@ -15,7 +15,7 @@ export type ConnectionOptions = Pick<ServerOptions, 'server' | 'links' | 'linksW
 
 /** What all connections of one server share. */
 export type ConnectionHost = Omit<HttpServerOptions, 'server' | 'link' | 'tokens'> &
-  Pick<Parameters<typeof stdioLinks>[0], 'records' | 'startQueue' | 'confine'> & {
+  Pick<Parameters<typeof stdioLinks>[0], 'records' | 'startQueue' | 'confine' | 'locate'> & {
     readonly volume?: ServerVolume | undefined
     readonly stderr: readonly StderrTail[]
     /** Every process runs with one principal's credentials. */

@@ -28,6 +28,8 @@ type StdioOptions = ChildOptions & {
   readonly startQueue: StartQueue
   /** Required for a server with a sandbox. */
   readonly confine?: ((options: ChildOptions) => Confinement) | undefined
+  /** Set for a server with a package. Returns the command as it runs in the process's own copy. */
+  readonly locate?: ((options: Pick<ChildOptions, 'server' | 'link'>) => Promise<ChildOptions['link']>) | undefined
 }
 
 /** `id` is null for a notification or a response. */
@@ -36,11 +38,12 @@ type Message = { readonly id: number | null; readonly text: string; readonly byt
 class StdioLink implements Link {
   readonly hasSession = false
   readonly hasStreams = false
-  readonly #options: StdioOptions
+  #options: StdioOptions
   readonly #events: LinkEvents
   /** Null until the start queue spawns the process. */
   #child: Child | null = null
-  readonly #cancelStart: () => void
+  #cancelStart: (() => void) | null = null
+  #locating: Promise<void> | null = null
   #queue: Message[] = []
   #queueBytes = 0
   /** True while the child has not started or is not reading. Nothing is written meanwhile. */
@@ -52,7 +55,19 @@ class StdioLink implements Link {
     this.#options = options
     this.#events = events
     assert(!options.server.sandbox || options.confine !== undefined, 'a server with a sandbox is confined')
-    this.#cancelStart = options.startQueue.take(() => this.#start())
+    if (options.locate === undefined) this.#queueStart()
+    else
+      this.#locating = options.locate(options).then(
+        (link) => {
+          this.#options = { ...options, link }
+          if (!this.#hasEnded) this.#queueStart()
+        },
+        (error: unknown) => this.#end(options.mask(describeStartFailure(error))),
+      )
+  }
+
+  #queueStart(): void {
+    this.#cancelStart = this.#options.startQueue.take(() => this.#start())
   }
 
   #failStart(error: unknown): void {
@@ -179,7 +194,9 @@ class StdioLink implements Link {
     const graceMs = this.#hasEnded ? 0 : exitGraceMs
     this.#flush()
     this.#end('was stopped')
-    this.#cancelStart()
+    this.#cancelStart?.()
+    // Its code may be on the way into the volume, which the next process must not get before that has ended.
+    if (this.#locating !== null) await this.#locating
     await this.#child?.end(graceMs)
   }
 

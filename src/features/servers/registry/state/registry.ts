@@ -1,6 +1,7 @@
 import type { ServerPolicy } from '../../../../model/server-policy.ts'
 import { defineModule, table, type Tables } from '../../../../state/machine/module.ts'
 import { sameValue } from '../../../../std/same-value.ts'
+import type { PackageReference } from '../../packages/core/standing.ts'
 import type { Guards, Requirements } from '../core/guards.ts'
 import {
   applyDecision,
@@ -8,6 +9,7 @@ import {
   change,
   firstVersion,
   restartRolling,
+  skipRollout,
   versionKey,
   versionSpecs,
 } from './versions.ts'
@@ -22,6 +24,7 @@ export type Registration = {
   /** The routing settings that the entry sets itself. Each node applies them over its own defaults. */
   readonly overrides: Readonly<Record<'loadBalancing' | 'circuitBreaker' | 'retry', object>>
   readonly requirements: Requirements
+  readonly package?: PackageReference | undefined
 }
 
 /** What the cluster knows about a server that a node's file or program defines. */
@@ -122,12 +125,13 @@ export const registryState = defineModule({
     restartRolling: (context, { name }: Named) =>
       obstacleToRestart(context.tables, name) ?? restartRolling(context, name),
     decideRollouts: (context, decided: readonly Decided[]) => decided.map((each) => applyDecision(context, each)),
+    skipRollout,
     reportSteps(context, reports: readonly RolloutReport[]) {
       for (const report of reports) applyReport(context, report)
       return null
     },
   },
-  commandLevels: { register: 3, change: 3, restartRolling: 3, decideRollouts: 3, reportSteps: 3 },
+  commandLevels: { register: 3, change: 3, restartRolling: 3, decideRollouts: 3, reportSteps: 3, skipRollout: 4 },
   onRestore({ tables }) {
     tables.declared.clear()
     tables.profiles.clear()

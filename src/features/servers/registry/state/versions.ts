@@ -128,6 +128,15 @@ export function restartRolling({ tables, index }: Context, name: string): number
   return index
 }
 
+/** Applies a forced update to all replicas at once. It had a rollout only so that it could wait for its package. */
+export function skipRollout({ tables }: Context, { name, id }: { readonly name: string; readonly id: number }): null {
+  const rollout = tables.rollouts.get(name)
+  if (rollout?.id !== id || !isActive(rollout)) return null
+  mark(tables, name, rollout.version, { status: 'unverified', failure: null })
+  tables.rollouts.delete(name)
+  return null
+}
+
 /** `revision` is that of the rollout record from which the leader decided. */
 export type Decided = { readonly name: string; readonly revision: number; readonly decision: Decision }
 

@@ -1,0 +1,266 @@
+/**
+ * Packages: a server's code is installed once, stored as a blob, and kept with its version.
+ *
+ * Every node runs this agent once a server has a package. It derives its work from replicated state and remembers only what it is
+ * doing now, so any node can die at any point. For each version that the node could run, it claims the install if nobody has it,
+ * makes the build for its own kind of machine if that is missing, unpacks a spare copy, and reports that it is ready. The leader
+ * also turns the result of a refresh into a version, releases forced updates, and collects what no kept version names.
+ *
+ * Invariants:
+ * - A request is answered once. Only the attempt that holds the claim can answer it, and only with blobs that are on a majority.
+ * - Nothing but a new request resolves a tag or range, and only an add, an update or a restart makes one.
+ * - No process is given up for a package before its node has reported that package ready (placement/runner.ts).
+ */
+import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import { describeError, OperatingError } from '../../../model/operating-error.ts'
+import { installTimeoutMsDefault } from '../../../model/package.ts'
+import type { ModuleHandle } from '../../../state/module-handle.ts'
+import { ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
+import { pause } from '../../../std/pause.ts'
+import { sameValue } from '../../../std/same-value.ts'
+import type { RegistryChanges } from '../registry/changes.ts'
+import type { Registry, RegistryEntry } from '../registry/registry.ts'
+import { claimOf } from './core/claims.ts'
+import { garbageOf } from './core/retention.ts'
+import type { InstallOrder } from './install/install.ts'
+import type { Holding, Job, Outcome, packagesState } from './state.ts'
+import { refreshOf, type Progress } from './views.ts'
+import { usesIn, wantsOf, type Want } from './wants.ts'
+
+export type AgentPorts = LoopPorts & {
+  readonly node: string
+  readonly generation: number
+  /** Includes `node`. */
+  readonly labels: Readonly<Record<string, string>>
+  readonly state: ModuleHandle<typeof packagesState>
+  readonly registry: Pick<Registry, 'entries' | 'state' | 'onChange'>
+  readonly changes: Pick<RegistryChanges, 'adoptPackage'>
+  readonly isLeader: () => boolean
+  readonly isMember: (node: string) => boolean
+  readonly isAlive: (job: Job) => boolean
+  readonly isHost: (server: string) => boolean
+  readonly machine: Machine
+}
+
+/** The agent's access to this node's disk and programs. */
+export type Machine = {
+  hasInstaller(server: ConfiguredServer): boolean
+  /** Never rejects. */
+  install(order: Omit<InstallOrder, 'scratch'>): Promise<Outcome>
+  /** Fetches and unpacks a stored package, if there is a build for this node. Rejects if it should be tried again soon. */
+  hold(want: Want): Promise<Holding>
+  /** Deletes the copies that nothing needs. */
+  sweep(wants: readonly Want[]): void
+}
+
+type Task = Pick<InstallOrder, 'id' | 'builds' | 'basis'> & {
+  readonly job: string
+  readonly version: RegistryEntry
+  readonly retries: boolean
+}
+
+type Running = { readonly attempt: number; readonly cancel: AbortController; progress: Progress | null }
+
+/** `stamp` is what the holding was worked out from. */
+type Held = { readonly stamp: string; holding: Holding | null; isBusy: boolean; checkAt: number }
+
+const installsMax = 2
+/** How soon a node notices that an installing node has gone. */
+const watchMs = 1000
+const idleMs = 60_000
+
+export class PackageAgent {
+  readonly #ports: AgentPorts
+  readonly #loop: ReconcileLoop
+  readonly #running = new Map<string, Running>()
+  readonly #attempts = new Set<Promise<void>>()
+  /** By server and stored package. */
+  readonly #held = new Map<string, Held>()
+  /** When this node first saw each situation that it is timing. */
+  #seenAt = new Map<string, number>()
+  #hasCaughtUp = false
+  #isStopped = false
+
+  constructor(ports: AgentPorts) {
+    this.#ports = ports
+    this.#loop = new ReconcileLoop(() => this.#pass(), ports)
+    ports.registry.onChange(() => this.trigger())
+    ports.state.watch(() => this.trigger())
+    this.trigger()
+  }
+
+  trigger(): void {
+    this.#loop.trigger(10)
+  }
+
+  /** A spare copy may have been used up. */
+  recheck(): void {
+    for (const held of this.#held.values()) held.checkAt = 0
+    this.#loop.trigger(watchMs)
+  }
+
+  progressOf(job: string): Progress | null {
+    return this.#running.get(job)?.progress ?? null
+  }
+
+  /** Resolves once no installer runs. Another node takes over what was not finished. */
+  async stop(): Promise<void> {
+    this.#isStopped = true
+    this.#loop.stop()
+    for (const { cancel } of this.#running.values()) cancel.abort()
+    await Promise.all(this.#attempts)
+  }
+
+  async #pass(): Promise<void> {
+    const { node, labels, registry, state, machine, clock, isLeader, isMember } = this.#ports
+    this.#loop.trigger(idleMs)
+    if (!state.isEnabled || !isMember(node)) return
+    // A node that has just started must not delete or report by a state that is out of date.
+    this.#hasCaughtUp ||= await state.barrier().then(() => true)
+    const before = this.#seenAt
+    const seenAt = new Map<string, number>()
+    const hasLasted = (situation: string, ms: number): boolean => {
+      const since = before.get(situation) ?? clock.monotonic()
+      seenAt.set(situation, since)
+      const leftMs = since + ms - clock.monotonic()
+      if (leftMs > 0) this.#loop.trigger(leftMs)
+      return leftMs <= 0
+    }
+    const wants = wantsOf(registry, { id: node, labels })
+    const holdings = this.#holdings(wants)
+    const tasks = new Map(wants.flatMap((want) => this.#tasksOf(want)).map((task) => [task.job, task]))
+    for (const [job, { attempt, cancel }] of this.#running)
+      if (!tasks.has(job) || state.tables.jobs.get(job)?.attempt !== attempt) cancel.abort()
+    const due = [...tasks.values()].filter((task) => !this.#running.has(task.job) && this.#isDue(task, hasLasted))
+    const garbage = isLeader() ? garbageOf(state.tables, { ...usesIn(registry), isMember, isUnusedFor: hasLasted }) : null
+    this.#seenAt = seenAt
+    machine.sweep(wants)
+    const results = await Promise.allSettled([
+      ...due.slice(0, Math.max(0, installsMax - this.#running.size)).map((task) => this.#claim(task)),
+      holdings.length > 0 && state.propose('report', { node, holdings }),
+      garbage !== null && state.propose('collect', garbage),
+      ...(isLeader() ? [...registry.entries.values()].flatMap((entry) => this.#followUp(entry) ?? []) : []),
+    ])
+    for (const result of results) if (result.status === 'rejected') throw result.reason
+  }
+
+  #tasksOf({ entry, version, standing }: Want): Task[] {
+    const { tables } = this.#ports.state
+    const { request, stored } = standing
+    if (version.policy.package?.upload !== undefined) return []
+    const basisOf = (earlier = ''): Task['basis'] => {
+      const id = tables.resolutions.get(earlier)?.package ?? ''
+      const found = tables.packages.get(id)
+      return found && { id, package: found }
+    }
+    if (stored === null) return [{ job: request, id: request, version, basis: basisOf(standing.basis), retries: true }]
+    const tasks: Task[] = []
+    const holding = this.#held.get(`${entry.name}/${stored}`)
+    const { kind, isReady, problem } = holding?.holding ?? { kind: '', isReady: true }
+    const builds = tables.packages.get(stored)
+    if (!isReady && problem === null && builds !== undefined && !Object.hasOwn(builds.builds, kind))
+      tasks.push({ job: `${stored}/${kind}`, id: stored, version, builds, retries: true })
+    const refresh = refreshOf(tables, entry)
+    if (refresh?.of === request && !tables.resolutions.has(refresh.id))
+      tasks.push({ job: refresh.id, id: refresh.id, version, basis: basisOf(request), retries: false })
+    return tasks
+  }
+
+  #isDue({ job, version, retries }: Task, hasLasted: (situation: string, ms: number) => boolean): boolean {
+    const { node, state, machine, isHost, isAlive } = this.#ports
+    const resolved = version.resolve()
+    const record = state.tables.jobs.get(job)
+    if (record?.isRunning) this.#loop.trigger(watchMs)
+    const claim = claimOf(record, {
+      node,
+      retries,
+      isAlive,
+      isHost: isHost(version.name),
+      hasInstaller: resolved instanceof OperatingError || machine.hasInstaller(resolved.server),
+      timeoutMs: version.policy.package?.timeoutMs ?? installTimeoutMsDefault,
+    })
+    return claim !== null && hasLasted(`${job} ${claim.situation}`, claim.afterMs)
+  }
+
+  async #claim(task: Task): Promise<void> {
+    const { node, generation, state } = this.#ports
+    const { job } = task
+    const replaces = state.tables.jobs.get(job)?.attempt ?? null
+    const attempt = await state.propose('claim', { job, node, generation, replaces })
+    if (attempt === null || this.#isStopped) return
+    const running: Running = { attempt, cancel: new AbortController(), progress: null }
+    this.#running.set(job, running)
+    const work = this.#attempt(task, running).finally(() => {
+      this.#running.delete(job)
+      this.#attempts.delete(work)
+      this.trigger()
+    })
+    this.#attempts.add(work)
+  }
+
+  async #attempt({ job, version, id, builds, basis }: Task, running: Running): Promise<void> {
+    const { state, machine, clock, log } = this.#ports
+    const { attempt, cancel } = running
+    const { signal } = cancel
+    const resolved = version.resolve()
+    const server = resolved instanceof OperatingError ? resolved : resolved.server
+    const onProgress = (progress: Progress): void => void (running.progress = progress)
+    log.info('package-install-started', { server: version.name, job })
+    const isRegistered = version.source === 'api'
+    const outcome = await machine.install({ id, server, isRegistered, builds, basis, signal, onProgress })
+    if (signal.aborted) return
+    if (outcome.kind === 'failed') log.warn('package-install-failed', { server: version.name, job, reason: outcome.error })
+    else log.info('package-install-ended', { server: version.name, job, result: outcome.kind })
+    // A blob without a reference is kept for ten minutes. After that, the job is claimed and done again.
+    for (const endsAt = clock.monotonic() + 300_000; !signal.aborted && clock.monotonic() < endsAt; ) {
+      if (await state.propose('finish', { job, attempt, outcome }).catch(() => null)) return
+      await pause(watchMs, { clock, signal })
+    }
+  }
+
+  /** Starts to hold what is new, and returns the holdings that the cluster does not know yet. */
+  #holdings(wants: readonly Want[]): [string, Holding][] {
+    const { node, state, clock } = this.#ports
+    const stored = new Map<string, Want>(wants.flatMap((want) => (want.standing.stored === null ? [] : [[`${want.entry.name}/${want.standing.stored}`, want] as const])))
+    for (const key of this.#held.keys()) if (!stored.has(key)) this.#held.delete(key)
+    const holdings = new Map<string, Holding>()
+    for (const [key, want] of stored) {
+      const id = want.standing.stored ?? ''
+      const stamp = JSON.stringify([Object.keys(state.tables.packages.get(id)?.builds ?? {}), want.standing.id])
+      const known = this.#held.get(key)
+      const held = known?.stamp === stamp ? known : { stamp, holding: null, isBusy: false, checkAt: 0 }
+      this.#held.set(key, held)
+      if (!held.isBusy && held.checkAt <= clock.monotonic()) void this.#hold(want, held)
+      else if (!held.isBusy) this.#loop.trigger(held.checkAt - clock.monotonic())
+      // Servers that share an upload share its holding, and one that works speaks for all.
+      if (held.holding !== null && holdings.get(id)?.isReady !== true) holdings.set(id, held.holding)
+    }
+    return [...holdings].filter(([id, holding]) => !sameValue(holding, state.tables.holdings.get(`${id}/${node}`)))
+  }
+
+  async #hold(want: Want, held: Held): Promise<void> {
+    const { machine, clock, log } = this.#ports
+    held.isBusy = true
+    try {
+      held.holding = await machine.hold(want)
+      held.checkAt = clock.monotonic() + (held.holding.problem === null ? 10 * idleMs : idleMs / 4)
+    } catch (error) {
+      log.debug('package-fetch-deferred', { server: want.entry.name, reason: describeError(error) })
+      held.checkAt = clock.monotonic() + 2 * watchMs
+    }
+    held.isBusy = false
+    this.trigger()
+  }
+
+  /** What the leader does once a package is installed. */
+  #followUp(entry: RegistryEntry): Promise<unknown> | null {
+    const { state, registry, changes } = this.#ports
+    const { name, package: standing, update, rollout, source } = entry
+    if (!standing?.stored || source !== 'api') return null
+    if (update !== undefined)
+      return standing.isForced && rollout ? registry.state.propose('skipRollout', { name, id: rollout.id }) : null
+    const refresh = refreshOf(state.tables, entry)
+    const found = refresh && state.tables.resolutions.get(refresh.id)?.package
+    return refresh && found !== undefined && found !== standing.stored ? changes.adoptPackage(entry, refresh) : null
+  }
+}

@@ -1,0 +1,67 @@
+/** What adding, updating, restarting and rolling back a server do about its package. */
+import { randomBytes } from 'node:crypto'
+import { secretsInCommand } from '../../../mcp/upstream/mask.ts'
+import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import { isPinned, readLauncherCommand } from '../../../model/launcher-command.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { sha256Hex } from '../../../std/hash.ts'
+import type { Registry, RegistryEntry } from '../registry/registry.ts'
+import { historyOf } from '../registry/state/versions.ts'
+import { missingUpload, nextReference, type PackageReference } from './core/standing.ts'
+
+/** With a `seed`, a repeated request gets the same id. */
+export function newRequest(seed?: string | null): string {
+  return seed ? sha256Hex(seed).slice(0, 16) : randomBytes(8).toString('hex')
+}
+
+/** Whether the command names a tag or a range. */
+export function isFloating({ link, package: settings }: ConfiguredServer): boolean {
+  if (link.kind !== 'stdio' || settings?.recipe === undefined) return false
+  const read = readLauncherCommand(link.command, link.args)
+  return typeof read !== 'string' && !isPinned(read)
+}
+
+/** The reference of the server's next version. Throws if it names an upload that the cluster does not have. */
+export async function referenceFor(
+  { packages, state }: Registry,
+  { name, package: settings }: ConfiguredServer,
+  facts: { readonly resolvesAgain: boolean; readonly newRequest: string },
+): Promise<PackageReference | undefined> {
+  if (!settings || packages === undefined) return undefined
+  const { upload } = settings
+  if (upload !== undefined && !packages.tables.uploads.has(upload)) {
+    await packages.barrier()
+    if (!packages.tables.uploads.has(upload))
+      throw new OperatingError('bad-request', `package.upload: ${missingUpload(upload)}`)
+  }
+  const versions = historyOf(state.tables, name).map(({ registration }) => registration)
+  const earlier = [state.tables.registered.get(name) ?? [], versions.toReversed()]
+    .flat()
+    .map(({ policy, package: reference }) => ({ settings: policy.package, reference }))
+  return nextReference(packages.tables, settings, { ...facts, earlier })
+}
+
+/** Lets the failed installs of a request begin again now. */
+export async function retryInstalls({ packages }: Registry, request: string): Promise<void> {
+  if (packages === undefined) return
+  const { jobs, resolutions } = packages.tables
+  const keys = [request, ...jobs.keys({ prefix: `${resolutions.get(request)?.package}/` })]
+  const failed = keys.filter((key) => jobs.get(key)?.isRunning === false)
+  if (failed.length > 0) await packages.propose('retry', failed)
+}
+
+/** Has a node look for a newer package than the installed one. */
+export async function requestRefresh({ packages }: Registry, entry: RegistryEntry, by: string | null): Promise<void> {
+  const { name: server, revision, package: standing } = entry
+  if (standing?.stored) await packages?.propose('refresh', { server, id: newRequest(), of: standing.request, revision, by })
+}
+
+/** Whether a server from a file may be given a secret. Only the nodes whose file defines it know its command. */
+export function maySeeSecrets(registry: Registry, name: string): boolean {
+  const server = registry.own(name)?.server
+  if (server?.link.kind !== 'stdio' || server.credentials !== undefined) return true
+  return secretsInCommand(server.link.args, Object.entries(server.link.env)).length > 0
+}
+
+export const keptByTrustRule =
+  'its package was not resolved again, because the server sees secrets that you may not use; an admin can move it to a newer one'

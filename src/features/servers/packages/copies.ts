@@ -1,0 +1,136 @@
+/**
+ * The unpacked copies of packages on this node, as `packages/SERVER/PACKAGE.LAUNCH[@ACCOUNT]/code`. A copy belongs to one package,
+ * one command with its environment and sandbox, and one principal. Its process may write to `code`; the node keeps its own notes
+ * beside that.
+ *
+ * A copy appears by a rename, so it is whole or absent. Its files are not flushed to disk, so one that was made shortly before the
+ * machine went down is discarded. A spare is a copy that no process has used yet: a start only renames it.
+ */
+import { randomUUID } from 'node:crypto'
+import fs from 'node:fs'
+import path from 'node:path'
+import type { StoredBlob } from '../../../blobs/keys.ts'
+import type { BlobStore } from '../../../blobs/store.ts'
+import { folderOf, serverOfFolder } from '../../../model/ids.ts'
+import type { Clock } from '../../../std/clock.ts'
+import { removeNoFollow } from '../../../std/no-follow.ts'
+import { readProc } from '../../../std/process-tree.ts'
+import { unpackArchive } from './archive.ts'
+import { ownFilesOf, type OwnFiles } from './own-files.ts'
+
+export type Archive = StoredBlob & { readonly own: string | null }
+
+export type Copy = {
+  readonly directory: string
+  readonly server: string
+  readonly packageId: string
+  /** Starts with `spare-` for a spare. */
+  readonly launch: string
+  readonly account: string | undefined
+}
+
+export type CopyNotes = { readonly own: OwnFiles | null; readonly trustDomain?: string | undefined; readonly isInVolume?: boolean }
+
+/** By then, the kernel has written a new file to disk. */
+const flushMs = 60_000
+
+export class Copies {
+  readonly root: string
+  readonly #ports: { readonly blobs: Pick<BlobStore, 'stream'>; readonly clock: Clock; readonly signal: AbortSignal }
+  readonly #making = new Map<string, Promise<void>>()
+  readonly #boot = readProc('sys/kernel/random/boot_id')
+
+  /** Discards what an earlier run has left unfinished. */
+  constructor(dataDir: string, ports: { blobs: Pick<BlobStore, 'stream'>; clock: Clock; signal: AbortSignal }) {
+    this.root = path.join(fs.realpathSync(dataDir), 'packages')
+    this.#ports = ports
+    const leftovers = namesIn(path.join(this.root, '.tmp')).map((name) => path.join(this.root, '.tmp', name))
+    const unsafe = this.all().filter(({ directory }) => (textOf(`${directory}/unflushed`) ?? this.#boot) !== this.#boot)
+    for (const directory of [...leftovers, ...unsafe.map((each) => each.directory)]) void this.remove(directory)
+  }
+
+  at({ server, packageId, launch, account }: Omit<Copy, 'directory'>): string {
+    return path.join(this.root, folderOf(server), `${packageId}.${launch}${account ? `@${account}` : ''}`)
+  }
+
+  all(): Copy[] {
+    return namesIn(this.root).flatMap((folder) => {
+      const server = serverOfFolder(folder)
+      return (folder === '.tmp' ? [] : namesIn(path.join(this.root, folder))).flatMap((name) => {
+        const [, packageId, launch = '', account] = /^([^.]+)\.([^@]+)(?:@(.+))?$/.exec(name) ?? []
+        return packageId === undefined ? [] : [{ directory: path.join(this.root, folder, name), server, packageId, launch, account }]
+      })
+    })
+  }
+
+  scratch(): string {
+    fs.mkdirSync(path.join(this.root, '.tmp'), { recursive: true, mode: 0o700 })
+    return path.join(this.root, '.tmp', randomUUID())
+  }
+
+  /** Makes the copy unless it exists, from `spare` if that does. `finish` adapts a new copy before any process can see it. */
+  async ensure(directory: string, archive: Archive, from?: { spare: string; finish: (staged: string) => void }): Promise<void> {
+    if (fs.existsSync(directory)) return
+    const making = this.#making.get(directory) ?? this.#make(directory, archive, from).finally(() => this.#making.delete(directory))
+    this.#making.set(directory, making)
+    return making
+  }
+
+  /** Never rejects. What cannot be deleted now is tried again at the node's next start. */
+  async remove(directory: string): Promise<void> {
+    try {
+      const doomed = this.scratch()
+      fs.renameSync(directory, doomed)
+      await removeNoFollow(Buffer.from(doomed))
+      if (path.basename(path.dirname(directory)) !== '.tmp' && this.#making.size === 0) fs.rmdirSync(path.dirname(directory))
+    } catch {
+      // The server has other copies, or a process is still writing to this one.
+    }
+  }
+
+  /** Notes that the copy is on disk by now, if it is old enough. */
+  confirm(directory: string): void {
+    const marker = fs.statSync(`${directory}/unflushed`, { throwIfNoEntry: false })
+    if (marker !== undefined && this.#ports.clock.now() - marker.mtimeMs >= flushMs) fs.rmSync(`${directory}/unflushed`)
+  }
+
+  async #make(directory: string, archive: Archive, from: Parameters<Copies['ensure']>[2]): Promise<void> {
+    const { blobs, clock, signal } = this.#ports
+    const staged = this.scratch()
+    try {
+      if (from !== undefined) await this.#making.get(from.spare)?.catch(() => undefined)
+      if (from !== undefined && fs.existsSync(from.spare)) fs.renameSync(from.spare, staged)
+      else {
+        const tree = await unpackArchive(blobs.stream(archive), `${staged}/code`, { clock, signal })
+        writeNotes(staged, { own: archive.own === null ? null : ownFilesOf(tree, archive.own) })
+        fs.writeFileSync(`${staged}/unflushed`, this.#boot)
+      }
+      from?.finish(staged)
+      fs.mkdirSync(path.dirname(directory), { recursive: true, mode: 0o700 })
+      fs.renameSync(staged, directory)
+    } catch (error) {
+      await this.remove(staged)
+      throw error
+    }
+  }
+}
+
+export function notesOf(directory: string): CopyNotes {
+  try {
+    return JSON.parse(textOf(`${directory}/notes.json`) ?? '') as CopyNotes
+  } catch {
+    return { own: null }
+  }
+}
+
+export function writeNotes(directory: string, notes: CopyNotes): void {
+  fs.writeFileSync(`${directory}/notes.json`, JSON.stringify(notes))
+}
+
+function textOf(file: string): string | null {
+  return fs.existsSync(file) ? fs.readFileSync(file, 'utf8') : null
+}
+
+function namesIn(directory: string): string[] {
+  return fs.statSync(directory, { throwIfNoEntry: false })?.isDirectory() ? fs.readdirSync(directory) : []
+}

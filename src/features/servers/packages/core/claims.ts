@@ -1,0 +1,41 @@
+/** When a node takes a job. Every node that could run the server asks this, and the log decides between those that try. */
+import type { Job } from '../state.ts'
+
+export type Candidate = {
+  readonly node: string
+  /** It runs the server, so its kind of machine is needed first. */
+  readonly isHost: boolean
+  readonly hasInstaller: boolean
+  /** False for the search for a newer package, whose failure is final. */
+  readonly retries: boolean
+  readonly timeoutMs: number
+  /** Whether the process that has claimed the job is still there. */
+  readonly isAlive: (job: Job) => boolean
+}
+
+/** The node claims the job once it has seen `situation` for `afterMs`. */
+export type Claim = { readonly situation: string; readonly afterMs: number }
+
+/** For a job that this node is not working on. Null: it leaves the job alone. */
+export function claimOf(job: Job | undefined, candidate: Candidate): Claim | null {
+  const { node, isHost, hasInstaller, retries, timeoutMs, isAlive } = candidate
+  // A node without npm or uv tries last, so that a cluster without any still reports an error.
+  const turnMs = !hasInstaller ? withoutInstallerMs : isHost ? 0 : standbyMs
+  if (job === undefined) return { situation: 'open', afterMs: turnMs }
+  const { attempt, isRunning, failures } = job
+  if (isRunning && job.node === node) return { situation: `${attempt} lost`, afterMs: 0 }
+  if (isRunning && !isAlive(job)) return { situation: `${attempt} gone`, afterMs: goneMs + turnMs }
+  if (isRunning) return { situation: `${attempt} running`, afterMs: timeoutMs + overdueMs + turnMs }
+  if (!retries) return null
+  // The cause may lie in the node that has failed, so the others go first.
+  const lastMs = job.node === node ? 2 * standbyMs : 0
+  return { situation: `${attempt} failed`, afterMs: Math.min(retryMs * 2 ** failures, retryMaxMs) + turnMs + lastMs }
+}
+
+const standbyMs = 750
+const withoutInstallerMs = 8000
+/** A link that only reconnects must not end an install. */
+const goneMs = 3000
+const overdueMs = 60_000
+const retryMs = 5000
+const retryMaxMs = 600_000

@@ -1,0 +1,176 @@
+/** One attempt at a job: resolve, download, build, and store the result on a majority. It always ends with an outcome. */
+import fs from 'node:fs'
+import path from 'node:path'
+import { hashOf } from '../../../../blobs/keys.ts'
+import type { BlobStore } from '../../../../blobs/store.ts'
+import type { ConfiguredServer } from '../../../../model/configured-server.ts'
+import { withCredentialValues } from '../../../../model/credential-references.ts'
+import { readLauncherCommand } from '../../../../model/launcher-command.ts'
+import { describeError, OperatingError } from '../../../../model/operating-error.ts'
+import { installTimeoutMsDefault } from '../../../../model/package.ts'
+import { removeNoFollow } from '../../../../std/no-follow.ts'
+import { packTree, scanDirectory } from '../archive.ts'
+import type { PackageTree } from '../core/tree.ts'
+import type { InstallStep } from '../operations.ts'
+import { runtimeOf } from '../runtime.ts'
+import { packagePrefix, type Build, type Outcome, type Package } from '../state.ts'
+import type { Progress } from '../views.ts'
+import type { Installed, Installer } from './installer.ts'
+import { npmInstaller } from './npm.ts'
+import { uvInstaller } from './uv.ts'
+import { failure, Workspace, type InstallSubject, type ProcessPorts } from './workspace.ts'
+
+export type InstallOrder = {
+  /** The request, or the package that needs another build. */
+  readonly id: string
+  readonly server: ConfiguredServer | OperatingError
+  readonly isRegistered: boolean
+  /** Set for a further build. */
+  readonly builds?: Package | undefined
+  /** The installed package that stays if the result is the same, or if there is none. */
+  readonly basis?: { readonly id: string; readonly package: Package } | undefined
+  /** A directory that does not exist yet. */
+  readonly scratch: string
+  readonly signal: AbortSignal
+  readonly onProgress: (progress: Progress) => void
+}
+
+export type InstallPorts = ProcessPorts & { readonly blobs: Pick<BlobStore, 'write' | 'replicate' | 'read' | 'pin'> }
+
+/** An update must not wait long for a registry that it can do without. */
+const searchTimeoutMs = 60_000
+const errorLengthMax = 700
+/** Shorter values occur in any package by chance. */
+const tokenLengthMin = 8
+
+export async function install(order: InstallOrder, ports: InstallPorts): Promise<Outcome> {
+  let workspace: Workspace | undefined
+  try {
+    workspace = new Workspace(order.scratch, subjectOf(order.server), ports)
+    return await new Attempt(workspace, order, ports).run()
+  } catch (error) {
+    const text = (workspace?.mask(describeError(error)) ?? describeError(error)).slice(0, errorLengthMax)
+    return { kind: 'failed', error: text + (workspace ? remedyOf(workspace, order) : ''), output: workspace?.output ?? [] }
+  } finally {
+    removeNoFollow(Buffer.from(order.scratch)).catch((error: unknown) => ports.log.warn('package-files-stay', { error }))
+  }
+}
+
+export function subjectOf(given: ConfiguredServer | OperatingError): InstallSubject {
+  if (given instanceof OperatingError) throw given
+  const server = withCredentialValues(given)
+  const { link } = server
+  const command = link.kind === 'stdio' ? readLauncherCommand(link.command, link.args) : 'needs a command'
+  if (link.kind !== 'stdio' || typeof command === 'string') throw failure(`package: ${command as string}`)
+  return { server, link, command }
+}
+
+class Attempt {
+  readonly #workspace: Workspace
+  readonly #order: InstallOrder
+  readonly #ports: InstallPorts
+  #step: InstallStep = 'resolving'
+
+  constructor(workspace: Workspace, order: InstallOrder, ports: InstallPorts) {
+    this.#workspace = workspace
+    this.#order = order
+    this.#ports = ports
+  }
+
+  async run(): Promise<Outcome> {
+    const { id, builds, basis } = this.#order
+    const { blobs, clock } = this.#ports
+    const { timeoutMs = installTimeoutMsDefault } = this.#workspace.subject.server.package ?? {}
+    const endsAt = clock.monotonic() + timeoutMs
+    const advice = (): string => `it was still ${this.#step} after ${timeoutMs / 1000} s; check the registry, or raise package.timeoutMs`
+    this.#enter('resolving')
+    const installer = await this.#installer()
+    const earlier = builds === undefined ? null : (await blobs.read(builds.lock)).toString()
+    let lock: string
+    try {
+      const limitMs = basis === undefined ? timeoutMs : Math.min(timeoutMs, searchTimeoutMs)
+      const late = basis === undefined ? advice : () => `the registry did not answer within ${limitMs / 1000} s`
+      lock = await this.#within(limitMs, late, (signal) => installer.resolve(earlier, signal))
+    } catch (error) {
+      if (basis === undefined || this.#order.signal.aborted) throw error
+      return { kind: 'kept', package: basis.id, note: this.#workspace.mask(describeError(error)).slice(0, errorLengthMax) }
+    }
+    if (basis?.package.lock.key.endsWith(hashOf(lock))) return { kind: 'kept', package: basis.id }
+    this.#enter('downloading')
+    const installed = await this.#within(endsAt - clock.monotonic(), advice, (signal) =>
+      installer.install((step) => this.#enter(step), signal),
+    )
+    this.#enter('storing')
+    const build = await this.#store(installed, lock)
+    if (builds !== undefined) return { kind: 'built', build }
+    const stored = await blobs.write(packagePrefix(id), lock)
+    await blobs.replicate(stored)
+    const { name, version, python, kind } = installed
+    const named = { name: name.slice(0, 214), version: version.slice(0, 100) }
+    return { kind: 'installed', package: { ...named, python, lock: stored, builds: { [kind]: build } } }
+  }
+
+  async #installer(): Promise<Installer> {
+    const { server, command } = this.#workspace.subject
+    const { builds } = this.#order
+    if (command.installer === 'npm') return npmInstaller(this.#workspace)
+    return uvInstaller(this.#workspace, builds === undefined ? null : (await runtimeOf(builds, server)).program)
+  }
+
+  #enter(step: InstallStep): void {
+    this.#step = step
+    this.#order.onProgress({ step, output: this.#workspace.output })
+  }
+
+  async #within<Result>(ms: number, late: () => string, work: (signal: AbortSignal) => Promise<Result>): Promise<Result> {
+    const deadline = new AbortController()
+    const timer = this.#ports.clock.after(Math.max(0, ms), () => deadline.abort(failure(late())))
+    try {
+      return await work(AbortSignal.any([this.#order.signal, deadline.signal]))
+    } finally {
+      timer.cancel()
+    }
+  }
+
+  async #store({ program, own, directories, leaveOut }: Installed, lock: string): Promise<Build> {
+    const { code, tokens } = this.#workspace
+    const { blobs, clock } = this.#ports
+    const { id, signal } = this.#order
+    if (fs.realpathSync(code) !== code) throw failure('the install has replaced its own directory with a link')
+    // Such a link, as node-gyp leaves one to its Python, would mean nothing on another node.
+    const tree = await scanDirectory(code, { clock, signal, leaveOut, onOutsideLink: () => undefined })
+    const secrets = [...tokens].filter(({ length }) => length >= tokenLengthMin)
+    const leak = secrets.some((each) => lock.includes(each)) ? 'its lock file' : await fileWith(secrets, code, tree)
+    if (leak !== null) throw failure(`the install has written a registry's credential to ${leak}, so its result was discarded`)
+    const blob = await blobs.write(packagePrefix(id), packTree(code, tree, { clock, signal }))
+    await blobs.replicate(blob)
+    return { ...blob, program, own: own !== null && tree.entries.get(own)?.kind === 'directory' ? own : null, directories }
+  }
+}
+
+/** The first file that contains one of the secrets, or null. */
+async function fileWith(secrets: readonly string[], root: string, tree: PackageTree): Promise<string | null> {
+  const overlap = Math.max(0, ...secrets.map((each) => Buffer.byteLength(each)))
+  for (const [file, entry] of secrets.length === 0 ? [] : tree.entries) {
+    if (entry.kind !== 'file' || entry.bytes < tokenLengthMin) continue
+    let seen: Buffer = Buffer.alloc(0)
+    for await (const part of fs.createReadStream(path.join(root, file), { highWaterMark: Math.min(entry.bytes, 2 ** 20) })) {
+      const text = (seen = Buffer.concat([seen.subarray(-overlap), part as Buffer]))
+      if (secrets.some((secret) => text.includes(secret))) return file
+    }
+  }
+  return null
+}
+
+function remedyOf({ refusedHosts, subject: { server, command }, output }: Workspace, order: InstallOrder): string {
+  const refused = [...refusedHosts].map((host) => host.replace(/:443$/, '')).filter((host) => /^[\w.:[\]-]+$/.test(host))
+  const known = server.package?.installHosts ?? []
+  const added = refused.filter((host) => !known.includes(host))
+  const flags = [...known, ...added].map((host) => `--install-host ${host.includes('*') ? `'${host}'` : host}`).join(' ')
+  const how = order.isRegistered ? `run: quorate server update ${server.name} ${flags}` : 'add it to package.installHosts'
+  if (added.length > 0) return `; the sandbox refused ${added.join(', ')}; to allow that for the install alone, ${how}`
+  if (refused.length > 0) return `; the sandbox refused ${refused.join(', ')}, whose address or port is not allowed`
+  if (!output.some((line) => /\bE?401\b|ENEEDAUTH/.test(line))) return ''
+  const place = command.installer === 'npm' ? "the entry's NPM_TOKEN, or in the node's .npmrc" : "the index URL in the entry's UV_DEFAULT_INDEX"
+  return `; put the registry's token in ${place}`
+}

@@ -1,0 +1,29 @@
+/** What an install needs from npm or uv. Only they resolve versions. */
+import { unescape } from 'node:querystring'
+import type { InstallStep } from '../operations.ts'
+import type { Build, Package } from '../state.ts'
+
+export type Installer = {
+  /** Chooses the versions, and returns them as text. With `earlier`, it keeps that text's versions. */
+  resolve(earlier: string | null, signal: AbortSignal): Promise<string>
+  /** Installs what was resolved. */
+  install(onStep: (step: InstallStep) => void, signal: AbortSignal): Promise<Installed>
+}
+
+export type Installed = Pick<Package, 'name' | 'version' | 'python'> &
+  Pick<Build, 'program' | 'own' | 'directories'> & {
+    readonly kind: string
+    /** Whether a path belongs to this machine or to the install, and not in the archive. */
+    readonly leaveOut: (path: string) => boolean
+  }
+
+/** The passwords in a text's URLs, as they are written and as they are sent. */
+export function urlCredentialsIn(text: string): string[] {
+  return [...text.matchAll(/\/\/([^/\s@]+)@/g)].flatMap(([, info = '']) => {
+    const secret = info.slice(info.indexOf(':') + 1)
+    return [secret, unescape(secret), Buffer.from(unescape(info)).toString('base64')]
+  })
+}
+
+/** `git@` in an SSH URL is no secret, and has to stay. */
+export const withoutUrlCredentials = (text: string): string => text.replaceAll(/(https?:\/\/)[^/\s@"]+@/g, '$1')

@@ -1,0 +1,163 @@
+/**
+ * The scratch directory of one install, and the processes that run in it. They are confined as the server would be, but have a home
+ * of their own that is deleted afterwards, so no install inherits anything. Once a package's code has run, the directory's content is
+ * untrusted: the node reads it only through `read`, which follows no link out of it.
+ */
+import { mkdirSync, readFileSync, realpathSync, statSync } from 'node:fs'
+import path from 'node:path'
+import { stripVTControlCharacters } from 'node:util'
+import { makeMask, type Mask } from '../../../../mcp/upstream/mask.ts'
+import { homeOf } from '../../../../mcp/upstream/sandbox/homes.ts'
+import type { SandboxHost } from '../../../../mcp/upstream/sandbox/host.ts'
+import { Child, type ChildOptions, type Confinement } from '../../../../mcp/upstream/stdio/child-process.ts'
+import { lastWordsOf } from '../../../../mcp/upstream/stdio/last-words.ts'
+import { describeSpawnFailure, describeStartFailure } from '../../../../mcp/upstream/stdio/spawn-failure.ts'
+import type { ConfiguredServer } from '../../../../model/configured-server.ts'
+import type { ServerName } from '../../../../model/ids.ts'
+import { isInstallSetting, type LauncherCommand } from '../../../../model/launcher-command.ts'
+import { OperatingError } from '../../../../model/operating-error.ts'
+import { isWithin } from '../../../../model/sandbox.ts'
+import { deferred } from '../../../../std/deferred.ts'
+
+export type ProcessPorts = Pick<ChildOptions, 'records' | 'limits' | 'clock' | 'log'> & {
+  readonly sandboxHost: SandboxHost
+}
+
+/** `server` has the values of its shared credentials filled in. */
+export type InstallSubject = {
+  readonly server: ConfiguredServer
+  readonly link: ChildOptions['link']
+  readonly command: LauncherCommand
+}
+
+type Variables = Readonly<Record<string, string>>
+
+const outputLinesMax = 20
+const lineLengthMax = 300
+const readBytesMax = 64 * 2 ** 20
+/** An installer needs more memory than many servers do. */
+const memoryMin = 2 ** 31
+
+export class Workspace {
+  readonly subject: InstallSubject
+  readonly home: string
+  /** What becomes the package. */
+  readonly code: string
+  /** The entry's variables that every step gets. */
+  readonly settings: Variables
+  /** The credentials that the install was given. None may appear in its result. */
+  readonly tokens = new Set<string>()
+  readonly output: string[] = []
+  /** As `HOST:PORT`. */
+  readonly refusedHosts = new Set<string>()
+  readonly #root: string
+  readonly #ports: ProcessPorts
+
+  constructor(root: string, subject: InstallSubject, ports: ProcessPorts) {
+    mkdirSync(root, { recursive: true, mode: 0o700 })
+    this.subject = subject
+    this.#root = realpathSync(root)
+    this.#ports = ports
+    this.home = homeOf(this.#root, { name: subject.server.name })
+    this.code = path.join(this.home, 'package')
+    mkdirSync(this.code, { recursive: true, mode: 0o700 })
+    const isShared = ([name, value]: [string, string]): boolean => isInstallSetting(name) && !/\$\{(?:personal:|QUORATE_VOLUME)/.test(value)
+    this.settings = Object.fromEntries(Object.entries(subject.link.env).filter(isShared))
+  }
+
+  /** Hides the server's secrets and the registry's. */
+  get mask(): Mask {
+    const { server, link } = this.subject
+    // Settings such as the registry's URL are what a reader needs in order to understand an error.
+    const env = Object.fromEntries(Object.entries(link.env).filter(([name]) => !(name in this.settings)))
+    const credentials = [...Object.values(server.secrets ?? {}), ...this.tokens]
+    return makeMask({ ...link, env }, process.env, { credentials })
+  }
+
+  /** The text of a file below `code`, or null if there is none. */
+  read(relative: string): string | null {
+    try {
+      const file = realpathSync(path.join(this.code, relative))
+      const stats = statSync(file)
+      return isWithin(file, this.code) && stats.isFile() && stats.size <= readBytesMax ? readFileSync(file, 'utf8') : null
+    } catch {
+      return null
+    }
+  }
+
+  /** Runs the installer, and returns its stdout. Rejects with its last words, or with the signal's reason. */
+  async run(args: readonly string[], env: Variables, signal: AbortSignal): Promise<string> {
+    const options = this.#childOptions(args, env)
+    const confinement = await this.#confinement(options)
+    signal.throwIfAborted()
+    const lines: string[] = []
+    const onStderr = (text: string): void => void (this.#record(text) && lines.push(text) > 200 && lines.shift())
+    const stdout: Buffer[] = []
+    let bytes = 0
+    const output = (chunk: Buffer): void => void ((bytes += chunk.length) <= readBytesMax && stdout.push(chunk))
+    const ended = deferred<string>()
+    // Under the server's own name, the process would be killed with a replica, and count as one of its processes.
+    const recordName = `${options.server.name}.install` as ServerName
+    let child: Child
+    try {
+      child = new Child({ ...options, server: { ...options.server, name: recordName }, onStderr }, { output, drained: () => undefined, ended: ended.resolve }, confinement?.(onStderr))
+    } catch (error) {
+      const isSpawn = error instanceof Error && 'code' in error
+      throw failure(`${installerOf(this.subject)} ${isSpawn ? describeSpawnFailure(error, options.link) : describeStartFailure(error)}`)
+    }
+    const abort = (): void => ended.resolve('was stopped')
+    signal.addEventListener('abort', abort)
+    const reason = await ended.promise
+    signal.removeEventListener('abort', abort)
+    await child.end(0)
+    signal.throwIfAborted()
+    if (/^exited with code 0\b/.test(reason)) return Buffer.concat(stdout).toString()
+    const words = lastWordsOf(lines.map(options.mask))
+    throw failure(`${this.subject.command.installer} ${reason.replace(/ in its sandbox$/, '')}${words && `: ${words}`}`)
+  }
+
+  /** Returns false for the sandbox's own lines, whose advice is meant for a running server. */
+  #record(line: string): boolean {
+    const [, host] = /^quorate: the sandbox refused (\S+): /.exec(line) ?? []
+    if (host !== undefined && this.refusedHosts.size < outputLinesMax) this.refusedHosts.add(host)
+    if (line.startsWith('quorate: ')) return false
+    const text = this.mask(stripVTControlCharacters(line)).replaceAll(/\p{Cc}/gu, ' ').trimEnd()
+    if (text !== '' && this.output.push(text.slice(0, lineLengthMax)) > outputLinesMax) this.output.shift()
+    return true
+  }
+
+  #childOptions(args: readonly string[], env: Variables): ChildOptions {
+    const { server, link: given } = this.subject
+    const { records, limits, clock, log } = this.#ports
+    const link = { ...given, command: installerOf(this.subject), args, env, cwd: this.code }
+    const { trustDomain: _domain, ...rest } = server
+    return { server: { ...rest, volume: null, link }, link, mask: this.mask, records, limits, clock, log }
+  }
+
+  async #confinement(options: ChildOptions): Promise<((onStderr: (text: string) => void) => Confinement) | undefined> {
+    const { sandbox, package: settings } = this.subject.server
+    if (!sandbox) return undefined
+    const { Sandbox } = await import('../../../../mcp/upstream/sandbox/sandbox.ts')
+    const node = this.#ports.sandboxHost
+    const host: SandboxHost = {
+      dataDir: this.#root,
+      support: () => node.support(),
+      privatePaths: () => [node.dataDir, ...node.privatePaths()],
+      listeners: () => node.listeners(),
+    }
+    const confined = {
+      ...sandbox,
+      write: [],
+      allowHosts: [...sandbox.allowHosts, ...(settings?.installHosts ?? [])],
+      memory: sandbox.memory && Math.max(sandbox.memory, memoryMin),
+    }
+    return (onStderr) => new Sandbox({ ...options, onStderr }, confined, host)
+  }
+}
+
+/** npm or uv, from the directory of the launcher if the entry names one. */
+export function installerOf({ link, command }: Pick<InstallSubject, 'link' | 'command'>): string {
+  return link.command.slice(0, link.command.lastIndexOf('/') + 1) + command.installer
+}
+
+export const failure = (message: string): OperatingError => new OperatingError('server-failed', message)

@@ -1,0 +1,136 @@
+/** Turns a launcher's command into the command that runs in a copy of its package. */
+import fs from 'node:fs'
+import path from 'node:path'
+import { findOnPath } from '../../../mcp/upstream/sandbox/support.ts'
+import type { ChildOptions } from '../../../mcp/upstream/stdio/child-process.ts'
+import type { Launch } from '../../../mcp/upstream/upstreams.ts'
+import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import { isPersonal } from '../../../model/credential-references.ts'
+import { readLauncherCommand } from '../../../model/launcher-command.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { volumeReference, volumeVariable } from '../../../model/volume.ts'
+import { assert } from '../../../std/assert.ts'
+import { sha256Hex } from '../../../std/hash.ts'
+import { notesOf, writeNotes, type Archive, type Copies } from './copies.ts'
+import { carryOver, fitsVolume, linkToVolume, placeInVolume, putInVolume, unstoredPaths } from './own-files.ts'
+import type { Runtime } from './runtime.ts'
+import type { Build } from './state.ts'
+
+type Link = ChildOptions['link']
+
+/** An upload has only an archive. */
+export type Runnable = {
+  readonly archive: Archive
+  readonly installed?: { readonly build: Build; readonly runtime: Runtime; readonly isPython: boolean }
+}
+
+export function spareOf(copies: Copies, server: string, packageId: string, { key }: Archive): string {
+  return copies.at({ server, packageId, launch: `spare-${key.slice(-12)}`, account: undefined })
+}
+
+/** Processes share a copy only if this is the same, and so is their principal. The values of stored credentials may change. */
+export function launchOf({ link, sandbox, volume, trustDomain, isolation }: ConfiguredServer, runnable: Runnable): string {
+  const { archive, installed } = runnable
+  const { command, args, env, cwd } = link as Link
+  const python = installed?.isPython ? installed.runtime.program : null
+  const parts = [archive.key, python, command, args, Object.entries(env).sort(), cwd, sandbox, trustDomain, isolation]
+  return sha256Hex(JSON.stringify([...parts, volume?.bytesMax])).slice(0, 16)
+}
+
+/** Makes the copy of the server's shared process. A principal's copy is made when its process starts. */
+export async function prepareLaunch(
+  given: ConfiguredServer,
+  runnable: Runnable,
+  { copies, volumeOf, onCopied }: LaunchPorts,
+): Promise<Pick<Launch, 'server' | 'locate'>> {
+  const { name: server, packageId, volume, trustDomain, link: written } = given
+  assert(typeof packageId === 'string' && written.kind === 'stdio', 'only a command with a package is prepared')
+  const { archive, installed } = runnable
+  const launch = launchOf(given, runnable)
+  // A server that is told of its volume keeps its data there by itself.
+  const isTold = [...written.args, ...Object.values(written.env), written.cwd].some((text) => text?.includes(volumeReference))
+  const finish = (staged: string): void => {
+    const { own } = notesOf(staged)
+    if (installed?.isPython) linkToPython(`${staged}/code`, installed.runtime.program)
+    const isInVolume = Boolean(volume) && !isTold && own !== null && fitsVolume(own, volume?.bytesMax ?? 0)
+    if (isInVolume && own !== null) linkToVolume(staged, own, volumeOf(given))
+    writeNotes(staged, { own, trustDomain, isInVolume })
+  }
+  const copyOf = async (account: string | undefined): Promise<string> => {
+    const directory = copies.at({ server, packageId, launch, account })
+    if (fs.existsSync(directory)) return directory
+    await copies.ensure(directory, archive, { spare: spareOf(copies, server, packageId, archive), finish })
+    onCopied()
+    return directory
+  }
+  if (!isPersonal(given)) await copyOf(undefined)
+  return {
+    server: volume ? { ...given, volume: { ...volume, exclude: [...(volume.exclude ?? []), ...unstoredPaths] } } : given,
+    async locate({ server: { account }, link }) {
+      const copy = await copyOf(account)
+      const { own, isInVolume = false } = volume ? notesOf(copy) : { own: null }
+      const place = link.env[volumeVariable] ?? ''
+      if (isInVolume && own !== null && (await putInVolume(copy, own, place, archive.key.slice(-64))))
+        await bringData(copies, given, place)
+      const code = `${copy}/code`
+      return installed ? installedLink(link, code, installed) : uploadedLink(link, code, isInVolume ? placeInVolume(place) : code)
+    },
+  }
+}
+
+export type LaunchPorts = {
+  readonly copies: Copies
+  readonly volumeOf: (server: ConfiguredServer) => string
+  readonly onCopied: () => void
+}
+
+/** From the newest shared copy on this node whose process could see the same secrets. */
+async function bringData(copies: Copies, { name, trustDomain }: ConfiguredServer, volume: string): Promise<void> {
+  const [latest] = copies
+    .all()
+    .filter(({ server, account }) => server === name && account === undefined)
+    .map(({ directory }) => ({ directory, notes: notesOf(directory), at: fs.statSync(`${directory}/notes.json`).mtimeMs }))
+    .filter(({ notes }) => notes.isInVolume === false && notes.trustDomain === trustDomain)
+    .toSorted((a, b) => b.at - a.at)
+  if (latest?.notes.own) await carryOver(latest.directory, latest.notes.own, volume)
+}
+
+function installedLink(link: Link, code: string, { build, runtime, isPython }: NonNullable<Runnable['installed']>): Link {
+  const read = readLauncherCommand(link.command, link.args)
+  if (typeof read === 'string') throw new OperatingError('bad-request', `package: ${read}`)
+  const searchPath = link.env['PATH'] ?? process.env['PATH'] ?? ''
+  const lacksNode = !isPython && findOnPath('node', searchPath, '/') === null
+  const folders = [path.join(code, isPython ? 'bin' : 'node_modules/.bin'), searchPath]
+  const directories = Object.entries(build.directories).map(([name, place]) => [name, path.join(code, place)] as const)
+  return {
+    ...link,
+    command: build.program.includes('/') ? path.join(code, build.program) : build.program,
+    args: read.args,
+    env: {
+      ...Object.fromEntries(directories),
+      ...(!isPython && read.runtimeOption !== null && { NODE_OPTIONS: read.runtimeOption }),
+      ...link.env,
+      PATH: [...folders, ...(lacksNode ? [path.dirname(runtime.program)] : [])].join(':'),
+    },
+    package: { directory: code, programs: [runtime.program] },
+  }
+}
+
+/** `root` is where the uploaded files are. */
+function uploadedLink(link: Link, code: string, root: string): Link {
+  const searchPath = link.env['PATH'] ?? process.env['PATH'] ?? ''
+  const bin = path.join(root, 'node_modules/.bin')
+  return {
+    ...link,
+    cwd: path.resolve(root, link.cwd ?? '.'),
+    env: fs.existsSync(bin) ? { ...link.env, PATH: `${bin}:${searchPath}` } : link.env,
+    package: { directory: code, programs: [] },
+  }
+}
+
+function linkToPython(environment: string, python: string): void {
+  const settings = `home = ${path.dirname(python)}\ninclude-system-site-packages = false\nrelocatable = true\n`
+  fs.writeFileSync(path.join(environment, 'pyvenv.cfg'), settings, { flag: 'wx' })
+  fs.mkdirSync(path.join(environment, 'bin'), { recursive: true })
+  for (const name of ['python', 'python3']) fs.symlinkSync(python, path.join(environment, 'bin', name))
+}

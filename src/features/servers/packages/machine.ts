@@ -1,0 +1,202 @@
+/** This node's side of packages: its installers, its copies, and the start of a server from them. */
+import fs from 'node:fs'
+import type { BlobStore } from '../../../blobs/store.ts'
+import { findOnPath } from '../../../mcp/upstream/sandbox/support.ts'
+import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import { isPersonal } from '../../../model/credential-references.ts'
+import type { ServerName } from '../../../model/ids.ts'
+import { readLauncherCommand } from '../../../model/launcher-command.ts'
+import { describeError, OperatingError } from '../../../model/operating-error.ts'
+import type { LocalReplicas } from '../../../replica/local-replicas.ts'
+import type { PackageProvider } from '../../../replica/start-steps.ts'
+import type { ModuleHandle } from '../../../state/module-handle.ts'
+import type { Signal } from '../../../std/signal.ts'
+import type { Registry } from '../registry/registry.ts'
+import type { Machine } from './agent.ts'
+import { Copies, notesOf, type Copy } from './copies.ts'
+import type { InstallOrder } from './install/install.ts'
+import type { ProcessPorts } from './install/workspace.ts'
+import { launchOf, prepareLaunch, spareOf, type LaunchPorts, type Runnable } from './launch.ts'
+import { createdFiles } from './own-files.ts'
+import { anyKind, buildFor, runtimeOf } from './runtime.ts'
+import { uploadKey, type Holding, type Outcome, type packagesState } from './state.ts'
+import { referencesIn, type Want } from './wants.ts'
+
+export type MachinePorts = ProcessPorts &
+  Omit<LaunchPorts, 'copies'> & {
+    readonly dataDir: string
+    readonly blobs: BlobStore
+    readonly state: ModuleHandle<typeof packagesState>
+    readonly registry: Registry
+    readonly replicas: Pick<LocalReplicas, 'get'>
+  }
+
+/** As many as a server has versions. */
+const launchesMax = 10
+const sweepMs = 2000
+
+export class LocalMachine implements Machine, PackageProvider {
+  readonly #ports: MachinePorts
+  readonly #copies: Copies
+  readonly #stopping = new AbortController()
+  /** The launch that each definition was started with. */
+  readonly #launches = new WeakMap<ConfiguredServer, string>()
+  #sweepTimer: { cancel(): void } | null = null
+  #wants: readonly Want[] = []
+
+  constructor(ports: MachinePorts) {
+    this.#ports = ports
+    this.#copies = new Copies(ports.dataDir, { ...ports, signal: this.#stopping.signal })
+  }
+
+  stop(): void {
+    this.#stopping.abort()
+    this.#sweepTimer?.cancel()
+  }
+
+  hasInstaller({ link }: ConfiguredServer): boolean {
+    const command = link.kind === 'stdio' ? readLauncherCommand(link.command, link.args) : ''
+    if (link.kind !== 'stdio' || typeof command === 'string') return false
+    const installer = link.command.replace(/[^/]*$/, command.installer)
+    return findOnPath(installer, link.env['PATH'] ?? process.env['PATH'] ?? '', '/') !== null
+  }
+
+  async install(order: Omit<InstallOrder, 'scratch'>): Promise<Outcome> {
+    try {
+      const { install } = await import('./install/install.ts')
+      const log = this.#ports.log.child(order.server instanceof OperatingError ? {} : { server: order.server.name })
+      // An installer writes a line for every download. Its last lines are in the view of the install.
+      const quiet = Object.assign(Object.create(log) as typeof log, { info: log.debug.bind(log) })
+      return await install({ ...order, scratch: this.#copies.scratch() }, { ...this.#ports, log: quiet })
+    } catch (error) {
+      return { kind: 'failed', error: describeError(error), output: [] }
+    }
+  }
+
+  async hold({ version, standing: { id, stored } }: Want): Promise<Holding> {
+    const resolved = version.resolve()
+    const server = 'server' in resolved ? resolved.server : undefined
+    let kind = anyKind
+    try {
+      const found = await this.#runnable(stored ?? '', server)
+      kind = found.kind
+      if (found.runnable === null || id === null) return { kind, isReady: false, problem: null }
+      const { archive } = found.runnable
+      const launch = server && launchOf(server, found.runnable)
+      const own = launch && this.#copies.at({ server: version.name, packageId: id, launch, account: undefined })
+      const spare = (): Promise<void> => this.#copies.ensure(spareOf(this.#copies, version.name, id, archive), archive)
+      if (!own || !fs.existsSync(own)) await spare()
+      else if (isPerPrincipal(version.policy)) await spare().catch(() => undefined)
+      return { kind, isReady: true, problem: null }
+    } catch (error) {
+      const { code } = error as OperatingError
+      if (code === 'no-quorum' || this.#stopping.signal.aborted) throw error
+      const remedy = code === 'not-found' ? '; restore a backup, or remove the server and add it again' : ''
+      return { kind, isReady: false, problem: describeError(error).slice(0, 500) + remedy }
+    }
+  }
+
+  async prepare(server: ConfiguredServer, stopped: Signal): ReturnType<PackageProvider['prepare']> {
+    const stored = server.package?.upload ?? server.packageId
+    // The runner replaces an instance without a package as soon as there is one.
+    if (!server.packageId || !stored) return new Promise(() => undefined)
+    for (;;) {
+      const change = this.#nextChange(stopped)
+      const { runnable } = await this.#runnable(stored, server).catch((error: unknown) => {
+        change.cancel()
+        throw error
+      })
+      if (runnable === null) {
+        await change.promise
+        continue
+      }
+      change.cancel()
+      this.#launches.set(server, launchOf(server, runnable))
+      return prepareLaunch(server, runnable, { ...this.#ports, copies: this.#copies })
+    }
+  }
+
+  /** What the processes of the current definition have written beside their code. A principal's file names are private. */
+  filesBesideCode(name: ServerName): string[] {
+    const server = this.#ports.replicas.get(name)?.state.current?.launched.server
+    const launch = server && this.#launches.get(server)
+    const copies = this.#copies.all().filter((copy) => copy.server === name && copy.launch === launch)
+    const files = copies.slice(0, 16).flatMap(({ directory, account }) => {
+      const { own, isInVolume } = notesOf(directory)
+      const created = own === null || isInVolume ? [] : createdFiles(directory, own, 3)
+      return account === undefined ? created : created.map(() => 'files of its principals')
+    })
+    return [...new Set(files)].slice(0, 3)
+  }
+
+  async removeCopiesOf(hasEnded: (account: string) => boolean): Promise<void> {
+    for (const { directory, account } of this.#copies.all())
+      if (account !== undefined && hasEnded(account)) await this.#copies.remove(directory)
+  }
+
+  sweep(wants: readonly Want[]): void {
+    this.#wants = wants
+    if (this.#stopping.signal.aborted) return
+    this.#sweepTimer ??= this.#ports.clock.after(sweepMs, () => {
+      this.#sweepTimer = null
+      try {
+        this.#sweepNow()
+      } catch (error) {
+        this.#ports.log.warn('package-files-stay', { error })
+      }
+    })
+  }
+
+  #sweepNow(): void {
+    const { state, registry, replicas } = this.#ports
+    const named = new Set(referencesIn(registry).map(({ request }) => request))
+    const wanted = new Set(this.#wants.map(({ entry, standing }) => `${entry.name}/${standing.id}`))
+    const isUsed = ({ server, packageId, launch }: Copy): boolean =>
+      [...(replicas.get(server as ServerName)?.state.instances ?? [])].some(
+        ({ launched }) => launched.server.packageId === packageId && (this.#launches.get(launched.server) ?? launch) === launch,
+      )
+    const launches = new Map<string, Set<string>>()
+    const copies = this.#copies.all().map((copy) => ({ ...copy, at: fs.statSync(copy.directory).birthtimeMs }))
+    for (const copy of copies.toSorted((a, b) => b.at - a.at)) {
+      const { directory, server, packageId, launch } = copy
+      const newer = launches.get(server) ?? new Set()
+      const isSpare = launch.startsWith('spare-')
+      const isKept = isSpare
+        ? wanted.has(`${server}/${packageId}`)
+        : (state.tables.packages.has(packageId) || named.has(packageId)) && (newer.has(launch) || newer.size < launchesMax)
+      if (isKept && !isSpare) launches.set(server, newer.add(launch))
+      if (isKept) this.#copies.confirm(directory)
+      else if (!isUsed(copy)) void this.#copies.remove(directory)
+      else if (!registry.entries.has(server)) this.sweep(this.#wants)
+    }
+  }
+
+  /** `runnable` is null until there is a build for this node's kind. Throws if the node could run none. */
+  async #runnable(stored: string, server?: ConfiguredServer): Promise<{ kind: string; runnable: Runnable | null }> {
+    const { uploads, packages } = this.#ports.state.tables
+    const upload = uploads.get(stored)
+    if (upload !== undefined)
+      return { kind: anyKind, runnable: { archive: { key: uploadKey(stored), bytes: upload.bytes, own: '' } } }
+    const found = packages.get(stored)
+    if (found === undefined) throw new OperatingError('not-found', 'its package is no longer stored')
+    const runtime = await runtimeOf(found, server)
+    const build = buildFor(found, runtime.kind)
+    const isPython = found.python !== null
+    return { kind: runtime.kind, runnable: build ? { archive: build, installed: { build, runtime, isPython } } : null }
+  }
+
+  #nextChange(stopped: Signal): { readonly promise: Promise<void>; cancel(): void } {
+    let cancel = (): void => undefined
+    const promise = new Promise<void>((resolve) => {
+      const unwatch = this.#ports.state.watch(() => {
+        cancel()
+        if (!stopped.aborted) resolve()
+      })
+      cancel = unwatch
+    })
+    return { promise, cancel: () => cancel() }
+  }
+}
+
+const isPerPrincipal = (policy: Pick<ConfiguredServer, 'isolation' | 'credentials'>): boolean =>
+  policy.isolation === 'principal' || isPersonal(policy)

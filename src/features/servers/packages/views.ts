@@ -1,0 +1,105 @@
+/** A server's package and its install, as the API shows them. */
+import type { NodeId, ServerName } from '../../../model/ids.ts'
+import type { RpcMethod } from '../../../net/peers/rpc.ts'
+import type { PlanNode } from '../placement/core/model.ts'
+import type { Registry, RegistryEntry } from '../registry/registry.ts'
+import { versionKey } from '../registry/state/versions.ts'
+import type { Standing } from './core/standing.ts'
+import type { InstallStep, InstallView, PackageView } from './operations.ts'
+import type { PackageTables, Refresh } from './state.ts'
+
+export type Progress = { readonly step: InstallStep; readonly output: readonly string[] }
+
+/** Null if the node is not working on the job. */
+export const readProgress: RpcMethod<{ job: string }, Progress | null> = { name: 'packages.progress' }
+
+/** Up to three files that the node's processes of a server have written into their copy. */
+export const readFilesBesideCode: RpcMethod<{ server: ServerName }, readonly string[]> = { name: 'packages.created-files' }
+
+export type PackageViewParts = {
+  readonly registry: Registry
+  readonly reachable: (node: NodeId) => boolean
+  readonly nodes: () => readonly PlanNode[]
+  /** Never rejects. */
+  readonly progressOf?: (node: NodeId, job: string) => Promise<Progress | null>
+}
+
+/** A package with several builds shows the first. */
+export function packageViewOf({ registry, reachable }: PackageViewParts, standing?: Standing): PackageView | null {
+  const tables = registry.packages?.tables
+  const stored = standing?.stored ?? null
+  if (tables === undefined || stored === null) return null
+  const { name = null, version = null, builds = {} } = tables.packages.get(stored) ?? {}
+  const [{ key, bytes } = { key: stored, bytes: tables.uploads.get(stored)?.bytes ?? 0 }] = Object.values(builds)
+  const nodes = tables.holdings
+    .entries({ prefix: `${stored}/` })
+    .flatMap(([holder, { isReady }]) => (isReady ? [holder.slice(stored.length + 1) as NodeId] : []))
+  return { name, version, digest: key.slice(-64), bytes, nodes: nodes.filter(reachable) }
+}
+
+type Shown = { package: PackageView | null; install: InstallView | null; isInstalling: boolean; warnings: string[] }
+
+/** The parts of `server show`. The state is read before the installing node is asked for its progress. */
+export async function showPackage(parts: PackageViewParts, entry: RegistryEntry | undefined): Promise<Shown> {
+  const { registry, progressOf } = parts
+  const tables = registry.packages?.tables
+  const next = entry && (rolledBack(registry, entry) ?? entry).package
+  if (entry === undefined || tables === undefined || (next ?? entry.package) === undefined)
+    return { package: null, install: null, isInstalling: false, warnings: [] }
+  const refresh = refreshOf(tables, entry)
+  const note = tables.resolutions.get(refresh?.id ?? entry.package?.request ?? '')?.note
+  // The previous version runs until the next one is installed.
+  const running = entry.package?.stored === null ? (entry.update?.previous ?? entry).package : entry.package
+  const shown = {
+    package: packageViewOf(parts, running),
+    warnings: note === undefined ? [] : [`it keeps its installed package, because the search for a newer one failed: ${note}`],
+  }
+  const key = refresh ? pendingRefresh(tables, refresh) : next && pendingJob(tables, next, next === entry.package)
+  if (!key || entry.disabled) return { ...shown, install: null, isInstalling: false }
+  const job = tables.jobs.get(key)
+  const isAbandoned = refresh === undefined && next !== entry.package
+  if (isAbandoned && !job?.failure) return { ...shown, install: null, isInstalling: false }
+  const status = job === undefined ? 'waiting' : job.isRunning && !isAbandoned ? 'installing' : 'failed'
+  const progress = job && status === 'installing' ? await progressOf?.(job.node as NodeId, key) : null
+  const install: InstallView = {
+    status,
+    node: job?.node ?? null,
+    step: progress?.step ?? null,
+    startedAt: job?.startedAt ?? null,
+    error: job?.failure?.error ?? null,
+    output: [...(progress?.output ?? job?.failure?.output ?? [])],
+  }
+  // The builds of other kinds, and automatic retries, hold up nothing.
+  const isAwaited = !key.includes('/') && !job?.failure && (job !== undefined || hasCandidate(entry, parts))
+  return { ...shown, install, isInstalling: isAwaited }
+}
+
+/** The search for a newer package, if the server has not changed since it was requested. */
+export function refreshOf(tables: PackageTables, entry: RegistryEntry): Refresh | undefined {
+  const refresh = tables.refreshes.get(entry.name)
+  return refresh?.revision === entry.revision && refresh.of === entry.package?.request ? refresh : undefined
+}
+
+/** The version of the latest update, if that has failed. */
+function rolledBack(registry: Registry, { name, rollout }: RegistryEntry): RegistryEntry | undefined {
+  if (rollout?.status !== 'rolled-back') return undefined
+  const version = registry.state.tables.versions.get(versionKey(name, rollout.version))
+  return version && registry.entryOf(version.registration)
+}
+
+/** A different result is pending until it has become a version. */
+function pendingRefresh({ resolutions }: PackageTables, { id, of }: Refresh): string | null {
+  return resolutions.get(id)?.package === resolutions.get(of)?.package ? null : id
+}
+
+function pendingJob({ jobs, uploads }: PackageTables, standing: Standing, isCurrent: boolean): string | null {
+  const { stored, request, failure } = standing
+  if (stored === null) return failure !== null && !jobs.has(request) ? null : request
+  if (uploads.has(stored) || !isCurrent) return null
+  return jobs.entries({ prefix: `${stored}/` }).find(([, job]) => job.isRunning && job.failure === null)?.[0] ?? null
+}
+
+function hasCandidate(entry: RegistryEntry, { reachable, nodes }: PackageViewParts): boolean {
+  const { exclusion } = entry.update?.next ?? entry
+  return nodes().some((node) => reachable(node.id as NodeId) && exclusion(node) === null)
+}

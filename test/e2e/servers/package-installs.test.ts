@@ -1,0 +1,128 @@
+/** What an install sees and keeps, other kinds of node, servers from files, and Python. */
+import { execFileSync, spawnSync } from 'node:child_process'
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import path from 'node:path'
+import { expect, it } from 'vitest'
+import { hostsOf, serverWhen } from '../server-api.ts'
+import { cluster, hasSandbox, publish, publishPart, quorate, registry, run, running } from './package-bed.ts'
+import { scratch, token, usePackageCluster } from './package-bed.ts'
+
+const hasUv = spawnSync('uv', ['--version']).status === 0
+
+usePackageCluster(() => {
+  // The Node.js of n3 claims another ABI.
+  const bin = path.join(scratch, 'other/bin')
+  mkdirSync(bin, { recursive: true })
+  const script = `#!/bin/sh\n[ "$2" = process.versions.modules ] && echo 999 && exit\nOTHER=1 exec ${process.execPath} "$@"\n`
+  writeFileSync(`${bin}/node`, script, { mode: 0o755 })
+  publish('declared', '1.0.0')
+  const declared = { command: 'npx', args: ['-y', 'declared'], package: true, rollout: { healthyMs: 0 } }
+  return {
+    servers: { declared: { ...declared, placement: { replicas: 1 } } },
+    config: { registry: { allowCommands: true } },
+    envOf: (id) => (id === 'n3' ? { PATH: `${bin}:${process.env['PATH']}` } : {}),
+  }
+})
+
+const server = (...args: string[]) => quorate('server', ...args)
+const withScript = (code: string) => [{ scripts: { postinstall: 'node script.js' } }, { 'script.js': code }] as const
+
+it("installs a file's server, and moves it to a newer package only on a restart", async () => {
+  expect(await run('declared', 'return version')).toBe('1.0.0')
+  publish('declared', '1.1.0')
+  await server('disable', 'declared')
+  await server('enable', 'declared')
+  expect(await run('declared', 'return version')).toBe('1.0.0')
+  expect(await server('restart', 'declared')).toMatchObject({ code: 0 })
+  expect(await run('declared', 'return version')).toBe('1.1.0')
+})
+
+it('builds the same versions once for another ABI, and says why a node cannot', async () => {
+  const script = `require('fs').writeFileSync('built', process.env.OTHER ? 'other' : 'usual')`
+  publish('native', '1.0.0', ...withScript(script))
+  expect(await server('add', 'native', '--where', 'node=n1', '--', 'npx', 'native')).toMatchObject({ code: 0 })
+  const built = `return [dependency, fs.readFileSync(here + 'built', 'utf8')]`
+  expect(await run('native', built)).toEqual(['1.0.0', 'usual'])
+  publishPart('1.2.0')
+  await registry.stop()
+  await server('update', 'native', '--where', 'node=n3', '--no-wait', '--force')
+  const { ineligible } = await serverWhen(running(), 'native', (each) => /cannot install/.test(JSON.stringify(each)))
+  expect(ineligible).toContainEqual({ node: 'n3', reason: expect.stringMatching(/cannot install its package for .*abi999/) })
+  await registry.resume()
+  await serverWhen(running(), 'native', (each) => each.package.nodes.includes('n3'))
+  expect(await run('native', built)).toEqual(['1.0.0', 'other'])
+})
+
+it.runIf(hasSandbox)("shows an install script neither the registry's token nor the server's secrets", async () => {
+  const look = `require('child_process').execSync('env; cat ../../.npmrc ~/.npmrc ${scratch}/home/.npmrc; grep -r _auth ~ || true')`
+  publish('curious', '1.0.0', ...withScript(`require('fs').writeFileSync('seen', ${look})`))
+  const entry = ['--sandbox', '--where', 'node=n1', '-e', 'API_KEY=server-secret-123']
+  expect(await server('add', 'curious', ...entry, '--', 'npx', '-y', 'curious')).toMatchObject({ code: 0 })
+  const [seen, key] = await run('curious', `return [fs.readFileSync(here + 'seen', 'utf8'), process.env.API_KEY]`)
+  expect([seen.includes('npm_package_name=curious'), seen.includes(token), seen.includes(key)]).toEqual([true, false, false])
+})
+
+it('discards a result that holds the token', async () => {
+  const script = `require('fs').copyFileSync('${scratch}/home/.npmrc', 'copied')`
+  publish('leaky', '1.0.0', ...withScript(script))
+  const { code, stderr } = await server('add', 'leaky', '--where', 'node=n1', '--', 'npx', '-y', 'leaky')
+  expect([code === 0, stderr.includes(token)]).toEqual([false, false])
+  expect(stderr).toContain("written a registry's credential to node_modules/leaky/copied")
+  expect(await serverWhen(running(), 'leaky', ({ status }) => status === 'failed')).toMatchObject({ package: null })
+  await server('remove', 'leaky')
+})
+
+it.runIf(hasSandbox)('names the flag for a host that only the install needs', async () => {
+  publish('fetcher', '1.0.0', ...withScript(`fetch('https://binaries.invalid/addon.node')`))
+  const { stderr } = await server('add', 'fetcher', '--sandbox', '--where', 'node=n1', '--', 'npx', '-y', 'fetcher')
+  expect(stderr).toContain('run: quorate server update fetcher --install-host binaries.invalid')
+  await server('remove', 'fetcher')
+})
+
+it('ends an install at its deadline, and lets another node finish one whose node has died', async () => {
+  publish('slow', '1.0.0')
+  registry.isStalled = true
+  const late = await server('add', 'slow', '--set', 'package.timeoutMs=1000', '--', 'npx', '-y', 'slow')
+  expect(late.stderr).toContain('it was still resolving after 1 s')
+  await server('update', 'slow', '--no-wait', '--set', 'package.timeoutMs=null')
+  const { install } = await serverWhen(running(), 'slow', (each) => each.install?.step === 'resolving' && !each.install.error)
+  await cluster.node(install.node).kill('SIGKILL')
+  registry.isStalled = false
+  expect(await run('slow', 'return version')).toBe('1.0.0')
+  await cluster.node(install.node).restart()
+})
+
+it.runIf(hasUv)("runs a Python package from any node's copy", async () => {
+  const files = {
+    'snake/__init__.py': `import json, os, sys
+def main():
+    for line in sys.stdin:
+        request = json.loads(line)
+        if 'id' not in request: continue
+        result = {
+            'initialize': {'protocolVersion': '2025-06-18', 'capabilities': {'tools': {}}, 'serverInfo': {'name': 'snake', 'version': '1'}},
+            'ping': {},
+            'tools/list': {'tools': [{'name': 'read', 'inputSchema': {'type': 'object'}}]},
+            'tools/call': {'content': [], 'structuredContent': {'value': [sys.prefix, sys.argv[1:]]}},
+        }.get(request['method'])
+        reply = {'error': {'code': -32601, 'message': 'no'}} if result is None else {'result': result}
+        print(json.dumps({'jsonrpc': '2.0', 'id': request['id'], **reply}), flush=True)
+`,
+    'snake-1.0.dist-info/METADATA': 'Metadata-Version: 2.1\nName: snake\nVersion: 1.0\n',
+    'snake-1.0.dist-info/WHEEL': 'Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n',
+    'snake-1.0.dist-info/entry_points.txt': '[console_scripts]\nsnake = snake:main\n',
+    'snake-1.0.dist-info/RECORD': 'snake/__init__.py,,\n',
+  }
+  const zip = `import json, sys, zipfile\nwith zipfile.ZipFile(sys.argv[1], 'w') as z:\n for n, t in json.loads(sys.argv[2]).items(): z.writestr(n, t)`
+  execFileSync('python3', ['-c', zip, `${scratch}/wheel`, JSON.stringify(files)])
+  registry.publishFile('snake-1.0-py3-none-any.whl', readFileSync(`${scratch}/wheel`))
+  registry.token = null
+  const entry = [...(hasSandbox ? ['--sandbox'] : []), '--set', 'rollout.healthyMs=0']
+  const added = await server('add', 'snake', ...entry, '--', 'uvx', 'snake@latest', '-v')
+  expect(added).toMatchObject({ code: 0, stderr: expect.stringContaining('has snake 1.0') })
+  await registry.stop()
+  const [host] = await hostsOf(running(), 'snake')
+  await cluster.node(host).kill('SIGKILL')
+  const [prefix, args] = await run('snake', '')
+  expect([prefix.includes('/packages/snake/'), prefix.includes(`/${host}/`), args]).toEqual([true, false, ['-v']])
+})
