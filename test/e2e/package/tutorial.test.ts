@@ -1,4 +1,4 @@
-import { execFile, spawn, type ChildProcess } from 'node:child_process'
+import { execFile, execFileSync, spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -7,18 +7,19 @@ import { promisify } from 'node:util'
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
 import { afterAll, expect, it, onTestFinished } from 'vitest'
+import { LocalRegistry } from '../../../scripts/lib/local-registry.ts'
 import { builtCli, repositoryRoot } from '../../../scripts/lib/node-process.ts'
 import { waitFor } from '../../wait.ts'
 import { roomyAddresses } from '../roomy-addresses.ts'
 
-// Runs the blocks of the tutorial in bash. Stand-ins for npm and npx use the build and the installed memory server.
+// Runs the blocks of the tutorial in bash. Stand-ins for npm and npx use the build, and a local registry has the memory server.
 const dir = mkdtempSync(path.join(tmpdir(), 'quorate-tutorial-'))
 const at = (name: string) => path.join(dir, name)
 const installed = (name: string) => path.join(repositoryRoot, 'node_modules', name)
 const standIns = {
-  npm: `[ "$1" = ci ] && exit; [ "$1 $2" = 'start --' ] && shift 2 && exec node '${builtCli}' dev "$@"`,
-  npx: `[ "$1" = quorate ] && shift && exec node '${builtCli}' "$@"
-    [ "$*" = '-y @modelcontextprotocol/server-memory' ] && exec node '${installed('.bin/mcp-server-memory')}'`,
+  npm: `[ "$1" = ci ] && exit; [ "$1 $2" = 'start --' ] && shift 2 && exec node '${builtCli}' dev "$@"
+    exec '${execFileSync('sh', ['-c', 'command -v npm'], { encoding: 'utf8' }).trim()}' "$@"`,
+  npx: `[ "$1" = quorate ] && shift && exec node '${builtCli}' "$@"`,
 }
 let cluster: ChildProcess | undefined
 
@@ -42,7 +43,10 @@ it('works as it is written', async () => {
     writeFileSync(at(`bin/${name}`), `#!/bin/sh\n${text}`, { mode: 0o755 })
   symlinkSync(repositoryRoot, at('node_modules/quorate'))
   symlinkSync(installed('zod'), at('node_modules/zod'))
-  const env = { HOME: dir, PATH: [at('bin'), path.dirname(process.execPath), process.env['PATH']].join(':') }
+  const registry = await LocalRegistry.start()
+  onTestFinished(() => registry.stop())
+  registry.publishInstalled('@modelcontextprotocol/server-memory', repositoryRoot)
+  const env = { HOME: dir, npm_config_registry: registry.url, PATH: [at('bin'), path.dirname(process.execPath), process.env['PATH']].join(':') }
 
   let output = ''
   const listen = { QUORATE_LISTEN_HTTP: http, QUORATE_LISTEN_PEER: peer, QUORATE_LISTEN_RAFT: raft }

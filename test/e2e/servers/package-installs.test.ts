@@ -25,6 +25,7 @@ usePackageCluster(() => {
 })
 
 const server = (...args: string[]) => quorate('server', ...args)
+const confined = ['--sandbox', '--where', 'node=n1', '-e', `NPM_TOKEN=${token}`]
 const withScript = (code: string) => [{ scripts: { postinstall: 'node script.js' } }, { 'script.js': code }] as const
 
 it("installs a file's server, and moves it to a newer package only on a restart", async () => {
@@ -56,10 +57,16 @@ it('builds the same versions once for another ABI, and says why a node cannot', 
 it.runIf(hasSandbox)("shows an install script neither the registry's token nor the server's secrets", async () => {
   const look = `require('child_process').execSync('env; cat ../../.npmrc ~/.npmrc ${scratch}/home/.npmrc; grep -r _auth ~ || true')`
   publish('curious', '1.0.0', ...withScript(`require('fs').writeFileSync('seen', ${look})`))
-  const entry = ['--sandbox', '--where', 'node=n1', '-e', 'API_KEY=server-secret-123']
+  const entry = [...confined, '-e', 'API_KEY=server-secret-123']
   expect(await server('add', 'curious', ...entry, '--', 'npx', '-y', 'curious')).toMatchObject({ code: 0 })
   const [seen, key] = await run('curious', `return [fs.readFileSync(here + 'seen', 'utf8'), process.env.API_KEY]`)
   expect([seen.includes('npm_package_name=curious'), seen.includes(token), seen.includes(key)]).toEqual([true, false, false])
+})
+
+it.runIf(hasSandbox)("keeps the node's own token out of a sandbox", async () => {
+  const { stderr } = await server('add', 'tokenless', '--sandbox', '--where', 'node=n1', '--', 'npx', '-y', 'curious')
+  expect(stderr).toMatch(/401.*put the registry's token in the entry's NPM_TOKEN/)
+  await server('remove', 'tokenless')
 })
 
 it('discards a result that holds the token', async () => {
@@ -74,7 +81,8 @@ it('discards a result that holds the token', async () => {
 
 it.runIf(hasSandbox)('names the flag for a host that only the install needs', async () => {
   publish('fetcher', '1.0.0', ...withScript(`fetch('https://binaries.invalid/addon.node')`))
-  const { stderr } = await server('add', 'fetcher', '--sandbox', '--where', 'node=n1', '--', 'npx', '-y', 'fetcher')
+  const { stderr } = await server('add', 'fetcher', ...confined, '--', 'npx', '-y', 'fetcher')
+  expect(stderr).toContain('the install script of fetcher failed: ')
   expect(stderr).toContain('run: quorate server update fetcher --install-host binaries.invalid')
   await server('remove', 'fetcher')
 })

@@ -6,13 +6,14 @@ import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { waitFor } from '../../wait.ts'
 import { api, hostsOf, serverWhen } from '../server-api.ts'
 import { cluster, env, hasSandbox, publish, publishPart, quorate, registry, run, running } from './package-bed.ts'
-import { scratch, usePackageCluster } from './package-bed.ts'
+import { scratch, token, usePackageCluster } from './package-bed.ts'
 
 const config = { registry: { allowCommands: hasSandbox ? 'sandboxed' : true } }
 usePackageCluster(() => ({ config }))
 
 const server = (...args: string[]) => quorate('server', ...args)
-const quick = ['--set', 'rollout.healthyMs=0', '--set', 'placement.leaseMs=3000']
+const access = ['-e', `NPM_TOKEN=${token}`]
+const quick = [...access, '--set', 'rollout.healthyMs=0', '--set', 'placement.leaseMs=3000']
 const versions = async () => (await api(running(), 'GET /servers/notes/versions')).body.versions
 const state = `return [version, dependency, fs.readFileSync(here + 'data', 'utf8')]`
 
@@ -86,6 +87,6 @@ it('leaves nothing of a removed server to the next one of its name', async () =>
   const hasTraces = ({ dataDir }) =>
     existsSync(`${dataDir}/packages/notes`) || readdirSync(`${dataDir}/blobs`).some((name) => name.startsWith('package-'))
   await waitFor('the collection', () => !cluster.nodes.some(hasTraces), 60_000, 200)
-  expect(await server('add', 'notes', '--', 'npx', '-y', 'notes')).toMatchObject({ code: 0 })
+  expect(await server('add', 'notes', ...access, '--', 'npx', '-y', 'notes')).toMatchObject({ code: 0 })
   expect(await run('notes', `return [version, fs.existsSync(here + 'data')]`)).toEqual(['2.0.0', false])
 })

@@ -171,6 +171,6 @@ function remedyOf({ refusedHosts, subject: { server, command }, output }: Worksp
   if (added.length > 0) return `; the sandbox refused ${added.join(', ')}; to allow that for the install alone, ${how}`
   if (refused.length > 0) return `; the sandbox refused ${refused.join(', ')}, whose address or port is not allowed`
   if (!output.some((line) => /\bE?401\b|ENEEDAUTH/.test(line))) return ''
-  const place = command.installer === 'npm' ? "the entry's NPM_TOKEN, or in the node's .npmrc" : "the index URL in the entry's UV_DEFAULT_INDEX"
+  const place = command.installer === 'npm' ? "the entry's NPM_TOKEN" : "the index URL in the entry's UV_DEFAULT_INDEX"
   return `; put the registry's token in ${place}`
 }

@@ -1,61 +1,56 @@
 /**
- * The registry credentials of an npm install: those of the entry, and those of the node's own npm settings.
+ * The registry credentials of an npm install. They are written to a file that exists only while npm downloads, with all scripts off.
  *
- * They are written to a file that exists only while npm downloads, with all scripts off. A registered entry in a sandbox may not see
- * the node's secrets, so it gets the node's credentials only if nothing in it could make npm run code or send them elsewhere.
+ * An install gets those of its entry. Outside a sandbox it also gets the node's own, as npx would. A sandbox never sees those.
  */
 import { existsSync, readFileSync } from 'node:fs'
 import { homedir } from 'node:os'
 import path from 'node:path'
 import { findOnPath } from '../../../../mcp/upstream/sandbox/support.ts'
-import type { Workspace } from './workspace.ts'
+import type { InstallSubject } from './workspace.ts'
 
 type Settings = Record<string, string>
-
-export type NpmAccess = {
-  /** The text of an `.npmrc`. */
-  readonly npmrc: string
-  readonly env: Settings
-  readonly tokens: readonly string[]
-}
+type Variables = Readonly<Record<string, string | undefined>>
 
 const credentialKey = /^(?:\/\/.+:)?(?:_auth|_authToken|_password|username)$/i
 const registryKey = /^(?:@.+:)?registry$/
 
-export function npmAccessOf({ subject: { server, link, command }, settings }: Workspace): NpmAccess {
-  const fromEntry = settingsIn(link.env)
-  const flagged = Object.fromEntries(command.options.map((option) => option.slice(2).split(/=(.*)/s)))
-  const named = Object.values(only({ ...fromEntry, ...flagged }, registryKey))
-  const own = { ...tokenLines(named, link.env['NPM_TOKEN']), ...only(fromEntry, credentialKey) }
-  const isRestricted = Boolean(server.sandbox) && link.sandboxBounds?.allowsAnyProgram === false
-  const isPlain =
-    link.command === 'npx' &&
-    command.specs.every((spec) => /^(?:@[\w.-]+\/)?[\w.-]+(?:@[^/:]+)?$/.test(spec) && !/\.t(?:gz|ar)/.test(spec)) &&
-    Object.keys(flagged).every((key) => registryKey.test(key)) &&
-    Object.keys(settings).every((name) => registryKey.test(keyOf(name) ?? '') || /_(?:DOWNLOAD|HOST|MIRROR|URL)$/.test(name))
-  const fromNode = nodeSettings(link.env)
-  const lent = !isRestricted || isPlain ? only(fromNode, credentialKey) : {}
-  const credentials = { ...lent, ...own }
+/** `npmrc` is the text of that file. */
+export function npmAccessOf({ server, link, command }: InstallSubject): { npmrc: string; tokens: string[] } {
+  const shared = Object.fromEntries(Object.entries(link.env).filter(([, value]) => !value.includes('${personal:')))
+  const fromEntry = settingsIn(shared)
+  const flagged: Settings = Object.fromEntries(command.options.map((option) => option.slice(2).split(/=(.*)/s)))
+  const written = nodeSettings()
+  const fromNode = expanded(written, { ...process.env, ...shared })
+  // The node's file may say which variable holds a registry's token, and the entry may set that.
+  const ofEntry = Object.entries(written).filter(([, value]) => /^\$\{\w+\??\}$/.test(value))
+  const inherited = only(server.sandbox ? expanded(Object.fromEntries(ofEntry), shared) : fromNode, credentialKey)
+  const registry = registryOf(command.specs[0] ?? '', { ...fromNode, ...fromEntry, ...flagged })
+  const token = shared['NPM_TOKEN']
+  const credentials: Settings = {
+    ...(token && registry !== null && { [`${registry}:_authToken`]: token }),
+    ...inherited,
+    ...only(fromEntry, credentialKey),
+  }
   // A sandbox finds the node's registries by itself. Otherwise, npm does not see the node's variables or its directory.
   const registries = server.sandbox ? {} : only(fromNode, registryKey)
   return {
     npmrc: Object.entries({ ...registries, ...credentials })
       .map(([key, value]) => `${key.replaceAll(/\s/g, '')}=${JSON.stringify(value)}\n`)
       .join(''),
-    // A dependency from a git repository is built while it is fetched.
-    env: isRestricted && Object.keys(lent).length > 0 ? { npm_config_git: 'false' } : {},
     tokens: Object.entries(credentials).flatMap(([key, value]) => (key.endsWith('username') ? [] : [value])),
   }
 }
 
-/** `NPM_TOKEN` is for the registries that the entry names. Elsewhere it counts only where the node's settings refer to it. */
-function tokenLines(registries: readonly string[], token: string | undefined): Settings {
-  if (token === undefined || token.includes('${')) return {}
-  const urls = registries.filter((url) => URL.canParse(url)).map((url) => new URL(url))
-  return Object.fromEntries(urls.map(({ host, pathname }) => [`//${host}${pathname.replace(/\/?$/, '/')}:_authToken`, token]))
+/** The registry that serves the package, as npm names it in the key of a credential. */
+function registryOf(spec: string, settings: Readonly<Settings>): string | null {
+  const url = settings[`${spec.split('/')[0]}:registry`] ?? settings['registry'] ?? 'https://registry.npmjs.org/'
+  if (!URL.canParse(url)) return null
+  const { host, pathname } = new URL(url)
+  return `//${host}${pathname.replace(/\/?$/, '/')}`
 }
 
-function nodeSettings(entryEnv: Readonly<Settings>): Settings {
+function nodeSettings(): Settings {
   const variables = settingsIn(process.env)
   const npm = findOnPath('npm', process.env['PATH'] ?? '', '/') ?? process.execPath
   const files = [
@@ -63,26 +58,25 @@ function nodeSettings(entryEnv: Readonly<Settings>): Settings {
     variables['userconfig'] ?? path.join(homedir(), '.npmrc'),
     path.resolve('.npmrc'),
   ]
-  const expand = (value: string): string =>
-    value.replaceAll(/\$\{(\w+)\??\}/g, (_, name: string) => entryEnv[name] ?? process.env[name] ?? '')
   const lines = files
     .filter((file) => existsSync(file))
     .flatMap((file) => [...readFileSync(file, 'utf8').matchAll(/^[ \t]*([^\s=;#]+)[ \t]*=[ \t]*["']?([^\s"']*)/gm)])
-    .map(([, key = '', value = '']) => [key, expand(value)] as const)
-  return { ...Object.fromEntries(lines.filter(([, value]) => value !== '')), ...variables }
+  return { ...Object.fromEntries(lines.map(([, key = '', value = '']) => [key, value])), ...variables }
+}
+
+/** Leaves out what is empty then. */
+function expanded(settings: Readonly<Settings>, env: Variables): Settings {
+  const expand = (value: string): string => value.replaceAll(/\$\{(\w+)\??\}/g, (_, name: string) => env[name] ?? '')
+  const entries = Object.entries(settings).map(([key, value]) => [key, expand(value)] as const)
+  return Object.fromEntries(entries.filter(([, value]) => value !== ''))
 }
 
 /** npm keeps the case of a key that names a registry's URL. */
-function keyOf(variable: string): string | undefined {
-  const key = /^npm_config_(.+)$/i.exec(variable)?.[1]
-  return key?.startsWith('//') ? key : key?.toLowerCase()
-}
-
-function settingsIn(env: Readonly<Record<string, string | undefined>>): Settings {
+function settingsIn(env: Variables): Settings {
   return Object.fromEntries(
     Object.entries(env).flatMap(([name, value]) => {
-      const key = keyOf(name)
-      return key === undefined || !value || value.includes('${personal:') ? [] : [[key, value]]
+      const key = /^npm_config_(.+)$/i.exec(name)?.[1]
+      return key === undefined || !value ? [] : [[key.startsWith('//') ? key : key.toLowerCase().replace('_authtoken', '_authToken'), value]]
     }),
   )
 }

@@ -21,7 +21,7 @@ const downloads = { PUPPETEER_CACHE_DIR: '.cache/puppeteer', PLAYWRIGHT_BROWSERS
 export function npmInstaller(workspace: Workspace): Installer {
   const { code, home, settings, tokens, subject } = workspace
   const { specs, options } = subject.command
-  const access = npmAccessOf(workspace)
+  const access = npmAccessOf(subject)
   const given = [...specs, ...options, ...Object.values(settings), access.npmrc]
   for (const token of [...access.tokens, ...given.flatMap(urlCredentialsIn)]) tokens.add(token)
   const cache = path.join(home, 'npm-cache')
@@ -33,7 +33,7 @@ export function npmInstaller(workspace: Workspace): Installer {
   ].flat()
   const patience = { npm_config_fetch_retries: '1', npm_config_fetch_retry_mintimeout: '1000' }
   const download = (args: readonly string[], signal: AbortSignal): Promise<string> => {
-    const env = { ...patience, ...settings, ...access.env, npm_config_ignore_scripts: 'true' }
+    const env = { ...patience, ...settings, npm_config_ignore_scripts: 'true' }
     return workspace.run(['install', ...options, ...flags, '--ignore-scripts', '--loglevel=http', ...args], env, signal)
   }
   const write = (name: string, text: string): void => writeFileSync(path.join(code, name), text, { mode: 0o600 })

@@ -112,7 +112,7 @@ export class Workspace {
     await child.end(0)
     signal.throwIfAborted()
     if (/^exited with code 0\b/.test(reason)) return Buffer.concat(stdout).toString()
-    const words = lastWordsOf(lines.map(options.mask))
+    const words = causeIn(lines.map(options.mask))
     throw failure(`${this.subject.command.installer} ${reason.replace(/ in its sandbox$/, '')}${words && `: ${words}`}`)
   }
 
@@ -122,7 +122,7 @@ export class Workspace {
     if (host !== undefined && this.refusedHosts.size < outputLinesMax) this.refusedHosts.add(host)
     if (line.startsWith('quorate: ')) return false
     const text = this.mask(stripVTControlCharacters(line)).replaceAll(/\p{Cc}/gu, ' ').trimEnd()
-    if (text !== '' && this.output.push(text.slice(0, lineLengthMax)) > outputLinesMax) this.output.shift()
+    if (text !== '' && !text.includes('Log files were not written') && this.output.push(text.slice(0, lineLengthMax)) > outputLinesMax) this.output.shift()
     return true
   }
 
@@ -153,6 +153,16 @@ export class Workspace {
     }
     return (onStderr) => new Sandbox({ ...options, onStderr }, confined, host)
   }
+}
+
+/** npm puts its own prefix before the output of a script that has failed. */
+function causeIn(lines: readonly string[]): string {
+  const own = lines.filter((line) => !/^npm (?:http|warn) |Log files were not written/.test(line))
+  const command = own.findLastIndex((line) => /^npm (?:error|ERR!) command sh /.test(line))
+  if (command === -1) return lastWordsOf(own)
+  const name = own.flatMap((line) => /^npm \S+ path .*node_modules\/(.+)$/.exec(line)?.[1] ?? []).at(-1) ?? 'a package'
+  const words = lastWordsOf(own.slice(command + 1).map((line) => line.replace(/^npm \S+ ?/, '')))
+  return `the install script of ${name} failed${words && `: ${words}`}`
 }
 
 /** npm or uv, from the directory of the launcher if the entry names one. */
