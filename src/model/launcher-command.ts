@@ -123,7 +123,9 @@ function requirementOf(spec: string): string {
 
 /** The variables of an entry that hold a registry's credentials. Only the download gets them. */
 export function isRegistryToken(name: string): boolean {
-  return /^(?:NPM_TOKEN|npm_config_(?:\/\/.+:)?(?:_auth|_authToken|_password|username)|UV_INDEX_\w+_(?:USERNAME|PASSWORD))$/i.test(name)
+  return /^(?:NPM_TOKEN|npm_config_(?:\/\/.+:)?(?:_auth|_authToken|_password|username)|UV_INDEX_\w+_(?:USERNAME|PASSWORD))$/i.test(
+    name,
+  )
 }
 
 /** The variables of an entry that its install gets: settings of the installer, of the network, and of well-known install scripts. */

@@ -35,7 +35,9 @@ export function wirePackages(parts: PackageParts): void {
   const hasCopies = existsSync(path.join(config.node.dataDir, 'packages'))
   loadIf(hasCopies || hasRecords() || [...registry.entries.values()].some((entry) => entry.package))
 
-  upstreams.provide({ packages: { prepare: async (server, stopped) => (await load()).machine.prepare(server, stopped) } })
+  upstreams.provide({
+    packages: { prepare: async (server, stopped) => (await load()).machine.prepare(server, stopped) },
+  })
   peers.rpc.handle(readProgress, async ({ job }) => (await load()).agent.progressOf(job))
   peers.rpc.handle(readFilesBesideCode, async ({ server }) => (await load()).machine.filesBesideCode(server))
   revocations.onRevoked(async (hasEnded) => (await loading)?.machine.removeCopiesOf(hasEnded))

@@ -15,6 +15,7 @@ beforeEach(() => {
   node.answers.clear()
   node.seen.length = 0
   node.answers.set('GET /v1/whoami', { body: { authentication: false, operations: [] } })
+  node.answers.set('GET /v1/status', { body: { featureLevel: 4 } })
   node.answers.set('GET /v1/servers', { body: { servers: [{ name: 'sql' }, { name: 'files' }] } })
 })
 

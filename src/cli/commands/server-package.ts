@@ -23,7 +23,11 @@ export function takesPackage(command: Command): Command {
   return command
     .option('--package', 'install what npx or uvx names once, for all nodes (default for add)')
     .option('--no-package', 'run npx or uvx itself, on each node at each start')
-    .option('--install-host <host>', 'host that a sandboxed install may reach, and the server may not (repeatable)', collect)
+    .option(
+      '--install-host <host>',
+      'host that a sandboxed install may reach, and the server may not (repeatable)',
+      collect,
+    )
 }
 
 /** The keys to set in an entry whose `package` is `current` so far. */
@@ -47,7 +51,8 @@ export async function packageWithCommand({ client, terminal, name }: Invocation,
   const { command, args, package: given } = patch
   if (given === false) return { package: null }
   if (command === undefined || given !== undefined) return {}
-  const read = typeof command === 'string' ? readLauncherCommand(command, Array.isArray(args) ? args.map(String) : ['x']) : ''
+  const read =
+    typeof command === 'string' ? readLauncherCommand(command, Array.isArray(args) ? args.map(String) : ['x']) : ''
   if (typeof read !== 'string') return {}
   const stored = (await client.call(serverShow, { name })).definition?.['package']
   if (!stored || (isObject(stored) && stored['upload'] !== undefined)) return {}
@@ -79,9 +84,16 @@ export async function followInstall(
 }
 
 /** Prints the installer's last lines, and returns the error. `consequence` says what runs now. */
-export function installFailure({ terminal, name }: Invocation, install: InstallView, consequence: string): OperatingError {
+export function installFailure(
+  { terminal, name }: Invocation,
+  install: InstallView,
+  consequence: string,
+): OperatingError {
   printInstallOutput(terminal, install)
-  return new OperatingError('server-failed', `the package of server ${name} failed to install, so ${consequence}: ${install.error}`)
+  return new OperatingError(
+    'server-failed',
+    `the package of server ${name} failed to install, so ${consequence}: ${install.error}`,
+  )
 }
 
 export function printInstallOutput(terminal: Invocation['terminal'], { node, output }: InstallView): void {

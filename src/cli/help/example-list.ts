@@ -1,7 +1,7 @@
 /** Examples for `--help`, in the order of the commands. A command can also declare its own with `withExamples`. */
 export const programExamples = [
   'dev # Run a local cluster',
-  "server add memory --volume -e 'MEMORY_FILE_PATH=${QUORATE_VOLUME}/memory.jsonl' -- npx -y @modelcontextprotocol/server-memory # Add a published server",
+  'server add memory --volume -- npx -y @modelcontextprotocol/server-memory # Add a published server',
   'tool call memory__read_graph',
   'server add --help # Show the options and examples of a command',
 ]

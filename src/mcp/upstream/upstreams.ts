@@ -119,7 +119,16 @@ export class Upstreams {
       limits,
       ...(lookup && { lookup }),
     }
-    const host = { ...common, records: this.records, startQueue: this.#startQueue, stderr, links, volume, confine, locate }
+    const host = {
+      ...common,
+      records: this.records,
+      startQueue: this.#startQueue,
+      stderr,
+      links,
+      volume,
+      confine,
+      locate,
+    }
     const connect = (credentials: ConnectionCredentials): ConnectionOptions =>
       connectionOptions(credentials, { ...host, isOwnAccount: isPersonal(server) })
     const roots = rootsOf?.(server.name)

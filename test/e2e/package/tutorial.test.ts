@@ -46,7 +46,11 @@ it('works as it is written', async () => {
   const registry = await LocalRegistry.start()
   onTestFinished(() => registry.stop())
   registry.publishInstalled('@modelcontextprotocol/server-memory', repositoryRoot)
-  const env = { HOME: dir, npm_config_registry: registry.url, PATH: [at('bin'), path.dirname(process.execPath), process.env['PATH']].join(':') }
+  const env = {
+    HOME: dir,
+    npm_config_registry: registry.url,
+    PATH: [at('bin'), path.dirname(process.execPath), process.env['PATH']].join(':'),
+  }
 
   let output = ''
   const listen = { QUORATE_LISTEN_HTTP: http, QUORATE_LISTEN_PEER: peer, QUORATE_LISTEN_RAFT: raft }

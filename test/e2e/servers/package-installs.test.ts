@@ -48,7 +48,10 @@ it('builds the same versions once for another ABI, and says why a node cannot', 
   await registry.stop()
   await server('update', 'native', '--where', 'node=n3', '--no-wait', '--force')
   const { ineligible } = await serverWhen(running(), 'native', (each) => /cannot install/.test(JSON.stringify(each)))
-  expect(ineligible).toContainEqual({ node: 'n3', reason: expect.stringMatching(/cannot install its package for .*abi999/) })
+  expect(ineligible).toContainEqual({
+    node: 'n3',
+    reason: expect.stringMatching(/cannot install its package for .*abi999/),
+  })
   await registry.resume()
   await serverWhen(running(), 'native', (each) => each.package.nodes.includes('n3'))
   expect(await run('native', built)).toEqual(['1.0.0', 'other'])
@@ -60,7 +63,11 @@ it.runIf(hasSandbox)("shows an install script neither the registry's token nor t
   const entry = [...confined, '-e', 'API_KEY=server-secret-123']
   expect(await server('add', 'curious', ...entry, '--', 'npx', '-y', 'curious')).toMatchObject({ code: 0 })
   const [seen, key] = await run('curious', `return [fs.readFileSync(here + 'seen', 'utf8'), process.env.API_KEY]`)
-  expect([seen.includes('npm_package_name=curious'), seen.includes(token), seen.includes(key)]).toEqual([true, false, false])
+  expect([seen.includes('npm_package_name=curious'), seen.includes(token), seen.includes(key)]).toEqual([
+    true,
+    false,
+    false,
+  ])
 })
 
 it.runIf(hasSandbox)("keeps the node's own token out of a sandbox", async () => {
@@ -93,7 +100,11 @@ it('ends an install at its deadline, and lets another node finish one whose node
   const late = await server('add', 'slow', '--set', 'package.timeoutMs=1000', '--', 'npx', '-y', 'slow')
   expect(late.stderr).toContain('it was still resolving after 1 s')
   await server('update', 'slow', '--no-wait', '--set', 'package.timeoutMs=null')
-  const { install } = await serverWhen(running(), 'slow', (each) => each.install?.step === 'resolving' && !each.install.error)
+  const { install } = await serverWhen(
+    running(),
+    'slow',
+    (each) => each.install?.step === 'resolving' && !each.install.error,
+  )
   await cluster.node(install.node).kill('SIGKILL')
   registry.isStalled = false
   expect(await run('slow', 'return version')).toBe('1.0.0')

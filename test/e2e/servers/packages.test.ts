@@ -24,7 +24,11 @@ it('installs once, and has every node fetch the result', async () => {
   expect(added.stderr).toMatch(/installing its package on n\d: resolving/)
   expect(await run('notes', 'return [version, process.argv.slice(2)]')).toEqual(['1.0.0', ['--flag']])
   const shown = await serverWhen(running(), 'notes', (each) => each.package.nodes.length === 3)
-  expect(shown).toMatchObject({ definition: { package: true }, install: null, package: { name: 'notes', version: '1.0.0' } })
+  expect(shown).toMatchObject({
+    definition: { package: true },
+    install: null,
+    package: { name: 'notes', version: '1.0.0' },
+  })
   expect(registry.requests.filter((each) => each.endsWith('.tgz'))).toHaveLength(2)
 })
 
@@ -85,7 +89,8 @@ it('leaves nothing of a removed server to the next one of its name', async () =>
   await registry.resume()
   expect(await server('remove', 'notes')).toMatchObject({ code: 0 })
   const hasTraces = ({ dataDir }) =>
-    existsSync(`${dataDir}/packages/notes`) || readdirSync(`${dataDir}/blobs`).some((name) => name.startsWith('package-'))
+    existsSync(`${dataDir}/packages/notes`) ||
+    readdirSync(`${dataDir}/blobs`).some((name) => name.startsWith('package-'))
   await waitFor('the collection', () => !cluster.nodes.some(hasTraces), 60_000, 200)
   expect(await server('add', 'notes', ...access, '--', 'npx', '-y', 'notes')).toMatchObject({ code: 0 })
   expect(await run('notes', `return [version, fs.existsSync(here + 'data')]`)).toEqual(['2.0.0', false])

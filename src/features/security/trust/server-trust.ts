@@ -75,7 +75,9 @@ export class ServerTrust implements ChangeAuthority {
     await this.#ports.named.prepare()
     // The rule compares entries, so it is shown one whose code differs from that of every version.
     const written = { ...change.written, resolvedAgain: true }
-    return this.#forbiddingSecret({ ...change, written }, this.#historyOf(change.server.name), nameOf(request)) === undefined
+    return (
+      this.#forbiddingSecret({ ...change, written }, this.#historyOf(change.server.name), nameOf(request)) === undefined
+    )
   }
 
   /** Throws unless the caller may read or replace the volume of the server, which its code reads and writes. */
@@ -104,11 +106,7 @@ export class ServerTrust implements ChangeAuthority {
     return authorsOf(this.#historyOf(server)).every((by) => this.#isAdmin(by))
   }
 
-  #forbiddingSecret(
-    change: CodeChange,
-    history: readonly PastDefinition[],
-    caller: string | null,
-  ): Secret | undefined {
+  #forbiddingSecret(change: CodeChange, history: readonly PastDefinition[], caller: string | null): Secret | undefined {
     const { registry, guards, hasLogin } = this.#ports
     const { server, written, stored, patch } = change
     const { name } = server

@@ -116,7 +116,8 @@ export class PackageAgent {
     this.#loop.trigger(idleMs)
     if (!state.isEnabled || !isMember(node)) return
     // A node that has just started must not delete or report by a state that is out of date.
-    this.#hasCaughtUp ||= await state.barrier().then(() => true)
+    if (!this.#hasCaughtUp) await state.barrier()
+    this.#hasCaughtUp = true
     const before = this.#seenAt
     const seenAt = new Map<string, number>()
     const hasLasted = (situation: string, ms: number): boolean => {
@@ -132,7 +133,9 @@ export class PackageAgent {
     for (const [job, { attempt, cancel }] of this.#running)
       if (!tasks.has(job) || state.tables.jobs.get(job)?.attempt !== attempt) cancel.abort()
     const due = [...tasks.values()].filter((task) => !this.#running.has(task.job) && this.#isDue(task, hasLasted))
-    const garbage = isLeader() ? garbageOf(state.tables, { ...usesIn(registry), isMember, isUnusedFor: hasLasted }) : null
+    const garbage = isLeader()
+      ? garbageOf(state.tables, { ...usesIn(registry), isMember, isUnusedFor: hasLasted })
+      : null
     this.#seenAt = seenAt
     machine.sweep(wants)
     const results = await Promise.allSettled([
@@ -209,10 +212,11 @@ export class PackageAgent {
     const isRegistered = version.source === 'api'
     const outcome = await machine.install({ id, server, isRegistered, builds, basis, signal, onProgress })
     if (signal.aborted) return
-    if (outcome.kind === 'failed') log.warn('package-install-failed', { server: version.name, job, reason: outcome.error })
+    if (outcome.kind === 'failed')
+      log.warn('package-install-failed', { server: version.name, job, reason: outcome.error })
     else log.info('package-install-ended', { server: version.name, job, result: outcome.kind })
     // A blob without a reference is kept for ten minutes. After that, the job is claimed and done again.
-    for (const endsAt = clock.monotonic() + 300_000; !signal.aborted && clock.monotonic() < endsAt; ) {
+    for (const endsAt = clock.monotonic() + 300_000; !signal.aborted && clock.monotonic() < endsAt;) {
       if (await state.propose('finish', { job, attempt, outcome }).catch(() => null)) return
       await pause(watchMs, { clock, signal })
     }
@@ -221,7 +225,11 @@ export class PackageAgent {
   /** Starts to hold what is new, and returns the holdings that the cluster does not know yet. */
   #holdings(wants: readonly Want[]): [string, Holding][] {
     const { node, state, clock } = this.#ports
-    const stored = new Map<string, Want>(wants.flatMap((want) => (want.standing.stored === null ? [] : [[`${want.entry.name}/${want.standing.stored}`, want] as const])))
+    const stored = new Map<string, Want>(
+      wants.flatMap((want) =>
+        want.standing.stored === null ? [] : [[`${want.entry.name}/${want.standing.stored}`, want] as const],
+      ),
+    )
     for (const key of this.#held.keys()) if (!stored.has(key)) this.#held.delete(key)
     const holdings = new Map<string, Holding>()
     for (const [key, want] of stored) {

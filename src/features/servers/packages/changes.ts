@@ -53,7 +53,8 @@ export async function retryInstalls({ packages }: Registry, request: string): Pr
 /** Has a node look for a newer package than the installed one. */
 export async function requestRefresh({ packages }: Registry, entry: RegistryEntry, by: string | null): Promise<void> {
   const { name: server, revision, package: standing } = entry
-  if (standing?.stored) await packages?.propose('refresh', { server, id: newRequest(), of: standing.request, revision, by })
+  if (standing?.stored)
+    await packages?.propose('refresh', { server, id: newRequest(), of: standing.request, revision, by })
 }
 
 /** Whether a server from a file may be given a secret. Only the nodes whose file defines it know its command. */

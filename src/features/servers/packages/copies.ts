@@ -29,7 +29,11 @@ export type Copy = {
   readonly account: string | undefined
 }
 
-export type CopyNotes = { readonly own: OwnFiles | null; readonly trustDomain?: string | undefined; readonly isInVolume?: boolean }
+export type CopyNotes = {
+  readonly own: OwnFiles | null
+  readonly trustDomain?: string | undefined
+  readonly isInVolume?: boolean
+}
 
 /** By then, the kernel has written a new file to disk. */
 const flushMs = 60_000
@@ -58,7 +62,9 @@ export class Copies {
       const server = serverOfFolder(folder)
       return (folder === '.tmp' ? [] : namesIn(path.join(this.root, folder))).flatMap((name) => {
         const [, packageId, launch = '', account] = /^([^.]+)\.([^@]+)(?:@(.+))?$/.exec(name) ?? []
-        return packageId === undefined ? [] : [{ directory: path.join(this.root, folder, name), server, packageId, launch, account }]
+        return packageId === undefined
+          ? []
+          : [{ directory: path.join(this.root, folder, name), server, packageId, launch, account }]
       })
     })
   }
@@ -69,9 +75,14 @@ export class Copies {
   }
 
   /** Makes the copy unless it exists, from `spare` if that does. `finish` adapts a new copy before any process can see it. */
-  async ensure(directory: string, archive: Archive, from?: { spare: string; finish: (staged: string) => void }): Promise<void> {
+  async ensure(
+    directory: string,
+    archive: Archive,
+    from?: { spare: string; finish: (staged: string) => void },
+  ): Promise<void> {
     if (fs.existsSync(directory)) return
-    const making = this.#making.get(directory) ?? this.#make(directory, archive, from).finally(() => this.#making.delete(directory))
+    const making =
+      this.#making.get(directory) ?? this.#make(directory, archive, from).finally(() => this.#making.delete(directory))
     this.#making.set(directory, making)
     return making
   }
@@ -82,7 +93,8 @@ export class Copies {
       const doomed = this.scratch()
       fs.renameSync(directory, doomed)
       await removeNoFollow(Buffer.from(doomed))
-      if (path.basename(path.dirname(directory)) !== '.tmp' && this.#making.size === 0) fs.rmdirSync(path.dirname(directory))
+      if (path.basename(path.dirname(directory)) !== '.tmp' && this.#making.size === 0)
+        fs.rmdirSync(path.dirname(directory))
     } catch {
       // The server has other copies, or a process is still writing to this one.
     }

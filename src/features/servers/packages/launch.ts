@@ -29,7 +29,10 @@ export function spareOf(copies: Copies, server: string, packageId: string, { key
 }
 
 /** Processes share a copy only if this is the same, and so is their principal. The values of stored credentials may change. */
-export function launchOf({ link, sandbox, volume, trustDomain, isolation }: ConfiguredServer, runnable: Runnable): string {
+export function launchOf(
+  { link, sandbox, volume, trustDomain, isolation }: ConfiguredServer,
+  runnable: Runnable,
+): string {
   const { archive, installed } = runnable
   const { command, args, env, cwd } = link as Link
   const python = installed?.isPython ? installed.runtime.program : null
@@ -48,7 +51,9 @@ export async function prepareLaunch(
   const { archive, installed } = runnable
   const launch = launchOf(given, runnable)
   // A server that is told of its volume keeps its data there by itself.
-  const isTold = [...written.args, ...Object.values(written.env), written.cwd].some((text) => text?.includes(volumeReference))
+  const isTold = [...written.args, ...Object.values(written.env), written.cwd].some((text) =>
+    text?.includes(volumeReference),
+  )
   const finish = (staged: string): void => {
     const { own } = notesOf(staged)
     if (installed?.isPython) linkToPython(`${staged}/code`, installed.runtime.program)
@@ -65,7 +70,9 @@ export async function prepareLaunch(
   }
   if (!isPersonal(given)) await copyOf(undefined)
   return {
-    server: volume ? { ...given, volume: { ...volume, exclude: [...(volume.exclude ?? []), ...unstoredPaths] } } : given,
+    server: volume
+      ? { ...given, volume: { ...volume, exclude: [...(volume.exclude ?? []), ...unstoredPaths] } }
+      : given,
     async locate({ server: { account }, link }) {
       const copy = await copyOf(account)
       const { own, isInVolume = false } = volume ? notesOf(copy) : { own: null }
@@ -73,7 +80,9 @@ export async function prepareLaunch(
       if (isInVolume && own !== null && (await putInVolume(copy, own, place, archive.key.slice(-64))))
         await bringData(copies, given, place)
       const code = `${copy}/code`
-      return installed ? installedLink(link, code, installed) : uploadedLink(link, code, isInVolume ? placeInVolume(place) : code)
+      return installed
+        ? installedLink(link, code, installed)
+        : uploadedLink(link, code, isInVolume ? placeInVolume(place) : code)
     },
   }
 }
@@ -89,13 +98,21 @@ async function bringData(copies: Copies, { name, trustDomain }: ConfiguredServer
   const [latest] = copies
     .all()
     .filter(({ server, account }) => server === name && account === undefined)
-    .map(({ directory }) => ({ directory, notes: notesOf(directory), at: fs.statSync(`${directory}/notes.json`).mtimeMs }))
+    .map(({ directory }) => ({
+      directory,
+      notes: notesOf(directory),
+      at: fs.statSync(`${directory}/notes.json`).mtimeMs,
+    }))
     .filter(({ notes }) => notes.isInVolume === false && notes.trustDomain === trustDomain)
     .toSorted((a, b) => b.at - a.at)
   if (latest?.notes.own) await carryOver(latest.directory, latest.notes.own, volume)
 }
 
-function installedLink(link: Link, code: string, { build, runtime, isPython }: NonNullable<Runnable['installed']>): Link {
+function installedLink(
+  link: Link,
+  code: string,
+  { build, runtime, isPython }: NonNullable<Runnable['installed']>,
+): Link {
   const read = readLauncherCommand(link.command, link.args)
   if (typeof read === 'string') throw new OperatingError('bad-request', `package: ${read}`)
   const searchPath = link.env['PATH'] ?? process.env['PATH'] ?? ''

@@ -153,7 +153,8 @@ export class LocalMachine implements Machine, PackageProvider {
     const wanted = new Set(this.#wants.map(({ entry, standing }) => `${entry.name}/${standing.id}`))
     const isUsed = ({ server, packageId, launch }: Copy): boolean =>
       [...(replicas.get(server as ServerName)?.state.instances ?? [])].some(
-        ({ launched }) => launched.server.packageId === packageId && (this.#launches.get(launched.server) ?? launch) === launch,
+        ({ launched }) =>
+          launched.server.packageId === packageId && (this.#launches.get(launched.server) ?? launch) === launch,
       )
     const launches = new Map<string, Set<string>>()
     const copies = this.#copies.all().map((copy) => ({ ...copy, at: fs.statSync(copy.directory).birthtimeMs }))
@@ -163,7 +164,8 @@ export class LocalMachine implements Machine, PackageProvider {
       const isSpare = launch.startsWith('spare-')
       const isKept = isSpare
         ? wanted.has(`${server}/${packageId}`)
-        : (state.tables.packages.has(packageId) || named.has(packageId)) && (newer.has(launch) || newer.size < launchesMax)
+        : (state.tables.packages.has(packageId) || named.has(packageId)) &&
+          (newer.has(launch) || newer.size < launchesMax)
       if (isKept && !isSpare) launches.set(server, newer.add(launch))
       if (isKept) this.#copies.confirm(directory)
       else if (!isUsed(copy)) void this.#copies.remove(directory)

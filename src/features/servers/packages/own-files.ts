@@ -55,7 +55,8 @@ export const placeInVolume = (volume: string): string => path.join(volume, '.pac
 export function linkToVolume(copy: string, { directory }: OwnFiles, volume: string): void {
   fs.renameSync(path.join(copy, 'code', directory), `${copy}/own`)
   fs.mkdirSync(`${copy}/code/.own`, { recursive: true })
-  if (fs.existsSync(`${copy}/own/node_modules`)) fs.renameSync(`${copy}/own/node_modules`, `${copy}/code/.own/node_modules`)
+  if (fs.existsSync(`${copy}/own/node_modules`))
+    fs.renameSync(`${copy}/own/node_modules`, `${copy}/code/.own/node_modules`)
   if (directory !== '') fs.symlinkSync(placeInVolume(volume), path.join(copy, 'code', directory))
 }
 
@@ -77,7 +78,8 @@ export async function putInVolume(copy: string, own: OwnFiles, volume: string, d
     const stale = stamp?.paths ?? []
     await writeStamp({ digest: null, paths: [...new Set([...stale, ...own.paths])] })
     for (const file of stale.toSorted().toReversed()) await removeCode(main, file)
-    for (const file of own.paths) await copyEntry(path.join(copy, 'own', file), path.resolve(main, file), file.endsWith('/'))
+    for (const file of own.paths)
+      await copyEntry(path.join(copy, 'own', file), path.resolve(main, file), file.endsWith('/'))
     await writeStamp({ digest, paths: own.paths })
   }
   for (const [link, target] of [

@@ -58,7 +58,10 @@ async function pythonRuntime(version: string, { searchPath, named, isExact }: Se
     other ??= { kind: pythonKind(found), program }
   }
   if (other !== undefined && !isExact) return other
-  throw new OperatingError('server-failed', `the node has no Python ${version}; install it, as with "uv python install ${version}"`)
+  throw new OperatingError(
+    'server-failed',
+    `the node has no Python ${version}; install it, as with "uv python install ${version}"`,
+  )
 }
 
 /** The real path leaves out the shim of a version manager, and a virtual environment. */

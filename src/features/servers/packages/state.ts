@@ -175,7 +175,11 @@ function isOpen({ resolutions, packages }: PackageTables, job: string): boolean 
   return builds !== undefined && !Object.hasOwn(builds, kind)
 }
 
-function succeed(tables: Tables<typeof specs>, { job, index }: { job: string; index: number }, outcome: Exclude<Outcome, { kind: 'failed' }>): boolean {
+function succeed(
+  tables: Tables<typeof specs>,
+  { job, index }: { job: string; index: number },
+  outcome: Exclude<Outcome, { kind: 'failed' }>,
+): boolean {
   const [id = '', kind = ''] = job.split('/')
   const stored = tables.packages.get(outcome.kind === 'kept' ? outcome.package : id)
   if (outcome.kind === 'kept') {

@@ -14,7 +14,9 @@ export type Progress = { readonly step: InstallStep; readonly output: readonly s
 export const readProgress: RpcMethod<{ job: string }, Progress | null> = { name: 'packages.progress' }
 
 /** Up to three files that the node's processes of a server have written into their copy. */
-export const readFilesBesideCode: RpcMethod<{ server: ServerName }, readonly string[]> = { name: 'packages.created-files' }
+export const readFilesBesideCode: RpcMethod<{ server: ServerName }, readonly string[]> = {
+  name: 'packages.created-files',
+}
 
 export type PackageViewParts = {
   readonly registry: Registry
@@ -52,7 +54,8 @@ export async function showPackage(parts: PackageViewParts, entry: RegistryEntry 
   const running = entry.package?.stored === null ? (entry.update?.previous ?? entry).package : entry.package
   const shown = {
     package: packageViewOf(parts, running),
-    warnings: note === undefined ? [] : [`it keeps its installed package, because the search for a newer one failed: ${note}`],
+    warnings:
+      note === undefined ? [] : [`it keeps its installed package, because the search for a newer one failed: ${note}`],
   }
   const key = refresh ? pendingRefresh(tables, refresh) : next && pendingJob(tables, next, next === entry.package)
   if (!key || entry.disabled) return { ...shown, install: null, isInstalling: false }

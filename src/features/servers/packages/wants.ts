@@ -6,7 +6,10 @@ import { fileReference, type PackageReference, type Standing } from './core/stan
 /** A version that this node could be asked to run. */
 export type Want = { readonly entry: RegistryEntry; readonly version: RegistryEntry; readonly standing: Standing }
 
-export function wantsOf({ entries }: Pick<Registry, 'entries'>, node: Parameters<RegistryEntry['exclusion']>[0]): Want[] {
+export function wantsOf(
+  { entries }: Pick<Registry, 'entries'>,
+  node: Parameters<RegistryEntry['exclusion']>[0],
+): Want[] {
   return [...entries.values()].flatMap((entry) =>
     (entry.disabled ? [] : entry.update ? [entry.update.previous, entry.update.next] : [entry]).flatMap((version) => {
       const standing = version.package

@@ -83,7 +83,9 @@ export class RegistryChanges {
     await this.#authority?.authorize(revision, request)
     const facts = { resolvesAgain: false, newRequest: newRequest() }
     const reference = await referenceFor(this.#registry, revision.server, facts)
-    const caveats = isFloating(revision.server) ? ['a newer version of its package would also replace its processes'] : []
+    const caveats = isFloating(revision.server)
+      ? ['a newer version of its package would also replace its processes']
+      : []
     const registration = withReference(revision.registration, reference)
     return { ...revision, registration, warnings: [...revision.warnings, ...caveats] }
   }
@@ -173,14 +175,20 @@ export class RegistryChanges {
     const registered = entry.source === 'api' ? registry.state.tables.registered.get(name) : undefined
     const written = registered && openEntry(name, registered, registry)
     const subject = written ? { server: entry.policy, written, stored: written } : maySeeSecrets(registry, name)
-    if (subject !== false && (await this.#authority?.mayReplaceCode(subject === true ? null : subject, request)) === false)
+    if (
+      subject !== false &&
+      (await this.#authority?.mayReplaceCode(subject === true ? null : subject, request)) === false
+    )
       return { resolving: false, warnings: [keptByTrustRule] }
     await requestRefresh(registry, entry, request.principal?.id ?? null)
     return { resolving: true }
   }
 
   /** Rolls out the current definition with the package that a refresh has found, unless the server has changed since. */
-  async adoptPackage(entry: RegistryEntry, { id, by }: { readonly id: string; readonly by: string | null }): Promise<void> {
+  async adoptPackage(
+    entry: RegistryEntry,
+    { id, by }: { readonly id: string; readonly by: string | null },
+  ): Promise<void> {
     const { state } = this.#registry
     const { name } = entry
     const current = state.tables.registered.get(name)
@@ -196,7 +204,10 @@ export class RegistryChanges {
     const { entry, server, registration, isDisabled } = revision
     const current = registry.state.tables.registered.get(entry.name)
     if (current?.sealed === registration.sealed && entry.update === undefined) {
-      const changed = await this.#commit({ ...revision, registration: withReference(registration, current.package) }, write)
+      const changed = await this.#commit(
+        { ...revision, registration: withReference(registration, current.package) },
+        write,
+      )
       const { warnings = [] } = changed === null || isDisabled ? {} : await this.resolveAgain(entry.name, write)
       return changed && { ...changed, warnings: [...changed.warnings, ...warnings] }
     }

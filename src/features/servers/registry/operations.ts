@@ -213,9 +213,13 @@ export const serverRestart = defineOperation({
   input: named.extend({
     rolling: z.boolean().optional().describe('Replace one replica at a time. Resumes a paused rollout.'),
   }),
-  output: z.object({ name: z.string(), restarting: z.boolean(), rolloutId: rolloutId.optional(),
- resolving: z.boolean().optional().describe('For a package: a node installs it, or looks for a newer one.'),
- warnings: z.array(z.string()).readonly().optional() }),
+  output: z.object({
+    name: z.string(),
+    restarting: z.boolean(),
+    rolloutId: rolloutId.optional(),
+    resolving: z.boolean().optional().describe('For a package: a node installs it, or looks for a newer one.'),
+    warnings: z.array(z.string()).readonly().optional(),
+  }),
   permission: 'operate',
   mutates: true,
   idempotencyKey: true,

@@ -161,16 +161,17 @@ export class ServerQueries {
   }
 }
 
-export type QueryParts = ServerViewParts & Pick<PackageViewParts, 'progressOf'> & {
-  readonly diagnostics: Diagnostics
-  readonly volumes: { get(server: string): VolumeRecord | undefined }
-  readonly dataWarning: (server: ServerName, node: NodeId) => Promise<string | null>
-  /** Whether a second principal has used the server's shared process. */
-  readonly isShared: (server: string) => boolean
-  /** Never rejects. */
-  readonly catchUp: () => Promise<unknown>
-  readonly clock: Clock
-}
+export type QueryParts = ServerViewParts &
+  Pick<PackageViewParts, 'progressOf'> & {
+    readonly diagnostics: Diagnostics
+    readonly volumes: { get(server: string): VolumeRecord | undefined }
+    readonly dataWarning: (server: ServerName, node: NodeId) => Promise<string | null>
+    /** Whether a second principal has used the server's shared process. */
+    readonly isShared: (server: string) => boolean
+    /** Never rejects. */
+    readonly catchUp: () => Promise<unknown>
+    readonly clock: Clock
+  }
 
 type LogQuery = View<typeof serverLogs.input> & { readonly showsPrivate: boolean }
 

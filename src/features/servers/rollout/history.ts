@@ -10,7 +10,11 @@ import type { serverHistory } from './operations.ts'
 import { failureText } from './views.ts'
 
 /** `isServing`: the server has a ready replica, which proves a version that had no rollout. */
-export function historyView(parts: PackageViewParts, name: string, isServing: boolean): View<typeof serverHistory.output> {
+export function historyView(
+  parts: PackageViewParts,
+  name: string,
+  isServing: boolean,
+): View<typeof serverHistory.output> {
   const { registry } = parts
   const history = historyOf(registry.state.tables, name)
   const current = registry.entries.get(name)?.version

@@ -25,7 +25,8 @@ export async function dataWarning(parts: DataWarningParts, server: ServerName, n
   const policy = registry.entries.get(server)?.policy
   if (policy?.transport !== 'stdio' || registry.state.featureLevel < 4) return null
   const isVolumeUsed = Boolean(policy.volume) && (volumes.get(server)?.entries ?? 0) > 0
-  const beside = policy.package && (await rpc.request(node, readFilesBesideCode, { server }, { timeoutMs }).catch(asNull))
+  const beside =
+    policy.package && (await rpc.request(node, readFilesBesideCode, { server }, { timeoutMs }).catch(asNull))
   if (beside && beside.length > 0) {
     const cure = policy.volume ? `tell it to keep its data in ${volumeReference}` : 'give it a volume'
     return `it writes files beside its code (${beside.join(', ')}), which stay on ${node} when it moves, and which a version with another package, command or environment does not get; ${cure}`

@@ -165,7 +165,11 @@ export class Sandbox implements Confinement {
         ...(link.package ? [link.package.directory] : []),
       ],
       privatePaths,
-      helpers: [process.execPath, ...(link.package?.programs ?? []), ...commands.flatMap((name) => findOnPath(name, nodeSearchPath, '/') ?? [])],
+      helpers: [
+        process.execPath,
+        ...(link.package?.programs ?? []),
+        ...commands.flatMap((name) => findOnPath(name, nodeSearchPath, '/') ?? []),
+      ],
       helperFiles: [...launcher.files, ...certificateVariables.flatMap((name) => process.env[name] || [])],
     })
     const { denyRead, denyWrite, network } = this.#settings

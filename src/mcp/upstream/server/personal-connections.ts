@@ -271,7 +271,10 @@ export class PersonalConnections implements Connections {
 
   #missingProgram(): string | null {
     const { name, link } = this.#options.server
-    const failure = link.kind === 'stdio' && process.platform !== 'win32' && !this.#options.server.packageId ? foreseeSpawnFailure(link) : null
+    const failure =
+      link.kind === 'stdio' && process.platform !== 'win32' && !this.#options.server.packageId
+        ? foreseeSpawnFailure(link)
+        : null
     return failure && `server ${name} ${failure}`
   }
 

@@ -61,7 +61,10 @@ export function missingUpload(digest: string): string {
   return `the cluster has no upload ${digest.slice(0, 12)}; upload the directory again`
 }
 
-type Earlier = { readonly settings: PackageSettings | null | undefined; readonly reference: PackageReference | undefined }
+type Earlier = {
+  readonly settings: PackageSettings | null | undefined
+  readonly reference: PackageReference | undefined
+}
 
 export type NextFacts = {
   /** The current version, and then the others from the newest. */

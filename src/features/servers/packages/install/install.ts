@@ -50,9 +50,15 @@ export async function install(order: InstallOrder, ports: InstallPorts): Promise
     return await new Attempt(workspace, order, ports).run()
   } catch (error) {
     const text = (workspace?.mask(describeError(error)) ?? describeError(error)).slice(0, errorLengthMax)
-    return { kind: 'failed', error: text + (workspace ? remedyOf(workspace, order) : ''), output: workspace?.output ?? [] }
+    return {
+      kind: 'failed',
+      error: text + (workspace ? remedyOf(workspace, order) : ''),
+      output: workspace?.output ?? [],
+    }
   } finally {
-    removeNoFollow(Buffer.from(order.scratch)).catch((error: unknown) => ports.log.warn('package-files-stay', { error }))
+    removeNoFollow(Buffer.from(order.scratch)).catch((error: unknown) =>
+      ports.log.warn('package-files-stay', { error }),
+    )
   }
 }
 
@@ -82,7 +88,8 @@ class Attempt {
     const { blobs, clock } = this.#ports
     const { timeoutMs = installTimeoutMsDefault } = this.#workspace.subject.server.package ?? {}
     const endsAt = clock.monotonic() + timeoutMs
-    const advice = (): string => `it was still ${this.#step} after ${timeoutMs / 1000} s; check the registry, or raise package.timeoutMs`
+    const advice = (): string =>
+      `it was still ${this.#step} after ${timeoutMs / 1000} s; check the registry, or raise package.timeoutMs`
     this.#enter('resolving')
     const installer = await this.#installer()
     const earlier = builds === undefined ? null : (await blobs.read(builds.lock)).toString()
@@ -93,7 +100,11 @@ class Attempt {
       lock = await this.#within(limitMs, late, (signal) => installer.resolve(earlier, signal))
     } catch (error) {
       if (basis === undefined || this.#order.signal.aborted) throw error
-      return { kind: 'kept', package: basis.id, note: this.#workspace.mask(describeError(error)).slice(0, errorLengthMax) }
+      return {
+        kind: 'kept',
+        package: basis.id,
+        note: this.#workspace.mask(describeError(error)).slice(0, errorLengthMax),
+      }
     }
     if (basis?.package.lock.key.endsWith(hashOf(lock))) return { kind: 'kept', package: basis.id }
     this.#enter('downloading')
@@ -122,7 +133,11 @@ class Attempt {
     this.#order.onProgress({ step, output: this.#workspace.output })
   }
 
-  async #within<Result>(ms: number, late: () => string, work: (signal: AbortSignal) => Promise<Result>): Promise<Result> {
+  async #within<Result>(
+    ms: number,
+    late: () => string,
+    work: (signal: AbortSignal) => Promise<Result>,
+  ): Promise<Result> {
     const deadline = new AbortController()
     const timer = this.#ports.clock.after(Math.max(0, ms), () => deadline.abort(failure(late())))
     try {
@@ -141,10 +156,16 @@ class Attempt {
     const tree = await scanDirectory(code, { clock, signal, leaveOut, onOutsideLink: () => undefined })
     const secrets = [...tokens].filter(({ length }) => length >= tokenLengthMin)
     const leak = secrets.some((each) => lock.includes(each)) ? 'its lock file' : await fileWith(secrets, code, tree)
-    if (leak !== null) throw failure(`the install has written a registry's credential to ${leak}, so its result was discarded`)
+    if (leak !== null)
+      throw failure(`the install has written a registry's credential to ${leak}, so its result was discarded`)
     const blob = await blobs.write(packagePrefix(id), packTree(code, tree, { clock, signal }))
     await blobs.replicate(blob)
-    return { ...blob, program, own: own !== null && tree.entries.get(own)?.kind === 'directory' ? own : null, directories }
+    return {
+      ...blob,
+      program,
+      own: own !== null && tree.entries.get(own)?.kind === 'directory' ? own : null,
+      directories,
+    }
   }
 }
 
@@ -154,7 +175,9 @@ async function fileWith(secrets: readonly string[], root: string, tree: PackageT
   for (const [file, entry] of secrets.length === 0 ? [] : tree.entries) {
     if (entry.kind !== 'file' || entry.bytes < tokenLengthMin) continue
     let seen: Buffer = Buffer.alloc(0)
-    for await (const part of fs.createReadStream(path.join(root, file), { highWaterMark: Math.min(entry.bytes, 2 ** 20) })) {
+    for await (const part of fs.createReadStream(path.join(root, file), {
+      highWaterMark: Math.min(entry.bytes, 2 ** 20),
+    })) {
       const text = (seen = Buffer.concat([seen.subarray(-overlap), part as Buffer]))
       if (secrets.some((secret) => text.includes(secret))) return file
     }
@@ -163,11 +186,17 @@ async function fileWith(secrets: readonly string[], root: string, tree: PackageT
 }
 
 function remedyOf({ refusedHosts, subject: { server, command }, output }: Workspace, order: InstallOrder): string {
-  const refused = [...refusedHosts].map((host) => host.replace(/:443$/, '')).filter((host) => /^[\w.:[\]-]+$/.test(host))
+  const refused = [...refusedHosts]
+    .map((host) => host.replace(/:443$/, ''))
+    .filter((host) => /^[\w.:[\]-]+$/.test(host))
   const known = server.package?.installHosts ?? []
   const added = refused.filter((host) => !known.includes(host))
-  const flags = [...known, ...added].map((host) => `--install-host ${host.includes('*') ? `'${host}'` : host}`).join(' ')
-  const how = order.isRegistered ? `run: quorate server update ${server.name} ${flags}` : 'add it to package.installHosts'
+  const flags = [...known, ...added]
+    .map((host) => `--install-host ${host.includes('*') ? `'${host}'` : host}`)
+    .join(' ')
+  const how = order.isRegistered
+    ? `run: quorate server update ${server.name} ${flags}`
+    : 'add it to package.installHosts'
   if (added.length > 0) return `; the sandbox refused ${added.join(', ')}; to allow that for the install alone, ${how}`
   if (refused.length > 0) return `; the sandbox refused ${refused.join(', ')}, whose address or port is not allowed`
   if (!output.some((line) => /\bE?401\b|ENEEDAUTH/.test(line))) return ''

@@ -76,7 +76,9 @@ function settingsIn(env: Variables): Settings {
   return Object.fromEntries(
     Object.entries(env).flatMap(([name, value]) => {
       const key = /^npm_config_(.+)$/i.exec(name)?.[1]
-      return key === undefined || !value ? [] : [[key.startsWith('//') ? key : key.toLowerCase().replace('_authtoken', '_authToken'), value]]
+      return key === undefined || !value
+        ? []
+        : [[key.startsWith('//') ? key : key.toLowerCase().replace('_authtoken', '_authToken'), value]]
     }),
   )
 }

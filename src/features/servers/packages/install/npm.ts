@@ -94,7 +94,8 @@ function mainOf(
     ''
   const { name = folder, version = '', bin = {} } = lockedAs(folder)
   const names = Object.keys(bin)
-  const chosen = program ?? (new Set(Object.values(bin)).size === 1 ? names[0] : names.find((each) => each === path.basename(name)))
+  const chosen =
+    program ?? (new Set(Object.values(bin)).size === 1 ? names[0] : names.find((each) => each === path.basename(name)))
   if (chosen === undefined)
     throw failure(
       names.length === 0

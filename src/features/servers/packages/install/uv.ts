@@ -13,7 +13,8 @@ import { failure, type Workspace } from './workspace.ts'
 export function uvInstaller(workspace: Workspace, interpreter: string | null): Installer {
   const { code, home, settings, tokens, subject } = workspace
   const { specs, options, runtimeOption } = subject.command
-  const isIndex = (name: string): boolean => /^UV_(?:DEFAULT_INDEX|INDEX|(?:EXTRA_)?INDEX_URL|INDEX_\w+_(?:USERNAME|PASSWORD))$/.test(name)
+  const isIndex = (name: string): boolean =>
+    /^UV_(?:DEFAULT_INDEX|INDEX|(?:EXTRA_)?INDEX_URL|INDEX_\w+_(?:USERNAME|PASSWORD))$/.test(name)
   // A sandbox finds the node's indexes by itself, and a build's code must not see their credentials there.
   const fromNode = subject.server.sandbox ? [] : Object.entries(process.env).filter(([name]) => isIndex(name))
   const fromEntry = Object.entries(subject.link.env).filter(([name]) => name.startsWith('UV_') && isRegistryToken(name))
@@ -71,7 +72,9 @@ function mainOf(workspace: Workspace, site: string): Pick<Installed, 'name' | 'v
     if (name === undefined) return []
     const files = (workspace.read(`${site}/${folder}/RECORD`) ?? '').split('\n').map((line) => line.split(',')[0] ?? '')
     const programs = files.flatMap((file) => /^(?:\.\.\/)+bin\/([^/]+)$/.exec(file)?.[1] ?? [])
-    return [{ name: normalized(name), version, files, programs, isFromUrl: files.includes(`${folder}/direct_url.json`) }]
+    return [
+      { name: normalized(name), version, files, programs, isFromUrl: files.includes(`${folder}/direct_url.json`) },
+    ]
   })
   const named = normalized(/^[\w.-]*/.exec(specs[0] ?? '')?.[0] ?? '')
   const main = distributions.find(({ name }) => name === named) ?? distributions.find(({ isFromUrl }) => isFromUrl)

@@ -61,7 +61,8 @@ export class Workspace {
     this.home = homeOf(this.#root, { name: subject.server.name })
     this.code = path.join(this.home, 'package')
     mkdirSync(this.code, { recursive: true, mode: 0o700 })
-    const isShared = ([name, value]: [string, string]): boolean => isInstallSetting(name) && !/\$\{(?:personal:|QUORATE_VOLUME)/.test(value)
+    const isShared = ([name, value]: [string, string]): boolean =>
+      isInstallSetting(name) && !/\$\{(?:personal:|QUORATE_VOLUME)/.test(value)
     this.settings = Object.fromEntries(Object.entries(subject.link.env).filter(isShared))
   }
 
@@ -79,7 +80,9 @@ export class Workspace {
     try {
       const file = realpathSync(path.join(this.code, relative))
       const stats = statSync(file)
-      return isWithin(file, this.code) && stats.isFile() && stats.size <= readBytesMax ? readFileSync(file, 'utf8') : null
+      return isWithin(file, this.code) && stats.isFile() && stats.size <= readBytesMax
+        ? readFileSync(file, 'utf8')
+        : null
     } catch {
       return null
     }
@@ -100,10 +103,16 @@ export class Workspace {
     const recordName = `${options.server.name}.install` as ServerName
     let child: Child
     try {
-      child = new Child({ ...options, server: { ...options.server, name: recordName }, onStderr }, { output, drained: () => undefined, ended: ended.resolve }, confinement?.(onStderr))
+      child = new Child(
+        { ...options, server: { ...options.server, name: recordName }, onStderr },
+        { output, drained: () => undefined, ended: ended.resolve },
+        confinement?.(onStderr),
+      )
     } catch (error) {
       const isSpawn = error instanceof Error && 'code' in error
-      throw failure(`${installerOf(this.subject)} ${isSpawn ? describeSpawnFailure(error, options.link) : describeStartFailure(error)}`)
+      throw failure(
+        `${installerOf(this.subject)} ${isSpawn ? describeSpawnFailure(error, options.link) : describeStartFailure(error)}`,
+      )
     }
     const abort = (): void => ended.resolve('was stopped')
     signal.addEventListener('abort', abort)
@@ -121,8 +130,15 @@ export class Workspace {
     const [, host] = /^quorate: the sandbox refused (\S+): /.exec(line) ?? []
     if (host !== undefined && this.refusedHosts.size < outputLinesMax) this.refusedHosts.add(host)
     if (line.startsWith('quorate: ')) return false
-    const text = this.mask(stripVTControlCharacters(line)).replaceAll(/\p{Cc}/gu, ' ').trimEnd()
-    if (text !== '' && !text.includes('Log files were not written') && this.output.push(text.slice(0, lineLengthMax)) > outputLinesMax) this.output.shift()
+    const text = this.mask(stripVTControlCharacters(line))
+      .replaceAll(/\p{Cc}/gu, ' ')
+      .trimEnd()
+    if (
+      text !== '' &&
+      !text.includes('Log files were not written') &&
+      this.output.push(text.slice(0, lineLengthMax)) > outputLinesMax
+    )
+      this.output.shift()
     return true
   }
 
