@@ -2,6 +2,7 @@ import { isDevNode } from '../../../config/dev-files.ts'
 import type { Config } from '../../../config/schema.ts'
 import { shellWord } from '../../../std/shell-word.ts'
 
+/** The node whose guards refuse an entry. */
 export type GuardedNode = {
   readonly config: Pick<Config, 'cluster' | 'registry'>
   readonly configFile: string | undefined
