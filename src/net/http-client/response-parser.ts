@@ -103,11 +103,13 @@ export class ResponseParser {
     const head = data.toString('latin1', at, end + 2)
     if (!validHead.test(head)) throw clientError('invalid response')
     const status = Number(head.slice(9, 12))
-    if (status === 101) throw clientError('invalid response')
+    const isPersistent = head.startsWith('HTTP/1.1')
+    // Nobody asked for an upgrade, and HTTP/1.0 has no interim responses.
+    if (status === 101 || (status < 200 && !isPersistent)) throw clientError('invalid response')
     if (status >= 200) {
       const headers = parseHeaders(head)
       this.#frame(status, headers)
-      this.#keepAliveMs = this.endsWithConnection ? 0 : keepAliveMsOf(head.startsWith('HTTP/1.1'), headers)
+      this.#keepAliveMs = this.endsWithConnection ? 0 : keepAliveMsOf(isPersistent, headers)
       this.#events.onHead(status, headers)
     }
     return end + headEnd.length
@@ -130,13 +132,21 @@ function parseHeaders(head: string): IncomingHttpHeaders {
     const colon = head.indexOf(':', at)
     const end = head.indexOf('\r', colon)
     const name = head.slice(at, colon).toLowerCase()
-    const value = head.slice(colon + 1, end).trim()
+    const value = withoutBlanks(head, colon + 1, end)
     const earlier = headers[name]
     if (typeof earlier === 'object') earlier.push(value)
     else headers[name] = earlier === undefined ? value : [earlier, value]
     at = end + 2
   }
   return headers
+}
+
+/** `trim` would also remove a no-break space, which other parsers keep. */
+function withoutBlanks(text: string, from: number, to: number): string {
+  let [start, end] = [from, to]
+  while (start < end && text.charCodeAt(start) <= space) start += 1
+  while (start < end && text.charCodeAt(end - 1) <= space) end -= 1
+  return text.slice(start, end)
 }
 
 /** A connection is closed well before the server would close it, because a request that meets the close has an unknown outcome. */
@@ -154,13 +164,14 @@ const keepAliveMaxMs = 600_000
 const incomplete = -1
 const lineFeed = 0x0a
 const carriageReturn = 0x0d
+const space = 0x20
 const headEnd = Buffer.from('\r\n\r\n')
 /** Objects with this prototype inherit no name, and are faster than those without a prototype. */
 const noProperties = Object.create(null) as object
 
 // A pattern sees a repeated header as its values joined by commas.
 const validHead = /^HTTP\/1\.[01] [1-9]\d\d(?: [^\r\n]*)?\r\n(?:[\w!#$%&'*+.^`|~-]+:[\t -~\x80-\xff]*\r\n)*$/
-const trailer = /^[\w!#$%&'*+.^`|~-]+:[\t -~\x80-\xff]*$/
+const trailer = /^(?!content-length:|transfer-encoding:)[\w!#$%&'*+.^`|~-]+:[\t -~\x80-\xff]*$/i
 const chunkSize = /^[\da-f]+(?:;[\t -~\x80-\xff]*)?$/i
 const contentLength = /^\d{1,15}$/
 const endsChunked = /(?:^|,)[\t ]*chunked$/i

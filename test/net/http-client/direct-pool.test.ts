@@ -1,11 +1,14 @@
 import { once } from 'node:events'
+import { request as nodeRequest } from 'node:http'
 import { createServer, type AddressInfo, type Socket } from 'node:net'
 import { Pool } from 'undici'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { DirectPool } from '../../../src/net/http-client/direct-pool.ts'
 import { ResponseParser } from '../../../src/net/http-client/response-parser.ts'
 import type { Controller, OutgoingRequest, Sender } from '../../../src/net/http-client/sender.ts'
+import { Random } from '../../../src/std/random.ts'
 import { sharedLookup } from '../../../src/std/shared-lookup.ts'
+import { bySuite } from '../../suite.ts'
 import { waitFor } from '../../wait.ts'
 
 type Result = { isSent: boolean; status?: number; headers?: object; body: string; error?: string | undefined }
@@ -30,6 +33,20 @@ function send(
         onResponseError: (_, error: NodeJS.ErrnoException) => resolve({ ...result, error: error.code ?? error.name }),
       },
     )
+  })
+}
+
+/** Null if the response is invalid. Bytes after a complete response do not count. */
+function readWithNode(origin: string): Promise<{ status: number | undefined; body: string } | null> {
+  return new Promise((resolve) => {
+    let hasHead = false
+    const request = nodeRequest(origin, { agent: false }, (response) => {
+      hasHead = true
+      let body = ''
+      response.on('data', (chunk: Buffer) => (body += chunk.toString('latin1'))).on('error', () => undefined)
+      response.on('close', () => resolve(response.complete ? { status: response.statusCode, body } : null))
+    })
+    request.on('error', () => hasHead || resolve(null)).end()
   })
 }
 
@@ -88,6 +105,8 @@ const invalid = {
   'a folded header': `${ok}A: 1\r\n 2\r\n${sized}`,
   'two lengths': `${ok}Content-Length: 2\r\n${sized}`,
   'a signed length': `${ok}Content-Length: +2\r\n\r\nhi`,
+  'a no-break space in its length': `${ok}Content-Length:\xa02\r\n\r\nhi`,
+  'a length among its trailers': `${chunked}0\r\nContent-Length: 1\r\n\r\n`,
   'a length and chunks': `${ok}Transfer-Encoding: chunked\r\n${sized}`,
   'a chunk size that is no number': `${chunked}0x2\r\nhi\r\n0\r\n\r\n`,
   'an empty chunk size': `${chunked}\r\n0\r\n\r\n`,
@@ -132,6 +151,27 @@ describe('a response', () => {
     }
     const first = bytes.length > 1000 ? 200 : 1
     for (let size = first; size < first + 40; size += 1) expect(parse(size)).toEqual(parse(bytes.length))
+  })
+
+  it('with random damage is accepted only as node:http reads it', async () => {
+    let text = ''
+    const { origin, pool } = await startRaw((socket) => socket.end(text, 'latin1'))
+    const random = new Random(1)
+    const pick = (from: readonly string[]): string => from[random.below(from.length)] ?? ''
+    const pieces = ['', ' ', '\r', '\n', '\r\n', ':', ',', '0', '1', 'a', '-', '\0', '\xa0', '\xe9', 'Content-Length: 1\r\n']
+    let accepted = 0
+    for (let round = 0; round < bySuite(500, 20_000); round += 1) {
+      text = pick([ok + sized, `${ok}A: b\r\n${sized}`, valid.trailers, valid['several codings'], valid['early hints']])
+      for (let edits = 1 + random.below(2); edits > 0; edits -= 1) {
+        const at = random.below(text.length)
+        text = text.slice(0, at) + pick(pieces) + text.slice(at + random.below(2))
+      }
+      const { status, body, error } = await send(pool)
+      if (error !== undefined) continue
+      accepted += 1
+      expect.soft({ status, body }, JSON.stringify(text)).toEqual(await readWithNode(origin))
+    }
+    expect(accepted).toBeGreaterThan(50)
   })
 
   it.each([ok + sized, valid.trailers])('fails wherever it is cut: %j', async (text) => {
