@@ -158,7 +158,23 @@ describe('a response', () => {
     const { origin, pool } = await startRaw((socket) => socket.end(text, 'latin1'))
     const random = new Random(1)
     const pick = (from: readonly string[]): string => from[random.below(from.length)] ?? ''
-    const pieces = ['', ' ', '\r', '\n', '\r\n', ':', ',', '0', '1', 'a', '-', '\0', '\xa0', '\xe9', 'Content-Length: 1\r\n']
+    const pieces = [
+      '',
+      ' ',
+      '\r',
+      '\n',
+      '\r\n',
+      ':',
+      ',',
+      '0',
+      '1',
+      'a',
+      '-',
+      '\0',
+      '\xa0',
+      '\xe9',
+      'Content-Length: 1\r\n',
+    ]
     let accepted = 0
     for (let round = 0; round < bySuite(500, 20_000); round += 1) {
       text = pick([ok + sized, `${ok}A: b\r\n${sized}`, valid.trailers, valid['several codings'], valid['early hints']])
