@@ -55,5 +55,6 @@ it('loads only its own command for quorate status', () => {
   expect(matching(status.evaluated, /cli\/commands\//)).toEqual(['src/cli/commands/cluster-views.ts'])
   expect(matching(status.evaluated, /^src\/(?:node|cluster|state)\//)).toEqual([])
   expect(status.evaluated.length).toBeLessThan(150)
-  expect(status.files.length).toBeLessThan(4)
+  expect(status.files.map((file) => path.basename(file))).toEqual(['program.script', 'main.js'])
+  expect(matching(status.builtins, /undici/)).toEqual([])
 })
