@@ -11,7 +11,7 @@ const sameSignalMs = 500
 /** How long to wait at exit for stderr to be read. */
 const unreadLogMs = 1000
 
-/** `onWarm` is called once a node has started, before any V8 flag changes, and after a command has succeeded. */
+/** `onWarm` is called once a node has caught up, before any V8 flag changes, and after a command has succeeded. */
 export async function runProcess(onWarm?: () => void): Promise<void> {
   const interrupt = new AbortController()
   const insistence = new AbortController()
@@ -65,11 +65,12 @@ export async function runProcess(onWarm?: () => void): Promise<void> {
       makeTerminalNonBlocking()
       // Only `start` loads the node, so that other commands start faster.
       const { startNode } = await import('../node/node.ts')
-      const node = await startNode(config, { ...options, ownsProcess: true })
-      onWarm?.()
-      // Only now: changing a V8 flag invalidates the code cache of Node's built-in modules, in every thread.
-      tuneHeapGrowth()
-      return node
+      const onCaughtUp = (): void => {
+        onWarm?.()
+        // Only now: changing a V8 flag invalidates the code cache of Node's built-in modules, in every thread.
+        tuneHeapGrowth()
+      }
+      return startNode(config, { ...options, ownsProcess: true, onCaughtUp })
     },
   })
   if (process.exitCode === exitCodes.done) onWarm?.()

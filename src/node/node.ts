@@ -62,6 +62,8 @@ export type NodeOptions = {
   readonly model?: Model | undefined
   /** Aborts, with `stopped`, a start that is waiting to join a cluster. Use `stop` for a node that has started. */
   readonly stopAsked: AbortSignal
+  /** The node has caught up with the cluster, which completes its start. Called at most once. */
+  readonly onCaughtUp?: () => void
   /** The node cannot continue and must be stopped. Called at most once. */
   readonly onFatal: (error: OperatingError) => void
   /** The node has left the cluster at an operator's request and must be stopped. Called at most once. */

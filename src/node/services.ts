@@ -91,7 +91,10 @@ export async function startServices(foundation: Foundation, options: NodeOptions
       await consensus.levels.reconcile(timeoutMs)
       await ignoreRefusal(access.policies.publish())
     },
-    done: () => draining.reconcile(),
+    done() {
+      draining.reconcile()
+      options.onCaughtUp?.()
+    },
   })
   const events = new ClusterEvents(() => clock.now())
   stops.add('events', () => events.stop())

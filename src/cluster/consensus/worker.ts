@@ -39,11 +39,10 @@ let taken: Taken = { count: 0, bytes: 0 }
 let transport: WebSocketTransport | undefined
 let featureLevel = 1
 
-/** `onStarted` is called before the main thread learns of the start. */
-export async function runWorker(onStarted: () => void): Promise<void> {
+/** `onWarm` is called before each read is answered. A node has caught up with its first read, so all of a start has run by then. */
+export async function runWorker(onWarm: () => void): Promise<void> {
   try {
-    const { consensus, ...started } = await startConsensus(options, makeEvents(), makePorts())
-    onStarted()
+    const { consensus, ...started } = await startConsensus(options, makeEvents(onWarm), makePorts())
     outbox.start(started.node)
     post({ kind: 'started', started })
     port.on('message', (message: ToThread) => receive(consensus, message))
@@ -114,7 +113,7 @@ function leave(): void {
   port.close()
 }
 
-function makeEvents(): ConsensusEvents {
+function makeEvents(onWarm: () => void): ConsensusEvents {
   return {
     restore({ bytes: stored, ...snapshot }) {
       outbox.flush()
@@ -124,6 +123,7 @@ function makeEvents(): ConsensusEvents {
     committed: (entries) => outbox.add(entries),
     refused: (id, why) => post({ kind: 'refused', id, why }),
     readable(id, index) {
+      onWarm()
       outbox.flush()
       post({ kind: 'readable', id, index })
     },
