@@ -28,7 +28,7 @@ type HeartbeatResponse = Extract<Message, { kind: 'heartbeat-response' }>
 export function appendAsLeader(core: Core, content: { kind: EntryKind; id: ProposalId; data: Uint8Array }): Entry {
   const { log, term, now, sinceEntryMs } = core
   const time = Math.max(now, log.lastTime + Math.floor(sinceEntryMs / 2))
-  const entry: Entry = { index: log.lastIndex + 1, term, time, ...content }
+  const entry: Entry = { index: log.lastIndex + 1, term, kind: content.kind, id: content.id, time, data: content.data }
   core.sinceEntryMs = 0
   log.append([entry])
   if (entry.id !== '') core.ownTermIds.add(entry.id)

@@ -6,10 +6,11 @@ import { pageInput, pageOutput } from '../../operations/paging.ts'
 import { rawJson } from '../../operations/raw-json.ts'
 import { eventStream } from '../../operations/streams.ts'
 
+const loneSurrogate = /\p{Surrogate}/u
 const key = z
   .string()
   .min(1, 'the key is empty')
-  .refine((text) => !/\p{Surrogate}/u.test(text), 'expected well-formed Unicode')
+  .refine((text) => !loneSurrogate.test(text), 'expected well-formed Unicode')
 const ifRevision = z
   .int()
   .min(0)

@@ -30,11 +30,12 @@ export class CommandCodec<Own extends Tagged> {
   decode(bytes: Uint8Array): Logged<Own> | Malformed {
     const unpacked = unpackArray(bytes, limits)
     if ('flaw' in unpacked) return { malformed: `the entry ${unpacked.flaw}` }
-    const [formatFound, idempotencyKey, kind, ...fields] = unpacked.values
+    const { values } = unpacked
+    const [formatFound, idempotencyKey, kind] = values
     if (formatFound !== format) return { malformed: `format ${shown(formatFound)} is not known, only ${format}` }
     if (idempotencyKey !== null && !isIdempotencyKey(idempotencyKey))
       return { malformed: 'the idempotency key is invalid' }
-    const command = this.#byTag.get(kind)?.parse(fields)
+    const command = this.#byTag.get(kind)?.parse(values.slice(3))
     return command === undefined
       ? { malformed: `kind ${shown(kind)} is not known, or its fields are not what it takes` }
       : { command, idempotencyKey }

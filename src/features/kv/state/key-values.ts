@@ -66,9 +66,9 @@ export class KeyValues {
     if (known === undefined) this.#keys.add(key)
     const entry = { key, value, revision: index }
     this.#changing(key, { before: known, after: entry })
-    this.#bytes += bytesOf(entry) - bytesOf(known)
+    this.#bytes += known === undefined ? bytesOf(entry) : Buffer.byteLength(value) - Buffer.byteLength(known.value)
     this.#entries.set(key, entry)
-    this.#events.push({ kind: 'put', ...entry })
+    this.#events.push({ kind: 'put', key, value, revision: index })
     return { kind: 'done', revision: index }
   }
 
