@@ -67,7 +67,10 @@ export class Client {
       this.#rest()
     }
     this.#ask(
-      (node, answer) => node.life?.write(data, answer),
+      (node, answer) => {
+        node.life?.write(data, answer)
+        if (this.#parts.burst > 0 && stream.chance(100)) this.#burst(node)
+      },
       (answer) => {
         if (answer?.kind === 'done') finish(this.#parts.world.nowUs)
         else if (isNumbered && !this.#isStopped) this.#again(() => this.#repeatWrite(operation, data, finish))
@@ -78,6 +81,12 @@ export class Client {
         }
       },
     )
+  }
+
+  /** Nobody reads this key, but the invariants still check each outcome. */
+  #burst(node: SimNode): void {
+    const data = encodeWrite({ key: 'burst', value: this.name, client: this.name, number: 0 }, 0)
+    for (let count = 0; count < this.#parts.burst; count += 1) node.life?.write(data, () => undefined)
   }
 
   #repeatWrite(operation: Started & { value: string }, data: Uint8Array, finish: (answeredUs: number) => void): void {
@@ -177,6 +186,7 @@ export type ClientParts = {
   readonly nodes: () => readonly SimNode[]
   readonly keys: number
   readonly thinkUs: number
+  readonly burst: number
   readonly timeoutUs: number
   readonly seenIndex: () => number
   readonly saw: (index: number) => void

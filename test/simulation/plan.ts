@@ -1,3 +1,4 @@
+import { supportedFeatureLevel } from '../../src/model/feature-level.ts'
 import type { AutopilotPlan } from './autopilot-plan.ts'
 import { spell, target } from './draws.ts'
 import type { Target } from './draws.ts'
@@ -63,11 +64,15 @@ export type Plan = {
   readonly clients: number
   readonly keys: number
   readonly thinkUs: number
+  /** Some writes come with this many others, which puts the leader under load. Absent: 0. */
+  readonly burst?: number
   readonly safetyMs: number
   readonly heartbeatMs: number
   readonly electionTimeoutMs: number
   readonly snapshotEntries: number
   readonly leaseReads: boolean
+  /** The cluster's feature level, which decides the frames that nodes may send. Absent: 1. */
+  readonly featureLevel?: number
   /** The maximum clock drift, in parts per million. */
   readonly driftPpm: number
   readonly turnUs: number
@@ -109,11 +114,13 @@ export function drawPlan(seed: number): Plan {
     clients: swarm.between(1, 5),
     keys: swarm.between(1, 4),
     thinkUs: swarm.pick([3_000, 20_000, 60_000]),
+    burst: new Stream(seed, 'burst').pick([0, 0, 0, 12, 24]),
     safetyMs,
     heartbeatMs: electionTimeoutMs / swarm.pick([5, 10]),
     electionTimeoutMs,
     snapshotEntries: swarm.pick([8, 20, 60, 100_000]),
     leaseReads: swarm.chance(250),
+    featureLevel: seed % 4 === 0 ? 3 : supportedFeatureLevel,
     driftPpm: swarm.pick([0, 200, 20_000]),
     turnUs: swarm.pick([0, 50, 400]),
     mailUs: swarm.pick([50, 500, 5_000]),

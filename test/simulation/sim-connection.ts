@@ -209,5 +209,7 @@ export class SimConnection {
 
 /** Raft messages other than proposals may be duplicated or lost. */
 function mayRepeat(type: number): boolean {
-  return type >= frameTypes['pre-vote-request'] && type < 40 && type !== frameTypes.propose
+  return (
+    type >= frameTypes['pre-vote-request'] && type < 40 && type !== frameTypes.propose && type !== frameTypes.proposals
+  )
 }

@@ -39,6 +39,8 @@ export class SimNode {
   readonly #parts: NodeParts
   #lives = 0
   wallOffsetMs = 0
+  /** The `proposals` frames that its processes sent. */
+  sharedFrames = 0
 
   constructor(parts: NodeParts) {
     this.id = parts.id
@@ -63,7 +65,12 @@ export class SimNode {
       lateUs,
       turnUs,
     })
-    this.life = new Life(this.#parts, { process, life: this.#lives, ended: () => this.#failed() })
+    this.life = new Life(this.#parts, {
+      process,
+      life: this.#lives,
+      ended: () => this.#failed(),
+      sentShared: () => void (this.sharedFrames += 1),
+    })
     this.#parts.disk.hasErred = false
     this.life.start()
   }
@@ -97,6 +104,7 @@ export type NodeParts = {
   readonly stream: Stream
   readonly options: ConsensusOptions
   readonly peers: readonly NodeId[]
+  readonly featureLevel: number
   readonly rate: number
   /** The speed-up of its long timers. */
   readonly haste: number
@@ -116,6 +124,7 @@ export class Life implements ConsensusEvents {
   readonly #toMain: Mailbox
   readonly #toConsensus: Mailbox
   readonly #ended: () => void
+  readonly #sentShared: () => void
   readonly #life: number
   #consensus: Consensus | null = null
   #counter = 0
@@ -126,11 +135,15 @@ export class Life implements ConsensusEvents {
   status_: ConsensusStatus | null = null
   readonly answers: Answers
 
-  constructor(parts: NodeParts, options: { process: SimProcess; life: number; ended: () => void }) {
+  constructor(
+    parts: NodeParts,
+    options: { process: SimProcess; life: number; ended: () => void; sentShared: () => void },
+  ) {
     this.#parts = parts
     this.process = options.process
     this.#life = options.life
     this.#ended = options.ended
+    this.#sentShared = options.sentShared
     this.answers = new Answers(parts.options.electionTimeoutMs)
     this.#toMain = new Mailbox(options.process, 'to main', parts.mailUs)
     this.#toConsensus = new Mailbox(options.process, 'to consensus', parts.mailUs)
@@ -169,6 +182,7 @@ export class Life implements ConsensusEvents {
         if (!process.alive) return
         this.#consensus = consensus
         disk.snapshots.settle()
+        consensus.requireLevel(this.#parts.featureLevel)
         for (const peer of peers) consensus.learnPeer(peer, `${peer}:7000`)
       },
       (error: unknown) => {
@@ -306,7 +320,13 @@ export class Life implements ConsensusEvents {
   }
 
   #sent(to: NodeId, type: number, payload: Uint8Array): void {
-    const { world, id } = this.#parts
+    const { world, id, featureLevel } = this.#parts
+    if (type === frameTypes.proposals) {
+      if (featureLevel < 4) world.violate('no frame is newer than the feature level', `${id} to ${to}: proposals`)
+      world.note(id, () => `-> ${to} several proposals`)
+      this.#sentShared()
+      return
+    }
     if (!checkedTypes.has(type) && world.trace === null) return
     if (type >= 40 || type === frameTypes.watermarks) return
     const message = decodeMessage(type, payload, { from: id, to })

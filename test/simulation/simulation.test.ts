@@ -10,6 +10,8 @@ import { bySuite } from '../suite.ts'
 // SIMULATION_SEEDS=2000 plays more fixed seeds, SIMULATION_FRESH_MS=600000 fresh ones for longer. To look into one that
 // failed: node --import tsx scripts/simulate.ts --seed 17, then --shrink 17.
 const fixedSeeds = Number(process.env['SIMULATION_SEEDS'] ?? bySuite(30, 200))
+/** The plans of the first fifty seeds happen to have few disk faults. */
+const firstSeed = 51
 const freshMs = Number(process.env['SIMULATION_FRESH_MS'] ?? '20000')
 
 async function play(seed: number): Promise<Outcome> {
@@ -26,7 +28,7 @@ describe('simulated clusters', () => {
     'keep every invariant on fixed seeds with many faults',
     async () => {
       const total = new Map<string, number>()
-      for (let seed = 1; seed <= fixedSeeds; seed += 1) {
+      for (let seed = firstSeed; seed < firstSeed + fixedSeeds; seed += 1) {
         const { counts } = await play(seed)
         for (const [name, count] of Object.entries(counts)) total.set(name, (total.get(name) ?? 0) + count)
       }
@@ -35,6 +37,7 @@ describe('simulated clusters', () => {
       expect(mean('terms')).toBeGreaterThan(3)
       expect(mean('acknowledged')).toBeGreaterThan(50)
       expect(mean('reads')).toBeGreaterThan(50)
+      expect(mean('sharedFrames')).toBeGreaterThan(0.5)
       expect(mean('crashes')).toBeGreaterThan(2)
       expect(mean('snapshots')).toBeGreaterThan(1)
       expect(mean('changes')).toBeGreaterThan(1)

@@ -32,6 +32,8 @@ export type Outcome = {
     readonly committed: number
     readonly acknowledged: number
     readonly reads: number
+    /** Frames that carried several forwarded proposals. */
+    readonly sharedFrames: number
     readonly crashes: number
     /** Damage that the atlas allowed, and damage that a start detected. */
     readonly damages: number
@@ -122,6 +124,7 @@ export class Simulation {
         committed: this.invariants.commitIndex,
         acknowledged: history.filter(({ kind, answeredUs }) => kind === 'write' && answeredUs !== Infinity).length,
         reads: history.filter(({ kind }) => kind === 'read').length,
+        sharedFrames: this.nodes.reduce((sum, node) => sum + node.sharedFrames, 0),
         crashes: this.crashes,
         damages: this.damages,
         quarantines: this.nodes.reduce((sum, { disk }) => sum + disk.quarantines, 0),
@@ -351,6 +354,7 @@ export class Simulation {
       stream,
       options,
       peers: ids,
+      featureLevel: plan.featureLevel ?? 1,
       rate,
       haste: new Stream(plan.seed, 'haste').pick([1, 500, 5_000]),
       wallMs: () => 1_700_000_000_000 + (world.nowUs * rate) / 1000,
@@ -376,6 +380,7 @@ export class Simulation {
       world,
       stream: new Stream(plan.seed, `client ${name}`),
       nodes: () => this.#served(),
+      burst: plan.burst ?? 0,
       keys: plan.keys,
       thinkUs: plan.thinkUs,
       timeoutUs: 4 * plan.electionTimeoutMs * 1000,

@@ -15,6 +15,12 @@ export const uncommittedBytesMax = 32 * MiB
  */
 export const inflightMax = 4
 export const inflightBytesMax = 4 * MiB
+/** How long a leader holds proposals for its next round. It holds at most `appendBytesMax`. */
+export const roundHoldMs = 10
+/** With this many uncommitted entries, a leader is under load and paces its rounds. */
+export const largeRoundEntries = 8
+/** Bytes of commands per frame of forwarded proposals. Any one of them keeps the others in the leader's memory. */
+export const proposalFrameBytesMax = 64 * 1024
 /** Maximum entries delivered to the state machine but not yet applied. At the limit, a leader refuses proposals. */
 export const unappliedEntriesMax = 65_536
 /** Maximum pending proposals and reads of this node. */

@@ -117,6 +117,7 @@ export class ConsensusLoop implements Consensus {
       clock,
       counters: this.#counters,
       log,
+      featureLevel: () => this.#featureLevel,
       opened: (peer, lane) => this.#guard(() => this.#laneOpened(peer, lane)),
       closed: (peer, lane) => this.#guard(() => this.#laneClosed(peer, lane)),
       message: (message) => this.#guard(() => this.#raft?.step({ kind: 'message', message })),

@@ -9,12 +9,13 @@ import { decodeBootstrapMessage, encodeBootstrapMessage } from './bootstrap-code
 import type { BootstrapMessage } from './bootstrap-messages.ts'
 import { frameTypes, isBootstrapFrame, isSnapshotFrame } from '../../net/wire/frame-types.ts'
 import { raftLanes } from '../../net/wire/limits.ts'
-import { decodeMessage, encodeMessage } from './raft-codec.ts'
+import { decodeMessage, decodeProposals, encodeMessage, encodeProposals } from './raft-codec.ts'
 import { decodeSnapshotMessage, encodeSnapshotMessage } from './snapshot-codec.ts'
 import type { SnapshotMessage } from './snapshot-codec.ts'
 import type { ConsensusEvents } from './consensus.ts'
-import { learnedPeersMax } from './limits.ts'
+import { learnedPeersMax, proposalFrameBytesMax } from './limits.ts'
 import type { MutableCounters } from './status-report.ts'
+import type { Command } from './thread-messages.ts'
 import { decodeWatermarks, encodeWatermarks, type WatermarkMessage } from './watermark-codec.ts'
 
 /**
@@ -60,9 +61,20 @@ export class PeerLinks implements TransportEvents {
     return [...this.#peers].flatMap(([peer, { clusterId }]) => (clusterId !== null && clusterId !== own ? [peer] : []))
   }
 
-  /** False means that the message was certainly not sent. */
-  send(message: Message): boolean {
-    return this.#send(message.to, laneOf[message.kind], this.#encode(message))
+  /** Sends the messages in order and in few frames. Returns those that were certainly not sent. */
+  send(messages: readonly Message[]): Message[] {
+    const unsent: Message[] = []
+    for (let at = 0; at < messages.length;) {
+      const message = messages[at] as Message
+      const commands = this.#options.featureLevel() >= proposalsFrameLevel ? commandsFrom(messages, at) : []
+      const count = Math.max(1, commands.length)
+      if (!isSuperseded(message, messages[at + 1])) {
+        const frame = count > 1 ? encodeProposals(message.term, commands) : this.#encode(message)
+        if (!this.#send(message.to, laneOf[message.kind], frame)) unsent.push(...messages.slice(at, at + count))
+      }
+      at += count
+    }
+    return unsent
   }
 
   sendBootstrap(to: NodeId, message: BootstrapMessage): void {
@@ -135,9 +147,12 @@ export class PeerLinks implements TransportEvents {
       else this.#options.watermarks(peer, message)
       return
     }
-    const message = decodeMessage(type, payload, { from: peer, to: this.#options.self })
-    if ('malformed' in message) this.#reject(peer, message.malformed)
-    else this.#options.message(message)
+    const envelope = { from: peer, to: this.#options.self }
+    const decoded =
+      type === frameTypes.proposals ? decodeProposals(payload, envelope) : decodeMessage(type, payload, envelope)
+    if ('malformed' in decoded) this.#reject(peer, decoded.malformed)
+    else if (Array.isArray(decoded)) for (const message of decoded) this.#options.message(message)
+    else this.#options.message(decoded)
   }
 
   denied(peer: NodeId, clusterId: ClusterId | null): void {
@@ -191,6 +206,8 @@ export type PeerLinksOptions = {
   readonly clock: Clock
   readonly counters: MutableCounters
   readonly log: ConsensusEvents['log']
+  /** The cluster's feature level. */
+  readonly featureLevel: () => number
   readonly opened: (peer: PeerHello, lane: string) => void
   readonly closed: (peer: NodeId, lane: string) => void
   readonly message: (message: Message) => void
@@ -208,6 +225,29 @@ export type PeerLinksOptions = {
 
 type AppendRequest = Extract<Message, { kind: 'append-request' }>
 type EncodedMessage = ReturnType<typeof encodeMessage>
+
+const proposalsFrameLevel = 4
+
+/** The forwarded commands from this position on that can share a frame: they have one receiver and one term. */
+function commandsFrom(messages: readonly Message[], from: number): Command[] {
+  const first = messages[from]
+  const commands: Command[] = []
+  let bytes = 0
+  for (let at = from; ; at += 1) {
+    const message = messages[at]
+    if (message?.kind !== 'propose' || message.content.kind !== 'command') return commands
+    if (message.to !== first?.to || message.term !== first.term) return commands
+    bytes += message.content.data.length
+    if (bytes > proposalFrameBytesMax) return commands
+    commands.push({ id: message.id, data: message.content.data })
+  }
+}
+
+/** An acknowledgement is cumulative, so one fsync needs only its highest. */
+function isSuperseded(message: Message, next: Message | undefined): boolean {
+  if (message.kind !== 'append-accepted' || next?.kind !== 'append-accepted') return false
+  return next.to === message.to && next.term === message.term && next.match >= message.match
+}
 
 /** Entries are immutable and contiguous, so comparing the first and last is enough. */
 function isSameAppend(a: AppendRequest, b: AppendRequest): boolean {

@@ -9,6 +9,7 @@ import type { Malformed } from '../../net/wire/frame.ts'
 import { frameTypes } from '../../net/wire/frame-types.ts'
 import { copyBytes, isIndex, pack, unpack } from '../../net/wire/pack.ts'
 import type { PackedValue } from '../../net/wire/pack.ts'
+import type { Command } from './thread-messages.ts'
 
 /**
  * Encodes Raft messages, with one frame type per kind and the payload `[term, ...fields]`. The connection implies the
@@ -32,6 +33,32 @@ export function decodeMessage(
   const body = bodyOf(type, term, fields)
   if (body === null) return { malformed: `frame type ${type} has an invalid payload` }
   return { from: envelope.from, to: envelope.to, term, ...body }
+}
+
+/** Encodes forwarded commands of one term as `[term, [id, data, id, data, ...]]`. */
+export function encodeProposals(term: Term, commands: readonly Command[]): { type: number; payload: Uint8Array } {
+  const fields: PackedValue[] = []
+  for (const { id, data } of commands) fields.push(id, data)
+  return { type: frameTypes.proposals, payload: pack([term, fields]) }
+}
+
+/** Returns one `propose` message per command. Their data shares one copy of the payload. */
+export function decodeProposals(
+  payload: Uint8Array,
+  { from, to }: { from: NodeId; to: NodeId },
+): Message[] | Malformed {
+  const fields = unpack(copyBytes(payload))
+  if ('malformed' in fields) return fields
+  const [term, commands] = fields
+  if (!isIndex(term) || !Array.isArray(commands)) return { malformed: 'proposals: invalid term or list' }
+  const messages: Message[] = []
+  for (let at = 0; at < commands.length; at += 2) {
+    const id: unknown = commands[at]
+    const data: unknown = commands[at + 1]
+    if (!isProposalId(id) || !(data instanceof Uint8Array)) return { malformed: 'proposals: invalid id or command' }
+    messages.push({ from, to, term, kind: 'propose', id, content: { kind: 'command', data } })
+  }
+  return messages
 }
 
 function fieldsOf(message: Message): readonly PackedValue[] {

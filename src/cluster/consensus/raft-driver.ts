@@ -13,6 +13,7 @@ import type { ConsensusPorts } from './ports.ts'
 import { raftOptions } from './raft-options.ts'
 import type { Recovered } from './recovery.ts'
 import { RollbackDetector } from './rollback-detector.ts'
+import { RoundPacer } from './round-pacer.ts'
 import { Scrub } from './scrub.ts'
 import { Snapshots } from './snapshots.ts'
 import type { MutableCounters } from './status-report.ts'
@@ -28,6 +29,7 @@ export class RaftDriver {
   readonly rollbacks: RollbackDetector
   readonly #options: RaftDriverOptions
   readonly #raft: Raft
+  readonly #pacer: RoundPacer
   readonly #scrub: Scrub
   readonly #runTurn: () => void
   #turnIsDue = false
@@ -41,6 +43,15 @@ export class RaftDriver {
     const given = raftOptions({ id, seed: ports.seed, recovered, options: settings })
     this.#options = options
     this.#raft = new Raft(given)
+    this.#pacer = new RoundPacer({
+      clock: ports.clock,
+      step: (event) => this.#raft.step(event),
+      due: () =>
+        guard(() => {
+          this.#pacer.release()
+          this.#requestTurn()
+        }),
+    })
     this.snapshots = new Snapshots({
       store: ports.snapshots,
       current: recovered.snapshot,
@@ -90,14 +101,12 @@ export class RaftDriver {
   }
 
   step(event: RaftEvent): void {
-    const { ports, isEnding, failed } = this.#options
+    const { isEnding, failed } = this.#options
     if (isEnding()) return
     try {
       this.#noticeMissedTicks()
-      this.#raft.step(event)
-      if (this.#turnIsDue || !this.#raft.hasEffects) return
-      this.#turnIsDue = true
-      ports.afterIo(this.#runTurn)
+      this.#pacer.step(event)
+      this.#requestTurn()
     } catch (error) {
       failed(error)
     }
@@ -105,10 +114,8 @@ export class RaftDriver {
 
   /** Called when these batches are durable. */
   durable(persists: readonly Persist[]): void {
-    for (const { seq, then } of persists) {
-      this.step({ kind: 'persisted', seq })
-      for (const message of then) this.#send(message)
-    }
+    for (const { seq } of persists) this.step({ kind: 'persisted', seq })
+    this.#send(persists.flatMap(({ then }) => then))
     this.snapshots.durable(persists)
   }
 
@@ -120,13 +127,22 @@ export class RaftDriver {
   /** Resolves when all I/O has finished, except for the log writer's. */
   async end(): Promise<void> {
     this.#announcement?.cancel()
+    this.#pacer.discard()
     await Promise.all([this.snapshots.end(), this.#scrub.end()])
+  }
+
+  #requestTurn(): void {
+    if (this.#turnIsDue || !this.#raft.hasEffects) return
+    this.#turnIsDue = true
+    this.#options.ports.afterIo(this.#runTurn)
   }
 
   #turn(): void {
     this.#turnIsDue = false
     this.#noticeMissedTicks()
+    this.#pacer.update(this.#raft.replicatingEntries)
     this.#perform()
+    this.#pacer.update(this.#raft.replicatingEntries)
   }
 
   /** Must run before anything that may rely on a lease. */
@@ -138,7 +154,7 @@ export class RaftDriver {
     const { events, counters, changed, advanced } = this.#options
     const { persist, send, sendSnapshot, restore, apply, reads, readsRefused, refused, status } = this.#raft.take()
     // Send first, because these messages have the longer path to a disk.
-    for (const message of send) this.#send(message)
+    this.#send(send)
     if (persist !== null) this.#write(persist)
     for (const { peer, ...what } of sendSnapshot) this.snapshots.send(peer, what)
     if (restore !== null) this.snapshots.restore(restore)
@@ -175,10 +191,10 @@ export class RaftDriver {
     disk.wrote(bytes)
   }
 
-  #send(message: Message): void {
+  #send(messages: readonly Message[]): void {
     const { links, isEnding } = this.#options
     if (isEnding()) return
-    if (!links.send(message)) this.step({ kind: 'unsent', message })
+    for (const message of links.send(messages)) this.step({ kind: 'unsent', message })
   }
 }
 

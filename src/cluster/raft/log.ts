@@ -96,6 +96,11 @@ export class RaftLog {
     return this.#durableIndex
   }
 
+  /** The last index that has been handed to the disk. */
+  get writtenIndex(): Index {
+    return this.#writtenIndex
+  }
+
   get configuration(): Configuration {
     return this.#newestConfiguration.configuration
   }

@@ -159,6 +159,12 @@ export class Raft {
     )
   }
 
+  /** The entries that `take` has returned and that are not yet committed, or 0 unless this node leads. */
+  get replicatingEntries(): number {
+    const { role, commitIndex, log } = this.#core
+    return role === 'leader' ? Math.max(0, log.writtenIndex - commitIndex) : 0
+  }
+
   /** Returns the pending effects, each exactly once. */
   take(): RaftEffects {
     const core = this.#core

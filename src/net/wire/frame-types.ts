@@ -29,6 +29,7 @@ export const frameTypes = {
   'recovery-request': 33,
   'recovery-response': 34,
   watermarks: 35,
+  proposals: 36,
 
   'snapshot-offer': 40,
   'snapshot-resume': 41,

@@ -197,7 +197,8 @@ describe('the disk', () => {
       propose(node, `b${at}`)
       if (at % 50 === 0) await new Promise((resume) => setImmediate(resume))
     }
-    await new Promise((resume) => setImmediate(resume))
+    const lastIndex = (node.recorder.entries.at(-1)?.index ?? 0) + 400
+    await waitFor('all of them in the log', () => node.recorder.last?.raft?.lastIndex === lastIndex)
     expect(store.batches.length).toBe(from + 1)
     expect(node.recorder.commands()).toEqual(['first'])
     store.unshut()

@@ -1,8 +1,14 @@
-import { expect, it } from 'vitest'
-import { PeerLinks } from '../../../src/cluster/consensus/peer-links.ts'
+import { describe, expect, it } from 'vitest'
+import { proposalFrameBytesMax } from '../../../src/cluster/consensus/limits.ts'
+import type { Message } from '../../../src/cluster/raft/messages.ts'
+import type { ProposalId } from '../../../src/model/ids.ts'
+import { frameTypes } from '../../../src/net/wire/frame-types.ts'
+import { pack } from '../../../src/net/wire/pack.ts'
+import { PeerLinks, type PeerLinksOptions } from '../../../src/cluster/consensus/peer-links.ts'
 import { newCounters } from '../../../src/cluster/consensus/status-report.ts'
 import { MemoryNetwork } from '../../doubles/memory-transport.ts'
 import { raftLanes } from '../../../src/net/wire/limits.ts'
+import type { Transport } from '../../../src/net/transport/transport.ts'
 import { helloOf } from '../../net/transport/rig.ts'
 import { ManualClock } from './manual-clock.ts'
 
@@ -27,7 +33,79 @@ it('a peer counts as reached on any lane, so that one briefly missing lane does 
   expect(seen()).toEqual([[], []])
 })
 
-function openLinks(): PeerLinks {
+describe('messages of one turn', () => {
+  const envelope = { from: helloOf('a').node, to: peer.node, term: 2 }
+  const propose = (number: number, { term = 2, bytes = 3 } = {}): Message => ({
+    ...envelope,
+    term,
+    kind: 'propose',
+    id: `a.1.${number}` as ProposalId,
+    content: { kind: 'command', data: new Uint8Array(bytes).fill(number) },
+  })
+  const accepted = (match: number, term = 2): Message => ({ ...envelope, term, kind: 'append-accepted', match })
+  const change: Message = {
+    ...envelope,
+    kind: 'propose',
+    id: 'a.1.9' as ProposalId,
+    content: { kind: 'change', change: { kind: 'remove', node: peer.node } },
+  }
+
+  function deliver(messages: Message[], level = 4): { frames: number; received: Message[] } {
+    const received: Message[] = []
+    const counters = newCounters()
+    const receiver = openLinks({ self: peer.node, message: (message) => void received.push(message) })
+    const sender = openLinks({ counters, featureLevel: () => level }, (_, lane, type, payload) => {
+      receiver.frame(envelope.from, lane, type, payload)
+      return true
+    })
+    expect(sender.send(messages)).toEqual([])
+    return { frames: counters.framesOut, received }
+  }
+
+  const half = { bytes: proposalFrameBytesMax / 2 }
+  it.each([
+    ['commands share a frame', [propose(1), propose(2), propose(3)], 1],
+    ['a new term starts a new frame', [propose(1), propose(2, { term: 3 }), propose(3, { term: 3 })], 2],
+    ['a membership change keeps its place', [propose(1), propose(2), change, propose(3)], 3],
+    ['a full frame is followed by another', [propose(1, half), propose(2, half), propose(3), propose(4)], 2],
+    ['a large command goes alone', [propose(1), propose(2, { bytes: proposalFrameBytesMax + 1 }), propose(3)], 3],
+    ['an acknowledgement is not replaced by a lower one', [accepted(7), accepted(5)], 2],
+    ['an acknowledgement is not replaced by one of another term', [accepted(5), accepted(7, 3)], 2],
+  ])('%s', (_, messages, frames) => {
+    expect(deliver(messages)).toEqual({ frames, received: messages })
+  })
+
+  it('commands share no frame before feature level 4', () => {
+    const messages = [propose(1), propose(2)]
+    expect(deliver(messages, 3)).toEqual({ frames: 2, received: messages })
+  })
+
+  it('only the highest acknowledgement is sent', () => {
+    expect(deliver([accepted(5), accepted(6), accepted(9)])).toEqual({ frames: 1, received: [accepted(9)] })
+  })
+
+  it('every command of a frame that did not leave is reported', () => {
+    const messages = [propose(1), propose(2), accepted(5)]
+    expect(openLinks({}, (_, lane) => lane !== 'log').send(messages)).toEqual(messages.slice(0, 2))
+  })
+
+  const data = new Uint8Array(1)
+  it.each([
+    ['no list', [2]],
+    ['a negative term', [-1, ['a.1.1', data]]],
+    ['an id without a command', [2, ['a.1.1', data, 'a.1.2']]],
+    ['an empty id', [2, ['a.1.1', data, '', data]]],
+    ['text for a command', [2, ['a.1.1', data, 'a.1.2', 'text']]],
+  ])('a shared frame with %s is dropped whole', (_, fields) => {
+    const received: Message[] = []
+    const counters = newCounters()
+    const links = openLinks({ counters, message: (message) => void received.push(message) })
+    links.frame(peer.node, 'log', frameTypes.proposals, pack(fields))
+    expect({ received, rejected: counters.framesRejected }).toEqual({ received: [], rejected: 1 })
+  })
+})
+
+function openLinks(options: Partial<PeerLinksOptions> = {}, send?: Transport['send']): PeerLinks {
   const clock = new ManualClock()
   const hello = helloOf('a')
   const transport = new MemoryNetwork(clock).transport({
@@ -36,6 +114,7 @@ function openLinks(): PeerLinks {
     hello: () => hello,
     admit: () => null,
   })
+  if (send !== undefined) transport.send = send
   const nothing = (): void => undefined
   return new PeerLinks(transport, {
     self: hello.node,
@@ -50,5 +129,8 @@ function openLinks(): PeerLinks {
     gone: nothing,
     denied: nothing,
     fatal: nothing,
+    watermarks: nothing,
+    featureLevel: () => 4,
+    ...options,
   })
 }
