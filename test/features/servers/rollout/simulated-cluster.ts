@@ -4,6 +4,7 @@
  */
 import { configSchema } from '../../../../src/config/schema.ts'
 import { ClusterState } from '../../../../src/features/cluster-state/state.ts'
+import { packagesState } from '../../../../src/features/servers/packages/state.ts'
 import { ServerDrains } from '../../../../src/features/servers/placement/drains.ts'
 import { Runner } from '../../../../src/features/servers/placement/runner.ts'
 import { Scheduler } from '../../../../src/features/servers/placement/scheduler.ts'
@@ -31,7 +32,7 @@ export class SimulatedCluster {
   readonly random: Random
   readonly ids = ['n1', 'n2', 'n3', 'n4']
   readonly nodes = new Map<string, SimulatedNode>()
-  readonly log = [{ time: 0, command: moduleCommand('feature-level', 'raise', 3) }]
+  readonly log = [{ time: 0, command: moduleCommand('feature-level', 'raise', 4) }]
   /** Errors that a component logged, and calls whose fate contradicted their replica's record. */
   readonly errors: unknown[] = []
   readonly draining = new Set<string>()
@@ -46,7 +47,11 @@ export class SimulatedCluster {
   /** Called after every step of time. */
   check = () => {}
 
-  constructor(seed: number) {
+  /** Adds a feature to each node that starts, and returns the function that stops it. */
+  readonly attach: (parts) => () => void
+
+  constructor(seed: number, attach = (_parts) => () => {}) {
+    this.attach = attach
     this.random = new Random(seed)
     for (const id of this.ids) this.start(id)
   }
@@ -140,7 +145,7 @@ class SimulatedNode {
   readonly registry: Registry
   readonly changes: RegistryChanges
   readonly #cluster: SimulatedCluster
-  readonly #state = new ClusterState([registryState, placementState], (error) => {
+  readonly #state = new ClusterState([registryState, placementState, packagesState], (error) => {
     throw error
   })
   readonly #listeners = new Set<(...change) => void>()
@@ -148,6 +153,7 @@ class SimulatedNode {
   readonly #table = new ReplicaTable()
   readonly #runner: Runner
   readonly #scheduler: Scheduler
+  readonly #detach: () => void
   #waiters: { index: number; resolve: (result?) => void }[] = []
   #applied = 0
   #isStopped = false
@@ -172,7 +178,8 @@ class SimulatedNode {
     const placement = moduleHandle(placementState, host)
     const replicas = () => new Map(this.#replicas.size === 0 ? [] : [['s', new Map(this.#replicas)]])
     const log = { ...silentLog, error: (...entry) => entry[0] === 'upstream-resting' || cluster.errors.push(entry) }
-    const registry = new Registry({ node, config, state, sealer, env: {}, sandboxProblem: () => null })
+    const packages = moduleHandle(packagesState, host)
+    const registry = new Registry({ node, config, state, packages, sealer, env: {}, sandboxProblem: () => null })
     const ports = { node, registry, placement, replicas, clock, random, log }
     const publish = (record) => {
       this.record = record
@@ -229,6 +236,7 @@ class SimulatedNode {
       load: () => 0,
       deleteReplica: (replica) => Promise.resolve(cluster.append({ replica: { ...replica, status: null } })),
     })
+    this.#detach = cluster.attach({ ...ports, cluster, labels: labelsOf(node), changes: this.changes, upstreams: this.upstreams })
     this.catchUp()
     this.#runner.start()
     const declare = () => publishDeclarations(registry, { node, generation: 1 }).catch(() => clock.after(100, declare))
@@ -293,6 +301,7 @@ class SimulatedNode {
 
   stop() {
     this.#isStopped = true
+    this.#detach()
     this.#runner.stop()
     this.#scheduler.stop()
   }
