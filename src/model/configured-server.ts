@@ -48,7 +48,7 @@ export type ConfiguredServer = {
   readonly secrets?: Readonly<Record<string, string>>
   /** For a registered server with credentials: the digest of its definition, by which they are bound to it. */
   readonly recipient?: string
-  /** For a registered command: a digest of the secrets that it may see. Only definitions that agree in it share a sandbox home. */
+  /** For a registered command: a digest of the secrets that it may see, and its incarnation. Only definitions that agree in it share a sandbox home. */
   readonly trustDomain?: string
   /** Set in one principal's copy of a personal server. */
   readonly account?: string

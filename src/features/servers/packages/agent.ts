@@ -84,7 +84,11 @@ export class PackageAgent {
   constructor(ports: AgentPorts) {
     this.#ports = ports
     this.#loop = new ReconcileLoop(() => this.#pass(), ports)
-    ports.registry.onChange(() => this.trigger())
+    ports.registry.onChange((changes) => {
+      const hasPackage = (entry?: RegistryEntry): boolean => Boolean(entry?.package ?? entry?.update?.previous.package)
+      // Without changes, a node's profile or the feature level has changed.
+      if (changes.length === 0 || changes.some(({ before, after }) => hasPackage(before) || hasPackage(after))) this.trigger()
+    })
     ports.state.watch(() => this.trigger())
     this.trigger()
   }
@@ -209,8 +213,9 @@ export class PackageAgent {
     const server = resolved instanceof OperatingError ? resolved : resolved.server
     const onProgress = (progress: Progress): void => void (running.progress = progress)
     log.info('package-install-started', { server: version.name, job })
-    const isRegistered = version.source === 'api'
-    const outcome = await machine.install({ id, server, isRegistered, builds, basis, signal, onProgress })
+    const isUpdate = this.#ports.registry.entries.get(version.name)?.update?.next.revision === version.revision
+    const origin = version.source !== 'api' ? 'file' : isUpdate && builds === undefined ? 'update' : 'entry'
+    const outcome = await machine.install({ id, server, origin, builds, basis, signal, onProgress })
     if (signal.aborted) return
     if (outcome.kind === 'failed')
       log.warn('package-install-failed', { server: version.name, job, reason: outcome.error })

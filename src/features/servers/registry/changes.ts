@@ -35,7 +35,11 @@ export class RegistryChanges {
     checkInput(entry)
     const { warnings, disabled, server, written, ...prepared } = await this.#prepare(name, entry)
     const facts = { resolvesAgain: true, newRequest: newRequest(idempotencyKey && `${name}/${idempotencyKey}`) }
-    const registration = withReference(prepared.registration, await referenceFor(this.#registry, server, facts))
+    const isNamed = server.link.kind === 'stdio' && this.#registry.packages?.isEnabled === true
+    const registration = {
+      ...withReference(prepared.registration, await referenceFor(this.#registry, server, facts)),
+      ...(isNamed && { incarnation: facts.newRequest }),
+    }
     const approve = await this.#authority?.authorize({ server, written }, request)
     if (!this.#registry.entries.has(name)) await approve?.()
     const { state } = this.#registry
@@ -262,7 +266,9 @@ export class RegistryChanges {
       ...prepared.warnings,
       ...homeWarnings({ ...current.policy, written: stored }, { ...prepared.server, written: prepared.written }),
     ]
-    return { ...prepared, warnings, entry, stored, disabled: disabled ?? null, isDisabled, isGated }
+    const { incarnation } = current
+    const registration = { ...prepared.registration, ...(incarnation !== undefined && { incarnation }) }
+    return { ...prepared, registration, warnings, entry, stored, disabled: disabled ?? null, isDisabled, isGated }
   }
 
   /** Whether there is a working version to protect. The repair of a broken or disabled server takes effect at once. */

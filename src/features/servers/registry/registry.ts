@@ -297,7 +297,8 @@ export class Registry implements RegistrationContext {
     const server = this.#withSecrets(checkEntry(name, written, this).server, written)
     if (!server.sandbox) return { server }
     const grants = (server.credentials && this.credentials?.grantsOf(server, written)) ?? []
-    return { server: { ...server, trustDomain: trustDomainOf(written, grants) } }
+    const trustDomain = [trustDomainOf(written, grants), registration.incarnation ?? []].flat().join('/')
+    return { server: { ...server, trustDomain } }
   }
 
   #withSecrets(server: ConfiguredServer, written?: Readonly<Record<string, unknown>>): ConfiguredServer {

@@ -29,6 +29,8 @@ export function reportServers({ registry, placement, views, publish, metrics }: 
     for (const change of changes) {
       const kind = eventOf(change)
       if (kind !== null) publish(kind, { server: change.name })
+      const installed = packageEvent(change)
+      if (installed !== null) publish(...installed)
       const rollout = rolloutEvent(change)
       if (rollout !== null) publish(...rollout)
     }
@@ -61,6 +63,14 @@ export type ReportingParts = {
   readonly views: () => readonly ServerView[]
   readonly publish: (kind: string, data: Readonly<Record<string, unknown>>) => void
   readonly metrics: Metrics
+}
+
+/** The install that a definition has waited for has ended. */
+function packageEvent({ name: server, before, after }: EntryChange): [string, Record<string, unknown>] | null {
+  const [was, is] = [before?.package, after?.package]
+  if (was?.stored !== null || is?.request !== was.request) return null
+  if (is.stored !== null) return ['package-installed', { server }]
+  return is.failure !== null && was.failure === null ? ['package-failed', { server, reason: is.failure }] : null
 }
 
 function eventOf({ before, after }: EntryChange): string | null {

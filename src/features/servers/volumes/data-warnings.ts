@@ -2,6 +2,7 @@
 import { homedir } from 'node:os'
 import path from 'node:path'
 import { writingTools } from '../../../mcp/routing/writing-tools.ts'
+import { homeOf } from '../../../mcp/upstream/sandbox/homes.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { volumeReference, volumeVariable } from '../../../model/volume.ts'
@@ -56,11 +57,12 @@ export type LocalFileParts = {
 /** Answers other nodes' questions about the files of this node's servers. */
 export function serveStrayFiles({ rpc, dataDir, definition, processes }: LocalFileParts): void {
   rpc.handle(readFiles, async ({ server: name, isVolumeUsed }) => {
-    const { link, sandbox, volume: settings } = definition(name) ?? {}
+    const { link, sandbox, trustDomain, volume: settings } = definition(name) ?? {}
     if (link?.kind !== 'stdio') return { files: [], defaults: null }
     const { findStrayFiles } = await import('./stray-files.ts')
     const pids = [...processes()].flatMap(([pid, server]) => (server === name ? [pid] : []))
-    const files = await findStrayFiles({ name, sandbox: sandbox ?? null, pids, dataDir, ignoresOldFiles: isVolumeUsed })
+    const own = sandbox ? path.basename(homeOf(dataDir, { name, ...(trustDomain && { trustDomain }) })) : undefined
+    const files = await findStrayFiles({ name, home: own, sandbox: sandbox ?? null, pids, dataDir, ignoresOldFiles: isVolumeUsed })
     const { [volumeVariable]: volume = volumeReference, ...env } = link.env
     const refers = [...link.args, ...Object.values(env), link.cwd ?? ''].some(
       (text) => text.includes(volume) || text.includes(volumeReference),

@@ -16,6 +16,8 @@ import { processTree, readProc } from '../../../std/process-tree.ts'
 
 export type StraySubject = {
   readonly name: string
+  /** The name of its sandbox's home, if that is not the server's name. */
+  readonly home?: string | undefined
   readonly sandbox: Pick<SandboxSettings, 'write'> | null
   /** The processes that the node has started for the server. */
   readonly pids: readonly number[]
@@ -34,9 +36,10 @@ export async function findStrayFiles(subject: StraySubject): Promise<string[]> {
     for (const pid of subject.pids.slice(0, processesMax)) await search.process(pid, subject.ignoresOldFiles)
   else {
     const homes = path.join(dataDir, 'sandboxes')
-    const names = (await readdir(homes).catch(() => [])).filter((each) => each.split(/[+@]/)[0] === subject.name)
+    const { home = subject.name } = subject
+    const names = (await readdir(homes).catch(() => [])).filter((each) => each.split('@')[0] === home)
     for (const name of names.sort().slice(0, processesMax)) {
-      const label = name.includes('@') ? path.join(homes, `${subject.name}@*`) : undefined
+      const label = name.includes('@') ? path.join(homes, `${home}@*`) : undefined
       await search.home(path.join(homes, name), subject.ignoresOldFiles ? startedAt : 0, label)
     }
     for (const directory of subject.sandbox.write) await search.shared(path.resolve(directory), startedAt)

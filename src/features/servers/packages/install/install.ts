@@ -24,7 +24,8 @@ export type InstallOrder = {
   /** The request, or the package that needs another build. */
   readonly id: string
   readonly server: ConfiguredServer | OperatingError
-  readonly isRegistered: boolean
+  /** Where the definition is. That of an `update` is gone again if the install fails. */
+  readonly origin: 'file' | 'entry' | 'update'
   /** Set for a further build. */
   readonly builds?: Package | undefined
   /** The installed package that stays if the result is the same, or if there is none. */
@@ -194,9 +195,11 @@ function remedyOf({ refusedHosts, subject: { server, command }, output }: Worksp
   const flags = [...known, ...added]
     .map((host) => `--install-host ${host.includes('*') ? `'${host}'` : host}`)
     .join(' ')
-  const how = order.isRegistered
-    ? `run: quorate server update ${server.name} ${flags}`
-    : 'add it to package.installHosts'
+  const how = {
+    file: 'add it to package.installHosts',
+    entry: `run: quorate server update ${server.name} ${flags}`,
+    update: `repeat the update with ${flags}`,
+  }[order.origin]
   if (added.length > 0) return `; the sandbox refused ${added.join(', ')}; to allow that for the install alone, ${how}`
   if (refused.length > 0) return `; the sandbox refused ${refused.join(', ')}, whose address or port is not allowed`
   if (!output.some((line) => /\bE?401\b|ENEEDAUTH/.test(line))) return ''

@@ -25,6 +25,8 @@ export type Registration = {
   readonly overrides: Readonly<Record<'loadBalancing' | 'circuitBreaker' | 'retry', object>>
   readonly requirements: Requirements
   readonly package?: PackageReference | undefined
+  /** Tells a command from an earlier server of its name. All its versions have the same. Absent if it was added below level 4. */
+  readonly incarnation?: string | undefined
 }
 
 /** What the cluster knows about a server that a node's file or program defines. */

@@ -1,0 +1,68 @@
+/** Packages with several principals, personal credentials, sleep and the trust rule, on one node. */
+import { expect, it } from 'vitest'
+import { apiKeysOf, send, sendUntil } from '../security/principals.ts'
+import { hasSandbox, publish, registry, running, token, usePackageCluster } from './package-bed.ts'
+
+usePackageCluster(() => ({
+  nodes: 1,
+  config: {
+    registry: { allowCommands: hasSandbox ? 'sandboxed' : true },
+    auth: { apiKeys: apiKeysOf({ admin: 'admin', ops: 'operator', ada: 'client', bob: 'client' }) },
+  },
+}))
+
+async function ok(who: string, route: string, body?: object) {
+  const answer = await send(running(), who, route, body)
+  expect(answer.status, answer.text).toBeLessThan(300)
+  return answer.body
+}
+
+const when = (name: string, condition) => sendUntil(running(), 'admin', `GET /servers/${name}`, condition)
+const settled = (name: string) => when(name, ({ isServing, updating }) => isServing && !updating)
+const run = async (who: string, name: string, code: string) =>
+  (await ok(who, `POST /tools/${name}__read/call`, { arguments: { code } })).result.structuredContent.value
+const entry = { command: 'npx', args: ['-y', 'notes'], package: true, rollout: { healthyMs: 0 } }
+
+it('gives each principal a copy of its own, also of a personal server', async () => {
+  publish('notes', '1.0.0')
+  await ok('admin', 'PUT /credentials/npm', { value: token })
+  const env = { NPM_TOKEN: '${credential:npm}' }
+  await ok('admin', 'POST /servers', { name: 'apart', ...entry, env, isolation: 'principal' })
+  await ok('admin', 'POST /servers', { name: 'mine', ...entry, args: [...entry.args, '${personal:me}'], env })
+  for (const name of ['apart', 'mine']) await settled(name)
+  await registry.stop()
+  for (const who of ['ada', 'bob']) await ok(who, 'PUT /credentials/me?personal=true', { value: `value-of-${who}` })
+  for (const name of ['apart', 'mine']) {
+    await run('ada', name, `fs.writeFileSync(here + 'data', '')`)
+    const hasData = (who: string) => run(who, name, `return fs.existsSync(here + 'data')`)
+    expect([await hasData('ada'), await hasData('bob')]).toEqual([true, false])
+  }
+  expect(await run('bob', 'mine', 'return process.argv.slice(2).join() === "value-of-bob"')).toBe(true)
+  await registry.resume()
+})
+
+it('does not let an operator give newer code a secret of the admin', async () => {
+  publish('notes', '2.0.0')
+  const warnings = [expect.stringContaining('was not resolved again')]
+  expect(await ok('ops', 'POST /servers/apart/restart', {})).toMatchObject({ resolving: false, warnings })
+  expect((await ok('ops', 'PATCH /servers/apart', { priority: 1 })).warnings).toEqual(expect.arrayContaining(warnings))
+  expect(await settled('apart')).toMatchObject({ version: 2, package: { version: '1.0.0' } })
+  await ok('admin', 'POST /servers/apart/restart', {})
+  expect(await settled('apart')).toMatchObject({ version: 3, package: { version: '2.0.0' } })
+})
+
+it('wakes in the same copy, and leaves neither that nor its home to a later server of the name', async () => {
+  const sleepy = { name: 'sleepy', ...entry, env: { NPM_TOKEN: token }, placement: { idleMs: 300 } }
+  const files = `[here + 'data', process.env.HOME + '/data']`
+  const look = () => run('ada', 'sleepy', `return [version, ...${files}.map((file) => fs.existsSync(file))]`)
+  await ok('ops', 'POST /servers', sleepy)
+  await settled('sleepy')
+  await run('ada', 'sleepy', `for (const file of ${files}) fs.writeFileSync(file, '')`)
+  publish('notes', '3.0.0')
+  await when('sleepy', ({ status }) => status === 'sleeping')
+  expect(await look()).toEqual(['2.0.0', true, true])
+  await ok('ops', 'DELETE /servers/sleepy')
+  await ok('ops', 'POST /servers', sleepy)
+  await settled('sleepy')
+  expect(await look()).toEqual(['3.0.0', false, !hasSandbox])
+})
