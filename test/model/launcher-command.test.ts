@@ -12,10 +12,16 @@ it.each([
   ['/opt/bin/npx --yes --quiet -- p@next', { installer: 'npm', specs: ['p@next'], args: [] }],
   ['npx -p a --package=b run it', { specs: ['a', 'b'], program: 'run', args: ['it'] }],
   ['npx --registry http://r --@s:registry=http://s p', { options: ['--registry=http://r', '--@s:registry=http://s'] }],
-  ['npx --node-options=--no-warnings --strict-ssl=false p', { runtimeOption: '--no-warnings', options: ['--strict-ssl=false'] }],
+  [
+    'npx --node-options=--no-warnings --strict-ssl=false p',
+    { runtimeOption: '--no-warnings', options: ['--strict-ssl=false'] },
+  ],
   ['uvx p@latest --from x', { installer: 'uv', specs: ['p'], program: 'p', args: ['--from', 'x'] }],
   ['uvx a.b-c[x,y]@1.2', { specs: ['a.b-c[x,y]==1.2'], program: 'a.b-c' }],
-  ['uvx --from git+https://h/r@v1 --with a>=1,<2,b run', { specs: ['git+https://h/r@v1', 'a>=1,<2', 'b'], program: 'run' }],
+  [
+    'uvx --from git+https://h/r@v1 --with a>=1,<2,b run',
+    { specs: ['git+https://h/r@v1', 'a>=1,<2', 'b'], program: 'run' },
+  ],
   ['uv tool run -p 3.12 -i http://i p', { runtimeOption: '3.12', options: ['--index-url=http://i'], specs: ['p'] }],
   ['uvx --with p python -m p', { specs: ['p'], program: 'python', args: ['-m', 'p'] }],
 ])('reads %s', (line, expected) => {
@@ -49,7 +55,8 @@ it.each([
 })
 
 it('writes the key only at level 4, and not for code on the disk', () => {
-  const written = (entry: object, featureLevel = 4) => defaultKeys(entry, { featureLevel, authentication: false })['package']
+  const written = (entry: object, featureLevel = 4) =>
+    defaultKeys(entry, { featureLevel, authentication: false })['package']
   const npx = entryOf('npx -y p')
   expect([written(npx), written(npx, 3), written({ ...npx, cwd: '/srv' }), written(entryOf('npx /srv/p'))]).toEqual([
     true,
@@ -57,11 +64,15 @@ it('writes the key only at level 4, and not for code on the disk', () => {
     undefined,
     undefined,
   ])
-  expect(levelNeededBy(parseServerEntry('s', { ...npx, package: true }).server)).toEqual({ level: 4, keys: ['package'] })
+  expect(levelNeededBy(parseServerEntry('s', { ...npx, package: true }).server)).toEqual({
+    level: 4,
+    keys: ['package'],
+  })
 })
 
 it('changes the recipe with what the install sees, but not with a token or an argument of the server', () => {
-  const recipe = (line: string, env = {}) => parseServerEntry('s', { ...entryOf(line), env, package: true }).server.package.recipe
+  const recipe = (line: string, env = {}) =>
+    parseServerEntry('s', { ...entryOf(line), env, package: true }).server.package.recipe
   const base = recipe('npx p', { npm_config_registry: 'http://a:1@r' })
   expect(recipe('npx -y p --port 1', { npm_config_registry: 'http://a:2@r', NPM_TOKEN: 't', MODE: 'x' })).toBe(base)
   expect(recipe('npx p', { npm_config_registry: 'http://other' })).not.toBe(base)

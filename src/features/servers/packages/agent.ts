@@ -87,7 +87,8 @@ export class PackageAgent {
     ports.registry.onChange((changes) => {
       const hasPackage = (entry?: RegistryEntry): boolean => Boolean(entry?.package ?? entry?.update?.previous.package)
       // Without changes, a node's profile or the feature level has changed.
-      if (changes.length === 0 || changes.some(({ before, after }) => hasPackage(before) || hasPackage(after))) this.trigger()
+      if (changes.length === 0 || changes.some(({ before, after }) => hasPackage(before) || hasPackage(after)))
+        this.trigger()
     })
     ports.state.watch(() => this.trigger())
     this.trigger()

@@ -10,6 +10,7 @@ import { describeError, OperatingError } from '../../../model/operating-error.ts
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
 import type { PackageProvider } from '../../../replica/start-steps.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
+import type { Log } from '../../../std/log/log.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { Machine } from './agent.ts'
@@ -65,9 +66,7 @@ export class LocalMachine implements Machine, PackageProvider {
     try {
       const { install } = await import('./install/install.ts')
       const log = this.#ports.log.child(order.server instanceof OperatingError ? {} : { server: order.server.name })
-      // An installer writes a line for every download. Its last lines are in the view of the install.
-      const quiet = Object.assign(Object.create(log) as typeof log, { info: log.debug.bind(log) })
-      return await install({ ...order, scratch: this.#copies.scratch() }, { ...this.#ports, log: quiet })
+      return await install({ ...order, scratch: this.#copies.scratch() }, { ...this.#ports, log: quieter(log) })
     } catch (error) {
       return { kind: 'failed', error: describeError(error), output: [] }
     }
@@ -202,3 +201,14 @@ export class LocalMachine implements Machine, PackageProvider {
 
 const isPerPrincipal = (policy: Pick<ConfiguredServer, 'isolation' | 'credentials'>): boolean =>
   policy.isolation === 'principal' || isPersonal(policy)
+
+/** An installer writes a line for every download. Its last lines are in the view of the install. */
+function quieter(log: Log): Log {
+  return {
+    debug: (event, fields) => log.debug(event, fields),
+    info: (event, fields) => log.debug(event, fields),
+    warn: (event, fields) => log.warn(event, fields),
+    error: (event, fields) => log.error(event, fields),
+    child: (fields) => quieter(log.child(fields)),
+  }
+}

@@ -62,7 +62,14 @@ export function serveStrayFiles({ rpc, dataDir, definition, processes }: LocalFi
     const { findStrayFiles } = await import('./stray-files.ts')
     const pids = [...processes()].flatMap(([pid, server]) => (server === name ? [pid] : []))
     const own = sandbox ? path.basename(homeOf(dataDir, { name, ...(trustDomain && { trustDomain }) })) : undefined
-    const files = await findStrayFiles({ name, home: own, sandbox: sandbox ?? null, pids, dataDir, ignoresOldFiles: isVolumeUsed })
+    const files = await findStrayFiles({
+      name,
+      home: own,
+      sandbox: sandbox ?? null,
+      pids,
+      dataDir,
+      ignoresOldFiles: isVolumeUsed,
+    })
     const { [volumeVariable]: volume = volumeReference, ...env } = link.env
     const refers = [...link.args, ...Object.values(env), link.cwd ?? ''].some(
       (text) => text.includes(volume) || text.includes(volumeReference),

@@ -32,10 +32,16 @@ async function withPackage(seed: number, entry: object) {
         if (npm.broken.has(version) || npm.broken.has(`${version}/${kind}`)) return failed('broken')
         const build = { key: `package-${id}/${kind}`, bytes: 1 }
         const lock = { key: `package-${id}/lock`, bytes: 1 }
-        return builds ? { kind: 'built', build } : { kind: 'installed', package: { version, lock, builds: { [kind]: build } } }
+        return builds
+          ? { kind: 'built', build }
+          : { kind: 'installed', package: { version, lock, builds: { [kind]: build } } }
       },
       hold: ({ standing }) =>
-        wait(100).then(() => ({ kind, isReady: kind in (tables.packages.get(standing.stored)?.builds ?? {}), problem: null })),
+        wait(100).then(() => ({
+          kind,
+          isReady: kind in (tables.packages.get(standing.stored)?.builds ?? {}),
+          problem: null,
+        })),
       sweep() {},
     }
     const prepare = async (server) => {
@@ -63,7 +69,8 @@ async function withPackage(seed: number, entry: object) {
   const first = () => [...cluster.nodes.values()][0].registry
   const current = () => first().entries.get('s')
   const tables = () => first().packages.tables
-  const serving = () => cluster.processes.filter((each) => each.isConnected && cluster.nodes.get(each.node).isCurrent(each))
+  const serving = () =>
+    cluster.processes.filter((each) => each.isConnected && cluster.nodes.get(each.node).isCurrent(each))
   const versions = () => [...new Set(serving().map(({ launch }) => launch.server.version))]
   const isQuiet = () => {
     const jobs = tables().jobs.values()
@@ -78,7 +85,8 @@ async function withPackage(seed: number, entry: object) {
   }
   const change = {
     update: (patch: object) => cluster.request((changes) => changes.update('s', patch, write)),
-    restart: () => cluster.request((changes) => changes.restart('s', false, write).then(() => changes.resolveAgain('s', write))),
+    restart: () =>
+      cluster.request((changes) => changes.restart('s', false, write).then(() => changes.resolveAgain('s', write))),
     rollback: (version?: number) => cluster.request((changes) => changes.rollback('s', { version }, write)),
   }
   await cluster.run(400)
@@ -150,57 +158,64 @@ it('does not resolve an exact version again', async () => {
 it('starts once the registry is back, and keeps only the packages of the kept versions', async () => {
   const { cluster, npm, tables, settle, update } = await withPackage(6, { placement: { replicas: 1 } })
   npm.isUp = false
-  await cluster.until('a failed replica', () => [...cluster.nodes.values()].some(({ record }) => record?.reason.includes('down')))
+  await cluster.until('a failed replica', () =>
+    [...cluster.nodes.values()].some(({ record }) => record?.reason.includes('down')),
+  )
   npm.isUp = true
   await settle()
   for (npm.latest = 2; npm.latest <= 12; npm.latest += 1) await update({}).then(settle)
   const kept = tables().packages.values()
-  expect(kept.map(({ version }) => Number(version)).toSorted((a, b) => a - b)).toEqual([3, 4, 5, 6, 7, 8, 9, 10, 11, 12])
+  expect(kept.map(({ version }) => Number(version)).toSorted((a, b) => a - b)).toEqual([
+    3, 4, 5, 6, 7, 8, 9, 10, 11, 12,
+  ])
   await cluster.request((changes) => changes.remove('s', write))
   await cluster.until('the collection', () => Object.values(tables()).every(({ size }) => size === 0))
 })
 
-it.each(seeds)('runs the package of its version through crashes, lost disks and new leaders (seed %i)', async (seed) => {
-  const world = await withPackage(seed, { placement: placements[seed % placements.length] })
-  const { cluster, npm, current, tables, versions, settle } = world
-  const { random } = cluster
-  const answers = new Map<string, string>()
-  cluster.check = () => {
-    for (const [request, { package: id }] of tables().resolutions.entries()) {
-      const { version } = tables().packages.get(id)
-      if ((answers.get(request) ?? version) !== version) throw new Error(`request ${request} was answered twice`)
-      answers.set(request, version)
+it.each(seeds)(
+  'runs the package of its version through crashes, lost disks and new leaders (seed %i)',
+  async (seed) => {
+    const world = await withPackage(seed, { placement: placements[seed % placements.length] })
+    const { cluster, npm, current, tables, versions, settle } = world
+    const { random } = cluster
+    const answers = new Map<string, string>()
+    cluster.check = () => {
+      for (const [request, { package: id }] of tables().resolutions.entries()) {
+        const { version } = tables().packages.get(id)
+        if ((answers.get(request) ?? version) !== version) throw new Error(`request ${request} was answered twice`)
+        answers.set(request, version)
+      }
     }
-  }
-  // A node that starts again has lost its state and its copies.
-  const disturb = async () => {
-    const node = cluster.pick(cluster.ids)
-    if (random.below(2) === 0) return cluster.elect()
-    cluster.crash(node)
-    await cluster.run(random.below(6000))
-    cluster.start(node)
-  }
-  await settle()
-  for (let round = 0; round < 6; round += 1) {
-    npm.latest += random.below(2)
-    if (random.below(4) === 0 && !versions().includes(String(npm.latest))) npm.broken.add(String(npm.latest))
-    cluster.lossEvery = 12
-    const patch = { env: { ROUND: String(round) }, force: random.below(4) === 0 }
-    await cluster.pick([() => world.update(patch), () => world.update({}), world.restart, () => world.rollback()])()
-    await cluster.run(random.below(1200))
-    await disturb()
-    cluster.lossEvery = Infinity
+    // A node that starts again has lost its state and its copies.
+    const disturb = async () => {
+      const node = cluster.pick(cluster.ids)
+      if (random.below(2) === 0) return cluster.elect()
+      cluster.crash(node)
+      await cluster.run(random.below(6000))
+      cluster.start(node)
+    }
     await settle()
+    for (let round = 0; round < 6; round += 1) {
+      npm.latest += random.below(2)
+      if (random.below(4) === 0 && !versions().includes(String(npm.latest))) npm.broken.add(String(npm.latest))
+      cluster.lossEvery = 12
+      const patch = { env: { ROUND: String(round) }, force: random.below(4) === 0 }
+      await cluster.pick([() => world.update(patch), () => world.update({}), world.restart, () => world.rollback()])()
+      await cluster.run(random.below(1200))
+      await disturb()
+      cluster.lossEvery = Infinity
+      await settle()
 
-    // Whatever happens without a request changes nothing, and needs no registry.
-    await cluster.run(8000)
-    await settle()
-    const [before, version, asked] = [versions(), current().version, npm.resolved.length]
-    npm.isUp = false
-    await disturb()
-    await settle()
-    npm.isUp = true
-    expect([versions(), current().version, npm.resolved.length]).toEqual([before, version, asked])
-    expect(before.filter((each) => npm.broken.has(each))).toEqual([])
-  }
-})
+      // Whatever happens without a request changes nothing, and needs no registry.
+      await cluster.run(8000)
+      await settle()
+      const [before, version, asked] = [versions(), current().version, npm.resolved.length]
+      npm.isUp = false
+      await disturb()
+      await settle()
+      npm.isUp = true
+      expect([versions(), current().version, npm.resolved.length]).toEqual([before, version, asked])
+      expect(before.filter((each) => npm.broken.has(each))).toEqual([])
+    }
+  },
+)

@@ -236,7 +236,13 @@ class SimulatedNode {
       load: () => 0,
       deleteReplica: (replica) => Promise.resolve(cluster.append({ replica: { ...replica, status: null } })),
     })
-    this.#detach = cluster.attach({ ...ports, cluster, labels: labelsOf(node), changes: this.changes, upstreams: this.upstreams })
+    this.#detach = cluster.attach({
+      ...ports,
+      cluster,
+      labels: labelsOf(node),
+      changes: this.changes,
+      upstreams: this.upstreams,
+    })
     this.catchUp()
     this.#runner.start()
     const declare = () => publishDeclarations(registry, { node, generation: 1 }).catch(() => clock.after(100, declare))
