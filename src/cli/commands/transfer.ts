@@ -57,3 +57,12 @@ export async function* counted(
     yield part
   }
 }
+
+/** Returns a function that is told the bytes done so far, and shows each new percentage. */
+export function percentages(verb: string, total: number, show: (text: string) => void): (bytes: number) => void {
+  let shown = -1
+  return (bytes) => {
+    const percent = Math.floor((100 * bytes) / total)
+    if (percent !== shown) show(`${verb} ${sizeText(total)}: ${(shown = percent)}%`)
+  }
+}

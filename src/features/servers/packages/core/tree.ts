@@ -22,6 +22,9 @@ export const invalidPackage = (reason: string): OperatingError =>
 export const packageTooLarge = ({ bytes }: TreeLimits): OperatingError =>
   new OperatingError('too-large', `the package's files take more than ${sizeText(bytes)}, which is the limit`)
 
+export const tooManyEntries = ({ entries }: TreeLimits): OperatingError =>
+  new OperatingError('too-large', `the package has more than ${entries} files, directories and links, which is the limit`)
+
 /** The owner can always read and write, and nobody else can write. */
 export const modeOf = (kind: 'file' | 'directory', mode: number): number =>
   (mode & 0o755) | (kind === 'file' ? 0o600 : 0o700)
@@ -60,11 +63,7 @@ export class PackageTree {
     // A replaced file still counts, so that the limit also bounds the work.
     if (entry.kind === 'file') this.#bytes += entry.bytes
     if (this.#bytes > this.#limits.bytes) throw packageTooLarge(this.#limits)
-    if (this.entries.size > this.#limits.entries)
-      throw new OperatingError(
-        'too-large',
-        `the package has more than ${this.#limits.entries} files, directories and links, which is the limit`,
-      )
+    if (this.entries.size > this.#limits.entries) throw tooManyEntries(this.#limits)
     return added
   }
 

@@ -1,0 +1,64 @@
+/** Admits uploads, and commits each one after a majority of the voters has stored it. */
+import { randomUUID } from 'node:crypto'
+import { rm } from 'node:fs/promises'
+import path from 'node:path'
+import type { BlobStore } from '../../../../blobs/store.ts'
+import { OperatingError } from '../../../../model/operating-error.ts'
+import type { OperationRegistry } from '../../../../operations/registry.ts'
+import type { ModuleHandle } from '../../../../state/module-handle.ts'
+import type { Clock } from '../../../../std/clock.ts'
+import { uploadPrefix, type packagesState } from '../state.ts'
+import { serverUpload } from './operations.ts'
+
+type UploadParts = {
+  readonly state: ModuleHandle<typeof packagesState>
+  readonly blobs: Pick<BlobStore, 'write' | 'replicate' | 'pin'>
+  readonly dataDir: string
+  /** Free disk space that an upload must leave. */
+  readonly reserveBytes: number
+  /** Why this node refuses commands from the API, or null. */
+  readonly commandRefusal: () => string | null
+  readonly clock: Clock
+}
+
+const concurrentMax = 4
+
+export function handleUploads(operations: OperationRegistry, parts: UploadParts): void {
+  const { state, blobs, clock, reserveBytes } = parts
+  const folder = path.join(parts.dataDir, 'uploading')
+  /** Removes what an earlier process left behind. */
+  let cleaned: Promise<void> | undefined
+  let running = 0
+
+  operations.register(serverUpload, async ({ archive, program = [] }, { signal, timeoutMs }) => {
+    const refusal = parts.commandRefusal()
+    if (refusal !== null) throw new OperatingError('denied', `this node refuses an upload: ${refusal}`)
+    await state.requireLevel(4, 'an upload', timeoutMs)
+    const { receiveUpload } = await import('./receive.ts')
+    await (cleaned ??= remove(folder))
+    if (running >= concurrentMax)
+      throw new OperatingError('overloaded', `this node is receiving ${concurrentMax} uploads; try again`, {
+        retry: 'after',
+      })
+    const workspace = path.join(folder, randomUUID())
+    running += 1
+    let unpin: (() => void) | undefined
+    try {
+      const options = { workspace, programs: program, reserveBytes, clock, signal }
+      const { stored, files, warnings } = await receiveUpload(archive, options, (packed) =>
+        blobs.write(uploadPrefix, packed),
+      )
+      const upload = { digest: stored.key.slice(uploadPrefix.length), bytes: stored.bytes }
+      unpin = blobs.pin([stored.key])
+      await blobs.replicate(stored)
+      await state.propose('addUpload', upload, { timeoutMs })
+      return { ...upload, files, warnings }
+    } finally {
+      unpin?.()
+      await remove(workspace)
+      running -= 1
+    }
+  })
+}
+
+const remove = (folder: string): Promise<void> => rm(folder, { recursive: true, force: true }).catch(() => undefined)

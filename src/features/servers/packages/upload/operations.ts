@@ -1,0 +1,34 @@
+/** The operation that receives a server's code. */
+import { z } from 'zod'
+import { programsMax } from '../../../../model/upload.ts'
+import { defineOperation } from '../../../../operations/operation.ts'
+import { byteUpload } from '../../../../operations/streams.ts'
+
+export const serverUpload = defineOperation({
+  name: 'server.upload',
+  summary: "Store an archive with a server's code",
+  description:
+    'The body is a tar, tar.gz or zip file. If everything is in one folder, that folder becomes the top. An entry runs in a copy of the upload when its `package.upload` is the `digest`. Needs registry.allowCommands.',
+  method: 'POST',
+  path: '/v1/packages',
+  query: ['program'],
+  input: z.strictObject({
+    archive: byteUpload,
+    program: z
+      .array(z.string().max(1024))
+      .max(programsMax)
+      .optional()
+      .describe('Files that the command will run. The response warns of each one that is missing.'),
+  }),
+  body: { field: 'archive', format: 'bytes' },
+  output: z.object({
+    digest: z.string().describe('The same for the same content, whatever the format of the archive.'),
+    bytes: z.int().describe('The size of the stored archive.'),
+    files: z.int(),
+    warnings: z.array(z.string()).describe('What is likely to keep the server from working, or to expose a secret.'),
+  }),
+  status: 201,
+  permission: 'operate',
+  mutates: true,
+  audit: { fields: (_, output) => ({ target: (output as { digest?: string } | undefined)?.digest }) },
+})

@@ -1,0 +1,131 @@
+/**
+ * Turns an uploaded archive into a package. The node saves the upload, unpacks it under the rules of every package, and packs it
+ * again. What it stores is therefore always its own format, and the digest depends on the content alone.
+ */
+import { createReadStream } from 'node:fs'
+import { mkdir, open, rm } from 'node:fs/promises'
+import path from 'node:path'
+import { freeBytes } from '../../../../cluster/storage/disk-space.ts'
+import { OperatingError } from '../../../../model/operating-error.ts'
+import { uploadLimits } from '../../../../model/upload.ts'
+import { sizeText } from '../../volumes/core/image.ts'
+import { normalized, type Member } from '../../volumes/tar.ts'
+import { packTree, scanDirectory, tarMembers, unpackMembers, type ArchiveOptions } from '../archive.ts'
+import { invalidPackage, packageTooLarge, type PackageTree } from '../core/tree.ts'
+import { reviewUpload } from './review.ts'
+import { isZip, zipMembers } from './zip.ts'
+
+export type ReceiveOptions = ArchiveOptions & {
+  /** A directory for temporary files, which the caller removes. */
+  readonly workspace: string
+  /** Files that the server's command will run. */
+  readonly programs: readonly string[]
+  readonly reserveBytes: number
+}
+
+type Members = AsyncIterable<Member | Buffer>
+
+/** A repository, and what macOS adds to archives. */
+const clutter = /(?:^|\/)(?:\.git|__MACOSX|\.DS_Store|\._[^/]*)(?:\/|$)/
+
+export async function receiveUpload<Stored>(
+  archive: AsyncIterable<Uint8Array>,
+  given: ReceiveOptions,
+  store: (packed: AsyncIterable<Uint8Array>) => Promise<Stored>,
+): Promise<{ stored: Stored; files: number; warnings: string[] }> {
+  const options = { limits: uploadLimits, ...given }
+  const { workspace, limits, programs } = options
+  const [file, unpacked] = [path.join(workspace, 'archive'), path.join(workspace, 'files')]
+  try {
+    await mkdir(workspace, { recursive: true, mode: 0o700 })
+    const space = new DiskSpace(workspace, options.reserveBytes)
+    const head = await save(space.guard(archive), file, options)
+    const members = isZip(head) ? zipMembers(file, limits) : tarMembers(createReadStream(file), limits)
+    const seen = { namesTop: false }
+    const all = await unpackMembers(space.guard(withoutClutter(members, seen)), unpacked, options)
+    await rm(file)
+    const directory = path.join(unpacked, seen.namesTop ? '' : wrapperOf(all, programs))
+    const tree = await scanDirectory(directory, options)
+    const files = [...tree.entries.values()].filter(({ kind }) => kind === 'file').length
+    if (files === 0) throw invalidPackage('it has no files')
+    const warnings = await reviewUpload(directory, tree, programs)
+    return { stored: await store(space.guard(packTree(directory, tree, options))), files, warnings }
+  } catch (cause) {
+    if (cause instanceof OperatingError) throw cause
+    if (options.signal?.aborted === true) throw new OperatingError('cancelled', 'the upload was cancelled')
+    if ((cause as NodeJS.ErrnoException).syscall === undefined) throw cause
+    throw new OperatingError('storage-failed', "cannot unpack the upload; check this node's disk", { cause })
+  }
+}
+
+/** Returns the first bytes. */
+async function save(
+  archive: AsyncIterable<Uint8Array>,
+  file: string,
+  { limits }: Required<Pick<ArchiveOptions, 'limits'>>,
+): Promise<Buffer> {
+  const handle = await open(file, 'wx+', 0o600)
+  try {
+    let bytes = 0
+    for await (const part of archive) {
+      bytes += part.length
+      // An archive without compression is larger than its files.
+      if (bytes > limits.bytes + 2048 * (limits.entries + 8)) throw packageTooLarge(limits)
+      await handle.writeFile(part)
+    }
+    if (bytes === 0) throw invalidPackage('the upload is empty; send a tar, tar.gz or zip file')
+    return (await handle.read(Buffer.alloc(4), 0, 4, 0)).buffer
+  } finally {
+    await handle.close()
+  }
+}
+
+/** Also notes whether the archive has an entry for its own top, as after `tar -C DIRECTORY .`. */
+async function* withoutClutter(members: Members, seen: { namesTop: boolean }): Members {
+  let isSkipping = false
+  for await (const event of members) {
+    if (!(event instanceof Uint8Array)) {
+      isSkipping = clutter.test(event.path)
+      seen.namesTop ||= normalized(event.path) === ''
+    }
+    if (!isSkipping) yield event
+  }
+}
+
+/** The one folder that holds everything, unless the command's paths begin with it. Otherwise empty. */
+function wrapperOf({ entries }: PackageTree, programs: readonly string[]): string {
+  const [only, ...others] = [...entries.keys()].filter((name) => !name.includes('/'))
+  if (only === undefined || others.length > 0 || entries.get(only)?.kind !== 'directory') return ''
+  return programs.some((program) => entries.has(normalized(program))) ? '' : only
+}
+
+/** Keeps an upload from using up the space that the node's log needs. */
+class DiskSpace {
+  readonly #folder: string
+  readonly #reserveBytes: number
+  #allowedBytes = 0
+
+  constructor(folder: string, reserveBytes: number) {
+    this.#folder = folder
+    this.#reserveBytes = reserveBytes
+  }
+
+  async *guard<Part extends Member | Uint8Array>(parts: AsyncIterable<Part>): AsyncGenerator<Part> {
+    for await (const part of parts) {
+      this.#allowedBytes -= part instanceof Uint8Array ? part.length : entryBytes
+      if (this.#allowedBytes < 0) await this.#measure()
+      yield part
+    }
+  }
+
+  async #measure(): Promise<void> {
+    const free = await freeBytes(this.#folder)
+    this.#allowedBytes = measureEveryBytes
+    if (free >= this.#reserveBytes + 2 * measureEveryBytes) return
+    throw new OperatingError('disk-full', `this node has only ${sizeText(free)} of free disk space for the upload`)
+  }
+}
+
+const measureEveryBytes = 8 * 2 ** 20
+/** What a file or directory takes on disk besides its content. */
+const entryBytes = 4096

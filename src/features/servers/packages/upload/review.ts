@@ -1,0 +1,109 @@
+/** Finds what would keep an uploaded server from working, or expose a secret. The findings are warnings, because each is a guess. */
+import { readFile } from 'node:fs/promises'
+import path from 'node:path'
+import { isObject } from '../../../../std/is-object.ts'
+import { readRange } from '../../../../std/read-range.ts'
+import { quotedPath } from '../../volumes/core/image.ts'
+import type { PackageTree } from '../core/tree.ts'
+
+export type Machine = { readonly platform: string; readonly arch: string; readonly abi: string }
+
+const thisMachine: Machine = { platform: process.platform, arch: process.arch, abi: process.versions.modules }
+const namedMax = 5
+
+export async function reviewUpload(
+  directory: string,
+  tree: PackageTree,
+  programs: readonly string[],
+  machine = thisMachine,
+): Promise<string[]> {
+  const files = [...tree.entries].filter(([, { kind }]) => kind === 'file').map(([name]) => name)
+  const found = programs
+    .map((program) => tree.resolve(program) ?? '')
+    .filter((name) => files.includes(name) && !name.endsWith('.dll'))
+  const foreign = await foreignBinaries(directory, [...files.filter(isNativeModule), ...found], machine)
+  return [
+    listed(
+      programs.filter((program) => !tree.entries.has(tree.resolve(program) ?? '')).map(quotedPath),
+      (names) =>
+        `the command names ${names}, which the upload lacks; its top has ${namesOf([...tree.entries.keys()].filter((name) => !name.includes('/')).map(quotedPath))}`,
+    ),
+    listed(
+      files.filter(isEnvFile).map(quotedPath),
+      (names) =>
+        `the upload includes ${names}, which every node and every backup stores unencrypted; leave it out, and give secrets to the server as variables or credentials`,
+    ),
+    listed(
+      await missingDependencies(directory, tree),
+      (names) =>
+        `package.json depends on ${names}, which node_modules lacks; nodes install nothing for an upload, so run "npm install" first unless the code is bundled`,
+    ),
+    listed(
+      foreign,
+      (names) =>
+        `this node is ${machine.platform}-${machine.arch} with Node.js ABI ${machine.abi}, and cannot load ${names}; install or build on a machine like the nodes, and upload again`,
+    ),
+  ].flat()
+}
+
+const listed = (names: readonly string[], text: (names: string) => string): string[] =>
+  names.length === 0 ? [] : [text(namesOf(names))]
+
+export const namesOf = (names: readonly string[]): string =>
+  names.slice(0, namedMax).join(', ') + (names.length > namedMax ? ` and ${names.length - namedMax} more` : '')
+
+const isEnvFile = (name: string): boolean =>
+  /(?:^|\/)\.env(?:\.[^/]+)?$/.test(name) && !/(?:^|\/)node_modules\/|\.(?:example|sample|template|dist)$/.test(name)
+
+/** fsevents is optional, and is loaded only on macOS. */
+const isNativeModule = (name: string): boolean =>
+  /\.node$|\.(?:cpython-[\w-]+|abi3)\.so$|\.pyd$/.test(name) && !name.endsWith('/fsevents.node')
+
+async function missingDependencies(directory: string, tree: PackageTree): Promise<string[]> {
+  const entry = tree.entries.get('package.json')
+  if (entry?.kind !== 'file' || entry.bytes > 2 ** 20 || tree.entries.has('.pnp.cjs')) return []
+  const manifest: unknown = await readFile(path.join(directory, 'package.json'), 'utf8')
+    .then(JSON.parse)
+    .catch(() => null)
+  const names = isObject(manifest) && isObject(manifest['dependencies']) ? Object.keys(manifest['dependencies']) : []
+  return names.filter((name) => !tree.entries.has(tree.resolve(`node_modules/${name}`) ?? '')).map(quotedPath)
+}
+
+/** A package may bring a binary for each platform, or have a sibling package for each. One that fits is enough. */
+async function foreignBinaries(directory: string, names: readonly string[], machine: Machine): Promise<string[]> {
+  const families = new Map<string, string | null>()
+  for (const name of names) {
+    const owner = /.*node_modules\/((?:@[^/]+\/)?[^/]+)\//.exec(name)?.[1] ?? name
+    const family = owner.replace(/[-_./](?:darwin|linux|linuxmusl|win32|freebsd|android)\b.*/, '')
+    if (families.get(family) === null) continue
+    const target = await foreignTarget(path.join(directory, name), machine)
+    families.set(family, target && `${quotedPath(owner)} (built for ${target})`)
+  }
+  return [...families.values()].filter((text) => text !== null)
+}
+
+const symbolsBytes = 2 ** 20
+
+/** What a binary was built for, if that is not the machine. Null for any other file. */
+async function foreignTarget(file: string, machine: Machine): Promise<string | null> {
+  const head = Buffer.from(await readRange(file, 0, symbolsBytes).catch(() => new Uint8Array()))
+  const target = head.length < 64 ? null : targetOf(head)
+  if (target === null) return null
+  const [platform, arch = machine.arch] = target
+  if (platform !== machine.platform || arch !== machine.arch) return target.join('-')
+  // Only a module that does not use Node-API has this symbol.
+  const abi = /node_register_module_v(\d+)/.exec(head.toString('latin1'))?.[1] ?? machine.abi
+  return abi === machine.abi ? null : `Node.js ABI ${abi}`
+}
+
+const elfMachines: Readonly<Record<number, string>> = { 3: 'ia32', 40: 'arm', 62: 'x64', 183: 'arm64' }
+const machMachines: Readonly<Record<number, string>> = { 0x1000007: 'x64', 0x100000c: 'arm64' }
+
+function targetOf(head: Buffer): [platform: string, ...arch: string[]] | null {
+  const on = (platform: string, arch?: string): [string, ...string[]] => (arch ? [platform, arch] : [platform])
+  const magic = head.readUInt32BE(0)
+  if (magic === 0x7f454c46) return on('linux', elfMachines[head.readUInt16LE(18)])
+  if (magic === 0xcffaedfe) return on('darwin', machMachines[head.readUInt32LE(4)])
+  if (magic === 0xcafebabe) return on('darwin')
+  return head.toString('latin1', 0, 2) === 'MZ' ? on('win32') : null
+}

@@ -1,0 +1,26 @@
+/** What the node, the CLI and the dashboard agree on about an uploaded package. This file is part of the dashboard. */
+
+/** The size of the files before compression, and the number of files, directories and links. */
+export const uploadLimits = { bytes: 2 * 2 ** 30, entries: 250_000 } as const
+
+export const programsMax = 16
+
+const scriptName = /\.(?:[cm]?[jt]s|py|rb|php|sh|jar|dll|wasm)$/
+
+/** The words of a command line that could be paths in its working directory. */
+export function relativeWords(words: readonly unknown[]): string[] {
+  return words
+    .map((word) => (typeof word === 'string' ? word.replace(/^--?[\w-]+=/, '') : ''))
+    .filter((word) => /^[^-/~]/.test(word) && !/[$:*[\n]/.test(word) && word.length <= 256)
+}
+
+/** The files of an upload that an entry's command runs, as far as their names tell. They are relative to the upload's top. */
+export function programsOf({ command, args, cwd }: Readonly<Record<string, unknown>>): string[] {
+  const prefix = typeof cwd === 'string' ? `${cwd}/` : ''
+  if (prefix !== '' && relativeWords([prefix]).length === 0) return []
+  // A bare name after the script, or the name of a package such as chart.js, need not be a file.
+  const words = relativeWords(Array.isArray(args) && !/^(?:npx|uvx)$/.test(String(command)) ? args : [])
+  const script = words.find((word) => scriptName.test(word) && !/\s/.test(word))
+  const programs = [...relativeWords([command]).filter((word) => word.includes('/')), ...(script ? [script] : [])]
+  return programs.map((word) => prefix + word)
+}
