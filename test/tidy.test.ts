@@ -106,9 +106,9 @@ const src = path.join(root, 'src')
 const pureFile = /^(?:features\/.*\/(?:state\.ts$|state\/|core\/)|state\/machine\/|replica\/(?:lifecycle|model)\.ts$)/
 const importPattern =
   /(?:^|\n)\s*(?:import|export)\s(?:[^'"]*?\sfrom\s)?['"]([^'"]+)['"]|import\(\s*['"]([^'"]+)['"]\s*\)/g
-/** The dashboard may import the types of operation declarations, which add no code to it, and the defaults that it shares with the CLI. */
+/** The dashboard may import the types of operation declarations, which add no code to it, and the rules that it shares with the CLI. */
 const dashboardImports =
-  /^import (?:type [^']*'[./]+(?:features\/[\w/-]+\/operations|operations\/operation)|[^']*'[./]+model\/server-defaults)\.ts'$/gm
+  /^import (?:type [^']*'[./]+(?:features\/[\w/-]+\/operations|operations\/operation)|[^']*'[./]+model\/(?:server-defaults|upload))\.ts'$/gm
 
 function sourceFiles(folder: string): string[] {
   return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {

@@ -9,6 +9,11 @@ type ErrorFields = { code: string; message: string; traceId?: string; details?: 
 /** Their results hold users' numbers, which must keep their digits. */
 const exactResults: readonly OperationName[] = ['approval.list', 'approval.show', 'tool.call', 'kv.list']
 
+const bodyTypes: Readonly<Record<string, string>> = {
+  definition: 'application/yaml',
+  archive: 'application/octet-stream',
+}
+
 export class ApiError extends Error {
   /** The API's error code, or `disconnected` if the node did not answer. */
   readonly code: string
@@ -63,7 +68,7 @@ export async function send(name: OperationName, input: object, signal?: AbortSig
     else for (const item of [value ?? []].flat()) url.searchParams.append(field, item)
   }
   if (hasBody) {
-    headers.set('content-type', text === 'definition' ? 'application/yaml' : 'application/json')
+    headers.set('content-type', bodyTypes[text ?? ''] ?? 'application/json')
     request.body ??= JSON.stringify(Object.fromEntries(members))
   }
   const response = await fetch(url, request).catch(() => Promise.reject(noAnswer(name)))

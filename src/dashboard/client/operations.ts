@@ -29,12 +29,13 @@ import type * as rollouts from '../../features/servers/rollout/operations.ts'
 import type * as sessions from '../../features/clients/sessions/operations.ts'
 import type * as signIn from '../../features/security/sign-in/operations.ts'
 import type * as tools from '../../features/clients/tools/operations.ts'
+import type * as uploads from '../../features/servers/packages/upload/operations.ts'
 import type * as workflows from '../../features/workflows/operations.ts'
 
 /** The fields that do not travel where the method suggests. */
 type Locations = {
   readonly query?: readonly string[]
-  /** The field whose text is the whole body. The other fields then travel in the query. */
+  /** The field whose text or file is the whole body. The other fields then travel in the query. */
   readonly text?: string
   readonly ifMatch?: string
 }
@@ -127,6 +128,7 @@ export const operations = {
   'server.rollback': route<typeof servers.serverRollback>('POST', '/v1/servers/{name}/rollback', serverChange),
   'server.show': route<typeof servers.serverShow>('GET', '/v1/servers/{name}'),
   'server.update': route<typeof servers.serverUpdate>('PATCH', '/v1/servers/{name}', serverChange),
+  'server.upload': route<typeof uploads.serverUpload>('POST', '/v1/packages', { text: 'archive' }),
   'session.close': route<typeof sessions.sessionClose>('DELETE', '/v1/sessions/{id}'),
   'session.list': route<typeof sessions.sessionList>('GET', '/v1/sessions'),
   'snapshot.save': route<typeof backup.snapshotSave>('GET', '/v1/snapshot'),

@@ -1,51 +1,142 @@
-/** Builds an `mcpServers` entry from the fields of the "Add server" form. The node validates the result. */
-import { isObject, parseField, type JsonObject } from './json.ts'
+/**
+ * Converts between an `mcpServers` entry and the fields of the server form. Only a field whose text has changed is written back, so
+ * an entry keeps the keys that the form lacks and the exact values that the user left alone. The node validates the result.
+ */
+import { defaultVolume } from '../../model/server-defaults.ts'
+import { isObject, listOf, objectOf, parseField, stringOf, type JsonObject } from './json.ts'
 
-export function serverEntryOf({
-  json,
-  url,
-  headers,
-  command,
-  args,
-  env,
-  replicas,
-  volume,
-}: Readonly<Record<string, string | undefined>>): JsonObject {
-  if (json !== undefined) {
-    const entry = parseField('The entry', json)
-    if (!isObject(entry)) throw new Error('The entry must be a JSON object with "url" or "command".')
-    return entry
-  }
-  const count = replicas?.trim()
-  const placement = count ? (placementOf(count) ?? { replicas: null }) : undefined
-  if (url !== undefined) return { url: url.trim(), headers: pairsOf('Headers', ':', headers), placement }
+/** `toValue` returns undefined for a key that should be absent. */
+type Codec = { toText(value: unknown): string; toValue(text: string): unknown }
+
+const scalarText = (value: unknown): string => (typeof value === 'number' ? String(value) : stringOf(value))
+const text: Codec = { toText: scalarText, toValue: (typed) => typed.trim() || undefined }
+const size: Codec = { ...text, toValue: (typed) => (/^\s*\d+\s*$/.test(typed) ? Number(typed) : text.toValue(typed)) }
+
+const lines: Codec = {
+  toText: (value) => listOf(value).map(scalarText).join('\n'),
+  toValue: (typed) => (linesOf(typed).length > 0 ? linesOf(typed) : undefined),
+}
+
+const pairs = (label: string, separator: string): Codec => ({
+  toText: (value) =>
+    Object.entries(objectOf(value))
+      .map(([name, each]) => name + separator + scalarText(each))
+      .join('\n'),
+  toValue: (typed) => (linesOf(typed).length > 0 ? pairsOf(label, separator.trim(), typed) : undefined),
+})
+
+/** For a key that is `true`, `false` or a map of settings. */
+const switched: Codec = {
+  toText: (value) => (value === undefined || value === null ? '' : String(value !== false)),
+  toValue: (typed) => (typed === '' ? undefined : typed === 'true'),
+}
+
+/** By dotted key. A key precedes those below it. */
+const codecs = {
+  url: text,
+  headers: pairs('Headers', ': '),
+  command: text,
+  args: lines,
+  env: pairs('Environment', '='),
+  'placement.replicas': { toText: scalarText, toValue: (typed) => (typed.trim() ? replicasOf(typed) : undefined) },
+  isolation: text,
+  package: switched,
+  'package.installHosts': lines,
+  'package.upload': text,
+  volume: { ...switched, toText: (value) => (value ? 'true' : '') },
+  'volume.home': switched,
+  'volume.bytesMax': size,
+  'volume.exclude': lines,
+  sandbox: switched,
+  'sandbox.allowHosts': lines,
+  'sandbox.read': lines,
+  'sandbox.write': lines,
+  'sandbox.network': text,
+  'sandbox.memory': size,
+} satisfies Record<string, Codec>
+
+export type FieldName = keyof typeof codecs
+/** `package` may also be `upload`. */
+export type Fields = Readonly<Record<FieldName, string>>
+
+const fieldNames = Object.keys(codecs) as FieldName[]
+
+export function fieldsOf(entry: JsonObject): Fields {
+  const valueOf = (name: string): unknown => name.split('.').reduce<unknown>((at, key) => objectOf(at)[key], entry)
+  const fields = Object.fromEntries(fieldNames.map((name) => [name, codecs[name].toText(valueOf(name))])) as Fields
   return {
-    command: command?.trim(),
-    args: linesOf(args),
-    env: pairsOf('Environment', '=', env),
-    placement,
-    ...(volume && { volume: true }),
+    ...fields,
+    ...(fields['package.upload'] && { package: 'upload' }),
+    ...(fields.volume && { 'volume.home': fields['volume.home'] || 'false' }),
   }
 }
 
-export function placementOf(replicas: string): JsonObject | undefined {
-  if (replicas.toLowerCase() === 'all') return undefined
-  if (!/^[1-9]\d*$/.test(replicas)) throw new Error('Replicas: expected a whole number from 1, or "all".')
-  return { replicas: Number(replicas) }
+/** Whether a field has a meaning, given the others. The form shows only those that do. */
+export function applies(name: FieldName, fields: Fields, isCommand: boolean): boolean {
+  if (name === 'url' || name === 'headers') return !isCommand
+  if (name === 'placement.replicas' || name === 'isolation') return !isCommand || !fields.volume
+  if (!isCommand) return false
+  if (name === 'package.upload') return fields.package === 'upload'
+  if (name === 'package.installHosts') return fields.package === '' || fields.package === 'true'
+  if (name.startsWith('volume.')) return fields.volume !== ''
+  if (name.startsWith('sandbox.') && fields.sandbox === 'false') return false
+  return name !== 'sandbox.allowHosts' || fields['sandbox.network'] !== 'host'
 }
 
-function linesOf(text = ''): string[] {
-  return text
+type Context = { readonly isCommand: boolean; readonly featureLevel: number }
+
+export function entryOf(before: JsonObject, typed: Fields, { isCommand, featureLevel }: Context): JsonObject {
+  const shown = fieldsOf(before)
+  let entry = before
+  for (const name of fieldNames) {
+    const wasHidden = !applies(name, shown, isCommand)
+    // A field that the user's choice has just hidden loses its value.
+    const now = applies(name, typed, isCommand) ? typed[name] : wasHidden ? shown[name] : ''
+    if (now === shown[name]) continue
+    const value = now === 'upload' && name === 'package' ? true : codecs[name].toValue(now)
+    // `volume.home: false` is the default, and older nodes do not know the key.
+    entry = withValue(entry, name.split('.'), name === 'volume.home' ? value || undefined : value)
+  }
+  const isHome = entry['volume'] && typed['volume.home'] === '' && defaultVolume([entry], featureLevel) !== true
+  return isHome ? withValue(entry, ['volume', 'home'], true) : entry
+}
+
+/** `true` stands for a map of settings, so it leaves one as it is. */
+function withValue(target: JsonObject, [key = '', ...path]: readonly string[], value: unknown): JsonObject {
+  const { [key]: member, ...others } = target
+  if (path.length > 0)
+    return value === undefined && !isObject(member)
+      ? target
+      : { ...target, [key]: withValue(objectOf(member), path, value) }
+  if (value === undefined) return others
+  return value === true && isObject(member) ? target : { ...target, [key]: value }
+}
+
+export function parseEntry(label: string, json: string): JsonObject {
+  const entry = parseField(label, json)
+  if (isObject(entry)) return entry
+  throw new Error(`${label} must be a JSON object with "url" or "command".`)
+}
+
+/** Null stands for every eligible node. */
+export function replicasOf(typed: string): number | null {
+  if (typed.trim().toLowerCase() === 'all') return null
+  if (!/^[1-9]\d*$/.test(typed.trim())) throw new Error('Replicas: expected a whole number from 1, or "all".')
+  return Number(typed)
+}
+
+function linesOf(typed: string): string[] {
+  return typed
     .split('\n')
     .map((line) => line.trim())
     .filter(Boolean)
 }
 
-function pairsOf(label: string, separator: string, text?: string): Record<string, string> {
-  const pairs = linesOf(text).map((line, index): [string, string] => {
+function pairsOf(label: string, separator: string, typed: string): Record<string, string> {
+  const members = linesOf(typed).map((line, index): [string, string] => {
     const at = line.indexOf(separator)
     if (at < 1) throw new Error(`${label}, entry ${index + 1}: expected NAME${separator}VALUE.`)
     return [line.slice(0, at).trim(), line.slice(at + 1).trim()]
   })
-  return Object.fromEntries(pairs)
+  return Object.fromEntries(members)
 }

@@ -1,16 +1,19 @@
 /** The dialogs that edit, scale and roll back a server. Each shows the node's plan before it changes anything. */
 import type { ComponentChildren, VNode } from 'preact'
 import { useState } from 'preact/hooks'
+import { isCommand } from '../../../model/server-defaults.ts'
 import { ApiError, call } from '../../client/api.ts'
 import type { Output, ServerDetail } from '../../client/operations.ts'
+import { useAction } from '../../client/query.ts'
 import { Editor } from '../../components/editor.tsx'
-import { Dialog, DialogButton, Field, toast } from '../../components/forms.tsx'
+import { Dialog, DialogButton, Field, Segments, toast } from '../../components/forms.tsx'
 import { Facts } from '../../components/layout.tsx'
-import { Notice } from '../../components/status.tsx'
+import { ErrorNotice, Notice } from '../../components/status.tsx'
 import { Table } from '../../components/table.tsx'
-import { isObject, parseField, printJson, type JsonObject } from '../../core/json.ts'
+import { printJson, type JsonObject } from '../../core/json.ts'
 import { patchOf } from '../../core/merge-patch.ts'
-import { placementOf } from '../../core/server-entry.ts'
+import { parseEntry, replicasOf } from '../../core/server-entry.ts'
+import { ServerFields, UploadNotices, useServerForm } from './form.tsx'
 
 type Props = { server: ServerDetail }
 type Conditions = { readonly dryRun?: boolean; readonly ifRevision?: number }
@@ -29,11 +32,21 @@ export function EditServer({ server }: Props): VNode {
 
 function EditDialog({ server }: Props): VNode {
   const [before] = useState(server.definition ?? {})
-  const [text, setText] = useState(printJson(before))
-  const patch = (): JsonObject => {
-    const after = parseField('The definition', text)
-    if (!isObject(after)) throw new Error('The definition must be a JSON object.')
-    const changes = patchOf(before, after)
+  const [isStdio, setStdio] = useState(isCommand(before))
+  const form = useServerForm(before, isStdio)
+  /** Null while the form is shown. */
+  const [text, setText] = useState<string | null>(null)
+  const switching = useAction({ refresh: false })
+  const edited = async (): Promise<JsonObject> =>
+    text === null ? (await form.read()).entry : parseEntry('The definition', text)
+  const switchView = async (): Promise<void> => {
+    const entry = await edited()
+    form.reset(entry)
+    setStdio(isCommand(entry))
+    setText(text === null ? printJson(entry) : null)
+  }
+  const patch = async (): Promise<JsonObject> => {
+    const changes = patchOf(before, await edited())
     const reserved = reservedKeys.find((key) => key in changes)
     if (reserved !== undefined) throw new Error(`"${reserved}" is not a key of a definition; remove it.`)
     if (Object.keys(changes).length === 0) throw new Error('Nothing has changed.')
@@ -44,16 +57,24 @@ function EditDialog({ server }: Props): VNode {
       server={server}
       title={`Edit ${server.name}`}
       label="Apply"
-      draft={text}
-      isEdited={text !== printJson(before)}
-      send={(conditions) => call('server.update', { ...patch(), ...conditions, name: server.name })}
+      draft={text ?? form.draft}
+      isEdited={form.isEdited || (text ?? printJson(form.before)) !== printJson(before)}
+      send={async (conditions) => call('server.update', { ...(await patch()), ...conditions, name: server.name })}
     >
-      <Editor
-        label="Definition"
-        hint="Only what you change is sent. A value that you leave as [redacted] keeps its secret."
-        value={text}
-        onInput={setText}
+      <Segments
+        label="View"
+        options={['Form', 'JSON']}
+        value={text === null ? 'Form' : 'JSON'}
+        onChange={() => switching.run(switchView)}
       />
+      <ErrorNotice error={switching.error} />
+      {text === null ? (
+        <ServerFields form={form} isNew={false} />
+      ) : (
+        <Editor label="Definition" value={text} onInput={setText} />
+      )}
+      <small>Only what you change is sent. A value that you leave as [redacted] keeps its secret.</small>
+      <UploadNotices form={form} />
     </ChangeDialog>
   )
 }
@@ -76,7 +97,7 @@ function ScaleDialog({ server }: Props): VNode {
       label="Apply"
       draft={count}
       send={(conditions) =>
-        call('server.update', { name, placement: placementOf(count.trim()) ?? { replicas: null }, ...conditions })
+        call('server.update', { name, placement: { replicas: replicasOf(count) }, ...conditions })
       }
     >
       <Field

@@ -13,6 +13,7 @@ import { useQuery } from '../../client/query.ts'
 import { link } from '../../client/router.ts'
 import { EditServer, ScaleServer } from './edit.tsx'
 import { ServerLogs } from './logs.tsx'
+import { InstallNotice, PackageCard } from './package.tsx'
 import { VolumeCard } from './volume.tsx'
 import { RolloutNotice, Versions } from './versions.tsx'
 import { withoutEmpty } from '../../core/json.ts'
@@ -34,6 +35,7 @@ export function ServerPage({ id: name }: { id: string }): VNode {
                 Not serving: {server.problem}
               </Notice>
             )}
+            {server.install && <InstallNotice install={server.install} />}
             <RolloutNotice server={server} />
             {server.pending && (
               <Notice tone={server.pending.blocked ? 'warn' : 'busy'}>
@@ -49,6 +51,7 @@ export function ServerPage({ id: name }: { id: string }): VNode {
               <Notice tone="warn">Hidden by name collisions: {server.hidden.map(({ own }) => own).join(', ')}</Notice>
             )}
             <Replicas server={server} />
+            {server.package && <PackageCard view={server.package} />}
             {server.source === 'api' && <Versions server={server} />}
             {server.volume && <VolumeCard volume={server.volume} />}
             <MetricCharts charts={['throughput', 'latency', 'errors']} scope={{ server: name }} />

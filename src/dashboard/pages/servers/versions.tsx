@@ -8,6 +8,7 @@ import { Badge, Notice, RefreshFailure } from '../../components/status.tsx'
 import { actionsColumn, Table } from '../../components/table.tsx'
 import { formatTime, optional } from '../../core/format.ts'
 import { RollBack } from './edit.tsx'
+import { packageName } from './package.tsx'
 
 export function RolloutNotice({ server: { rollout } }: { server: Server }): VNode | null {
   const { status, version, updated, total, reason, stderr = [] } = rollout
@@ -48,7 +49,12 @@ export function Versions({ server }: { server: ServerDetail }): VNode {
               <small class="block">{reason}</small>
             </>
           ),
-          Changed: ({ changed }) => changed.join(', '),
+          Changed: (version) => (
+            <>
+              {version.changed.join(', ')}
+              {version.package && <small class="block">{packageName(version.package)}</small>}
+            </>
+          ),
           By: ({ by }) => by ?? optional(null),
           At: ({ at }) => optional(at, formatTime),
           ...actionsColumn<Output<'server.history'>['versions'][number]>(
