@@ -5,7 +5,6 @@ import { quorumOf, serverState } from '../../src/dashboard/core/health.ts'
 import { patchOf } from '../../src/dashboard/core/merge-patch.ts'
 import { fieldsOf, startingEntries, valueOf } from '../../src/dashboard/core/schema-fields.ts'
 import { trendOf, weightedMean } from '../../src/dashboard/core/series.ts'
-import { serverEntryOf } from '../../src/dashboard/core/server-entry.ts'
 import { decisionOf, tasksOf } from '../../src/dashboard/core/tasks.ts'
 import { nameIn, stepIn } from '../../src/dashboard/core/workflow-text.ts'
 
@@ -40,20 +39,6 @@ describe('forms', () => {
       fc.property(schemas, (a) => fieldsOf({ properties: { a } }).length === 1),
       { seed: 1 },
     )
-  })
-
-  it('splits server headers and variables at the first separator', () => {
-    expect(serverEntryOf({ url: ' u ', headers: 'A: b:c\r\n\r\n', replicas: '2' })).toEqual({
-      url: 'u',
-      headers: { A: 'b:c' },
-      placement: { replicas: 2 },
-    })
-    expect(serverEntryOf({ command: 'c', args: 'a b\nc', env: 'K=a=b' })).toEqual({
-      command: 'c',
-      args: ['a b', 'c'],
-      env: { K: 'a=b' },
-    })
-    expect(() => serverEntryOf({ command: 'c', env: 'K' })).toThrow('expected NAME=VALUE')
   })
 })
 

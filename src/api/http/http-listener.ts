@@ -11,6 +11,7 @@ import { makeOriginCheck } from '../../model/http-origin.ts'
 import type { OriginCheck, OriginOptions } from '../../model/http-origin.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { assert } from '../../std/assert.ts'
+import { onClientError } from './client-errors.ts'
 import { HttpsServer, type KeyPair } from './https-server.ts'
 import { makePrefixStripper, publicHosts } from './public-url.ts'
 
@@ -40,6 +41,7 @@ export class HttpListener {
     const { certificate = null } = options
     this.#server = certificate === null ? createServer(times, listener) : new HttpsServer(certificate, times, listener)
     this.#server.maxConnections = connectionsMax
+    this.#server.on('clientError', (error, socket) => onClientError(error, socket, times.requestTimeout))
     // Once listening, an error means that a connection could not be accepted, for example for lack of descriptors.
     this.#server.on('error', (error) => log.warn('http-listener-failed', { error }))
   }
@@ -183,7 +185,7 @@ export type HttpLimits = {
   readonly connectionsMax: number
   /** Milliseconds from the connection's opening, or the first byte of a later request, to the end of the headers. */
   readonly headersTimeout: number
-  /** Milliseconds to the end of the request body. It does not limit responses or streams. */
+  /** Milliseconds to the end of the request body. It does not limit responses, streams, or an upload that makes progress. */
   readonly requestTimeout: number
   /** How often the two timeouts above are checked, in ms. They can be exceeded by this much. */
   readonly connectionsCheckingInterval: number

@@ -7,6 +7,7 @@ import { asJsonText } from '../../std/json-text.ts'
 import { ChunkBuffer } from '../../std/chunk-buffer.ts'
 import type { JsonText } from '../../std/json-text.ts'
 import { OperatingError } from '../../model/operating-error.ts'
+import { markUpload } from './client-errors.ts'
 import { smallBodyBytes, type BodyAllowance } from './large-bodies.ts'
 
 /** Reads a body. An oversized one is refused as soon as its declared or received length exceeds the limit. */
@@ -28,6 +29,7 @@ export function parseBody(text: string): unknown {
 
 /** Leaves the connection open when the reader stops early, so that the client receives the reason. */
 export async function* streamBody(incoming: IncomingMessage): AsyncGenerator<Uint8Array> {
+  markUpload(incoming)
   try {
     yield* incoming.iterator({ destroyOnReturn: false })
   } catch (cause) {

@@ -90,8 +90,9 @@ export function entryOf(before: JsonObject, typed: Fields, { isCommand, featureL
   let entry = before
   for (const name of fieldNames) {
     const wasHidden = !applies(name, shown, isCommand)
-    // A field that the user's choice has just hidden loses its value.
-    const now = applies(name, typed, isCommand) ? typed[name] : wasHidden ? shown[name] : ''
+    // A field that the user's choice has just hidden loses its value. A volume has one replica.
+    const cleared = name === 'placement.replicas' ? '1' : ''
+    const now = applies(name, typed, isCommand) ? typed[name] : wasHidden ? shown[name] : cleared
     if (now === shown[name]) continue
     const value = now === 'upload' && name === 'package' ? true : codecs[name].toValue(now)
     // `volume.home: false` is the default, and older nodes do not know the key.

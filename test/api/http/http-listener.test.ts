@@ -1,10 +1,13 @@
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import type { Socket } from 'node:net'
+import { buffer, text } from 'node:stream/consumers'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, describe, expect, it } from 'vitest'
 import { freePorts } from '../../../scripts/lib/free-ports.ts'
 import { HttpListener } from '../../../src/api/http/http-listener.ts'
 import type { HttpLimits } from '../../../src/api/http/http-listener.ts'
+import { streamBody } from '../../../src/api/http/request-body.ts'
 import { silentLog } from '../../../src/std/log/log.ts'
 import { deferred } from '../../../src/std/deferred.ts'
 import { waitFor } from '../../wait.ts'
@@ -142,6 +145,23 @@ describe('client limits', () => {
     listener = new HttpListener({ ...options, limits })
     listener.serve((req, res) => req.resume().on('end', () => res.end()))
     expect(statuses(await answers(await open(), sent))).toEqual(expected)
+  })
+
+  it('let an upload outlast the timeout while it makes progress', async () => {
+    listener = new HttpListener({ ...options, limits: { ...soonWithHeaders, headersTimeout: 500, requestTimeout: 500 } })
+    listener.serve((req, res) => void buffer(streamBody(req)).then(() => res.end(), String))
+    const { port } = new URL(await open())
+    async function upload(parts: number): Promise<string[]> {
+      const socket = connect(Number(port), '127.0.0.1').setNoDelay()
+      const answer = text(socket)
+      socket.write(`${head('POST /', { 'Content-Length': String(30 * 70_000), Connection: 'close' })}\r\n`)
+      for (let sent = 0; sent < parts; sent += 1) {
+        socket.write(Buffer.alloc(70_000))
+        await sleep(40)
+      }
+      return statuses(await answer)
+    }
+    expect(await Promise.all([upload(30), upload(20)])).toEqual([['200'], ['408']])
   })
 
   it('close connections above the maximum at once', async () => {

@@ -2,6 +2,7 @@
 import fs from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
+import { crc32 } from 'node:zlib'
 import { Header, type HeaderData } from 'tar/header'
 import { onTestFinished } from 'vitest'
 
@@ -39,4 +40,22 @@ export function tarOf(members: readonly (HeaderData & { text?: string })[]): Buf
     return [block, Buffer.from(text.padEnd(Math.ceil(text.length / 512) * 512, '\0'))]
   })
   return Buffer.concat([...blocks, Buffer.alloc(1024)])
+}
+
+/** A zip file without compression. `mode` is a Unix mode; an entry without one is as from Windows. */
+export function zipOf(entries: readonly { path: string; text?: string; mode?: number; flags?: number }[]): Buffer {
+  const words = (size: 2 | 4, ...values: number[]): Buffer =>
+    Buffer.from((size === 2 ? Uint16Array.from(values) : Uint32Array.from(values)).buffer)
+  const [bodies, listed]: Buffer[][] = [[], []]
+  for (const { path: name, text = '', mode, flags = 0 } of entries) {
+    const [offset, data] = [Buffer.concat(bodies).length, Buffer.from(text)]
+    const sizes = words(4, crc32(data), data.length, data.length)
+    const header = [words(2, 20, flags, 0, 0, 33), sizes, words(2, Buffer.byteLength(name), 0)]
+    bodies.push(words(4, 0x04034b50), ...header, Buffer.from(name), data)
+    listed.push(words(4, 0x02014b50), words(2, mode === undefined ? 20 : 0x314), ...header, words(2, 0, 0, 0))
+    listed.push(words(4, (mode ?? 0) * 2 ** 16, offset), Buffer.from(name))
+  }
+  const [body, list] = [Buffer.concat(bodies), Buffer.concat(listed)]
+  const end = [words(4, 0x06054b50), words(2, 0, 0, entries.length, entries.length), words(4, list.length, body.length)]
+  return Buffer.concat([body, list, ...end, words(2, 0)])
 }
