@@ -4,15 +4,16 @@ import path from 'node:path'
 import type { PackageAgent } from '../features/servers/packages/agent.ts'
 import type { LocalMachine } from '../features/servers/packages/machine.ts'
 import { ownsBlobGroup, packagesState } from '../features/servers/packages/state.ts'
+import { handleUploads } from '../features/servers/packages/upload/handlers.ts'
 import { readFilesBesideCode, readProgress } from '../features/servers/packages/views.ts'
 import type { NodeId } from '../model/ids.ts'
 import type { Parts } from './parts.ts'
 
-type PackageParts = Parts<'blobs' | 'cluster' | 'consensus' | 'isLeader' | 'peers' | 'revocations' | 'servers'>
+type PackageParts = Parts<'blobs' | 'cluster' | 'consensus' | 'isLeader' | 'operations' | 'peers' | 'revocations' | 'servers'>
 type Loaded = { readonly machine: LocalMachine; readonly agent: PackageAgent }
 
 export function wirePackages(parts: PackageParts): void {
-  const { config, blobs, cluster, consensus, peers, revocations, stops, log } = parts
+  const { config, blobs, cluster, consensus, peers, revocations, operations, stops, clock, log } = parts
   const { registry, upstreams } = parts.servers
   const state = cluster.module(packagesState)
   const changed = blobs.register({
@@ -41,6 +42,8 @@ export function wirePackages(parts: PackageParts): void {
   peers.rpc.handle(readProgress, async ({ job }) => (await load()).agent.progressOf(job))
   peers.rpc.handle(readFilesBesideCode, async ({ server }) => (await load()).machine.filesBesideCode(server))
   revocations.onRevoked(async (hasEnded) => (await loading)?.machine.removeCopiesOf(hasEnded))
+  const { dataDir } = config.node
+  handleUploads(operations, { state, blobs, registry, dataDir, reserveBytes: config.consensus.reserveBytes, clock })
 }
 
 async function start(parts: PackageParts): Promise<Loaded> {

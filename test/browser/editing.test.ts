@@ -57,6 +57,7 @@ describe('a server', () => {
     const page = await visit('servers/echo')
     const dialog = page.getByRole('dialog')
     await button(page, 'Edit').click()
+    await button(dialog, 'JSON').click()
     const definition = dialog.getByLabel('Definition')
     expect(await definition.inputValue()).not.toContain('the-real-secret')
     await replaceIn(definition, '"GREETING"', '"SALUTATION"')
@@ -108,6 +109,7 @@ describe('a server', () => {
   it('asks before it discards an edit, and offers no edit that would be refused', async () => {
     const page = await visit('servers/echo')
     await button(page, 'Edit').click()
+    await button(page, 'JSON').click()
     await page.getByRole('dialog').getByLabel('Definition').fill('{ "unfinished"')
     const asked = page.waitForEvent('dialog').then((question) => question.dismiss())
     await page.keyboard.press('Escape')

@@ -11,7 +11,7 @@ import { sandboxKeysOf, takesSandbox, type SandboxOptions } from './server-sandb
 
 export type EntryOptions = Readonly<
   Partial<
-    Record<'url' | 'file' | 'from' | 'replicas' | 'spread', string> &
+    Record<'url' | 'upload' | 'file' | 'from' | 'replicas' | 'spread', string> &
       Record<'env' | 'header' | 'input' | 'where' | 'domain' | 'set', string[]>
   >
 > &
@@ -63,7 +63,7 @@ export async function entryFrom(
   for (const [path, value] of sandboxKeysOf(given, entry['sandbox'])) set(path, value)
   for (const [path, value] of packageKeysOf(given, entry['package'])) set(path, value)
   for (const [key, value] of pairs('--set', given.set, /=/)) set(key.split('.'), parse(`--set ${key}`, value, 'yaml'))
-  if (Object.keys(entry).length === 0)
+  if (Object.keys(entry).length === 0 && given.upload === undefined)
     throw new OperatingError(
       'bad-request',
       `give a URL, a command after --, --file or other options; ${given.url === undefined ? 'see --help' : "--url names the Quorate node, and the server's URL follows its name"}`,

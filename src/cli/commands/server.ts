@@ -44,6 +44,7 @@ import { say, warn, type Terminal } from '../printers/terminal.ts'
 import { followInstall, installFailure, packageWithCommand, sayPackage, withoutOptOut } from './server-package.ts'
 import { addLoginVerbs } from './server-login.ts'
 import { addVolumeVerbs, withVolumeKey } from './server-volume.ts'
+import { takesUpload, withUpload } from './server-upload.ts'
 import { addPinVerbs } from './server-pins.ts'
 import { addRolloutVerbs, followRollout } from './server-rollout.ts'
 import { printPlan } from '../printers/rollout-printers.ts'
@@ -71,8 +72,8 @@ export function addServer(program: Command, context: CommandContext): void {
       new Option('--matrix', 'show tools by servers').conflicts(['tool', 'domain', 'capability', 'health', 'all']),
     )
   verb('show <name>', "show a server's definition and replicas, and explain their placement", show)
-  waits(takesEntry(verb('add <name>', 'register a server in the whole cluster', add)))
-  waits(takesEntry(verb('update <name>', 'change keys of a registered server, replica by replica', update)))
+  waits(takesUpload(takesEntry(verb('add <name>', 'register a server in the whole cluster', add))))
+  waits(takesUpload(takesEntry(verb('update <name>', 'change keys of a registered server, replica by replica', update))))
     .option('--dry-run', 'show what would change, and change nothing')
     .option('--force', 'replace all replicas at once, with no health check and no rollback')
   waits(verb('enable <name>', 'start a disabled server', enable))
@@ -135,7 +136,7 @@ async function headroom({ terminal, client, options }: Invocation): Promise<void
 
 async function add(invocation: Invocation): Promise<void> {
   const { terminal, client, name } = invocation
-  const input = await withVolumeKey(invocation, await inputOf(invocation), 'add')
+  const input = await withVolumeKey(invocation, await inputOf(invocation, 'add'), 'add')
   const defaults = await defaultsFor(client, input)
   const added = await client.call(serverAdd, withoutOptOut({ ...input, ...defaults, name }))
   if ('isolation' in defaults)
@@ -148,7 +149,7 @@ async function add(invocation: Invocation): Promise<void> {
 async function update(invocation: Invocation): Promise<void> {
   const { terminal, client, options, name } = invocation
   const { dryRun, force } = options
-  const input = await withVolumeKey(invocation, await inputOf(invocation), 'update')
+  const input = await withVolumeKey(invocation, await inputOf(invocation, 'update'), 'update')
   const isolation = await isolationWithVolume(invocation, input)
   const unpackaged = await packageWithCommand(invocation, input)
   const changed = await client.call(serverUpdate, { ...isolation, ...input, ...unpackaged, dryRun, force })
@@ -167,8 +168,10 @@ async function update(invocation: Invocation): Promise<void> {
   await followRollout(invocation, { rolloutId, version })
 }
 
-async function inputOf({ terminal, options, name, target }: Invocation): Promise<{ name: string }> {
-  return { ...(await entryFrom(terminal, name, { ...(options as EntryOptions), target })), name }
+async function inputOf(invocation: Invocation, verb: 'add' | 'update'): Promise<{ name: string }> {
+  const { terminal, options, name, target } = invocation
+  const entry = await entryFrom(terminal, name, { ...(options as EntryOptions), target })
+  return { ...(await withUpload(invocation, entry, verb)), name }
 }
 
 async function enable(invocation: Invocation): Promise<void> {

@@ -21,8 +21,10 @@ server list --health unhealthy
 server show memory
 server add docs https://mcp.example.org/mcp # A hosted server
 server add memory --volume -e 'MEMORY_FILE_PATH=\${QUORATE_VOLUME}/memory.jsonl' -- npx -y @modelcontextprotocol/server-memory # A command whose data follows it between nodes
+server add greeter --upload ./greeter -- node main.mjs # Your own code, sent to every node
 server add notes --file .mcp.json # The entry "notes" in a client's file
 server update memory --set timeoutMs=5000
+server update greeter --upload ./greeter # A new version of that code
 server update docs --replicas 2 --dry-run
 server enable memory
 server disable memory

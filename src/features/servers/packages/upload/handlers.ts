@@ -7,6 +7,7 @@ import { OperatingError } from '../../../../model/operating-error.ts'
 import type { OperationRegistry } from '../../../../operations/registry.ts'
 import type { ModuleHandle } from '../../../../state/module-handle.ts'
 import type { Clock } from '../../../../std/clock.ts'
+import type { RegistrationContext } from '../../registry/registration.ts'
 import { uploadPrefix, type packagesState } from '../state.ts'
 import { serverUpload } from './operations.ts'
 
@@ -16,23 +17,24 @@ type UploadParts = {
   readonly dataDir: string
   /** Free disk space that an upload must leave. */
   readonly reserveBytes: number
-  /** Why this node refuses commands from the API, or null. */
-  readonly commandRefusal: () => string | null
+  readonly registry: Pick<RegistrationContext, 'config' | 'remedyFor'>
   readonly clock: Clock
 }
 
 const concurrentMax = 4
 
 export function handleUploads(operations: OperationRegistry, parts: UploadParts): void {
-  const { state, blobs, clock, reserveBytes } = parts
+  const { state, blobs, registry, clock, reserveBytes } = parts
   const folder = path.join(parts.dataDir, 'uploading')
   /** Removes what an earlier process left behind. */
   let cleaned: Promise<void> | undefined
   let running = 0
 
   operations.register(serverUpload, async ({ archive, program = [] }, { signal, timeoutMs }) => {
-    const refusal = parts.commandRefusal()
-    if (refusal !== null) throw new OperatingError('denied', `this node refuses an upload: ${refusal}`)
+    if (registry.config.registry.allowCommands === false) {
+      const needs = 'needs registry.allowCommands: true or sandboxed'
+      throw new OperatingError('denied', `this node refuses an upload: it ${needs}${registry.remedyFor?.(needs) ?? ''}`)
+    }
     await state.requireLevel(4, 'an upload', timeoutMs)
     const { receiveUpload } = await import('./receive.ts')
     await (cleaned ??= remove(folder))

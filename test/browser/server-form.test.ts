@@ -1,0 +1,106 @@
+import { readFileSync } from 'node:fs'
+import path from 'node:path'
+import type { Locator } from 'playwright-core'
+import { afterAll, beforeAll, expect, it } from 'vitest'
+import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
+import { fixture } from '../e2e/server-api.ts'
+import { zipOf } from '../features/servers/packages/archives.ts'
+import { button, card, expectAccessible, expectText, open } from './browser.ts'
+import { keyOf, request } from './cluster.ts'
+
+let cluster, url
+
+beforeAll(async () => {
+  const auth = { apiKeys: [{ name: 'admin', key: keyOf('admin'), roles: ['admin'] }] }
+  cluster = await startLocalCluster({ nodes: 1, servers: {}, config: { registry: { allowCommands: true }, auth } })
+  url = cluster.nodes[0].url
+})
+afterAll(() => cluster?.stop())
+
+const visit = (route: string) => open(`${url}/#/${route}`, keyOf('admin'))
+const api = (route: string, method = 'GET', body?: unknown) => request(`${url}/v1/${route}`, method, body)
+
+async function fill(dialog: Locator, values: Record<string, string>): Promise<void> {
+  for (const [label, value] of Object.entries(values)) {
+    const control = dialog.getByLabel(label, { exact: true })
+    if (await control.evaluate((element) => element.tagName === 'SELECT')) await control.selectOption(value)
+    else await control.fill(value)
+  }
+}
+
+function chooseArchive(dialog: Locator, files: Record<string, string>): Promise<void> {
+  const buffer = zipOf(Object.entries(files).map(([name, text]) => ({ path: `greeter/${name}`, text })))
+  return dialog.getByLabel('Archive').setInputFiles({ name: 'greeter.zip', mimeType: 'application/zip', buffer })
+}
+
+const greeter = (greeting: string): Record<string, string> => ({
+  'raw.mjs': readFileSync(path.resolve(import.meta.dirname, '../fixtures/raw-server.mjs'), 'utf8'),
+  'main.mjs': `import { serve, text } from './raw.mjs'
+    serve({ name: 'greeter', tools: { greet: { run: () => text('${greeting}') } } })`,
+})
+
+it('adds an uploaded server after its warnings, and ships a new version of it', async () => {
+  const greeting = () => api('tools/greeter__greet/call', 'POST', {}).then(JSON.stringify, String)
+  const page = await visit('servers')
+  const dialog = page.getByRole('dialog')
+  await button(page, 'Add server').click()
+  await button(dialog, 'stdio').click()
+  await fill(dialog, { Name: 'greeter', Command: process.execPath, Arguments: 'main.mjs', Code: 'upload' })
+  await chooseArchive(dialog, { '../../escaped': 'x' })
+  await button(dialog, 'Add server').click()
+  await expectText(dialog.getByRole('alert'), 'is not a relative path inside the package')
+  await chooseArchive(dialog, { ...greeter('hello'), '.env': 'A=1' })
+  await button(dialog, 'Add server').click()
+  await expectText(dialog.getByRole('status'), 'greeter.zip: the upload includes ".env"')
+  await expectAccessible(page, 'server-upload')
+  expect((await api('servers')).servers).toEqual([])
+  await button(dialog, 'Add anyway').click()
+  await expectText(card(page, 'Package'), /an upload.*Ready on n1/)
+  await expect.poll(greeting).toContain('hello')
+  await expectAccessible(page, 'server-package')
+  expect((await api('servers/greeter')).definition).toEqual({
+    command: process.execPath,
+    args: ['main.mjs'],
+    package: { upload: expect.stringMatching(/^[0-9a-f]{64}$/) },
+    placement: { replicas: 1 },
+    isolation: 'principal',
+  })
+
+  await button(page, 'Edit').click()
+  await chooseArchive(dialog, greeter('howdy'))
+  await button(dialog, 'Preview').click()
+  await expectText(card(page, 'Preview'), 'package.upload')
+  await button(dialog, 'Apply').click()
+  await expect.poll(greeting).toContain('howdy')
+})
+
+it('edits the volume and the sandbox, and keeps the keys that it does not show', async () => {
+  const hidden = { timeoutMs: 5000, domains: ['kept'], env: { TOKEN: 'the-real-secret' }, disabled: true }
+  const sandbox = { denyHosts: ['private.example.org'] }
+  await api('servers', 'POST', { name: 'notes', ...fixture('echo'), ...hidden, sandbox, isolation: 'principal' })
+  const { isolation: _, ...before } = (await api('servers/notes')).definition
+  const page = await visit('servers/notes')
+  const dialog = page.getByRole('dialog')
+  await button(page, 'Edit').click()
+  await dialog.getByText('Sandbox and network').click()
+  await fill(dialog, { Volume: 'true', 'Volume size limit': '1GiB', 'Allowed hosts': '*.example.org' })
+  await button(dialog, 'JSON').click()
+  expect(await dialog.getByLabel('Definition').inputValue()).toMatch(/"kept".*"1GiB"/s)
+  await button(dialog, 'Form').click()
+  await dialog.getByText('Sandbox and network').click()
+  await fill(dialog, { 'Memory limit': 'plenty' })
+  await button(dialog, 'Preview').click()
+  await expectText(dialog.getByRole('alert'), 'sandbox')
+  await fill(dialog, { 'Memory limit': '512MiB' })
+  await expectAccessible(page, 'server-form')
+  await button(dialog, 'Preview').click()
+  await button(dialog, 'Apply').click()
+  await expect
+    .poll(async () => (await api('servers/notes')).definition)
+    .toEqual({
+      ...before,
+      placement: { replicas: 1 },
+      volume: { bytesMax: '1GiB', home: true },
+      sandbox: { ...sandbox, allowHosts: ['*.example.org'], memory: '512MiB' },
+    })
+})
