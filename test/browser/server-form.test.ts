@@ -1,8 +1,9 @@
 import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import type { Locator } from 'playwright-core'
-import { afterAll, beforeAll, expect, it } from 'vitest'
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
+import { LocalRegistry } from '../../scripts/lib/local-registry.ts'
 import { fixture } from '../e2e/server-api.ts'
 import { zipOf } from '../features/servers/packages/archives.ts'
 import { button, card, expectAccessible, expectText, open } from './browser.ts'
@@ -72,6 +73,37 @@ it('adds an uploaded server after its warnings, and ships a new version of it', 
   await expectText(card(page, 'Preview'), 'package.upload')
   await button(dialog, 'Apply').click()
   await expect.poll(greeting).toContain('howdy')
+})
+
+it("makes an npx command a package, and shows its install's progress, failure and result", async () => {
+  const registry = await LocalRegistry.start()
+  onTestFinished(() => registry.stop())
+  const { 'main.mjs': main, ...files } = greeter('installed')
+  registry.publish(
+    { name: 'greeter', version: '1.2.3', bin: 'main.mjs' },
+    { ...files, 'main.mjs': `#!/usr/bin/env node\n${main}` },
+  )
+  const page = await visit('servers')
+  const dialog = page.getByRole('dialog')
+  const Environment = `npm_config_registry=${registry.url}`
+  await button(page, 'Add server').click()
+  await button(dialog, 'stdio').click()
+  await fill(dialog, { Name: 'published', Command: 'npx', Arguments: '-y\ngreter', Environment })
+  await button(dialog, 'Add server').click()
+  await expectText(page.locator('main'), /The install failed on n1: .*greter/)
+  await expectAccessible(page, 'server-install-failed')
+
+  registry.isStalled = true
+  await button(page, 'Edit').click()
+  await fill(dialog, { Arguments: '-y\ngreeter' })
+  await button(dialog, 'Preview').click()
+  await button(dialog, 'Apply').click()
+  await expectText(page.locator('main'), /Installing the package on n1: resolving/)
+  await expectAccessible(page, 'server-installing')
+  registry.isStalled = false
+  await registry.stop()
+  await registry.resume()
+  await expectText(card(page, 'Package'), /greeter 1.2.3.*Ready on n1/)
 })
 
 it('edits the volume and the sandbox, and keeps the keys that it does not show', async () => {

@@ -68,7 +68,7 @@ export function Field({
     <div class="field">
       <div class="row">
         <label for={id}>{label}</label>
-        <small class="grow">{note}</small>
+        {(note || action) && <small class="grow">{note}</small>}
         {action}
       </div>
       {cloneElement(children, { id, 'aria-describedby': hint ? `${id}-hint` : undefined })}

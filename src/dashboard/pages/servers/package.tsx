@@ -1,9 +1,12 @@
 /** A server's package, and the progress or failure of its install. */
 import type { VNode } from 'preact'
-import type { InstallView, PackageView } from '../../../features/servers/packages/operations.ts'
+import type { ServerDetail } from '../../client/operations.ts'
 import { Card, Code, Facts } from '../../components/layout.tsx'
 import { Notice } from '../../components/status.tsx'
 import { formatBytes, formatTime } from '../../core/format.ts'
+
+type InstallView = NonNullable<ServerDetail['install']>
+type PackageView = NonNullable<ServerDetail['package']>
 
 export function InstallNotice({ install }: { install: InstallView }): VNode {
   const { status, node, step, startedAt, error, output } = install

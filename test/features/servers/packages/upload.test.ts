@@ -139,7 +139,7 @@ describe('the ignore rules of a directory', () => {
   it('follow nested files, in which the innermost pattern decides', async () => {
     const files = {
       '.gitignore': '*.log\r\n/top\r\nbuild/\r\n',
-      'a/.gitignore': '!keep.log\n!build/\n/own',
+      'a/.gitignore': Buffer.from('\uFEFF!keep.log\n!build/\n/own', 'utf16le'),
       ...empty('x.log X.LOG top own build/b a/top a/own a/keep.log a/x.log a/build/b a/build/x.log b/build ..x'),
     }
     expect(await kept(files)).toEqual(['..x', 'X.LOG', 'a/build/b', 'a/keep.log', 'a/top', 'b/build', 'own'])

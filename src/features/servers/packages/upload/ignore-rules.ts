@@ -2,6 +2,7 @@
 import fs from 'node:fs'
 import path from 'node:path'
 import ignore, { type Ignore } from 'ignore'
+import { decodeText } from '../../../../std/decode-text.ts'
 import { parentOf } from '../../volumes/core/image.ts'
 
 /** One `.gitignore`. Its patterns see a path without `below`, and with `above` in front. */
@@ -78,6 +79,6 @@ function outerFiles(directory: string): RuleFile[] {
 function ruleFileIn(directory: string, above: string, below: string): RuleFile[] {
   const file = path.join(directory, '.gitignore')
   if (fs.statSync(file, { throwIfNoEntry: false })?.isFile() !== true) return []
-  const rules = ignore({ ignorecase: false, allowRelativePaths: true }).add(fs.readFileSync(file, 'utf8'))
+  const rules = ignore({ ignorecase: false, allowRelativePaths: true }).add(decodeText(fs.readFileSync(file)))
   return [{ rules, above, below }]
 }
