@@ -31,6 +31,12 @@ export function defaultKeys(entry: Entry, { featureLevel, authentication }: Clus
   }
 }
 
+/** `package: false` only declines the default. It is not sent, because an older node knows no such key. */
+export function withoutOptOut<Keys extends Entry>(entry: Keys): Keys {
+  const { package: given, ...others } = entry
+  return given === false ? (others as Keys) : entry
+}
+
 /**
  * The `volume` key of a server that is given one. A server that is never told of the directory gets it as its home. `entries` are
  * the new entry, and the one that it changes.

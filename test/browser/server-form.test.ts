@@ -1,22 +1,25 @@
 import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import type { Locator } from 'playwright-core'
-import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
+import { afterAll, beforeAll, expect, it } from 'vitest'
 import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
 import { LocalRegistry } from '../../scripts/lib/local-registry.ts'
 import { fixture } from '../e2e/server-api.ts'
 import { zipOf } from '../features/servers/packages/archives.ts'
 import { button, card, expectAccessible, expectText, open } from './browser.ts'
-import { keyOf, request } from './cluster.ts'
+import { keyOf, request, sandbox } from './cluster.ts'
 
-let cluster, url
+let cluster, url, registry: LocalRegistry
 
 beforeAll(async () => {
   const auth = { apiKeys: [{ name: 'admin', key: keyOf('admin'), roles: ['admin'] }] }
-  cluster = await startLocalCluster({ nodes: 1, servers: {}, config: { registry: { allowCommands: true }, auth } })
+  const config = { registry: { allowCommands: true }, auth }
+  registry = await LocalRegistry.start()
+  const env = { HOME: sandbox, npm_config_registry: registry.url, npm_config_userconfig: path.join(sandbox, '.npmrc') }
+  cluster = await startLocalCluster({ nodes: 1, servers: {}, config, env })
   url = cluster.nodes[0].url
 })
-afterAll(() => cluster?.stop())
+afterAll(() => Promise.all([cluster?.stop(), registry?.stop()]))
 
 const visit = (route: string) => open(`${url}/#/${route}`, keyOf('admin'))
 const api = (route: string, method = 'GET', body?: unknown) => request(`${url}/v1/${route}`, method, body)
@@ -76,8 +79,6 @@ it('adds an uploaded server after its warnings, and ships a new version of it', 
 })
 
 it("makes an npx command a package, and shows its install's progress, failure and result", async () => {
-  const registry = await LocalRegistry.start()
-  onTestFinished(() => registry.stop())
   const { 'main.mjs': main, ...files } = greeter('installed')
   registry.publish(
     { name: 'greeter', version: '1.2.3', bin: 'main.mjs' },
@@ -85,10 +86,9 @@ it("makes an npx command a package, and shows its install's progress, failure an
   )
   const page = await visit('servers')
   const dialog = page.getByRole('dialog')
-  const Environment = `npm_config_registry=${registry.url}`
   await button(page, 'Add server').click()
   await button(dialog, 'stdio').click()
-  await fill(dialog, { Name: 'published', Command: 'npx', Arguments: '-y\ngreter', Environment })
+  await fill(dialog, { Name: 'published', Command: 'npx', Arguments: '-y\ngreter' })
   await button(dialog, 'Add server').click()
   await expectText(page.locator('main'), /The install failed on n1: .*greter/)
   await expectAccessible(page, 'server-install-failed')
@@ -108,8 +108,8 @@ it("makes an npx command a package, and shows its install's progress, failure an
 
 it('edits the volume and the sandbox, and keeps the keys that it does not show', async () => {
   const hidden = { timeoutMs: 5000, domains: ['kept'], env: { TOKEN: 'the-real-secret' }, disabled: true }
-  const sandbox = { denyHosts: ['private.example.org'] }
-  await api('servers', 'POST', { name: 'notes', ...fixture('echo'), ...hidden, sandbox, isolation: 'principal' })
+  const confined = { denyHosts: ['private.example.org'] }
+  await api('servers', 'POST', { name: 'notes', ...fixture('echo'), ...hidden, sandbox: confined, isolation: 'principal' })
   const { isolation: _, ...before } = (await api('servers/notes')).definition
   const page = await visit('servers/notes')
   const dialog = page.getByRole('dialog')
@@ -133,6 +133,6 @@ it('edits the volume and the sandbox, and keeps the keys that it does not show',
       ...before,
       placement: { replicas: 1 },
       volume: { bytesMax: '1GiB', home: true },
-      sandbox: { ...sandbox, allowHosts: ['*.example.org'], memory: '512MiB' },
+      sandbox: { ...confined, allowHosts: ['*.example.org'], memory: '512MiB' },
     })
 })

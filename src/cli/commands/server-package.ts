@@ -41,11 +41,6 @@ export function packageKeysOf(options: PackageOptions, current: unknown): [path:
   return [[['package'], isWanted && {}]]
 }
 
-/** An older node knows no `package`, not even `false`. */
-export function withoutOptOut<Keys extends Entry>(entry: Keys): Keys {
-  return entry['package'] === false ? { ...entry, package: undefined } : entry
-}
-
 /** An update to a command that cannot be a package removes the key that `server add` wrote. */
 export async function packageWithCommand({ client, terminal, name }: Invocation, patch: Entry): Promise<Entry> {
   const { command, args, package: given } = patch

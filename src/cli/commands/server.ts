@@ -20,6 +20,7 @@ import {
 } from '../../features/servers/registry/operations.ts'
 import type { LogLine } from '../../features/servers/registry/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
+import { withoutOptOut } from '../../model/server-defaults.ts'
 import { pause } from '../../std/pause.ts'
 import {
   onward,
@@ -41,7 +42,7 @@ import {
   warningsOf,
 } from '../printers/server-printers.ts'
 import { say, warn, type Terminal } from '../printers/terminal.ts'
-import { followInstall, installFailure, packageWithCommand, sayPackage, withoutOptOut } from './server-package.ts'
+import { followInstall, installFailure, packageWithCommand, sayPackage } from './server-package.ts'
 import { addLoginVerbs } from './server-login.ts'
 import { addVolumeVerbs, withVolumeKey } from './server-volume.ts'
 import { takesUpload, withUpload } from './server-upload.ts'

@@ -1,7 +1,7 @@
 /** The dialog that registers a server. */
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { defaultKeys } from '../../../model/server-defaults.ts'
+import { defaultKeys, withoutOptOut } from '../../../model/server-defaults.ts'
 import { call } from '../../client/api.ts'
 import { link, rememberPage } from '../../client/router.ts'
 import { identity } from '../../client/session.ts'
@@ -28,7 +28,7 @@ function AddDialog(): VNode {
         : { entry: parseEntry('The entry', json), ...(await call('cluster.status', {})), isWarned: false }
     if (isWarned) return 'stay'
     const defaults = defaultKeys(entry, { featureLevel, authentication: identity.value?.authentication === true })
-    const added = await call('server.add', { ...entry, ...defaults, name: name.trim() })
+    const added = await call('server.add', withoutOptOut({ ...entry, ...defaults, name: name.trim() }))
     toast.value = 'Server added'
     if (isOnPage()) location.assign(link('servers', added.name))
     return undefined

@@ -1,7 +1,7 @@
 /** The dialogs that edit, scale and roll back a server. Each shows the node's plan before it changes anything. */
 import type { ComponentChildren, VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { isCommand } from '../../../model/server-defaults.ts'
+import { isCommand, withoutOptOut } from '../../../model/server-defaults.ts'
 import { ApiError, call } from '../../client/api.ts'
 import type { Output, ServerDetail } from '../../client/operations.ts'
 import { useAction } from '../../client/query.ts'
@@ -46,7 +46,7 @@ function EditDialog({ server }: Props): VNode {
     setText(text === null ? printJson(entry) : null)
   }
   const patch = async (): Promise<JsonObject> => {
-    const changes = patchOf(before, await edited())
+    const changes = patchOf(withoutOptOut(before), withoutOptOut(await edited()))
     const reserved = reservedKeys.find((key) => key in changes)
     if (reserved !== undefined) throw new Error(`"${reserved}" is not a key of a definition; remove it.`)
     if (Object.keys(changes).length === 0) throw new Error('Nothing has changed.')
