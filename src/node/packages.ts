@@ -9,7 +9,9 @@ import { readFilesBesideCode, readProgress } from '../features/servers/packages/
 import type { NodeId } from '../model/ids.ts'
 import type { Parts } from './parts.ts'
 
-type PackageParts = Parts<'blobs' | 'cluster' | 'consensus' | 'isLeader' | 'operations' | 'peers' | 'revocations' | 'servers'>
+type PackageParts = Parts<
+  'blobs' | 'cluster' | 'consensus' | 'isLeader' | 'operations' | 'peers' | 'revocations' | 'servers'
+>
 type Loaded = { readonly machine: LocalMachine; readonly agent: PackageAgent }
 
 export function wirePackages(parts: PackageParts): void {

@@ -109,7 +109,13 @@ it("makes an npx command a package, and shows its install's progress, failure an
 it('edits the volume and the sandbox, and keeps the keys that it does not show', async () => {
   const hidden = { timeoutMs: 5000, domains: ['kept'], env: { TOKEN: 'the-real-secret' }, disabled: true }
   const confined = { denyHosts: ['private.example.org'] }
-  await api('servers', 'POST', { name: 'notes', ...fixture('echo'), ...hidden, sandbox: confined, isolation: 'principal' })
+  await api('servers', 'POST', {
+    name: 'notes',
+    ...fixture('echo'),
+    ...hidden,
+    sandbox: confined,
+    isolation: 'principal',
+  })
   const { isolation: _, ...before } = (await api('servers/notes')).definition
   const page = await visit('servers/notes')
   const dialog = page.getByRole('dialog')

@@ -88,7 +88,11 @@ async function send({ terminal, client }: Invocation, file: string, entry: Entry
       }
       show('the nodes are checking and storing the upload')
     }
-    return client.call(serverUpload, { archive: { [Symbol.asyncIterator]: read }, program: programsOf(entry) }, transfer)
+    return client.call(
+      serverUpload,
+      { archive: { [Symbol.asyncIterator]: read }, program: programsOf(entry) },
+      transfer,
+    )
   })
   say(terminal, `uploaded ${files} ${files === 1 ? 'file' : 'files'} (${sizeText(bytes)}) as ${digest.slice(0, 12)}`)
   for (const warning of warnings) warn(terminal, warning)

@@ -74,7 +74,9 @@ export function addServer(program: Command, context: CommandContext): void {
     )
   verb('show <name>', "show a server's definition and replicas, and explain their placement", show)
   waits(takesUpload(takesEntry(verb('add <name>', 'register a server in the whole cluster', add))))
-  waits(takesUpload(takesEntry(verb('update <name>', 'change keys of a registered server, replica by replica', update))))
+  waits(
+    takesUpload(takesEntry(verb('update <name>', 'change keys of a registered server, replica by replica', update))),
+  )
     .option('--dry-run', 'show what would change, and change nothing')
     .option('--force', 'replace all replicas at once, with no health check and no rollback')
   waits(verb('enable <name>', 'start a disabled server', enable))

@@ -148,7 +148,10 @@ describe('client limits', () => {
   })
 
   it('let an upload outlast the timeout while it makes progress', async () => {
-    listener = new HttpListener({ ...options, limits: { ...soonWithHeaders, headersTimeout: 500, requestTimeout: 500 } })
+    listener = new HttpListener({
+      ...options,
+      limits: { ...soonWithHeaders, headersTimeout: 500, requestTimeout: 500 },
+    })
     listener.serve((req, res) => void buffer(streamBody(req)).then(() => res.end(), String))
     const { port } = new URL(await open())
     async function upload(parts: number): Promise<string[]> {

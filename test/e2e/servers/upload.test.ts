@@ -62,7 +62,9 @@ describe('an uploaded server', () => {
     const file = path.join(directoryWith({ 'greeter.zip': zip }), 'greeter.zip')
     const added = await cli('add', 'zipped', '--upload', file, '--', process.execPath, 'main.mjs')
     expect(added).toMatchObject({ code: 0, stderr: expect.stringContaining('warning: the upload includes ".env"') })
-    await expect.poll(() => greeting('zipped'), { timeout: 20_000 }).toEqual(['zipped', '.env', 'main.mjs', 'node_modules'])
+    await expect
+      .poll(() => greeting('zipped'), { timeout: 20_000 })
+      .toEqual(['zipped', '.env', 'main.mjs', 'node_modules'])
   })
 
   it('is refused for a link that leaves its directory, or without a command', async () => {

@@ -34,7 +34,12 @@ function AddDialog(): VNode {
     return undefined
   }
   return (
-    <Dialog title="Add server" label={form.upload?.warnings?.length ? 'Add anyway' : 'Add server'} isWide onSubmit={submit}>
+    <Dialog
+      title="Add server"
+      label={form.upload?.warnings?.length ? 'Add anyway' : 'Add server'}
+      isWide
+      onSubmit={submit}
+    >
       <Field label="Name" hint="Clients see its tools as name__tool.">
         <input name="name" required />
       </Field>

@@ -96,9 +96,7 @@ function ScaleDialog({ server }: Props): VNode {
       title={`Scale ${name}`}
       label="Apply"
       draft={count}
-      send={(conditions) =>
-        call('server.update', { name, placement: { replicas: replicasOf(count) }, ...conditions })
-      }
+      send={(conditions) => call('server.update', { name, placement: { replicas: replicasOf(count) }, ...conditions })}
     >
       <Field
         label="Replicas"

@@ -30,7 +30,7 @@ export function ServerPage({ id: name }: { id: string }): VNode {
       <Loaded query={query}>
         {(server) => (
           <>
-            {server.problem !== null && !server.disabled && (
+            {server.problem !== null && !server.disabled && !isInstallFailure(server) && (
               <Notice tone={server.status === 'starting' || server.pending?.blocked === false ? 'busy' : 'bad'}>
                 Not serving: {server.problem}
               </Notice>
@@ -80,6 +80,10 @@ export function ServerPage({ id: name }: { id: string }): VNode {
     </Page>
   )
 }
+
+/** The install's own notice then gives the cause. */
+const isInstallFailure = ({ problem, install }: ServerDetail): boolean =>
+  install?.status === 'failed' && install.error !== null && problem?.includes(install.error) === true
 
 function Replicas({ server }: { server: Server }): VNode {
   const { name, replicas } = server

@@ -37,7 +37,8 @@ describe('receiving an archive', () => {
     ])
     const { stored, files } = await receive(tarIn(''))
     expect(files).toEqual({ 'main.js': 'main', 'bin/grüße': '-> ../main.js' })
-    for (const other of [gzipSync(tarIn('package/')), zip, stored]) expect((await receive(other)).stored).toEqual(stored)
+    for (const other of [gzipSync(tarIn('package/')), zip, stored])
+      expect((await receive(other)).stored).toEqual(stored)
   })
 
   it('keeps a single folder that the command names, or that is below an explicit top', async () => {
@@ -155,7 +156,10 @@ describe('the ignore rules of a directory', () => {
   })
 
   it('yield to an included path, but not for its neighbours', async () => {
-    const files = { '.gitignore': 'out/\n*.map', ...empty('out/app/a out/app/a.map out/other out/node_modules/a b.map') }
+    const files = {
+      '.gitignore': 'out/\n*.map',
+      ...empty('out/app/a out/app/a.map out/other out/node_modules/a b.map'),
+    }
     expect(await kept(files, { included: ['out/app'] })).toEqual(['out/app/a', 'out/app/a.map'])
   })
 

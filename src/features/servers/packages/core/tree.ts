@@ -23,7 +23,10 @@ export const packageTooLarge = ({ bytes }: TreeLimits): OperatingError =>
   new OperatingError('too-large', `the package's files take more than ${sizeText(bytes)}, which is the limit`)
 
 export const tooManyEntries = ({ entries }: TreeLimits): OperatingError =>
-  new OperatingError('too-large', `the package has more than ${entries} files, directories and links, which is the limit`)
+  new OperatingError(
+    'too-large',
+    `the package has more than ${entries} files, directories and links, which is the limit`,
+  )
 
 /** The owner can always read and write, and nobody else can write. */
 export const modeOf = (kind: 'file' | 'directory', mode: number): number =>

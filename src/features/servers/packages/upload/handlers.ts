@@ -32,8 +32,11 @@ export function handleUploads(operations: OperationRegistry, parts: UploadParts)
 
   operations.register(serverUpload, async ({ archive, program = [] }, { signal, timeoutMs }) => {
     if (registry.config.registry.allowCommands === false) {
-      const needs = 'needs registry.allowCommands: true or sandboxed'
-      throw new OperatingError('denied', `this node refuses an upload: it ${needs}${registry.remedyFor?.(needs) ?? ''}`)
+      const needs = 'needs registry.allowCommands: sandboxed or true'
+      throw new OperatingError(
+        'denied',
+        `this node refuses an upload: it ${needs}${registry.remedyFor?.(needs, []) ?? ''}`,
+      )
     }
     await state.requireLevel(4, 'an upload', timeoutMs)
     const { receiveUpload } = await import('./receive.ts')
