@@ -45,4 +45,4 @@ export type IdleReleaseOptions = {
 const idleMs = 10_000
 /** Heartbeats and gossip take a few percent of a core. */
 const busyShareMax = 0.1
-const growthBytesMin = 12 * 1024 * 1024
+const growthBytesMin = 8 * 1024 * 1024
