@@ -21,14 +21,11 @@ export type UploadOptions = { readonly upload?: string; readonly include?: reado
 type Entry = Readonly<Record<string, unknown>>
 
 export function takesUpload(command: Command): Command {
+  const collect = (value: string, values: string[] = []): string[] => [...values, value]
   const limit = `${uploadLimits.bytes / 2 ** 30} GiB`
   return command
     .option('--upload <path>', `directory, or tar or zip file, of at most ${limit}; the command runs in a copy of it`)
-    .option(
-      '--include <path>',
-      'path in that directory to upload although .gitignore lists it (repeatable)',
-      (value: string, values: string[] = []) => [...values, value],
-    )
+    .option('--include <path>', 'path in that directory to upload although .gitignore lists it (repeatable)', collect)
 }
 
 /** Uploads what `--upload` names, and returns the entry or patch with its digest. */
