@@ -44,7 +44,7 @@ export function launchOf(
 export async function prepareLaunch(
   given: ConfiguredServer,
   runnable: Runnable,
-  { copies, volumeOf, onCopied }: LaunchPorts,
+  { copies, volumeOf, onCopied, log }: LaunchPorts,
 ): Promise<Pick<Launch, 'server' | 'locate'>> {
   const { name: server, packageId, volume, trustDomain, link: written } = given
   assert(typeof packageId === 'string' && written.kind === 'stdio', 'only a command with a package is prepared')
@@ -77,8 +77,11 @@ export async function prepareLaunch(
       const copy = await copyOf(account)
       const { own, isInVolume = false } = volume ? notesOf(copy) : { own: null }
       const place = link.env[volumeVariable] ?? ''
-      if (isInVolume && own !== null && (await putInVolume(copy, own, place, archive.key.slice(-64))))
-        await bringData(copies, given, place)
+      if (isInVolume && own !== null) {
+        const { isFirst, conflicts } = await putInVolume(copy, own, place, archive.key.slice(-64))
+        for (const conflict of conflicts.slice(0, 20)) log.warn('package-file-conflict', { server, ...conflict })
+        if (isFirst) await bringData(copies, given, place)
+      }
       const code = `${copy}/code`
       return installed
         ? installedLink(link, code, installed)
@@ -91,6 +94,7 @@ export type LaunchPorts = {
   readonly copies: Copies
   readonly volumeOf: (server: ConfiguredServer) => string
   readonly onCopied: () => void
+  readonly log: ChildOptions['log']
 }
 
 /** From the newest shared copy on this node whose process could see the same secrets. */

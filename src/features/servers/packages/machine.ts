@@ -18,7 +18,7 @@ import { Copies, notesOf, type Copy } from './copies.ts'
 import type { InstallOrder } from './install/install.ts'
 import type { ProcessPorts } from './install/workspace.ts'
 import { launchOf, prepareLaunch, spareOf, type LaunchPorts, type Runnable } from './launch.ts'
-import { createdFiles } from './own-files.ts'
+import { writtenFiles } from './own-files.ts'
 import { anyKind, buildFor, runtimeOf } from './runtime.ts'
 import { uploadKey, type Holding, type Outcome, type packagesState } from './state.ts'
 import { referencesIn, type Want } from './wants.ts'
@@ -122,7 +122,7 @@ export class LocalMachine implements Machine, PackageProvider {
     const copies = this.#copies.all().filter((copy) => copy.server === name && copy.launch === launch)
     const files = copies.slice(0, 16).flatMap(({ directory, account }) => {
       const { own, isInVolume } = notesOf(directory)
-      const created = own === null || isInVolume ? [] : createdFiles(directory, own, 3)
+      const created = own === null || isInVolume ? [] : writtenFiles(directory, own, 3)
       return account === undefined ? created : created.map(() => 'files of its principals')
     })
     return [...new Set(files)].slice(0, 3)

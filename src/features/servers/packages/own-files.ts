@@ -2,11 +2,13 @@
  * The server's own directory in a package, as opposed to its dependencies. Some servers keep their data there, beside their code.
  *
  * With a volume, that directory lives in the volume, as `.package/main`, and the copy links to it, as `npm link` would. What the
- * server creates there is therefore stored like any other data. `.package/code.json` lists the files that came with the package:
- * another version replaces those, and leaves the rest.
+ * server creates there is therefore stored like any other data. `.package/code.json` lists what came with the package, with hashes.
+ * Another version replaces that, and never destroys what the server has written: a file that the server has created stays, and so
+ * does one that only the server has changed. If both have changed a file, the server's is set aside under another name.
  *
  * The volume's content is the server's, so every path in it is checked for links before it is used. No process runs meanwhile.
  */
+import { createHash, randomBytes } from 'node:crypto'
 import fs from 'node:fs'
 import path from 'node:path'
 import { noFollowReadFlags, removeNoFollow } from '../../../std/no-follow.ts'
@@ -60,28 +62,24 @@ export function linkToVolume(copy: string, { directory }: OwnFiles, volume: stri
   if (directory !== '') fs.symlinkSync(placeInVolume(volume), path.join(copy, 'code', directory))
 }
 
-type Stamp = { readonly digest: string | null; readonly paths: readonly string[] }
+/** `shipped` has the fingerprint of each path. It has several, and `digest` is null, while the code is being replaced. */
+type Stamp = { readonly digest: string | null; readonly shipped: ReadonlyMap<string, readonly string[]> }
 
-/** Gives the volume the code of this copy. Returns false if it had code before. */
-export async function putInVolume(copy: string, own: OwnFiles, volume: string, digest: string): Promise<boolean> {
+/** A file of the new version at whose place the server has written its own. Without `savedAs`, the server's stays. */
+export type Conflict = { readonly file: string; readonly savedAs?: string }
+
+/** Gives the volume the code of this copy. `isFirst` is false if it had code before. */
+export async function putInVolume(
+  copy: string,
+  own: OwnFiles,
+  volume: string,
+  digest: string,
+): Promise<{ isFirst: boolean; conflicts: Conflict[] }> {
   const main = placeInVolume(fs.realpathSync(volume))
   const base = path.dirname(main)
   for (const directory of [base, main]) await makeDirectory(directory)
-  const stamp = readStamp(`${base}/code.json`)
-  const writeStamp = async (next: Stamp): Promise<void> => {
-    await removeNoFollow(Buffer.from(`${base}/code.new`))
-    fs.writeFileSync(`${base}/code.new`, JSON.stringify(next), { flag: 'wx' })
-    if (kindOf(`${base}/code.json`) === 'directory') await removeNoFollow(Buffer.from(`${base}/code.json`))
-    fs.renameSync(`${base}/code.new`, `${base}/code.json`)
-  }
-  if (stamp?.digest !== digest) {
-    const stale = stamp?.paths ?? []
-    await writeStamp({ digest: null, paths: [...new Set([...stale, ...own.paths])] })
-    for (const file of stale.toSorted().toReversed()) await removeCode(main, file)
-    for (const file of own.paths)
-      await copyEntry(path.join(copy, 'own', file), path.resolve(main, file), file.endsWith('/'))
-    await writeStamp({ digest, paths: own.paths })
-  }
+  const stamp = readStamp(base)
+  const conflicts = stamp?.digest === digest ? [] : await replaceCode(`${copy}/own`, own, main, stamp, digest)
   for (const [link, target] of [
     [`${base}/node_modules`, `${copy}/code/node_modules`],
     [`${main}/node_modules`, `${copy}/code/.own/node_modules`],
@@ -89,13 +87,65 @@ export async function putInVolume(copy: string, own: OwnFiles, volume: string, d
     await removeNoFollow(Buffer.from(link))
     if (kindOf(target) === 'directory') fs.symlinkSync(target, link)
   }
-  return stamp === null
+  return { isFirst: stamp === null, conflicts }
 }
 
-/** The files that a process has added to the own directory of a copy, up to `countMax`. Logs and caches do not count. */
-export function createdFiles(copy: string, own: OwnFiles, countMax: number): string[] {
+/** May be interrupted at any point, and repeated with any version. */
+async function replaceCode(
+  from: string,
+  own: OwnFiles,
+  main: string,
+  stamp: Stamp | null,
+  digest: string,
+): Promise<Conflict[]> {
+  const base = path.dirname(main)
+  const before = stamp?.shipped ?? new Map<string, readonly string[]>()
+  const present = (file: string): Promise<string | null> | null => {
+    const place = path.resolve(main, file)
+    return place.startsWith(`${main}/`) && isReal(path.dirname(place)) ? fingerprintOf(place) : null
+  }
+  const next = new Map<string, readonly string[]>()
+  const during = new Map(before)
+  const conflicts: Conflict[] = []
+  const due: string[] = []
+  for (const file of own.paths) {
+    const [wanted, found] = [(await fingerprintOf(path.join(from, file))) ?? '', await present(file)]
+    const earlier = before.get(file) ?? []
+    const asShipped = before.get(file.replace(/\/$/, '')) ?? []
+    const isWritten = found !== wanted && found?.startsWith('file ') === true && !asShipped.includes(found)
+    if (isWritten && stamp !== null && earlier.length === 0 && !file.endsWith('/')) {
+      conflicts.push({ file })
+      continue
+    }
+    next.set(file, [wanted])
+    during.set(file, [...new Set([...earlier, wanted])])
+    if (found === wanted || (isWritten && earlier.length === 1 && earlier[0] === wanted)) continue
+    due.push(file)
+    if (!isWritten) continue
+    const savedAs = `${file.replace(/\/$/, '')}.replaced-${found.slice(-8)}`
+    await removeNoFollow(Buffer.from(path.join(main, savedAs)))
+    fs.renameSync(path.resolve(main, file), path.join(main, savedAs))
+    conflicts.push({ file, savedAs })
+  }
+  await writeStamp(base, { digest: null, shipped: during })
+  for (const file of [...before.keys()].toSorted().toReversed())
+    if (!next.has(file) && before.get(file)?.includes((await present(file)) ?? '')) removeCode(path.resolve(main, file))
+  for (const file of due)
+    if (file.endsWith('/')) await makeDirectory(path.resolve(main, file))
+    else await copyFile(path.join(from, file), main, file)
+  await writeStamp(base, { digest, shipped: next })
+  return conflicts
+}
+
+/** The files that a process has added to the own directory of a copy or changed there, up to `countMax`. Logs and caches do not count. */
+export function writtenFiles(copy: string, own: OwnFiles, countMax: number): string[] {
   const root = path.join(copy, 'code', own.directory)
   const known = new Set(own.paths)
+  // The notes are the last thing that the node writes into a copy.
+  const madeAt = fs.statSync(`${copy}/notes.json`).mtimeMs
+  const isWritten = (file: string): boolean =>
+    !known.has(file) ||
+    (known.size <= pathsMax && (fs.lstatSync(path.join(root, file), { throwIfNoEntry: false })?.mtimeMs ?? 0) > madeAt)
   const found: string[] = []
   const pending = isReal(root) ? [''] : []
   for (let left = known.size + 2000, at = pending.pop(); at !== undefined && left > 0; at = pending.pop())
@@ -104,7 +154,7 @@ export function createdFiles(copy: string, own: OwnFiles, countMax: number): str
       left -= 1
       if (/^(?:node_modules|__pycache__|\.?cache|logs?)$|\.(?:log|pid|tmp)$/.test(entry.name)) continue
       if (entry.isDirectory()) pending.push(`${file}/`)
-      else if (entry.isFile() && !known.has(file) && found.push(file) >= countMax) return found
+      else if (entry.isFile() && isWritten(file) && found.push(file) >= countMax) return found
     }
   return found
 }
@@ -112,28 +162,40 @@ export function createdFiles(copy: string, own: OwnFiles, countMax: number): str
 /** A server that is given a volume brings along what it has written beside its code so far. */
 export async function carryOver(from: string, own: OwnFiles, volume: string): Promise<void> {
   const main = placeInVolume(fs.realpathSync(volume))
-  for (const file of createdFiles(from, own, pathsMax)) {
+  for (const file of writtenFiles(from, own, pathsMax)) {
     const names = file.split('/')
     for (let depth = 1; depth < names.length; depth += 1) await makeDirectory(path.join(main, ...names.slice(0, depth)))
-    if (kindOf(path.join(main, file)) === null)
-      await copyEntry(path.join(from, 'code', own.directory, file), path.join(main, file), false)
+    if (kindOf(path.join(main, file)) !== 'directory')
+      await copyFile(path.join(from, 'code', own.directory, file), main, file)
   }
 }
 
 /** A directory stays if the server has put something in it. */
-async function removeCode(main: string, file: string): Promise<void> {
-  const place = path.resolve(main, file)
-  if (!place.startsWith(`${main}/`) || !isReal(path.dirname(place))) return
-  if (kindOf(place) !== 'directory') await fs.promises.rm(place, { force: true })
+function removeCode(place: string): void {
+  if (kindOf(place) !== 'directory') fs.rmSync(place)
   else if (fs.readdirSync(place).length === 0) fs.rmdirSync(place)
 }
 
-/** The parent of `to` is a real directory. */
-async function copyEntry(from: string, to: string, isDirectory: boolean): Promise<void> {
-  if (isDirectory) return makeDirectory(to)
-  await removeNoFollow(Buffer.from(to))
-  if (fs.lstatSync(from).isSymbolicLink()) fs.symlinkSync(fs.readlinkSync(from), to)
-  else await fs.promises.copyFile(from, to, fs.constants.COPYFILE_EXCL)
+/** The file's parent in `main` is a real directory. It appears whole, because half of it would pass for the server's own. */
+async function copyFile(from: string, main: string, file: string): Promise<void> {
+  const [staged, to] = [path.join(main, '../file.new'), path.join(main, file)]
+  await removeNoFollow(Buffer.from(staged))
+  if (fs.lstatSync(from).isSymbolicLink()) fs.symlinkSync(fs.readlinkSync(from), staged)
+  else await fs.promises.copyFile(from, staged, fs.constants.COPYFILE_EXCL)
+  if (kindOf(to) === 'directory') fs.renameSync(to, `${to}.replaced-${randomBytes(4).toString('hex')}`)
+  fs.renameSync(staged, to)
+}
+
+/** Null if nothing is there. */
+async function fingerprintOf(place: string): Promise<string | null> {
+  const stats = fs.lstatSync(place, { throwIfNoEntry: false })
+  if (stats === undefined) return null
+  if (stats.isSymbolicLink()) return `link ${fs.readlinkSync(place)}`
+  if (!stats.isFile()) return stats.isDirectory() ? 'directory' : 'other'
+  const hash = createHash('sha256')
+  for await (const part of fs.createReadStream('', { fd: fs.openSync(place, noFollowReadFlags) }))
+    hash.update(part as Buffer)
+  return `file ${hash.digest('hex')}`
 }
 
 async function makeDirectory(place: string): Promise<void> {
@@ -142,13 +204,21 @@ async function makeDirectory(place: string): Promise<void> {
   fs.mkdirSync(place)
 }
 
-function readStamp(file: string): Stamp | null {
+async function writeStamp(base: string, { digest, shipped }: Stamp): Promise<void> {
+  await removeNoFollow(Buffer.from(`${base}/code.new`))
+  fs.writeFileSync(`${base}/code.new`, JSON.stringify({ digest, shipped: [...shipped] }), { flag: 'wx' })
+  if (kindOf(`${base}/code.json`) === 'directory') await removeNoFollow(Buffer.from(`${base}/code.json`))
+  fs.renameSync(`${base}/code.new`, `${base}/code.json`)
+}
+
+function readStamp(base: string): Stamp | null {
   let descriptor: number | undefined
   try {
-    descriptor = fs.openSync(file, noFollowReadFlags)
+    descriptor = fs.openSync(`${base}/code.json`, noFollowReadFlags)
     if (fs.fstatSync(descriptor).size > 2 ** 23) return null
-    const { digest, paths } = JSON.parse(fs.readFileSync(descriptor, 'utf8')) as Stamp
-    return { digest, paths: paths.filter((each) => typeof each === 'string' && !each.includes('\0')) }
+    const text = fs.readFileSync(descriptor, 'utf8')
+    const { digest, shipped } = JSON.parse(text) as { digest: string | null; shipped: [string, string[]][] }
+    return { digest, shipped: new Map(shipped.filter(([file, all]) => typeof file === 'string' && !file.includes('\0') && Array.isArray(all))) }
   } catch {
     return null
   } finally {

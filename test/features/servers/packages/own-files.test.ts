@@ -1,0 +1,107 @@
+import fs from 'node:fs'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import { afterAll, beforeEach, expect, it, vi } from 'vitest'
+import {
+  carryOver,
+  placeInVolume,
+  putInVolume,
+  writtenFiles,
+} from '../../../../src/features/servers/packages/own-files.ts'
+
+type Files = Record<string, string>
+
+const scratch = fs.mkdtempSync(path.join(tmpdir(), 'quorate-own-files-'))
+let volume: string
+let main: string
+
+beforeEach(() => {
+  volume = fs.mkdtempSync(`${scratch}/volume-`)
+  main = placeInVolume(volume)
+  vi.restoreAllMocks()
+})
+afterAll(() => fs.rmSync(scratch, { recursive: true }))
+
+function write(directory: string, files: Files): void {
+  fs.mkdirSync(directory, { recursive: true })
+  for (const [file, text] of Object.entries(files))
+    if (file.endsWith('/')) fs.mkdirSync(path.join(directory, file))
+    else fs.writeFileSync(path.join(directory, file), text)
+}
+
+function copyOf(files: Files, place: string) {
+  const copy = fs.mkdtempSync(`${scratch}/copy-`)
+  write(`${copy}/${place}`, files)
+  write(copy, { 'notes.json': '{}' })
+  return { copy, own: { directory: '', paths: Object.keys(files), bytes: 0, isMovable: true } }
+}
+
+async function start(files: Files) {
+  const { copy, own } = copyOf(files, 'own')
+  return (await putInVolume(copy, own, volume, JSON.stringify(files))).conflicts
+}
+
+const content = (): Files =>
+  Object.fromEntries(
+    fs
+      .readdirSync(main, { recursive: true, encoding: 'utf8' })
+      .filter((file) => fs.statSync(`${main}/${file}`).isFile())
+      .map((file) => [file, fs.readFileSync(`${main}/${file}`, 'utf8')]),
+  )
+
+it('replaces the code, and keeps a shipped file that only the server has changed', async () => {
+  const first = { main: '1', data: 'seed', old: 'seed', 'lib/': '', 'lib/gone': '1' }
+  await start(first)
+  write(main, { data: 'mine', old: 'mine too', created: 'new' })
+  expect(await start({ main: '2', data: 'seed' })).toEqual([])
+  expect(content()).toEqual({ main: '2', data: 'mine', old: 'mine too', created: 'new' })
+  expect(fs.existsSync(`${main}/lib`)).toBe(false)
+  await start(first)
+  expect(content()).toEqual({ main: '1', data: 'mine', old: 'mine too', created: 'new', 'lib/gone': '1' })
+})
+
+it("keeps the server's file when a version brings one of that name, and through the rollback", async () => {
+  await start({ main: '1' })
+  write(main, { data: 'production' })
+  expect(await start({ main: '2', data: 'from a test run' })).toEqual([{ file: 'data' }])
+  await start({ main: '1' })
+  expect(content()).toEqual({ main: '1', data: 'production' })
+})
+
+it("sets the server's file aside if both have changed it", async () => {
+  await start({ settings: '1' })
+  write(main, { settings: 'mine' })
+  const [{ savedAs }] = await start({ settings: '2' })
+  expect(content()).toEqual({ settings: '2', [savedAs]: 'mine' })
+})
+
+it('turns a file into a directory and back, without losing what the server has put there', async () => {
+  await start({ part: '1' })
+  await start({ 'part/': '', 'part/index': '2' })
+  write(main, { 'part/data': 'mine' })
+  await start({ part: '1' })
+  expect(Object.values(content()).toSorted()).toEqual(['1', 'mine'])
+})
+
+it("does not take the files of an interrupted update for the server's", async () => {
+  await start({ a: '1', z: '1' })
+  const { copyFile } = fs.promises
+  vi.spyOn(fs.promises, 'copyFile').mockImplementation((from, to) =>
+    String(from).endsWith('/z') ? Promise.reject(new Error('ENOSPC')) : copyFile(from, to),
+  )
+  await expect(start({ a: '2', b: '2', z: '2' })).rejects.toThrow('ENOSPC')
+  vi.restoreAllMocks()
+  expect(await start({ a: '1', z: '1' })).toEqual([])
+  expect(content()).toEqual({ a: '1', z: '1' })
+})
+
+it('reports a shipped file that the server has changed in its copy, and brings it into a new volume', async () => {
+  const { copy, own } = copyOf({ main: '1', data: 'seed' }, 'code')
+  expect(writtenFiles(copy, own, 3)).toEqual([])
+  write(`${copy}/code`, { data: 'mine' })
+  fs.utimesSync(`${copy}/code/data`, new Date(), new Date(Date.now() + 1000))
+  expect(writtenFiles(copy, own, 3)).toEqual(['data'])
+  await start({ main: '2', data: 'seed' })
+  await carryOver(copy, own, volume)
+  expect(content()).toEqual({ main: '2', data: 'mine' })
+})
