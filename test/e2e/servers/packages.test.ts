@@ -35,6 +35,7 @@ it('installs once, and has every node fetch the result', async () => {
 it('warns of data beside the code, and moves it into a volume that is added', async () => {
   await run('notes', `fs.writeFileSync(here + 'data', 'kept')`, { tool: 'write' })
   expect((await server('show', 'notes')).stdout).toContain('it writes files beside its code (data)')
+  expect((await server('restart', 'notes')).stderr).toMatch(/a restart moves it .* beside its code \(data\)/)
   expect(await server('update', 'notes', '--volume')).toMatchObject({ code: 0 })
   expect(await run('notes', state)).toEqual(['1.0.0', '1.0.0', 'kept'])
   expect((await api(running(), 'GET /servers/notes')).body.warnings).toEqual([])
@@ -49,6 +50,13 @@ it('makes a version of a restart only if the result differs, and keeps the data'
   expect(await run('notes', state)).toEqual(['2.0.0', '1.1.0', 'kept'])
   expect(await run('notes', `return fs.existsSync(here + 'only-in-1')`)).toBe(false)
   expect((await versions()).at(-1)).toMatchObject({ version: 3, changed: ['package'], package: { version: '2.0.0' } })
+})
+
+it('repairs a damaged copy, and keeps the data', async () => {
+  const damage = `fs.rmSync(here + 'main.mjs'); fs.truncateSync(here + '../node_modules/part/index.js')`
+  await run('notes', `${damage}; setTimeout(() => process.exit(1), 500)`, { tool: 'write' })
+  await waitFor('the repair', () => run('notes', `return fs.existsSync(here + 'main.mjs')`), 60_000, 200)
+  expect(await run('notes', state)).toEqual(['2.0.0', '1.1.0', 'kept'])
 })
 
 it('leaves the process alone if an install fails, also with --force', async () => {

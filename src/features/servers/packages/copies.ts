@@ -17,6 +17,7 @@ import { removeNoFollow } from '../../../std/no-follow.ts'
 import { readProc } from '../../../std/process-tree.ts'
 import { unpackArchive } from './archive.ts'
 import { ownFilesOf, type OwnFiles } from './own-files.ts'
+import { moveMissing } from './repair.ts'
 
 export type Archive = StoredBlob & { readonly own: string | null }
 
@@ -78,13 +79,25 @@ export class Copies {
   async ensure(
     directory: string,
     archive: Archive,
-    from?: { spare: string; finish: (staged: string) => void },
+    from?: { spare?: string; finish: (staged: string) => void },
   ): Promise<void> {
     if (fs.existsSync(directory)) return
     const making =
       this.#making.get(directory) ?? this.#make(directory, archive, from).finally(() => this.#making.delete(directory))
     this.#making.set(directory, making)
     return making
+  }
+
+  /** Brings back the files that a copy has lost, and returns their paths. */
+  async repair(directory: string, archive: Archive, finish: (staged: string) => void): Promise<string[]> {
+    const whole = this.scratch()
+    try {
+      await this.#make(whole, archive, { finish })
+      fs.rmSync(`${whole}/unflushed`)
+      return await moveMissing(whole, directory)
+    } finally {
+      await this.remove(whole)
+    }
   }
 
   /** Never rejects. What cannot be deleted now is tried again at the node's next start. */
@@ -110,8 +123,8 @@ export class Copies {
     const { blobs, clock, signal } = this.#ports
     const staged = this.scratch()
     try {
-      if (from !== undefined) await this.#making.get(from.spare)?.catch(() => undefined)
-      if (from !== undefined && fs.existsSync(from.spare)) fs.renameSync(from.spare, staged)
+      if (from?.spare !== undefined) await this.#making.get(from.spare)?.catch(() => undefined)
+      if (from?.spare !== undefined && fs.existsSync(from.spare)) fs.renameSync(from.spare, staged)
       else {
         const tree = await unpackArchive(blobs.stream(archive), `${staged}/code`, { clock, signal })
         writeNotes(staged, { own: archive.own === null ? null : ownFilesOf(tree, archive.own) })

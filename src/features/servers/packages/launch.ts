@@ -3,11 +3,12 @@ import fs from 'node:fs'
 import path from 'node:path'
 import { findOnPath } from '../../../mcp/upstream/sandbox/support.ts'
 import type { ChildOptions } from '../../../mcp/upstream/stdio/child-process.ts'
+import type { StartOutcome } from '../../../mcp/upstream/stdio/stdio-link.ts'
 import type { Launch } from '../../../mcp/upstream/upstreams.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { isPersonal } from '../../../model/credential-references.ts'
 import { readLauncherCommand } from '../../../model/launcher-command.ts'
-import { OperatingError } from '../../../model/operating-error.ts'
+import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { volumeReference, volumeVariable } from '../../../model/volume.ts'
 import { assert } from '../../../std/assert.ts'
 import { sha256Hex } from '../../../std/hash.ts'
@@ -68,17 +69,33 @@ export async function prepareLaunch(
     onCopied()
     return directory
   }
+  /** By copy. One from which a process has failed to start is repaired, but only once until the server is started anew. */
+  const lastStarts = new Map<string, StartOutcome | 'repaired'>()
+  const repairIfDue = async (copy: string, outcome: StartOutcome): Promise<boolean> => {
+    const last = lastStarts.get(copy)
+    if (last === 'repaired') return false
+    lastStarts.set(copy, last?.hasFailed ? 'repaired' : outcome)
+    if (!last?.hasFailed) return false
+    try {
+      const files = await copies.repair(copy, archive, finish)
+      if (files.length > 0) log.warn('package-copy-repaired', { server, files: files.slice(0, 20) })
+    } catch (error) {
+      log.warn('package-repair-failed', { server, reason: describeError(error) })
+    }
+    return true
+  }
   if (!isPersonal(given)) await copyOf(undefined)
   return {
     server: volume
       ? { ...given, volume: { ...volume, exclude: [...(volume.exclude ?? []), ...unstoredPaths] } }
       : given,
-    async locate({ server: { account }, link }) {
+    async locate({ server: { account }, link }, outcome) {
       const copy = await copyOf(account)
+      const isRepair = await repairIfDue(copy, outcome)
       const { own, isInVolume = false } = volume ? notesOf(copy) : { own: null }
       const place = link.env[volumeVariable] ?? ''
       if (isInVolume && own !== null) {
-        const { isFirst, conflicts } = await putInVolume(copy, own, place, archive.key.slice(-64))
+        const { isFirst, conflicts } = await putInVolume(copy, own, place, archive.key.slice(-64), isRepair)
         for (const conflict of conflicts.slice(0, 20)) log.warn('package-file-conflict', { server, ...conflict })
         if (isFirst) await bringData(copies, given, place)
       }

@@ -68,18 +68,20 @@ type Stamp = { readonly digest: string | null; readonly shipped: ReadonlyMap<str
 /** A file of the new version at whose place the server has written its own. Without `savedAs`, the server's stays. */
 export type Conflict = { readonly file: string; readonly savedAs?: string }
 
-/** Gives the volume the code of this copy. `isFirst` is false if it had code before. */
+/** Gives the volume the code of this copy. `isRepair` brings back missing files of the same version. `isFirst` is false if it had code before. */
 export async function putInVolume(
   copy: string,
   own: OwnFiles,
   volume: string,
   digest: string,
+  isRepair = false,
 ): Promise<{ isFirst: boolean; conflicts: Conflict[] }> {
   const main = placeInVolume(fs.realpathSync(volume))
   const base = path.dirname(main)
   for (const directory of [base, main]) await makeDirectory(directory)
   const stamp = readStamp(base)
-  const conflicts = stamp?.digest === digest ? [] : await replaceCode(`${copy}/own`, own, main, stamp, digest)
+  const conflicts =
+    stamp?.digest === digest && !isRepair ? [] : await replaceCode(`${copy}/own`, own, main, stamp, digest)
   for (const [link, target] of [
     [`${base}/node_modules`, `${copy}/code/node_modules`],
     [`${main}/node_modules`, `${copy}/code/.own/node_modules`],
@@ -218,7 +220,12 @@ function readStamp(base: string): Stamp | null {
     if (fs.fstatSync(descriptor).size > 2 ** 23) return null
     const text = fs.readFileSync(descriptor, 'utf8')
     const { digest, shipped } = JSON.parse(text) as { digest: string | null; shipped: [string, string[]][] }
-    return { digest, shipped: new Map(shipped.filter(([file, all]) => typeof file === 'string' && !file.includes('\0') && Array.isArray(all))) }
+    return {
+      digest,
+      shipped: new Map(
+        shipped.filter(([file, all]) => typeof file === 'string' && !file.includes('\0') && Array.isArray(all)),
+      ),
+    }
   } catch {
     return null
   } finally {

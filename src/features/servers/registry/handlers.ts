@@ -6,6 +6,7 @@ import { EventStream } from '../../../operations/streams.ts'
 import { planUpdate } from '../rollout/dry-run.ts'
 import { historyView } from '../rollout/history.ts'
 import { serverHistory } from '../rollout/operations.ts'
+import { besideCode } from '../volumes/data-warnings.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import { notFound, type RegistryChanges } from './changes.ts'
 import { isSettled, serverAdd, serverRemove, serverRestart, serverUpdate, type ServerView } from './operations.ts'
@@ -77,8 +78,12 @@ export function handleServerChanges(
     return { name, removed: true }
   })
   operations.register(serverRestart, async ({ name, rolling = false }, context) => {
+    const before = views.registry.entries.get(name)?.package ? await queries.show(name) : undefined
     const rolloutId = await changes.restart(name, rolling, context)
     const resolving = await changes.resolveAgain(name, context)
+    const atRisk = resolving.resolving ? (before?.warnings ?? []).filter((each) => each.startsWith(besideCode)) : []
+    if (atRisk.length > 0)
+      resolving.warnings = atRisk.map((each) => `a restart moves it to a newer package if there is one, and ${each}`)
     return { name, restarting: true, ...(rolling && { rolloutId }), ...resolving }
   })
 }

@@ -20,6 +20,9 @@ export type DataWarningParts = {
   readonly volumes: { get(server: string): VolumeRecord | undefined }
 }
 
+/** How the warning of data that a newer package would not get begins. */
+export const besideCode = 'it writes files beside its code'
+
 /** Null if there is no evidence, or the node does not answer. */
 export async function dataWarning(parts: DataWarningParts, server: ServerName, node: NodeId): Promise<string | null> {
   const { rpc, registry, replicas, volumes } = parts
@@ -30,7 +33,7 @@ export async function dataWarning(parts: DataWarningParts, server: ServerName, n
     policy.package && (await rpc.request(node, readFilesBesideCode, { server }, { timeoutMs }).catch(asNull))
   if (beside && beside.length > 0) {
     const cure = policy.volume ? `tell it to keep its data in ${volumeReference}` : 'give it a volume'
-    return `it writes files beside its code (${beside.join(', ')}), which stay on ${node} when it moves, and which a version with another package, command or environment does not get; ${cure}`
+    return `${besideCode} (${beside.join(', ')}), which stay on ${node} when it moves, and which a version with another package, command or environment does not get; ${cure}`
   }
   const seen = await rpc.request(node, readFiles, { server, isVolumeUsed }, { timeoutMs }).catch(asNull)
   if (seen === null) return null

@@ -235,7 +235,10 @@ export class ConnectionLoop {
   #failure({ reason }: Attempt, said?: JsonText): OperatingError {
     const { server, title } = this.#options
     const mayBeLocked = server.link.kind === 'stdio' && !this.#isStopped && this.#options.hasSiblings()
-    const advice = mayBeLocked ? '; if it allows only one process at a time, set "isolation: shared"' : ''
+    const advice =
+      mayBeLocked && !reason?.includes('cannot be started')
+        ? '; if it allows only one process at a time, set "isolation: shared"'
+        : ''
     return unavailable(`server ${server.name} failed to open a ${title} (${reason})${advice}`, said)
   }
 

@@ -29,8 +29,13 @@ type StdioOptions = ChildOptions & {
   /** Required for a server with a sandbox. */
   readonly confine?: ((options: ChildOptions) => Confinement) | undefined
   /** Set for a server with a package. Returns the command as it runs in the process's own copy. */
-  readonly locate?: ((options: Pick<ChildOptions, 'server' | 'link'>) => Promise<ChildOptions['link']>) | undefined
+  readonly locate?:
+    | ((options: Pick<ChildOptions, 'server' | 'link'>, outcome: StartOutcome) => Promise<ChildOptions['link']>)
+    | undefined
 }
+
+/** `hasFailed` becomes true if the process cannot be spawned, or ends by itself before it has written to stdout. */
+export type StartOutcome = { hasFailed: boolean }
 
 /** `id` is null for a notification or a response. */
 type Message = { readonly id: number | null; readonly text: string; readonly bytes: number }
@@ -44,6 +49,7 @@ class StdioLink implements Link {
   #child: Child | null = null
   #cancelStart: (() => void) | null = null
   #locating: Promise<void> | null = null
+  readonly #outcome: StartOutcome = { hasFailed: false }
   #queue: Message[] = []
   #queueBytes = 0
   /** True while the child has not started or is not reading. Nothing is written meanwhile. */
@@ -57,7 +63,7 @@ class StdioLink implements Link {
     assert(!options.server.sandbox || options.confine !== undefined, 'a server with a sandbox is confined')
     if (options.locate === undefined) this.#queueStart()
     else
-      this.#locating = options.locate(options).then(
+      this.#locating = options.locate(options, this.#outcome).then(
         (link) => {
           this.#options = { ...options, link }
           if (!this.#hasEnded) this.#queueStart()
@@ -72,6 +78,7 @@ class StdioLink implements Link {
 
   #failStart(error: unknown): void {
     const { link, mask } = this.#options
+    this.#outcome.hasFailed = true
     this.#end(mask(error instanceof SandboxRefusal ? describeStartFailure(error) : describeSpawnFailure(error, link)))
   }
 
@@ -111,6 +118,7 @@ class StdioLink implements Link {
 
   #start(): void {
     const lines = this.#splitLines()
+    let isSilent = true
     const drained = (): void => {
       this.#isBlocked = false
       this.#flush()
@@ -119,9 +127,15 @@ class StdioLink implements Link {
       this.#child = new Child(
         this.#options,
         {
-          output: (chunk) => lines.push(chunk),
+          output: (chunk) => {
+            isSilent = false
+            lines.push(chunk)
+          },
           drained,
-          ended: (reason) => this.#end(reason),
+          ended: (reason) => {
+            this.#outcome.hasFailed = isSilent && !this.#hasEnded
+            this.#end(reason)
+          },
         },
         this.#options.confine?.(this.#options),
       )

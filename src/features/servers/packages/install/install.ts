@@ -186,7 +186,10 @@ async function fileWith(secrets: readonly string[], root: string, tree: PackageT
   return null
 }
 
-function remedyOf({ refusedHosts, subject: { server, command }, output }: Workspace, order: InstallOrder): string {
+function remedyOf(
+  { refusedHosts, subject: { server, command, link }, output, tokens }: Workspace,
+  order: InstallOrder,
+): string {
   const refused = [...refusedHosts]
     .map((host) => host.replace(/:443$/, ''))
     .filter((host) => /^[\w.:[\]-]+$/.test(host))
@@ -204,5 +207,12 @@ function remedyOf({ refusedHosts, subject: { server, command }, output }: Worksp
   if (refused.length > 0) return `; the sandbox refused ${refused.join(', ')}, whose address or port is not allowed`
   if (!output.some((line) => /\bE?401\b|ENEEDAUTH/.test(line))) return ''
   const place = command.installer === 'npm' ? "the entry's NPM_TOKEN" : "the index URL in the entry's UV_DEFAULT_INDEX"
-  return `; put the registry's token in ${place}`
+  if (tokens.size > 0) return `; the registry has refused the install's credentials; check the token in ${place}`
+  const isPersonal = Object.entries(link.env).some(
+    ([name, value]) => /^(?:NPM_|UV_)/i.test(name) && value.includes('${personal:'),
+  )
+  const why = isPersonal
+    ? ', as a shared credential: one install serves all principals, so it gets no personal one'
+    : ''
+  return `; put the registry's token in ${place}${why}`
 }
