@@ -11,6 +11,7 @@ export const defaultUrl = 'http://127.0.0.1:6270'
 
 /** `urls` is a comma-separated list. QUORATE_API_KEY takes precedence over a saved login. */
 export function makeClient(terminal: Terminal, urls?: string, signal = terminal.interrupted): ApiClient {
+  terminal.onClient?.()
   const logins = loginTokens(terminal)
   return new ApiClient({
     ...connectionOf(terminal),

@@ -11,7 +11,10 @@ const sameSignalMs = 500
 /** How long to wait at exit for stderr to be read. */
 const unreadLogMs = 1000
 
-/** `onWarm` is called once a node has caught up, before any V8 flag changes, and after a command has succeeded. */
+/**
+ * `onWarm` is called when a typical run's code has been compiled: once a node has caught up, before any V8 flag changes, or
+ * after a command that talks to a node has succeeded. Help and `init` often come first, but compile little of that code.
+ */
 export async function runProcess(onWarm?: () => void): Promise<void> {
   const interrupt = new AbortController()
   const insistence = new AbortController()
@@ -39,6 +42,7 @@ export async function runProcess(onWarm?: () => void): Promise<void> {
   process.stderr.on('error', () => undefined)
 
   let stdinIsUsed = false
+  let isClient = false
   const terminal: Terminal = {
     stdout: process.stdout,
     stderr: process.stderr,
@@ -55,6 +59,7 @@ export async function runProcess(onWarm?: () => void): Promise<void> {
     interrupted: interrupt.signal,
     insisted: insistence.signal,
     onHangup: (listener) => void (hangup = listener),
+    onClient: () => void (isClient = true),
   }
 
   process.exitCode = await runProgram({
@@ -73,7 +78,7 @@ export async function runProcess(onWarm?: () => void): Promise<void> {
       return startNode(config, { ...options, ownsProcess: true, onCaughtUp })
     },
   })
-  if (process.exitCode === exitCodes.done) onWarm?.()
+  if (isClient && process.exitCode === exitCodes.done) onWarm?.()
   if (stdinIsUsed) process.stdin.destroy()
   // Unread log output would keep the process alive forever.
   setInterval(() => {

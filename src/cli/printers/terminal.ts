@@ -21,6 +21,8 @@ export type Terminal = {
   readonly insisted: AbortSignal
   /** Makes SIGHUP call the listener instead of interrupting. */
   onHangup?(listener: () => void): void
+  /** Tells the process that its command talks to a node. */
+  onClient?(): void
 }
 
 export type Output = {

@@ -1,12 +1,12 @@
 // What a node and a client command load. The limits leave room for new features; raise one only for code that every run needs.
 import { execFile } from 'node:child_process'
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
+import { builtCli, repositoryRoot } from '../../../scripts/lib/node-process.ts'
 import { api } from '../../../scripts/lib/workflow-api.ts'
 
 type Loaded = { files: string[]; bytes: number; evaluated: string[]; builtins: string[] }
@@ -17,6 +17,21 @@ const env = { REPORT_LOADED_TO: dir }
 const report = (thread: string): Loaded => JSON.parse(readFileSync(path.join(dir, thread), 'utf8'))
 const matching = (names: string[], pattern: RegExp): string[] => names.filter((name) => pattern.test(name))
 let status: Loaded, node: Loaded, consensus: Loaded
+let caches: string[][]
+
+/** Runs the commands in a fresh copy of the CLI, and returns the purposes of the code caches that exist after each. */
+async function cachesAfter(...commands: string[][]): Promise<string[][]> {
+  const copy = path.join(dir, 'copy')
+  for (const name of ['package.json', 'dist/cli/package.json', 'dist/cli/main.js', 'dist/cli/program.script'])
+    cpSync(path.join(repositoryRoot, name), path.join(copy, name))
+  const cli = path.join(copy, 'dist/cli')
+  const found: string[][] = []
+  for (const args of commands) {
+    await promisify(execFile)(process.execPath, [path.join(cli, 'main.js'), ...args])
+    found.push(readdirSync(cli).flatMap((name) => /\.(\w+)\.\d+\.cache$/.exec(name)?.[1] ?? []))
+  }
+  return found
+}
 
 beforeAll(async () => {
   const cluster = await startLocalCluster({ nodes: 1, nodeArgs, env })
@@ -25,6 +40,7 @@ beforeAll(async () => {
     const args = [...nodeArgs, builtCli, 'status', '--url', cluster.node('n1').url]
     await promisify(execFile)(process.execPath, args, { env: { ...process.env, ...env } })
     status = report('main')
+    caches = await cachesAfter(['--version'], ['start', '--help'], ['status', '--url', cluster.node('n1').url])
   } finally {
     await cluster.stop()
   }
@@ -57,4 +73,8 @@ it('loads only its own command for quorate status', () => {
   expect(status.evaluated.length).toBeLessThan(150)
   expect(status.files.map((file) => path.basename(file))).toEqual(['program.script', 'main.js'])
   expect(matching(status.builtins, /undici/)).toEqual([])
+})
+
+it('stores no compiled code after help, which would keep later runs from storing theirs', () => {
+  expect(caches).toEqual([[], [], ['client']])
 })
