@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import { setFlagsFromString } from 'node:v8'
+import { shellWord } from '../std/shell-word.ts'
 import { exitCodes } from './exit-codes.ts'
 import { runProgram } from './program.ts'
 import type { Terminal } from './printers/terminal.ts'
@@ -115,5 +116,5 @@ function ownName(script: string | undefined): string {
   if (script === undefined || !script.endsWith('.js'))
     return process.env['npm_command'] === 'exec' ? 'npx quorate' : 'quorate'
   const short = path.relative(process.cwd(), script)
-  return `node ${short.startsWith('..') ? script : short}`
+  return `node ${shellWord(short.startsWith('..') ? script : short)}`
 }

@@ -12,6 +12,7 @@ import { api } from '../../../scripts/lib/workflow-api.ts'
 type Loaded = { files: string[]; bytes: number; evaluated: string[]; builtins: string[] }
 
 const dir = mkdtempSync(path.join(tmpdir(), 'quorate-loading-'))
+const copy = path.join(dir, 'a copy')
 const nodeArgs = ['--require', path.resolve(import.meta.dirname, '../../fixtures/report-loaded.cjs')]
 const env = { REPORT_LOADED_TO: dir }
 const report = (thread: string): Loaded => JSON.parse(readFileSync(path.join(dir, thread), 'utf8'))
@@ -21,7 +22,6 @@ let caches: string[][]
 
 /** Runs the commands in a fresh copy of the CLI, and returns the purposes of the code caches that exist after each. */
 async function cachesAfter(...commands: string[][]): Promise<string[][]> {
-  const copy = path.join(dir, 'copy')
   for (const name of ['package.json', 'dist/cli/package.json', 'dist/cli/main.js', 'dist/cli/program.script'])
     cpSync(path.join(repositoryRoot, name), path.join(copy, name))
   const cli = path.join(copy, 'dist/cli')
@@ -77,4 +77,11 @@ it('loads only its own command for quorate status', () => {
 
 it('stores no compiled code after help, which would keep later runs from storing theirs', () => {
   expect(caches).toEqual([[], [], ['client']])
+})
+
+it('quotes its own path in the commands that it suggests', async () => {
+  const { stdout } = await promisify(execFile)(process.execPath, ['a copy/dist/cli/main.js', 'init', '-h'], {
+    cwd: dir,
+  })
+  expect(stdout).toContain(`node 'a copy/dist/cli/main.js' init`)
 })
