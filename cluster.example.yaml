@@ -204,6 +204,11 @@ alerts:
       enabled: true # default: true
       forMs: 0 # default: 0; unit: ms
       ignore: [] # default: []
+    # A node's last reload was refused, or changed a key that needs a restart.
+    reload_failed:
+      enabled: true # default: true
+      forMs: 0 # default: 0; unit: ms
+      ignore: [] # default: []
     # The rollback of a run is incomplete, and nobody has retried, resolved, terminated or deleted the run.
     compensation_failed:
       enabled: true # default: true

@@ -26,6 +26,7 @@ import type { NodeId } from '../model/ids.ts'
 import { machineLimits } from '../std/machine-limits.ts'
 import { memberIds } from './history.ts'
 import type { Parts } from './parts.ts'
+import { unappliedFiles } from './reload.ts'
 import { serverViewParts } from './servers.ts'
 
 export function startAlerts(
@@ -91,6 +92,7 @@ export function startAlerts(
         ...serversDown(troubledServers(views), (server) => down.has(server)),
         ...volumesFull(volumeViews(), rules.volume_full.thresholdPercent),
         ...volumesFailing(volumeViews()),
+        ...unappliedFiles(parts).map(({ node: subject, message }) => ({ rule: 'reload_failed' as const, subject, message })),
         ...stuckRuns.conditions(clock.now(), rules.run_stuck.thresholdMs),
         ...stuckRuns.failedCompensations(),
         ...pendingApprovals(parts.policies.approvals.all).map((each) => ({

@@ -16,6 +16,7 @@ import { outdatedSecretWarnings } from '../features/security/tls/outdated-secret
 import type { NodeId } from '../model/ids.ts'
 import { stateWarnings } from './upgrades.ts'
 import { handleNodeMetrics } from '../features/observability/status/node-metrics.ts'
+import { unappliedFiles } from './reload.ts'
 import { startAlerts } from './alerts.ts'
 import { wireMetrics } from './metrics.ts'
 
@@ -113,6 +114,7 @@ function nodeStatus(
     warnings: () => [
       ...namings.warnings(),
       ...settings.warnings(),
+      ...unappliedFiles(parts).map(({ message }) => message),
       ...outdatedSecretWarnings(members(), stateOf),
       ...stateWarnings(consensus),
       ...featureWarnings(),

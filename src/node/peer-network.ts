@@ -53,6 +53,8 @@ export type PeerNetwork = {
   linked(): readonly PeerHello[]
   /** Whether the first attempt to reach some peer is still under way. */
   isDialing(): boolean
+  /** Replaces the addresses of `cluster.join`. */
+  setJoin(addresses: readonly string[]): void
   figures(): PeerFigures
   /** Called when a link opens. */
   onLinked(listener: () => void): void
@@ -215,6 +217,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     linkWaitMs,
     linked: () => [...linked.values()],
     isDialing: () => transport.isDialing,
+    setJoin: (join) => links.setJoin(join),
     onLinked: (listener) => listeners.push(listener),
     figures() {
       const { framesMalformed, eventsDropped, notificationsDropped, controlMessagesDropped, peersBehind } =

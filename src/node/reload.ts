@@ -1,10 +1,12 @@
 /** Wires reloads of the configuration file. */
 import { configReload } from '../features/cluster/reload/operations.ts'
+import { reloadProblemKey, reloadProblems, type ReloadProblem } from '../features/cluster/reload/problems.ts'
 import { watchFile } from '../features/cluster/reload/watch-file.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import type { RpcMethod } from '../net/peers/rpc.ts'
 import type { View } from '../operations/operation.ts'
 import { LightSignal } from '../std/signal.ts'
+import { memberIds } from './history.ts'
 import type { Parts } from './parts.ts'
 
 const reloadNode: RpcMethod<null, View<typeof configReload.output>> = { name: 'config.reload' }
@@ -15,13 +17,14 @@ export function startReload({
   reloader,
   servers,
   cluster,
+  consensus,
   peers,
   operations,
   config,
   stops,
   clock,
   log,
-}: Parts<'reloader' | 'operations' | 'servers' | 'cluster' | 'peers'>): void {
+}: Parts<'reloader' | 'operations' | 'servers' | 'cluster' | 'consensus' | 'peers'>): void {
   const replacing = (): string[] =>
     servers.upstreams.all().flatMap(({ name, state }) => (state.trial?.spec.source === 'file' ? [name] : []))
   const reload = (): View<typeof configReload.output> => ({ node, ...reloader.reload(), replacing: replacing() })
@@ -33,8 +36,30 @@ export function startReload({
     return peers.rpc.request(target, reloadNode, null, { signal, timeoutMs })
   })
   reloader.handle(['log.level'], (next) => () => log.setLevel?.(next.log.level))
+  reloader.handle(['cluster.join'], (next) => () => peers.setJoin(next.cluster.join))
+  // These only say how a node finds its first cluster.
+  reloader.handle(
+    ['cluster.bootstrapExpect', 'cluster.tokenFile'],
+    () => () => undefined,
+    () => consensus.status().clusterId !== null,
+  )
+  let published = ''
+  const publishProblem = (): void => {
+    const problem = reloader.problem ?? ''
+    if (problem !== published && consensus.levels.current >= 4)
+      peers.gossip.setState(reloadProblemKey, (published = problem))
+  }
+  reloader.onProblemChanged(publishProblem)
+  consensus.levels.onRaised(publishProblem)
   if (!config.node.watchConfig || reloader.file === undefined) return
   const signal = new LightSignal()
   stops.add('config-watch', () => signal.abort())
   void watchFile(reloader.file, () => reloader.reloadUnattended(), { clock, signal })
+}
+
+/** The members whose file is not in force. */
+export function unappliedFiles(parts: Parts<'consensus' | 'reloader' | 'peers'>): ReloadProblem[] {
+  return reloadProblems(memberIds(parts), (member) =>
+    member === parts.node ? parts.reloader.problem : parts.peers.gossip.published(member).state.get(reloadProblemKey),
+  )
 }

@@ -123,6 +123,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     catchUp,
     events,
     reloader: new Reloader({
+      node,
       source: configSource,
       publish: (kind, data) => events.publish(kind, { node, ...data }),
       log,

@@ -16,7 +16,7 @@ export function addConfigReload(config: Command, context: CommandContext): void 
   const { terminal } = context
   const reload = config
     .command('reload')
-    .description("apply the changes in a running node's file: all of them or none")
+    .description("apply the changes in a running node's file")
     .option('--node <id>', 'reload this node instead of the one that answers')
     .addOption(new Option('--all', 'reload every node, one after another').conflicts('node'))
     .option('--no-wait', 'do not wait for the new processes of changed servers')

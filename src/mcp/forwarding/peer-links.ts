@@ -16,7 +16,7 @@ import { callsLane } from '../../net/peers/lane-sender.ts'
  */
 export class PeerLinks {
   readonly #options: PeerLinksOptions
-  readonly #join: ReadonlySet<string>
+  #join: ReadonlySet<string>
   #directory: ReadonlySet<string> = new Set()
   #open = false
 
@@ -68,8 +68,19 @@ export class PeerLinks {
   setDirectory(addresses: readonly string[]): void {
     const before = this.#directory
     this.#directory = new Set(addresses)
+    this.#redial(before, this.#directory)
+  }
+
+  /** Replaces the configured addresses in the same way. */
+  setJoin(addresses: readonly string[]): void {
+    const before = this.#join
+    this.#join = new Set(addresses)
+    this.#redial(before, this.#join)
+  }
+
+  #redial(before: ReadonlySet<string>, after: ReadonlySet<string>): void {
     if (!this.#open) return
-    for (const address of this.#directory) this.#options.transport.dial(address, callsLane)
+    for (const address of after) this.#options.transport.dial(address, callsLane)
     for (const address of before) {
       if (!this.#directory.has(address) && !this.#join.has(address)) this.#options.transport.undial(address, callsLane)
     }

@@ -136,16 +136,34 @@ describe('the registry', () => {
 })
 
 describe('config reload', () => {
-  it('applies all or nothing', async () => {
-    for (const [fault, status] of [
-      [{ log: { level: 'loud' } }, 400],
-      [{ gossip: { probeIntervalMs: 900 } }, 409],
-    ]) {
-      const restore = editConfig(n2, (config) => (Object.assign(config, fault).mcpServers.half = echo))
-      expect((await api(n2, 'POST /config/reload')).status).toBe(status)
-      expect(await names()).not.toContain('half')
-      restore()
-    }
+  const problemSeenByN1 = (isSeen) =>
+    waitFor('the status of another node', async () => {
+      const { warnings, alerts } = (await api(n1, 'GET /status')).body
+      const warning = warnings.find((text) => text.includes('file of node n2 is not in force'))
+      const alert = alerts.find(({ rule }) => rule === 'reload_failed')
+      return isSeen ? warning && alert?.message === warning && alert : !warning && !alert
+    })
+
+  it('applies nothing of an invalid file, and shows that on every node without quoting the file', async () => {
+    const restore = editConfig(n2, (config) => (Object.assign(config, { log: { level: 'loud' } }).mcpServers.half = echo))
+    expect((await api(n2, 'POST /config/reload')).status).toBe(400)
+    expect(await names()).not.toContain('half')
+    expect(await problemSeenByN1(true)).toMatchObject({ subject: 'n2', message: expect.not.stringContaining('loud') })
+    restore()
+  })
+
+  it('applies the other changes while a key waits for a restart, until the file is in force again', async () => {
+    const restore = editConfig(n2, (config) => {
+      config.gossip = { ...config.gossip, probeIntervalMs: 900 }
+      config.mcpServers.half = echo
+    })
+    expect((await api(n2, 'POST /config/reload')).status).toBe(409)
+    expect(await hostsOf(n1, 'half')).toEqual(['n2'])
+    await waitFor('the key in the status', async () => (await problemSeenByN1(true)).message.includes('gossip.probeIntervalMs'))
+    expect((await cli('status')).stdout).toMatch(/^warning\t.*gossip.probeIntervalMs needs a restart/m)
+    restore()
+    expect((await api(n2, 'POST /config/reload')).body).toMatchObject({ removed: ['half'], settings: [] })
+    await problemSeenByN1(false)
   })
 
   it("leaves other servers' calls alone, and makes a server from one node's file discoverable everywhere", async () => {

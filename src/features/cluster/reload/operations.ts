@@ -7,7 +7,9 @@ const names = z.array(z.string())
 
 export const configReload = defineOperation({
   name: 'config.reload',
-  summary: "Read a node's configuration file again and apply all of its changes or none",
+  summary: "Read a node's configuration file again and apply its changes",
+  description:
+    'An invalid file changes nothing. If a key needs a restart, the other changes are applied and the response is a 409, whose `details` list the `keys` that wait and those that were `applied`.',
   method: 'POST',
   path: '/v1/config/reload',
   input: z.strictObject({ node: nodeId.optional().describe('Default: the node that receives the request.') }),

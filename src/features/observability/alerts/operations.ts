@@ -16,6 +16,7 @@ const rule = z.enum([
   'compensation_failed',
   'run_failed',
   'data_at_risk',
+  'reload_failed',
 ])
 
 export const alertSchema = z.object({

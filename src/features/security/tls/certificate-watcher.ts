@@ -1,6 +1,6 @@
 import { readServerCertificate, type ServerCertificate } from '../../../config/certificates.ts'
 import type { Config } from '../../../config/schema.ts'
-import { OperatingError } from '../../../model/operating-error.ts'
+import { assert } from '../../../std/assert.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { LightSignal } from '../../../std/signal.ts'
@@ -26,7 +26,7 @@ export class CertificateWatcher {
   /** Validates other files, and returns the step that switches to them. */
   prepare(files: Config['tls']): () => void {
     const next = readServerCertificate(files)
-    if (next === null) throw new OperatingError('conflict', 'nothing was reloaded: turning TLS off needs a restart')
+    assert(next !== null, 'turning TLS off needs a restart')
     return () => {
       this.#use(next)
       this.#watch(files)
