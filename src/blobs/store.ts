@@ -118,6 +118,9 @@ export class BlobStore {
       void Promise.allSettled(copies).then(() => {
         const voters = quorums.find(isShort)
         if (voters === undefined) return
+        // A voter that has left meanwhile owes no copy.
+        if (String(this.quorums.begin({ key, bytes })) !== String(quorums))
+          return resolve(this.replicate({ key, bytes }, timeoutMs))
         const message = `only ${countIn(voters)} of ${voters.length} voters stored a value of ${bytes} bytes; check the nodes and their disks`
         reject(new OperatingError('no-quorum', message, { retry: 'after' }))
       })

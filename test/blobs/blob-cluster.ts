@@ -28,7 +28,7 @@ export function blobCluster(ids = ['n1', 'n2', 'n3']) {
       },
     }
     const members = {
-      members: () => ({ voters: ids, votersOutgoing: [], learners: [] }),
+      members: () => ({ voters: [...ids], votersOutgoing: [], learners: [] }),
       nodes: () => ids,
       barrier: async () => undefined,
     }

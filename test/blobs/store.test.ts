@@ -49,6 +49,16 @@ describe('the blob store', () => {
     await expect(nodes[0].store.replicate(second)).rejects.toMatchObject({ code: 'no-quorum' })
   })
 
+  it('replicates to the new voters if one leaves during the write', async () => {
+    const voters = ['n1', 'n2']
+    const { nodes } = blobCluster(voters)
+    nodes[0].rpc.request = async () => {
+      voters.pop()
+      throw new Error('n2 has left')
+    }
+    await expect(nodes[0].store.replicate(await nodes[0].store.write('g/', 'a'))).resolves.toBeUndefined()
+  })
+
   it('skips damaged copies, and tells a lost blob from an unreachable one', async () => {
     const { nodes, down } = blobCluster()
     const blob = await nodes[2].store.write('g/', 'good')

@@ -1,5 +1,6 @@
 import type { NodeId } from '../../model/ids.ts'
 import type { OperatingError } from '../../model/operating-error.ts'
+import type { Replica } from '../../model/replica.ts'
 import { defaultRoutingPolicy, type Amounts, type RoutingPolicy } from '../../model/routing-policy.ts'
 import type { Random } from '../../std/random.ts'
 import { demandOf, isRepeatable, isWork, toolNameOf, toolPolicyOf } from '../routing/demand.ts'
@@ -31,6 +32,8 @@ export class Attempts implements RouteRequest {
   readonly #startWaitMs: number
   /** The latest failure, until its backoff is taken. */
   #latest: Failure | null = null
+  /** The replica that the latest attempt found gone, as it was listed then. */
+  #gone: { readonly replica: Replica; readonly atMs: number } | null = null
 
   constructor(
     call: Pick<Call, 'method' | 'params' | 'resources' | 'continuation' | 'approval'> & {
@@ -98,6 +101,21 @@ export class Attempts implements RouteRequest {
     return code !== 'server-failed' && !(affinity.keepsState && details?.['limit'] === 'queue')
   }
 
+  /** Call after `recordFailure`. A replica that moves is gone from its node a moment before the cluster's state says so. */
+  recordGone(replica: Replica, { kind, error }: Failure, nowMs: number): void {
+    const isGone = kind !== 'unknown' && (error.code === 'not-here' || error.code === 'draining')
+    this.#gone = isGone && this.policy.isRescheduled && !this.hasFallback ? { replica, atMs: nowMs } : null
+  }
+
+  /** Whether the best replica is the one that is gone, so that the call should wait for the state to change. */
+  awaitsWithdrawal(replica: Replica, nowMs: number): boolean {
+    const gone = this.#gone
+    if (gone === null || gone.replica.node !== replica.node) return false
+    // A new replica on the same node owes nothing for the old one.
+    if (gone.replica !== replica) this.#latest = null
+    return gone.replica === replica && nowMs - gone.atMs < withdrawalWaitMs
+  }
+
   /** A refused call fails over to a fresh replica at once. Anything else is a repetition, which needs backoff and budget. */
   owesBackoff(node: NodeId): boolean {
     return this.#latest !== null && (this.#latest.kind === 'unknown' || this.failed.includes(node))
@@ -137,4 +155,5 @@ export function isFailure(outcome: Outcome): outcome is Failure {
 }
 
 const slotProbesMax = 8
+const withdrawalWaitMs = 5000
 const replicaWaitMs = 15_000

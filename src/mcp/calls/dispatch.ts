@@ -186,11 +186,13 @@ export class Dispatch implements Calls {
         delayMs = replicaPollMs
         if (!attempts.awaitsReplica(target, { nowMs, startedAt }) || leftMs < delayMs + attemptLeastMs)
           return failure ?? unroutedOutcome(call, affinity, target)
+      } else if (failure !== null && attempts.awaitsWithdrawal(target.replica, nowMs)) {
+        delayMs = replicaPollMs
       } else if (failure !== null && attempts.owesBackoff(target.node)) {
         delayMs = attempts.takeBackoff(random)
         if (!attempts.mayRepeat || leftMs < delayMs + attemptLeastMs || !this.#withdraw(attempts, nowMs)) return failure
       } else {
-        const { node } = target
+        const { node, replica } = target
         const whole = withContinuation(call, affinity)
         let sent = isFirst || leftMs === Infinity ? whole : { ...whole, timeoutMs: Math.max(1, Math.ceil(leftMs)) }
         if (attempts.skipsQueueOn(node)) sent = { ...sent, skipsQueue: true }
@@ -202,6 +204,7 @@ export class Dispatch implements Calls {
           if (affinity !== null) updatePins(this.#options, call.server, affinity, { outcome, node })
           return isFailure(outcome) ? (attempts.failure ?? outcome) : outcome
         }
+        attempts.recordGone(replica, outcome, clock.monotonic())
         log.debug('call-not-taken', { call: call.id, server: call.server, node, code: outcome.error.code })
         continue
       }

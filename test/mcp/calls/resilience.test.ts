@@ -322,6 +322,21 @@ describe('retries', () => {
     expect(world.now).toBe(25_000)
   })
 
+  it.each([
+    ['not-sent', 'not-here'],
+    ['rejected', 'not-here'],
+    ['rejected', 'draining'],
+  ])('follow a replica that is gone (%s, %s) before the state says where to', async (kind, code) => {
+    const world = simulate({ nodes: ['a', 'b'], policy: { isRescheduled: true } })
+    world.answer = (node) => (node === 'a' ? { kind, error: new OperatingError(code, 'gone') } : ok)
+    Object.defineProperty(world, 'down', { get: () => (world.now < 1000 ? ['b'] : []) })
+    expect([await world.call('write'), world.tried]).toEqual([ok, ['a', 'b']])
+
+    const stuck = simulate({ nodes: ['a'], policy: { isRescheduled: true } })
+    stuck.answer = world.answer
+    expect([await stuck.call('write'), stuck.tried, stuck.now]).toMatchObject([{ kind }, ['a'], 5010])
+  })
+
   it('do not apply to callOn, while stages do', async () => {
     const world = simulate()
     const ends = []

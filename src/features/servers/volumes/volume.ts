@@ -13,6 +13,7 @@ import type { Outcome } from '../../../mcp/calls/call.ts'
 import type { AttachedVolume } from '../../../mcp/upstream/stdio/volume-link.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { VolumeSettings } from '../../../model/volume.ts'
+import { acrossElection } from '../../../state/across-election.ts'
 import { deferred, type Deferred } from '../../../std/deferred.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
@@ -196,13 +197,14 @@ export class Volume {
 
   /** The claim precedes the restore, so the directory includes everything that any earlier process will ever commit. */
   async #claim(settings: VolumeSettings, seed?: string): Promise<Claim> {
-    const { state, name, node, awaitHandOver } = this.#options
+    const { state, name, node, awaitHandOver, clock } = this.#options
     for (;;) {
       const holder = this.#record?.node ?? null
       if (holder !== node) this.#withdrawNote()
       if (holder !== node && holder !== null) await awaitHandOver(holder)
       const epoch = this.#options.epoch()
-      const writer = epoch === null ? 'fenced' : await state.propose('claim', { name, node, epoch })
+      const writer =
+        epoch === null ? 'fenced' : await acrossElection(() => state.propose('claim', { name, node, epoch }), { clock })
       if (writer === 'fenced') throw new OperatingError('conflict', 'the server is now placed on another node')
       const record = this.#record
       if (record?.writer !== writer) continue

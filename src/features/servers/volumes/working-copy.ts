@@ -5,6 +5,7 @@
 import type { BlobStore } from '../../../blobs/store.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { VolumeSettings } from '../../../model/volume.ts'
+import { acrossElection } from '../../../state/across-election.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { Log } from '../../../std/log/log.ts'
@@ -220,9 +221,10 @@ export class WorkingCopy {
   /** Repeats a commit whose outcome is not known. Must succeed before a checkpoint or a merge. */
   async settle(): Promise<void> {
     if (this.#proposed === null) return
-    const { name, state } = this.#options
+    const { name, state, clock } = this.#options
     const { writer, keep, layer, index, usage, known } = this.#proposed
-    const result = await state.propose('commit', { name, writer, sequence: this.#sequence, keep, layer, usage })
+    const commit = { name, writer, sequence: this.#sequence, keep, layer, usage }
+    const result = await acrossElection(() => state.propose('commit', commit), { clock, isIdempotent: true })
     if (result === 'fenced') throw new Fenced()
     this.#image.push(layer, index, keep)
     this.#sequence += 1
