@@ -19,6 +19,11 @@ cluster:
   # join are both omitted, the node forms a single-node cluster. With join alone, it joins an existing cluster, either
   # with a token (tokenFile) or with the secret after an operator runs `quorate raft add-learner ID`.
   bootstrapExpect: # default: none; unit: nodes
+  # The Kubernetes StatefulSet whose pods are the members. They then join and leave as it scales, and bootstrapExpect is
+  # ignored. node.id must be the pod's name. The Helm chart sets this key and the next. See docs/operate/deploy.md.
+  statefulSet: # default: none
+  # Directory with the files token, ca.crt and namespace of a service account that may get the StatefulSet's scale.
+  serviceAccountDir: # default: none
   # Holds the cluster at this feature level during an upgrade, so that nodes can still be downgraded. Setting it on one
   # node is enough. `quorate upgrade finalize` overrides it. See docs/operate/upgrade.md.
   featureLevelMax: # default: none; unit: levels

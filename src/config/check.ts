@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { isLoopbackHost, isWildcardHost, parseAddress } from '../model/addresses.ts'
 import { labelLengthMax, labelsMax } from '../model/label-limits.ts'
 import { OperatingError } from '../model/operating-error.ts'
+import { ordinalOf } from '../model/pod-names.ts'
 import { checkServer } from './check-server.ts'
 import type { Config } from './schema.ts'
 import type { Source } from './source.ts'
@@ -90,6 +91,7 @@ function checkCluster(config: Config, source: Source): void {
   const repeated = cluster.join.findIndex((peer, index) => cluster.join.indexOf(peer) !== index)
   if (repeated !== -1)
     source.reject(['cluster', 'join', repeated], `${cluster.join[repeated]} is listed twice; keep one`)
+  if (cluster.statefulSet !== null) return checkStatefulSet(config, cluster.statefulSet, source)
   if (cluster.bootstrapExpect === null) {
     if (cluster.join.length === 0) cluster.bootstrapExpect = 1
     else if (cluster.join.every((peer) => peer === (advertise.peer ?? listen.peer)))
@@ -120,6 +122,18 @@ function checkCluster(config: Config, source: Source): void {
     source.warnings.push(
       `cluster.bootstrapExpect is ${expected}: an even number of nodes survives no more failures than ${expected - 1}; 3, 5 or 7 are better`,
     )
+}
+
+function checkStatefulSet({ cluster, node }: Config, name: string, source: Source): void {
+  const path = ['cluster', 'statefulSet']
+  if (ordinalOf(name, node.id ?? '') === null)
+    source.reject(path, `needs the name of the pod as node.id, such as ${name}-0`)
+  else if (cluster.serviceAccountDir === null)
+    source.reject(path, 'needs cluster.serviceAccountDir, the directory where the token of the pod is mounted')
+  else if (cluster.tokenFile !== null)
+    source.reject(path, 'conflicts with cluster.tokenFile; the pods join with the cluster secret')
+  else if (cluster.join.length === 0)
+    source.reject(path, `needs cluster.join: the peer addresses of the pods, or at least that of ${name}-0`)
 }
 
 /** A join token excludes the settings that bootstrap a cluster. */

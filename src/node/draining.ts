@@ -1,3 +1,4 @@
+import type { HttpListener } from '../api/http/http-listener.ts'
 import { CopiesMissing } from '../blobs/copies.ts'
 import { stateValueBytesMax } from '../cluster/gossip/limits.ts'
 import type { NodeId } from '../model/ids.ts'
@@ -16,7 +17,7 @@ import { dataWarningParts, observedNodes } from './servers.ts'
 export function wireDraining(
   base: Parts<'consensus' | 'cluster' | 'traffic' | 'drainingMembers' | 'catchUp' | 'events'>,
   parts: () => Parts<'gateway' | 'servers' | 'selfReport' | 'toolCalls' | 'peers' | 'nodeCommands' | 'drains'>,
-  left: () => void,
+  { left, http }: { readonly left: () => void; readonly http: Pick<HttpListener, 'keepAlive'> },
 ): Draining {
   const { node, config, traffic, cluster, catchUp, drainingMembers, events, clock, log } = base
   const { leadership } = base.consensus
@@ -65,6 +66,7 @@ export function wireDraining(
     publishClosing(isClosing) {
       if (cluster.state.featureLevel >= 4) parts().peers.gossip.setState(closingKey, String(isClosing))
     },
+    keepAlive: (isOn) => http.keepAlive(isOn),
     abandon() {
       parts().gateway.abandonSessions()
       parts().toolCalls.abandon()

@@ -39,7 +39,10 @@ export type RunningNode = {
   readonly urls: { readonly http: string; readonly mcp: string }
   /** Whether work is in flight or expected, so that stopping without a drain would interrupt it. */
   readonly isBusy: boolean
-  /** Stops accepting work, and resolves when nothing is in flight or `node.drainTimeoutMs` has passed. */
+  /**
+   * Stops accepting work, and resolves when nothing is in flight or `node.drainTimeoutMs` has passed. A pod that its
+   * StatefulSet no longer has leaves the cluster first, which ends in `onLeft`.
+   */
   drain(): Promise<void>
   /** Reloads the configuration file and logs the result. */
   reload(): void

@@ -32,6 +32,7 @@ export function wireOperations(
     | 'drainingMembers'
     | 'catchUp'
     | 'reloader'
+    | 'scaling'
     | 'events'
     | 'metrics'
     | 'operations'
@@ -83,6 +84,7 @@ export function wireOperations(
 function nodeStatus(
   parts: Parts<
     | 'reloader'
+    | 'scaling'
     | 'servers'
     | 'consensus'
     | 'cluster'
@@ -114,6 +116,7 @@ function nodeStatus(
     warnings: () => [
       ...namings.warnings(),
       ...settings.warnings(),
+      ...(parts.scaling?.warnings ?? []),
       ...unappliedFiles(parts).map(({ message }) => message),
       ...outdatedSecretWarnings(members(), stateOf),
       ...stateWarnings(consensus),

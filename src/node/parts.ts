@@ -25,6 +25,7 @@ import type { NamingDifferences } from '../features/cluster/membership/naming-di
 import type { NodeCommands } from '../features/cluster/membership/node-commands.ts'
 import type { Publisher } from '../features/servers/registry/publisher.ts'
 import type { SelfReport } from '../features/cluster/membership/self-report.ts'
+import type { Scaling } from '../features/cluster/scaling/scaling.ts'
 import type { Reloader } from '../features/cluster/reload/reloader.ts'
 import type { Policies } from './policies.ts'
 import type { TrustChecks } from './trust.ts'
@@ -105,6 +106,8 @@ export type NodeParts = NodeNetwork &
     readonly trust: TrustChecks
     readonly history: { readonly recorder: Recorder; readonly processes: ProcessUsage }
     readonly model: Model | undefined
+    /** Null unless the node is a pod of `cluster.statefulSet`. */
+    readonly scaling: Scaling | null
     readonly sessionSettings: SessionSettings
     readonly gateway: ReturnType<typeof makeGateway>
   }

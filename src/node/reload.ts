@@ -41,7 +41,7 @@ export function startReload({
   reloader.handle(
     ['cluster.bootstrapExpect', 'cluster.tokenFile'],
     () => () => undefined,
-    () => consensus.status().clusterId !== null,
+    () => consensus.status().clusterId !== null || config.cluster.statefulSet !== null,
   )
   let published = ''
   const publishProblem = (): void => {

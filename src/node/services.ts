@@ -137,14 +137,13 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   }
   if (certificate !== null) watchCertificate(base, http, certificate)
   let hasLeft = false
-  const draining = wireDraining(
-    base,
-    () => parts,
-    () => {
+  const draining = wireDraining(base, () => parts, {
+    left() {
       hasLeft = true
       onLeft()
     },
-  )
+    http,
+  })
   foundation.expectFailures((error) => error.code === 'removed' && draining.removed())
 
   const servers = makeLocalServers(node, {
@@ -199,7 +198,13 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const sessionSettings = wireSessionSettings({ ...network, gateway })
   const history = startHistory(network, processes)
   const policies = wirePolicies({ ...network, calls, listingLoader }, audit)
+  const { statefulSet } = config.cluster
+  const scaling =
+    statefulSet === null
+      ? null
+      : (await import('./scaling.ts')).startScaling({ ...network, ...membership }, statefulSet)
   const parts: NodeParts = {
+    scaling,
     policies,
     trust: wireTrust({ ...network, policies }),
     ...network,
@@ -248,7 +253,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
       return draining.isBusy
     },
     reload: () => parts.reloader.reloadUnattended(),
-    drain: () => draining.stop(),
+    drain: () => scaling?.leaveIfSurplus().then(() => draining.stop()) ?? draining.stop(),
     stop: () => stops.run(),
   }
 }

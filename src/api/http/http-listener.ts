@@ -25,6 +25,7 @@ export class HttpListener {
   readonly #stripPrefix: (req: IncomingMessage) => void
   #checkOrigin: OriginCheck
   #serve: Serve
+  #keepsAlive = true
 
   constructor(options: HttpListenerOptions) {
     const { log, limits, publicUrl = null } = options
@@ -35,7 +36,10 @@ export class HttpListener {
     this.#serve = this.#refusal('this node is starting')
     const listener: Serve = (req, res) => {
       if (res.socket === null) closeWithConnection(req, res)
-      res.once('prefinish', () => cutUnread(res, unreadTimeout))
+      res.once('prefinish', () => {
+        cutUnread(res, unreadTimeout)
+        if (!this.#keepsAlive) res.socket?.destroySoon()
+      })
       this.handle(req, res)
     }
     const { certificate = null } = options
@@ -79,6 +83,15 @@ export class HttpListener {
   /** From now on everything but the health check is answered with 503 and the reason. */
   refuse(reason: string): void {
     this.#serve = this.#refusal(reason)
+  }
+
+  /**
+   * While this is off, no connection stays open between requests, so a client's next request goes through its load balancer
+   * again. That includes connections whose response began earlier and could not announce it.
+   */
+  keepAlive(isOn: boolean): void {
+    this.#keepsAlive = isOn
+    if (!isOn) this.#server.closeIdleConnections()
   }
 
   /** Stops accepting connections, lets requests in flight finish for `graceMs`, then closes their connections. */

@@ -23,12 +23,13 @@ export class BootstrapDriver {
 
   /** Throws `storage-failed` if the log belongs to a different cluster than the data directory. */
   constructor(options: BootstrapDriverOptions) {
-    const { stored, recovered, bootstrapExpect, newClusterId } = options
+    const { stored, recovered, bootstrapExpect, awaitsAdmission, newClusterId } = options
     this.#options = options
     this.#formed = initialConfiguration({ ...stored, ...recovered })
     this.#core = new Bootstrap({
       self: stored.nodeId,
       bootstrapExpect,
+      awaitsAdmission,
       isLogLost: this.#formed === null && stored.joined === null && recovered.hardState.isRecovering,
       promise: stored.promise,
       joined: stored.joined,
@@ -125,6 +126,7 @@ export type BootstrapDriverOptions = {
   readonly stored: StoredNode
   readonly recovered: Recovered
   readonly bootstrapExpect: number | null
+  readonly awaitsAdmission: boolean
   readonly newClusterId: ClusterId
   readonly writer: LogWriter
   readonly send: (to: NodeId, message: BootstrapMessage) => void

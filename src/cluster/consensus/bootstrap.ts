@@ -16,6 +16,8 @@ import type { BootstrapMessage } from './bootstrap-messages.ts'
  * A node that is bound to no cluster joins the first existing cluster that admits it, also at most once. After an
  * existing cluster has refused it, it bootstraps no other. Otherwise wiped voters could create an empty cluster next to
  * the remains of their old one.
+ *
+ * The initial voters are the first `bootstrapExpect` nodes that meet, or else the founders that an event names.
  */
 export class Bootstrap {
   readonly #options: BootstrapOptions
@@ -27,6 +29,8 @@ export class Bootstrap {
   /** Durable from the state `promised` on. Never changes once set. */
   #promise: BootstrapPromise | null
   #joined: ClusterId | null
+  /** Sorted by id. */
+  #founders: readonly NodeId[] | null = null
   #state: 'alone' | 'promising' | 'promised' | 'forming' | 'formed' | 'joining' | 'joined'
   #effects: { -readonly [Key in keyof BootstrapEffects]: BootstrapEffects[Key] } = noEffects()
 
@@ -66,6 +70,9 @@ export class Bootstrap {
       case 'denied':
         this.#existingCluster = event
         return undefined
+      case 'founders':
+        this.#founders = event.founders?.toSorted(compareIds) ?? null
+        return this.#advance()
       case 'message':
         return this.#receive(event.from, event.message)
       case 'promise-durable':
@@ -116,6 +123,7 @@ export class Bootstrap {
       const absent = disconnected.length === 0 ? '' : ` (not connected: ${disconnected.join(', ')})`
       return `${agreed}; waiting for ${whom}${absent}`
     }
+    if (this.#options.awaitsAdmission === true) return this.#missingFounders()
     if (bootstrapExpect === null) {
       return `waiting to join a cluster (cluster.bootstrapExpect is not set): start this node with a join token ("quorate token create"), or run "quorate raft add-learner ${self}" on a member`
     }
@@ -127,6 +135,17 @@ export class Bootstrap {
     const count = `${connected.length} of ${bootstrapExpect} nodes are connected: ${connected.join(', ')}`
     if (connected.length < bootstrapExpect) return `${count}; waiting for ${bootstrapExpect - connected.length} more`
     return `${count}; waiting for ${connected[0]} to propose the cluster`
+  }
+
+  #missingFounders(): string {
+    const { self } = this.#options
+    if (this.#existingCluster !== null) return `waiting for cluster ${this.#existingCluster.clusterId} to admit ${self}`
+    const waiting = `waiting for a cluster to admit ${self}`
+    if (this.#founders === null) return waiting
+    const connected = this.#unboundNodes()
+    const absent = this.#founders.filter((id) => !connected.includes(id))
+    if (absent.length === 0) return `waiting for ${this.#founders[0]} to propose the cluster`
+    return `${waiting}; a new one forms only once ${absent.join(', ')} connect without data`
   }
 
   #peerOpened(event: BootstrapEvent & { kind: 'peer-opened' }): void {
@@ -153,11 +172,19 @@ export class Bootstrap {
 
   /** Makes the promise once all initial voters are connected, if this node has the lowest id. */
   #advance(): void {
-    const { self, bootstrapExpect, isLogLost, newClusterId } = this.#options
-    if (this.#state !== 'alone' || bootstrapExpect === null || isLogLost || this.#existingCluster !== null) return
+    const { self, isLogLost, newClusterId } = this.#options
+    if (this.#state !== 'alone' || isLogLost || this.#existingCluster !== null) return
+    const voters = this.#initialVoters()
+    if (voters?.[0] === self) this.#makePromise({ clusterId: newClusterId, voters })
+  }
+
+  /** Null until all of them are connected. */
+  #initialVoters(): readonly NodeId[] | null {
+    const { bootstrapExpect } = this.#options
     const candidates = this.#unboundNodes()
-    if (candidates.length < bootstrapExpect || candidates[0] !== self) return
-    this.#makePromise({ clusterId: newClusterId, voters: candidates.slice(0, bootstrapExpect) })
+    if (bootstrapExpect !== null)
+      return candidates.length < bootstrapExpect ? null : candidates.slice(0, bootstrapExpect)
+    return this.#founders?.every((id) => candidates.includes(id)) === true ? this.#founders : null
   }
 
   /** This node and the connected peers that are bound to no cluster, sorted by id. */
@@ -218,10 +245,12 @@ export class Bootstrap {
       return `${self} is bound to cluster ${promise?.clusterId ?? formed ?? joined} and cannot form ${clusterId}; if that cluster never formed, stop its nodes, empty their data directories and start them together`
     }
     if (isLogLost) return `the log of ${self} is lost, and it may have formed another cluster`
-    if (bootstrapExpect === null) return `${self} has no cluster.bootstrapExpect and never forms a cluster`
+    // Founders may have changed since the proposal, which cannot be withdrawn. So any list of them will do.
+    if (bootstrapExpect === null && this.#options.awaitsAdmission !== true)
+      return `${self} has no cluster.bootstrapExpect and never forms a cluster`
     if (this.#existingCluster !== null)
       return `${self} was refused by ${this.#existingCluster.peer}, a member of an existing cluster`
-    if (voters.length !== bootstrapExpect)
+    if (bootstrapExpect !== null && voters.length !== bootstrapExpect)
       return `${from} proposes a cluster of ${voters.length}, but ${self} has cluster.bootstrapExpect ${bootstrapExpect}; use the same value on every node`
     const isOrdered = voters.every((id, at) => at === 0 || compareIds(voters[at - 1] ?? '', id) < 0)
     if (!isOrdered || voters[0] !== from || !voters.includes(self))
@@ -297,6 +326,8 @@ export type BootstrapOptions = {
   readonly self: NodeId
   /** The number of initial voters. Null: this node never bootstraps. */
   readonly bootstrapExpect: number | null
+  /** With a null `bootstrapExpect`: the event `founders` names the initial voters. */
+  readonly awaitsAdmission?: boolean
   /** Corruption destroyed the whole log. This node proposes no cluster, because it may have bootstrapped one. */
   readonly isLogLost: boolean
   /** `promise` and `joined` come from the data directory. */
@@ -319,6 +350,7 @@ export type BootstrapEvent =
   | { readonly kind: 'peer-closed'; readonly peer: NodeId }
   /** The peer, a member of that existing cluster, refused this node. */
   | { readonly kind: 'denied'; readonly peer: NodeId; readonly clusterId: ClusterId }
+  | { readonly kind: 'founders'; readonly founders: readonly NodeId[] | null }
   | { readonly kind: 'message'; readonly from: NodeId; readonly message: BootstrapMessage }
   /** These confirm the writes of `persistPromise`, `form` and `persistJoined`. */
   | { readonly kind: 'promise-durable' }

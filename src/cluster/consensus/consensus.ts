@@ -34,6 +34,8 @@ export type Consensus = {
   markForDeletion(why: string): void
   /** Disconnects and refuses peers that do not support this feature level. */
   requireLevel(level: number): void
+  /** With `awaitsAdmission`: the nodes that bootstrap the cluster if none of them belongs to one. Null while unknown. */
+  setFounders(founders: readonly NodeId[] | null): void
   /** Implemented by the thread, which owns the network transport. */
   setSecrets?(secrets: Secrets<string>): void
   /** Shrinks the heap of the consensus thread, which pauses it briefly. */
@@ -73,6 +75,11 @@ export type ConsensusOptions = {
   readonly advertiseRaft: string | null
   /** The number of initial voters. Null: this node never bootstraps and can only join. */
   readonly bootstrapExpect: number | null
+  /**
+   * The node asks the cluster to admit it, so it keeps running if it starts as a removed member or a wiped voter.
+   * `setFounders` takes the place of `bootstrapExpect`.
+   */
+  readonly awaitsAdmission?: boolean
   readonly heartbeatMs: number
   readonly electionTimeoutMs: number
   readonly logBytesMax: number

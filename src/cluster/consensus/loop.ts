@@ -44,7 +44,7 @@ export class ConsensusLoop implements Consensus {
   readonly #bootstrap: BootstrapDriver
   readonly #handover: Handover
   readonly #removals: Removals
-  readonly #denials = new Denials(() => this.#fail(removedError(this.#stored.nodeId)))
+  readonly #denials: Denials
   readonly #disk: DiskSpace
   readonly #stalls: StallWatch
   readonly #quarantine: QuarantineReport
@@ -73,6 +73,8 @@ export class ConsensusLoop implements Consensus {
     this.#ports = ports
     this.#stored = stored
     this.#raftAddress = options.advertiseRaft ?? formatAddress(options.listen)
+    const { awaitsAdmission = false } = options
+    this.#denials = new Denials(() => this.#fail(removedError(self)), awaitsAdmission)
     this.#writer = new LogWriter({
       store,
       clock,
@@ -99,6 +101,7 @@ export class ConsensusLoop implements Consensus {
       stored,
       recovered,
       bootstrapExpect: options.bootstrapExpect,
+      awaitsAdmission,
       newClusterId: ports.newClusterId,
       writer: this.#writer,
       send: (to, message) => void (this.#ending === undefined && this.#links.sendBootstrap(to, message)),
@@ -126,7 +129,7 @@ export class ConsensusLoop implements Consensus {
       bootstrapMessage: (from, message) => this.#guard(() => this.#bootstrap.step({ kind: 'message', from, message })),
       watermarks: (from, message) => this.#guard(() => this.#raft?.rollbacks.received(from, message)),
       denied: (peer, clusterId) => this.#guard(() => this.#denied(peer, clusterId)),
-      fatal: (error) => this.#fail(error),
+      fatal: (error) => (awaitsAdmission && error.code === 'wiped-node' ? undefined : this.#fail(error)),
     })
     this.#removals = new Removals({ disconnect: (peer) => this.#transport.disconnect(peer), log })
     const tickMs = options.heartbeatMs / limits.heartbeatTicks
@@ -188,6 +191,10 @@ export class ConsensusLoop implements Consensus {
   requireLevel(level: number): void {
     this.#featureLevel = level
     this.#guard(() => this.#dropOutdated())
+  }
+
+  setFounders(founders: readonly NodeId[] | null): void {
+    this.#guard(() => this.#bootstrap.step({ kind: 'founders', founders }))
   }
 
   learnPeer(node: NodeId, raftAddress: string): void {
@@ -335,12 +342,12 @@ export class ConsensusLoop implements Consensus {
   }
 
   #admit(hello: PeerHello): OperatingError | null {
-    const { clusterName, bootstrapExpect } = this.#options
+    const { clusterName, bootstrapExpect, awaitsAdmission } = this.#options
     return admitPeer({
       hello,
       configuration: this.#configuration(),
       joined: this.#bootstrap.joined,
-      neverBootstraps: bootstrapExpect === null,
+      neverBootstraps: bootstrapExpect === null && awaitsAdmission !== true,
       leader: this.#raftStatus?.leader ?? null,
       isCommitted: this.#raftStatus?.isConfigurationCommitted ?? true,
       clusterName,

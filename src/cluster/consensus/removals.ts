@@ -40,14 +40,17 @@ export class Denials {
   #status: RaftStatus | null = null
   /** The last configuration that this process knew to be committed. */
   #members: Configuration | null = null
+  /** The node expects to be denied until it first hears from a leader. */
+  #awaitsAdmission: boolean
 
-  constructor(removed: () => void) {
+  constructor(removed: () => void, awaitsAdmission = false) {
     this.#removed = removed
+    this.#awaitsAdmission = awaitsAdmission
   }
 
   denied(peer: NodeId): void {
     const members = this.#members
-    if (this.#status === null || members === null) return
+    if (this.#status === null || members === null || this.#awaitsAdmission) return
     const { id, configuration, leader, isRecovering } = this.#status
     if (isRecovering || leader !== null) return
     // A joining node is in no committed configuration that it knows of, and keeps waiting for admission.
@@ -64,7 +67,9 @@ export class Denials {
   raftChanged(status: RaftStatus): void {
     this.#status = status
     if (status.isConfigurationCommitted) this.#members = status.configuration
-    if (status.leader !== null) this.#by.clear()
+    if (status.leader === null) return
+    this.#by.clear()
+    this.#awaitsAdmission = false
   }
 }
 

@@ -24,6 +24,7 @@ export type ToThread =
   | { readonly kind: 'save-snapshot'; readonly index: Index; readonly bytes: Uint8Array<ArrayBuffer> }
   | { readonly kind: 'learn-peer'; readonly node: NodeId; readonly raftAddress: string }
   | { readonly kind: 'require-level'; readonly level: number }
+  | { readonly kind: 'set-founders'; readonly founders: readonly NodeId[] | null }
   | { readonly kind: 'set-secrets'; readonly secrets: Secrets<string> }
   | { readonly kind: 'mark-for-deletion'; readonly why: string }
   | { readonly kind: 'release-memory' }

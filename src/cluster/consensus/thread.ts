@@ -106,6 +106,10 @@ class ConsensusThread implements Consensus {
     if (this.#state === 'running') this.#post({ kind: 'require-level', level })
   }
 
+  setFounders(founders: readonly NodeId[] | null): void {
+    if (this.#state === 'running') this.#post({ kind: 'set-founders', founders })
+  }
+
   setSecrets(secrets: Secrets<string>): void {
     if (this.#state === 'running') this.#post({ kind: 'set-secrets', secrets })
   }

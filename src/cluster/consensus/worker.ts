@@ -82,6 +82,8 @@ function receive(consensus: Consensus, message: ToThread): void {
     case 'require-level':
       featureLevel = message.level
       return consensus.requireLevel(message.level)
+    case 'set-founders':
+      return consensus.setFounders(message.founders)
     case 'mark-for-deletion':
       return consensus.markForDeletion(message.why)
     case 'release-memory':

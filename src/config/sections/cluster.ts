@@ -22,6 +22,15 @@ export const clusterSection = z.strictObject({
     max: 7,
     about: 'number of nodes that bootstrap the cluster',
   }),
+  statefulSet: optionalText({
+    about: 'Kubernetes StatefulSet whose pods are the members; replaces bootstrapExpect',
+    expected: 'the name of a StatefulSet',
+    test: (value) => /^[a-z0-9][a-z0-9.-]*$/.test(value),
+  }),
+  serviceAccountDir: optionalText({
+    about: 'directory with the token, ca.crt and namespace for reading the size of cluster.statefulSet',
+    ...filled,
+  }),
   featureLevelMax: optionalWholeNumber({
     unit: 'levels',
     min: 1,

@@ -1,13 +1,17 @@
 import type { LookupFunction } from 'node:net'
 import { OperatingError } from '../../model/operating-error.ts'
 import { openPool } from './http-pool.ts'
+import { trusting } from './trust.ts'
 
 /** Sends one small request on a connection of its own. It follows no redirect, and fails with `connection-failed`. */
 export async function fetchOnce(url: string | URL, request: SingleRequest): Promise<Response> {
   const { origin, pathname, search } = new URL(url)
-  const { purpose, body, headers, skipsBody, timeoutMs, signal, lookup, bytesMax = responseBytesMax } = request
-  const options = { maxResponseSize: bytesMax, ...(lookup && { connect: { lookup } }) }
-  const pool = openPool(origin, options, process.env, lookup)
+  const { purpose, body, headers, skipsBody, timeoutMs, signal, lookup, direct, bytesMax = responseBytesMax } = request
+  const options = {
+    maxResponseSize: bytesMax,
+    ...((lookup ?? direct) && { connect: { ...(lookup && { lookup }), ...trusting(direct?.ca) } }),
+  }
+  const pool = openPool(origin, options, direct ? {} : process.env, lookup)
   const abort = (): void => void pool.destroy()
   const timeout = AbortSignal.timeout(timeoutMs)
   for (const each of [timeout, signal]) each?.addEventListener('abort', abort)
@@ -48,6 +52,8 @@ export type SingleRequest = {
   readonly signal?: AbortSignal
   /** A DNS lookup that may refuse a host, also behind a proxy. */
   readonly lookup?: LookupFunction
+  /** For a service of the node's own platform: uses no proxy, and trusts only this authority. */
+  readonly direct?: { readonly ca: string }
 }
 
 const responseBytesMax = 256 * 1024

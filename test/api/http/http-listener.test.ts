@@ -50,6 +50,31 @@ describe('the HTTP listener of a node that is starting', () => {
   })
 })
 
+it('closes idle connections, and those whose stream ends, while keep-alive is off', async () => {
+  const { port } = new URL(await open())
+  const stream = deferred<() => void>()
+  listener.serve((req, res) => {
+    if (req.url === '/idle') return void res.end('done')
+    res.write('begun')
+    stream.resolve(() => res.end('last'))
+  })
+  const clients = await Promise.all(
+    ['/idle', '/stream'].map(async (route) => {
+      const client = { socket: connect(Number(port), '127.0.0.1'), text: '' }
+      client.socket
+        .on('data', (chunk) => (client.text += chunk))
+        .write(`GET ${route} HTTP/1.1\r\nhost: localhost\r\n\r\n`)
+      await once(client.socket, 'data')
+      return client
+    }),
+  )
+  listener.keepAlive(false)
+  await waitFor('the idle connection to close', () => clients[0].socket.closed)
+  ;(await stream.promise)()
+  await waitFor('the other one to close', () => clients[1].socket.closed)
+  expect(clients[1].text).toMatch(/last\r\n0\r\n\r\n$/)
+})
+
 describe('the HTTP listener of a node whose state cannot be trusted', () => {
   it('stops serving that state, and says why', async () => {
     listener.serve((_, res) => res.end('served'))

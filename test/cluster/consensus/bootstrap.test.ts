@@ -40,6 +40,29 @@ function after(core: Bootstrap, ...events: BootstrapEvent[]): BootstrapEffects {
 const ofN1: BootstrapPromise = { clusterId: cluster('of-n1'), voters: [n1, n2, n3] }
 const proposal: BootstrapMessage = { kind: 'form-propose', ...ofN1 }
 
+describe('Bootstrap with founders', () => {
+  const pod = (self: NodeId): Bootstrap => makeCore({ self, bootstrapExpect: null, awaitsAdmission: true })
+  const founders = (...ids: NodeId[]): BootstrapEvent => ({ kind: 'founders', founders: ids })
+
+  it('waits for exactly these nodes, however many others have no data', () => {
+    const core = pod(n1)
+    expect(after(core, opened(n2), opened(n4), founders(n1, n2, n3)).persistPromise).toBeNull()
+    expect(core.waitingFor()).toContain('only once n3 connect')
+    expect(after(core, opened(n3)).persistPromise).toEqual(ofN1)
+  })
+
+  it('proposes nothing while they are unknown, or after a cluster has refused it', () => {
+    const unknown: BootstrapEvent = { kind: 'founders', founders: null }
+    expect(after(pod(n1), founders(n1, n2), unknown, opened(n2)).persistPromise).toBeNull()
+    const denied: BootstrapEvent = { kind: 'denied', peer: n2, clusterId: cluster('old') }
+    expect(after(pod(n1), denied, founders(n1)).persistPromise).toBeNull()
+  })
+
+  it('promises a proposal from before the founders changed', () => {
+    expect(after(pod(n2), founders(n1, n2, n3, n4), opened(n1), messageFrom(n1, proposal)).persistPromise).toEqual(ofN1)
+  })
+})
+
 describe('Bootstrap', () => {
   it('waits for all initial voters, and lists those that are connected', () => {
     const core = makeCore({ self: n1 })

@@ -40,6 +40,17 @@ function makeDenials(first: StatusFields = {}): {
   }
 }
 
+it('a node that awaits admission counts denials only after it has heard from a leader', () => {
+  let count = 0
+  const denials = new Denials(() => (count += 1), true)
+  const counts = [{}, { leader: 'n1' }].map((fields) => {
+    for (const each of [fields, {}]) denials.raftChanged(status(each))
+    for (const peer of ['n1', 'n2']) denials.denied(peer as NodeId)
+    return count
+  })
+  expect(counts).toEqual([0, 1])
+})
+
 describe('a node considers itself removed', () => {
   it('when the voters that have not denied it are no majority', () => {
     const { deny, removed } = makeDenials()

@@ -22,6 +22,7 @@ export class Draining {
   #state: LifecycleState = initialState
   #isStopping = false
   #isClosed = false
+  #ignoresHolds = false
   #isHandingOver = false
   #timer: Timer | null = null
   #handoverRetry: Timer | null = null
@@ -99,6 +100,12 @@ export class Draining {
     await this.#drained.promise
   }
 
+  /** Lets a requested drain finish although servers depend on this node. Unlike a forced one, it risks no stored data. */
+  ignoreHolds(): void {
+    this.#ignoresHolds = true
+    this.reconcile()
+  }
+
   /** Call when this node has been removed. Returns true if it was leaving, in which case the leave is complete. */
   removed(): boolean {
     if (this.phase !== 'leaving') return false
@@ -132,7 +139,8 @@ export class Draining {
     const { lastEndMs } = traffic
     const isMovingReplicas = this.phase === 'draining' && this.#options.hasReplicasToMove?.() === true
     const desired = this.#desired()
-    const isHeld = this.phase === 'draining' && desired !== 'stop' && this.#options.isHeld?.() === true
+    const isHeld =
+      this.phase === 'draining' && desired !== 'stop' && !this.#ignoresHolds && this.#options.isHeld?.() === true
     const mustTransferLeadership = successors().length > 0
     const nowMs = clock.monotonic()
     const canCancelLeave = !this.#mayBeRemoved
@@ -161,6 +169,7 @@ export class Draining {
     if (phase === before) return
     traffic.listen(phase === 'draining' || phase === 'closing' ? () => this.#workEnded() : null)
     log.info(`node-${phase}`, { before, wish: this.#desired(), inFlight: traffic.active, limitMs })
+    this.#options.keepAlive?.(this.acceptsCalls)
     if (statusIn[phase] !== statusIn[before]) publish(statusIn[phase])
     if (phase === 'closing' || before === 'closing') this.#options.publishClosing?.(phase === 'closing')
     if (before === 'leaving') {
@@ -272,6 +281,8 @@ export type DrainingOptions = {
   /** Announces the status to the other nodes. */
   readonly publish: (how: DrainStatus) => void
   readonly publishClosing?: (isClosing: boolean) => void
+  /** Whether clients may keep their connections to this node for further requests. */
+  readonly keepAlive?: (isOn: boolean) => void
   /** Ends the sessions, and fails the calls still in flight with an unknown outcome. */
   readonly abandon: () => void
   /** Resolves when this node is no longer in the Raft configuration. */

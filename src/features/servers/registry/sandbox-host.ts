@@ -31,7 +31,14 @@ export class NodeSandboxHost implements SandboxHost {
   privatePaths(): string[] {
     const { cluster, tls, node, mcpServers } = this.#options.registry().config
     const envFiles = Object.values(mcpServers).map(({ envFile }) => envFile)
-    const files = [this.#options.configFile, cluster.secretFile, cluster.tokenFile, tls.keyFile, ...envFiles]
+    const files = [
+      this.#options.configFile,
+      cluster.secretFile,
+      cluster.tokenFile,
+      cluster.serviceAccountDir,
+      tls.keyFile,
+      ...envFiles,
+    ]
     return [...files.filter((file) => typeof file === 'string'), ...node.privatePaths]
   }
 

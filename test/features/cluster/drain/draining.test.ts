@@ -53,6 +53,17 @@ function makeDraining() {
 }
 
 describe('a drain', () => {
+  it('goes on to leave once it is told to ignore what holds it', () => {
+    const { clock, world, did, draining } = makeDraining()
+    Object.assign(world, { wanted: 'leave', isHeld: true })
+    draining.reconcile()
+    clock.advance(10 * limitMs)
+    expect(did).not.toContain('leave')
+    draining.ignoreHolds()
+    clock.advance(limitMs)
+    expect(did).toContain('leave')
+  })
+
   it('refuses new sessions at once, finishes after one idle second, and can be cancelled', () => {
     const { clock, traffic, world, did, draining } = makeDraining()
     traffic.begin()

@@ -1,6 +1,7 @@
 import { expect, it, vi } from 'vitest'
 import { loadConfigObject } from '../../../../src/config/load.ts'
 import { Reloader } from '../../../../src/features/cluster/reload/reloader.ts'
+import { silentLog } from '../../../../src/std/log/log.ts'
 
 const env = { OLD: 'a', NEW: 'b' }
 const base = { node: { labels: { zone: '${OLD}' } }, log: { level: 'info' } }
@@ -9,8 +10,12 @@ function setUp() {
   let file: object = base
   const load = () => loadConfigObject(file, { env, needsSecret: false })
   const publish = vi.fn()
-  const log = { debug() {}, info() {}, warn() {}, error() {} } as never
-  const reloader = new Reloader({ node: 'n1', source: { file: 'cluster.yaml', loaded: load(), load }, publish, log })
+  const reloader = new Reloader({
+    node: 'n1',
+    source: { file: 'cluster.yaml', loaded: load(), load },
+    publish,
+    log: silentLog,
+  })
   const applied = vi.fn()
   reloader.handle(['log.level', 'mcpServers'], (config) => () => applied(config))
   const reload = (changes: object) => {
@@ -43,7 +48,7 @@ it('applies what it can, and gives features the running value of a key that wait
   expect(applied).toHaveBeenCalledOnce()
 })
 
-it.each([{ mcp: { naming: 'flat' } }, { node: { ...base.node, privatePaths: ['/srv/keys'] } }])(
+it.each([{ mcp: { naming: 'never' } }, { node: { ...base.node, privatePaths: ['/srv/keys'] } }])(
   'applies nothing before %j, on which the protection of the rest relies',
   (change) => {
     const { reloader, reload, applied } = setUp()
@@ -67,7 +72,8 @@ it('records an invalid file without its text, and reports each change of the pro
   const { reloader, reload } = setUp()
   const changed = vi.fn()
   reloader.onProblemChanged(changed)
-  for (const level of ['planted', 'planted-again']) expect(reload({ log: { level } })).toMatchObject({ code: 'bad-config' })
+  for (const level of ['planted', 'planted-again'])
+    expect(reload({ log: { level } })).toMatchObject({ code: 'bad-config' })
   expect(reloader.problem).toMatch(/^its last reload was refused.*config reload --node n1$/)
   reload({})
   expect(changed).toHaveBeenCalledTimes(2)
