@@ -1,5 +1,6 @@
 # Three nodes with TLS and authentication: the chart in ../helm with its defaults, for use without Helm.
-# Create the two Secrets first; see docs/operate/deploy.md#run-under-a-supervisor.
+# Create the two Secrets first; see docs/operate/deploy.md#kubernetes.
+# To scale, change the StatefulSet's replicas and nothing else.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -51,6 +52,9 @@ apiVersion: v1
 kind: Service
 metadata:
   name: quorate-peers
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/component: peers
 spec:
   clusterIP: None
   # A node becomes ready only after it has found its peers.
@@ -82,6 +86,31 @@ spec:
     matchLabels:
       app.kubernetes.io/name: quorate
 ---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: quorate
+automountServiceAccountToken: false
+---
+# A pod that is told to stop reads the size of its StatefulSet, to tell a scale-down from a restart.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: quorate
+rules:
+  - apiGroups: [apps]
+    resources: [statefulsets/scale]
+    resourceNames: [quorate]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: quorate
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: quorate }
+subjects:
+  - { kind: ServiceAccount, name: quorate }
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -100,7 +129,9 @@ spec:
       labels:
         app.kubernetes.io/name: quorate
     spec:
-      terminationGracePeriodSeconds: 50
+      # A pod that leaves waits up to 120 s for its servers to move, drains, and hands over its data. A restart ends sooner.
+      terminationGracePeriodSeconds: 300
+      serviceAccountName: quorate
       automountServiceAccountToken: false
       # Service links would set QUORATE_* variables, a prefix that Quorate uses for its own settings.
       enableServiceLinks: false
@@ -129,6 +160,8 @@ spec:
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
             - { name: CLUSTER_SECRET, valueFrom: { secretKeyRef: { name: quorate, key: cluster-secret } } }
             - { name: ADMIN_KEY, valueFrom: { secretKeyRef: { name: quorate, key: admin-key } } }
+            - { name: QUORATE_CLUSTER_STATEFUL_SET, value: quorate }
+            - { name: QUORATE_CLUSTER_SERVICE_ACCOUNT_DIR, value: /etc/quorate/kubernetes }
           ports:
             - { name: https, containerPort: 6270 }
             - { name: peer, containerPort: 6271 }
@@ -163,10 +196,17 @@ spec:
             - { name: data, mountPath: /var/lib/quorate }
             - { name: config, mountPath: /etc/quorate/config, readOnly: true }
             - { name: tls, mountPath: /etc/quorate/tls, readOnly: true }
+            - { name: kubernetes, mountPath: /etc/quorate/kubernetes, readOnly: true }
             - { name: tmp, mountPath: /tmp }
       volumes:
         - { name: config, configMap: { name: quorate } }
         - { name: tls, secret: { secretName: quorate-tls } }
+        - name: kubernetes
+          projected:
+            sources:
+              - serviceAccountToken: { path: token }
+              - configMap: { name: kube-root-ca.crt, items: [{ key: ca.crt, path: ca.crt }] }
+              - downwardAPI: { items: [{ path: namespace, fieldRef: { fieldPath: metadata.namespace } }] }
         - { name: tmp, emptyDir: {} }
   volumeClaimTemplates:
     - metadata:

@@ -1,4 +1,4 @@
-# Put the cluster's ca.pem and a key with the viewer role beside this file. See docs/operate/deploy.md#run-under-a-supervisor.
+# Put the cluster's ca.pem and a key with the viewer role beside this file. See docs/operate/monitor.md#prometheus.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

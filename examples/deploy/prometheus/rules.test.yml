@@ -23,6 +23,10 @@ tests:
         values: 0+0x30
       - series: quorate_alerts_firing{job="quorate",instance="n1",rule="run_stuck"}
         values: 1+0x30
+      - series: quorate_alerts_firing{job="quorate",instance="n1",rule="data_at_risk"}
+        values: 1+0x30
+      - series: quorate_alerts_firing{job="quorate",instance="n1",rule="reload_failed"}
+        values: 1+0x30
       - series: quorate_alert_notifications_total{job="quorate",instance="n1",result="failed"}
         values: 0+1x30
       - series: quorate_alert_notifications_total{job="quorate",instance="n1",result="dropped"}
@@ -47,6 +51,8 @@ tests:
           - { labels: '{alertname="QuorateDiskFilling"}', value: 1 }
           - { labels: '{alertname="QuorateCallsFailing"}', value: 1 }
           - { labels: '{alertname="QuorateServerDown"}', value: 1 }
+          - { labels: '{alertname="QuorateDataAtRisk"}', value: 1 }
+          - { labels: '{alertname="QuorateReloadFailed"}', value: 1 }
           - { labels: '{alertname="QuorateWarning"}', value: 1 }
           - { labels: '{alertname="QuorateWebhookFailing"}', value: 1 }
           - { labels: '{alertname="QuorateWebhookDropping"}', value: 1 }
@@ -72,6 +78,10 @@ tests:
       - series: quorate_server_serving{job="quorate",instance="n1",server="sql"}
         values: 1+0x30
       - series: quorate_alerts_firing{job="quorate",instance="n1",rule="run_stuck"}
+        values: 0+0x30
+      - series: quorate_alerts_firing{job="quorate",instance="n1",rule="data_at_risk"}
+        values: 0+0x30
+      - series: quorate_alerts_firing{job="quorate",instance="n1",rule="reload_failed"}
         values: 0+0x30
       - series: quorate_alert_notifications_total{job="quorate",instance="n1",result="failed"}
         values: 2+0x30

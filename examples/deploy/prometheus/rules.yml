@@ -62,6 +62,13 @@ groups:
         annotations:
           summary: 'Server {{ $labels.server }} has no healthy replica; run quorate server show {{ $labels.server }}'
 
+      - alert: QuorateReloadFailed
+        expr: max by (job) (quorate_alerts_firing{rule="reload_failed"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The configuration file of a node is invalid or needs a restart; run quorate status'
+
       - alert: QuorateWarning
         expr: max by (job, rule) (quorate_alerts_firing{rule=~"high_latency|resource_exhaustion|run_stuck|run_failed|compensation_failed|volume_full|volume_failing"}) > 0
         for: 1m

@@ -106,7 +106,9 @@ it('serves the Kubernetes probes without a key, and the metrics of the Prometheu
   expect(config.cluster.join).toContain(config.advertise.peer)
   expect(pod.terminationGracePeriodSeconds * 1000).toBeGreaterThan(config.node.drainTimeoutMs + 10_000)
 
-  const { ask } = await start(container.args, env)
+  // Without the Kubernetes API, only a node outside the StatefulSet bootstraps. test/deploy runs the pods as they are.
+  const { QUORATE_CLUSTER_STATEFUL_SET: _, ...alone } = env
+  const { ask } = await start(container.args, alone)
   // The kubelet and Prometheus name a pod by its IP address.
   const host = '10.1.2.3:6270'
   for (const probe of ['startupProbe', 'livenessProbe', 'readinessProbe'])

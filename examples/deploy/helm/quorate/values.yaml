@@ -1,10 +1,13 @@
-# Create the two Secrets first; see docs/operate/deploy.md#run-under-a-supervisor. Objects are named after the release.
+# Create the two Secrets first; see docs/operate/deploy.md#kubernetes. Objects are named after the release.
 
-# The size of a new cluster. Lowering it later does not change the membership: run `quorate node remove` first.
+# From 1 to 7; an odd number is best. Change it at any time: new pods join, and surplus ones hand over their work and leave.
 replicas: 3
 
-# Build examples/deploy/docker/Dockerfile, push it to your registry and name it here.
-image: quorate:local
+# Build examples/deploy/docker/Dockerfile, push it to your registry and name it here. One string, REPOSITORY:TAG, also works.
+image:
+  repository: quorate
+  tag: local
+  pullPolicy: ''
 imagePullSecrets: []
 
 # Holds the keys cluster-secret and admin-key. Default: the release's name.
@@ -12,7 +15,7 @@ secretName: ''
 # Of the type kubernetes.io/tls. Default: the release's name and "-tls".
 tlsSecretName: ''
 
-# Names under which clients reach the cluster, besides those of its Services: an Ingress, for example.
+# Names under which clients reach the cluster, besides those of its Services and ingress.host. A change restarts the pods.
 extraHosts: []
 clusterDomain: cluster.local
 
@@ -20,10 +23,18 @@ clusterDomain: cluster.local
 config:
   mcpServers: {}
 envFrom: []
+extraEnv: []
+
+# Lets operators add commands and packages as servers, each in a sandbox. The pods get a user namespace and an unmasked
+# /proc, and no seccomp or AppArmor profile. That needs Kubernetes 1.33 and the Pod Security level "privileged".
+sandbox:
+  enabled: false
 
 storage:
   size: 10Gi
   className: ''
+extraVolumes: []
+extraVolumeMounts: []
 
 # Stdio servers count against these too, and one that exceeds the memory limit takes the node down with it.
 # There is no CPU limit, because throttling delays Raft heartbeats.
@@ -31,6 +42,42 @@ resources:
   requests: { cpu: 500m, memory: 512Mi }
   limits: { memory: 2Gi }
 
+# An existing service account. Default: the chart creates one with the release's name.
+serviceAccountName: ''
+# Lets that account read the size of this StatefulSet, and nothing else. If you turn it off, grant the same yourself.
+rbac:
+  create: true
+
+# Merged into the chart's own, which run user 1000 without privileges on a read-only file system. null removes a field.
+podSecurityContext: {}
+securityContext: {}
+
+podLabels: {}
 podAnnotations: {}
+serviceAnnotations: {}
 nodeSelector: {}
 tolerations: []
+affinity: {}
+
+# The controller must reach the pods over HTTPS. The chart's annotations tell ingress-nginx so, and keep streams open.
+ingress:
+  enabled: false
+  host: ''
+  className: ''
+  # The certificate for the host. Default: that of the controller.
+  tlsSecretName: ''
+  annotations: {}
+
+# For the Prometheus Operator.
+serviceMonitor:
+  enabled: false
+  # Holds ca.crt and api-key, a key with the viewer role. Default: the release's name and "-metrics".
+  secretName: ''
+  interval: 15s
+  labels: {}
+
+# Opens the peer and Raft ports only to the release's own pods. Outgoing traffic is not restricted.
+networkPolicy:
+  enabled: false
+  # Who may reach the HTTPS port, as entries of a NetworkPolicy's "from". Include Prometheus. Default: anybody.
+  clients: []

@@ -6,6 +6,7 @@ cluster:
     {{- range until (int .Values.replicas) }}
     - {{ $.Release.Name }}-{{ . }}.{{ $peers }}:6271
     {{- end }}
+  # Only for an image that cannot follow its StatefulSet.
   bootstrapExpect: {{ .Values.replicas }}
   secret: ${CLUSTER_SECRET}
 node:
@@ -21,6 +22,9 @@ advertise:
   peer: ${POD_NAME}.{{ $peers }}:6271
   raft: ${POD_NAME}.{{ $peers }}:6272
 http:
+  {{- with include "quorate.ingressHost" . }}
+  publicUrl: https://{{ . }}
+  {{- end }}
   allowedHosts:
     - localhost
     {{- range list .Release.Name $peers }}
@@ -40,6 +44,10 @@ auth:
     - name: admin
       key: ${ADMIN_KEY}
       roles: [admin]
+{{- if (.Values.sandbox).enabled }}
+registry:
+  allowCommands: sandboxed
+{{- end }}
 {{- end }}
 apiVersion: v1
 kind: ConfigMap

@@ -1,5 +1,18 @@
 {{- $secret := .Values.secretName | default .Release.Name | quote }}
 {{- $tlsSecret := .Values.tlsSecretName | default (printf "%s-tls" .Release.Name) | quote }}
+{{- $image := .Values.image }}
+{{- $pullPolicy := "" }}
+{{- if kindIs "map" $image }}
+{{- $pullPolicy = $image.pullPolicy }}
+{{- $tag := $image.tag | default "local" }}
+{{- $image = printf "%s:%v" ($image.repository | default "quorate") (kindIs "string" $tag | ternary $tag (int64 $tag)) }}
+{{- end }}
+{{- $annotations := deepCopy (.Values.podAnnotations | default dict) }}
+{{- with append (.Values.extraHosts | default list) (include "quorate.ingressHost" .) | compact }}
+{{- /* A node reads its host names only when it starts. */}}
+{{- $_ := set $annotations "checksum/hosts" (toJson . | sha256sum) }}
+{{- end }}
+{{- include "quorate.refuseEarlyScaling" . }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -15,14 +28,20 @@ spec:
       app.kubernetes.io/name: {{ .Release.Name }}
   template:
     metadata:
-      labels:
-        app.kubernetes.io/name: {{ .Release.Name }}
-      {{- with .Values.podAnnotations }}
+      labels: {{ merge (dict "app.kubernetes.io/name" .Release.Name) (.Values.podLabels | default dict) | toJson }}
+      {{- with $annotations }}
       annotations: {{ toJson . }}
       {{- end }}
     spec:
-      # The drain, and time to hand over leadership and stop.
-      terminationGracePeriodSeconds: {{ add 20 (div (dig "node" "drainTimeoutMs" 30000 .Values.config) 1000) }}
+      # A pod that leaves waits up to 120 s for its servers to move, drains, and hands over its data. A restart ends sooner.
+      terminationGracePeriodSeconds: {{ add 240 (div (dig "node" "drainTimeoutMs" 30000 .Values.config) 500) }}
+      serviceAccountName: {{ include "quorate.serviceAccountName" . }}
+      {{- if (.Values.sandbox).enabled }}
+      hostUsers: false
+      {{- end }}
+      {{- with .Values.affinity }}
+      affinity: {{ toJson . }}
+      {{- end }}
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{ toJson . }}
       {{- end }}
@@ -35,13 +54,7 @@ spec:
       automountServiceAccountToken: false
       # Service links would set QUORATE_* variables, a prefix that Quorate uses for its own settings.
       enableServiceLinks: false
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
-        fsGroup: 1000
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: { type: RuntimeDefault }
+      securityContext: {{ include "quorate.podSecurityContext" . }}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -51,7 +64,10 @@ spec:
               app.kubernetes.io/name: {{ .Release.Name }}
       containers:
         - name: quorate
-          image: {{ quote .Values.image }}
+          image: {{ quote $image }}
+          {{- with $pullPolicy }}
+          imagePullPolicy: {{ . }}
+          {{- end }}
           args: [start, --config, /etc/quorate/config/cluster.yaml]
           env:
             - { name: HOME, value: /tmp }
@@ -59,6 +75,11 @@ spec:
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
             - { name: CLUSTER_SECRET, valueFrom: { secretKeyRef: { name: {{ $secret }}, key: cluster-secret } } }
             - { name: ADMIN_KEY, valueFrom: { secretKeyRef: { name: {{ $secret }}, key: admin-key } } }
+            - { name: QUORATE_CLUSTER_STATEFUL_SET, value: {{ quote .Release.Name }} }
+            - { name: QUORATE_CLUSTER_SERVICE_ACCOUNT_DIR, value: /etc/quorate/kubernetes }
+            {{- range .Values.extraEnv }}
+            - {{ toJson . }}
+            {{- end }}
           {{- with .Values.envFrom }}
           envFrom: {{ toJson . }}
           {{- end }}
@@ -84,19 +105,29 @@ spec:
             preStop:
               exec: { command: [sleep, '5'] }
           resources: {{ toJson .Values.resources }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
+          securityContext: {{ include "quorate.securityContext" . }}
           volumeMounts:
             - { name: data, mountPath: /var/lib/quorate }
             - { name: config, mountPath: /etc/quorate/config, readOnly: true }
             - { name: tls, mountPath: /etc/quorate/tls, readOnly: true }
+            - { name: kubernetes, mountPath: /etc/quorate/kubernetes, readOnly: true }
             - { name: tmp, mountPath: /tmp }
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
         - { name: config, configMap: { name: {{ .Release.Name }} } }
         - { name: tls, secret: { secretName: {{ $tlsSecret }} } }
+        - name: kubernetes
+          projected:
+            sources:
+              - serviceAccountToken: { path: token }
+              - configMap: { name: kube-root-ca.crt, items: [{ key: ca.crt, path: ca.crt }] }
+              - downwardAPI: { items: [{ path: namespace, fieldRef: { fieldPath: metadata.namespace } }] }
         - { name: tmp, emptyDir: {} }
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -1,0 +1,12 @@
+#!/usr/bin/env bash
+# Runs the deployment tests in a network namespace of their own, so that they cannot reach or change the machine's network.
+set -euo pipefail
+for program in helm promtool traefik nginx bwrap ip nsenter; do
+  command -v "$program" >/dev/null || { echo "$program is not in PATH; see docs/internals/testing.md" >&2; exit 1; }
+done
+# The last release is built before the network goes.
+[ "${QUORATE_SOAK:-}" != 1 ] || npx tsx -e "import('./scripts/lib/released-build.ts').then((each) => each.releasedBuild())"
+namespaces=(--net)
+[ "$(id -u)" = 0 ] || namespaces+=(--user --map-root-user)
+export QUORATE_OWN_NETWORK=1 KUBECONFIG=/dev/null
+exec unshare "${namespaces[@]}" sh -c 'ip link set lo up && exec npx vitest run --config test/deploy/vitest.config.ts "$@"' sh "$@"

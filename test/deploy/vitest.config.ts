@@ -1,0 +1,12 @@
+import { defineConfig } from 'vitest/config'
+import { bySuite } from '../suite.ts'
+
+export default defineConfig({
+  test: {
+    include: ['test/deploy/**/*.test.ts'],
+    exclude: bySuite(['**/*.soak.test.ts'], []),
+    fileParallelism: false,
+    testTimeout: 600_000,
+    hookTimeout: 180_000,
+  },
+})
