@@ -92,7 +92,11 @@ export function startAlerts(
         ...serversDown(troubledServers(views), (server) => down.has(server)),
         ...volumesFull(volumeViews(), rules.volume_full.thresholdPercent),
         ...volumesFailing(volumeViews()),
-        ...unappliedFiles(parts).map(({ node: subject, message }) => ({ rule: 'reload_failed' as const, subject, message })),
+        ...unappliedFiles(parts).map(({ node: subject, message }) => ({
+          rule: 'reload_failed' as const,
+          subject,
+          message,
+        })),
         ...stuckRuns.conditions(clock.now(), rules.run_stuck.thresholdMs),
         ...stuckRuns.failedCompensations(),
         ...pendingApprovals(parts.policies.approvals.all).map((each) => ({

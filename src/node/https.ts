@@ -17,7 +17,11 @@ export function watchCertificate(
     log,
   })
   stops.add('certificate', () => watcher.stop())
-  reloader.handle(['tls'], (next) => watcher.prepare(next.tls), (next) => next.tls.certFile !== null)
+  reloader.handle(
+    ['tls'],
+    (next) => watcher.prepare(next.tls),
+    (next) => next.tls.certFile !== null,
+  )
   metrics.gauge(
     'quorate_tls_certificate_expiry_timestamp_seconds',
     "Expiry of the HTTP listener's certificate, in Unix seconds.",

@@ -145,7 +145,10 @@ describe('config reload', () => {
     })
 
   it('applies nothing of an invalid file, and shows that on every node without quoting the file', async () => {
-    const restore = editConfig(n2, (config) => (Object.assign(config, { log: { level: 'loud' } }).mcpServers.half = echo))
+    const restore = editConfig(
+      n2,
+      (config) => (Object.assign(config, { log: { level: 'loud' } }).mcpServers.half = echo),
+    )
     expect((await api(n2, 'POST /config/reload')).status).toBe(400)
     expect(await names()).not.toContain('half')
     expect(await problemSeenByN1(true)).toMatchObject({ subject: 'n2', message: expect.not.stringContaining('loud') })
@@ -159,7 +162,9 @@ describe('config reload', () => {
     })
     expect((await api(n2, 'POST /config/reload')).status).toBe(409)
     expect(await hostsOf(n1, 'half')).toEqual(['n2'])
-    await waitFor('the key in the status', async () => (await problemSeenByN1(true)).message.includes('gossip.probeIntervalMs'))
+    await waitFor('the key in the status', async () =>
+      (await problemSeenByN1(true)).message.includes('gossip.probeIntervalMs'),
+    )
     expect((await cli('status')).stdout).toMatch(/^warning\t.*gossip.probeIntervalMs needs a restart/m)
     restore()
     expect((await api(n2, 'POST /config/reload')).body).toMatchObject({ removed: ['half'], settings: [] })
