@@ -113,6 +113,7 @@ it('regains its quorum and its data by scaling back, if the API was down during 
   kube.api.isDown = true
   setReplicas(kube, 1)
   await kube.until('the pods to end', () => kube.pods.size === 1)
+  expect(await kube.request('GET /v1/raft', { to: kube.pod(0) })).toHaveProperty('body.voters.length', 3)
   await scale(kube, 3)
   await underCalls(kube, 'after', () => undefined)
 })

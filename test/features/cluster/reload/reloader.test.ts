@@ -9,14 +9,14 @@ const base = { node: { labels: { zone: '${OLD}' } }, log: { level: 'info' } }
 function setUp() {
   let file: object = base
   const load = () => loadConfigObject(file, { env, needsSecret: false })
-  const publish = vi.fn()
+  const publish = vi.fn<(...args: unknown[]) => void>()
   const reloader = new Reloader({
     node: 'n1',
     source: { file: 'cluster.yaml', loaded: load(), load },
     publish,
     log: silentLog,
   })
-  const applied = vi.fn()
+  const applied = vi.fn<(...args: unknown[]) => void>()
   reloader.handle(['log.level', 'mcpServers'], (config) => () => applied(config))
   const reload = (changes: object) => {
     file = { ...base, ...changes }
@@ -60,7 +60,7 @@ it.each([{ mcp: { naming: 'never' } }, { node: { ...base.node, privatePaths: ['/
 
 it('defers a change that its feature cannot apply', () => {
   const { reloader, reload, applied } = setUp()
-  const prepare = vi.fn()
+  const prepare = vi.fn<(...args: unknown[]) => void>()
   reloader.handle(['calls'], prepare, ({ calls }) => !calls.payloads)
   expect(reload({ calls: { payloads: true }, log: { level: 'warn' } })).toMatchObject({
     details: { keys: ['calls.payloads'] },
@@ -70,7 +70,7 @@ it('defers a change that its feature cannot apply', () => {
 
 it('records an invalid file without its text, and reports each change of the problem once', () => {
   const { reloader, reload } = setUp()
-  const changed = vi.fn()
+  const changed = vi.fn<(...args: unknown[]) => void>()
   reloader.onProblemChanged(changed)
   for (const level of ['planted', 'planted-again'])
     expect(reload({ log: { level } })).toMatchObject({ code: 'bad-config' })

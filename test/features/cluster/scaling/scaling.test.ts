@@ -23,7 +23,7 @@ function makePod(node: string, given: object = {}) {
     ...given,
   }
   const did: string[] = []
-  const handle = vi.fn()
+  const handle = vi.fn<(...args: unknown[]) => void>()
   const scaling = new Scaling({
     node,
     generation: 1,
