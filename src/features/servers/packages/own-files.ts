@@ -80,6 +80,7 @@ export async function putInVolume(
   const base = path.dirname(main)
   for (const directory of [base, main]) await makeDirectory(directory)
   const stamp = readStamp(base)
+  const isFirst = stamp === null && fs.readdirSync(main).length === 0
   const conflicts =
     stamp?.digest === digest && !isRepair ? [] : await replaceCode(`${copy}/own`, own, main, stamp, digest)
   for (const [link, target] of [
@@ -89,7 +90,7 @@ export async function putInVolume(
     await removeNoFollow(Buffer.from(link))
     if (kindOf(target) === 'directory') fs.symlinkSync(target, link)
   }
-  return { isFirst: stamp === null, conflicts }
+  return { isFirst, conflicts }
 }
 
 /** May be interrupted at any point, and repeated with any version. */

@@ -105,3 +105,10 @@ it('reports a shipped file that the server has changed in its copy, and brings i
   await carryOver(copy, own, volume)
   expect(content()).toEqual({ main: '2', data: 'mine' })
 })
+
+it('does not take a volume for new, and so due for older data, when only its list of files is lost', async () => {
+  const { copy, own } = copyOf({ main: '1' }, 'own')
+  expect(await putInVolume(copy, own, volume, '1')).toMatchObject({ isFirst: true })
+  fs.rmSync(`${volume}/.package/code.json`)
+  expect(await putInVolume(copy, own, volume, '1')).toMatchObject({ isFirst: false })
+})
