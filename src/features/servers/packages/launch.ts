@@ -37,7 +37,17 @@ export function launchOf(
   const { archive, installed } = runnable
   const { command, args, env, cwd } = link as Link
   const python = installed?.isPython ? installed.runtime.program : null
-  const parts = [archive.key, python, command, args, Object.entries(env).sort(), cwd, sandbox, trustDomain, isolation]
+  const parts = [
+    archive.key,
+    python,
+    command,
+    args,
+    Object.entries(env).toSorted(([a], [b]) => (a < b ? -1 : 1)),
+    cwd,
+    sandbox,
+    trustDomain,
+    isolation,
+  ]
   return sha256Hex(JSON.stringify([...parts, volume?.bytesMax])).slice(0, 16)
 }
 
