@@ -2,8 +2,8 @@
 import { waitFor } from '../../wait.ts'
 import { modernRequest } from '../modern-client.ts'
 
-export function connect(world, { key }, kind: string) {
-  const headers = { authorization: `Bearer ${key}` }
+export function connect(world, { key, token }, kind: string) {
+  const headers = { authorization: `Bearer ${token}` }
   const endpoint = () => world.node().mcpUrl + (world.options.group ? '/group/desk' : '')
   const params = (tool, input) => ({ name: world.options.group ? tool : `boxes__${tool}`, arguments: input })
   let session

@@ -16,7 +16,7 @@ import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { releasedBuild } from '../../../scripts/lib/released-build.ts'
 import { bySuite } from '../../suite.ts'
 import { play } from './run.ts'
-import { scenarioOf } from './scenario.ts'
+import { releasedOptions, scenarioOf } from './scenario.ts'
 
 const { COMBINATION_SEEDS = bySuite('19,20,48', '1-50'), COMBINATION_RELEASE, COMBINATION_SHRINK } = process.env
 const seeds = COMBINATION_SEEDS.split(',').flatMap((range) => {
@@ -41,7 +41,7 @@ async function shortest(scenario) {
 it.concurrent.each(seeds)('keeps the four promises with seed %i', async (seed) => {
   const scenario = scenarioOf(seed)
   scenario.options.sandbox &&= canSandbox
-  if (COMBINATION_RELEASE && scenario.options.isolation === 'principal') scenario.options.isolation = 'session'
+  if (COMBINATION_RELEASE) scenario.options = releasedOptions(scenario.options)
   const { broken, calls } = await play(scenario, cli)
   const events = broken.length > 0 && COMBINATION_SHRINK !== '0' ? await shortest(scenario) : scenario.events
   expect(broken, `COMBINATION_SEEDS=${seed}: ${JSON.stringify({ ...scenario, events })}\n${broken.join('\n')}`).toEqual(

@@ -100,7 +100,7 @@ export const events = {
   /** An operator who is no admin tries to make the server show them its credential. */
   operator: (world, step) =>
     step(() => {
-      const patch = world.url ? { url: `${world.url}/operator` } : { args: [`${world.folder}/server.mjs`, 'operator'] }
+      const patch = world.url ? { url: `${world.url}/operator` } : { args: [...world.args, 'operator'] }
       return change(world, staffKeys.operator, 'PATCH /servers/boxes', patch)
     }),
 

@@ -4,7 +4,7 @@ import { Random } from '../../../src/std/random.ts'
 const optionValues = {
   transport: ['stdio', 'stdio', 'stdio', 'http'],
   isolation: ['auto', 'auto', 'shared', 'session', 'principal'],
-  volume: [false, false, true],
+  volume: [false, false, false, false, true, 'home'],
   sandbox: [false, true],
   sleep: [false, false, true],
   credential: ['none', 'none', 'named', 'personal'],
@@ -12,6 +12,10 @@ const optionValues = {
   policy: ['none', 'none', 'deny', 'approval'],
   // `one-machine`: only the first node that ran the server has its program.
   start: ['quick', 'quick', 'slow', 'one-machine'],
+  device: [false, false, false, true],
+  fallback: [false, true],
+  // `grant`: MCP clients use a token of the cluster's authorization server instead of their key.
+  signIn: ['key', 'key', 'grant'],
 }
 /** An editor is a session that accepts requests from the server. */
 const callerKinds = ['session', 'editor', 'stateless', 'http', 'workflow']
@@ -40,11 +44,19 @@ export function scenarioOf(seed: number) {
     Object.assign(options, { isolation: 'auto', volume: false, sandbox: false, start: 'quick' })
   if (options.volume) options.isolation = 'auto'
   if (options.volume && options.credential === 'personal') options.credential = 'named'
+  // A stand-in must have the same state, or none that is promised.
+  options.fallback &&= options.transport === 'http' || stateOf(options, 'editor') === 'shared'
   return {
     options,
     callers: ['ann', 'ann', 'bob', 'bob'].map((user) => ({ user, kind: pick(callerKinds) })),
     events: Array.from({ length: 4 }, () => pick(eventNames)),
   }
+}
+
+/** The nearest options that every release since 0.3.0 has. */
+export function releasedOptions(options) {
+  const isolation = options.isolation === 'principal' ? 'session' : options.isolation
+  return { ...options, isolation, volume: Boolean(options.volume), device: false, fallback: false, signIn: 'key' }
 }
 
 /**

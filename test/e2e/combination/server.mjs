@@ -9,9 +9,9 @@ import { createInterface } from 'node:readline'
 import { text } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 
-const { CREDENTIAL, FOLDER, MACHINE, PORT, QUORATE_VOLUME, START, VERSION } = process.env
+const { CREDENTIAL, FOLDER, HOME, MACHINE, PORT, QUORATE_VOLUME, START, VERSION } = process.env
 const boxes = new Map()
-const fileOf = (box) => `${QUORATE_VOLUME}/${box}`
+const fileOf = (box) => `${process.argv.includes('home') ? HOME : QUORATE_VOLUME}/${box}`
 
 const tools = {
   put({ box, word }) {

@@ -7,6 +7,7 @@ import path from 'node:path'
 import { freePorts } from '../../../scripts/lib/free-ports.ts'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { waitFor } from '../../wait.ts'
+import { oauthClient, publicUrl } from '../security/oauth-client.ts'
 
 export const staffKeys = { admin: 'key-of-the-admin-0123456789', operator: 'key-of-the-operator-0123456789' }
 
@@ -26,6 +27,7 @@ export class World {
   policy
   cluster
   url
+  args
   #remote
   #turn = 0
   #hired = 0
@@ -33,20 +35,25 @@ export class World {
   async start(options, cli) {
     this.options = options
     this.policy = options.policy
+    const apiKeys = Object.entries(staffKeys).map(([name, key]) => ({ name, key, roles: [name] }))
+    const hasGrants = options.signIn === 'grant'
     this.cluster = await startLocalCluster({
       nodes: 3,
       joiners: 8,
       cli,
       envOf: (id) => ({ MACHINE: `machine-of-${id}` }),
       config: {
-        auth: { apiKeys: Object.entries(staffKeys).map(([name, key]) => ({ name, key, roles: [name] })) },
+        auth: { apiKeys, ...(hasGrants && { authorizationServer: true }) },
+        ...(hasGrants && { http: { publicUrl } }),
         registry: { allowCommands: true, allowEnv: ['MACHINE'], allowPaths: [this.folder] },
-        node: { drainTimeoutMs: 4000 },
+        node: { drainTimeoutMs: 4000, ...(options.device && { capacity: { gpu: ['first'] } }) },
         policies: policiesOf(options.policy),
       },
     })
     if (options.credential === 'named') await this.admin('PUT /credentials/token', { value: 'named-secret-~admin~' })
-    await this.admin('POST /servers', { name: 'boxes', ...(await this.#entry()) })
+    const entry = await this.#entry()
+    if (options.fallback) await this.admin('POST /servers', { name: 'spare', ...entry, placement: { replicas: 1 } })
+    await this.admin('POST /servers', { name: 'boxes', ...entry, ...(options.fallback && { fallback: ['spare'] }) })
     await this.admin('PUT /groups/desk', { tools: { put: { tool: 'boxes__put' }, get: { tool: 'boxes__get' } } })
     for (const tool of ['put', 'get']) {
       const steps = { call: { tool: `boxes__${tool}`, arguments: '${{ inputs.arguments }}' } }
@@ -57,18 +64,20 @@ export class World {
   }
 
   async #entry() {
-    const { transport, isolation, volume, sandbox, sleep, credential, start } = this.options
+    const { transport, isolation, volume, sandbox, sleep, credential, start, device } = this.options
     const program = path.join(this.folder, 'server.mjs')
     copyFileSync(path.join(import.meta.dirname, 'server.mjs'), program)
     const token = { none: 'none', named: '${credential:token}', personal: '${personal:token}' }[credential]
     const common = {
-      placement: { replicas: 1, ...(volume && { leaseMs: 4000 }), ...(sleep && { idleMs: 1000 }) },
+      placement: { replicas: 1, ...(volume && { leaseMs: 4000 }), ...(sleep && { idleMs: 1000 }), ...(device && { resources: { gpu: 1 } }) },
       rollout: { healthyMs: 200, drainMs: 1000 },
     }
     if (transport === 'stdio') {
       const env = { FOLDER: this.folder, MACHINE: '${MACHINE}', START: start, VERSION: '1', CREDENTIAL: token }
       const confined = sandbox && { write: [this.folder] }
-      return { ...common, command: process.execPath, args: [program], env, isolation, volume, sandbox: confined }
+      const kept = volume === 'home' ? { home: true } : volume
+      this.args = volume === 'home' ? [program, 'home'] : [program]
+      return { ...common, command: process.execPath, args: this.args, env, isolation, volume: kept, sandbox: confined }
     }
     const [port] = await freePorts(1)
     this.#remote = spawn(process.execPath, [program], { env: { FOLDER: this.folder, PORT: String(port) } })
@@ -84,7 +93,13 @@ export class World {
       await waitFor('the new key', async () => (await this.send(key, 'GET /whoami', undefined, node)).status === 200)
     if (this.options.credential === 'personal')
       await this.#sendUntilTaken(key, 'PUT /credentials/token?personal=true', { value: `secret-of-${person.mark}` })
-    this.people[name] = person
+    const token = this.options.signIn === 'grant' ? await this.#grantTo(key) : key
+    this.people[name] = { ...person, token }
+  }
+
+  async #grantTo(key: string) {
+    const resource = `${publicUrl}/mcp${this.options.group ? '/group/desk' : ''}`
+    return (await oauthClient(() => this.cluster.nodes).connect({ key }, { resource })).access_token
   }
 
   /** The nodes take turns. */
