@@ -3,10 +3,10 @@
  * `availability.ts [--minutes 10] [--every 30]`
  *
  * The clients are the official SDK behind `quorate stdio`, which knows all nodes. They send at a fixed rate, whether or not
- * earlier calls have ended, and never retry. The command fails if an unmarked call ran twice or an answer was wrong.
+ * earlier calls have ended, and never retry. Two published servers run as packages, one of them with a volume, and their
+ * registry is off after the install. The command fails if an unmarked call ran twice, an answer was wrong or a write was lost.
  */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
-import { createRequire } from 'node:module'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -17,12 +17,14 @@ import { waitFor } from '../test/wait.ts'
 import { scriptCommand } from './lib/child-script.ts'
 import type { Effect } from './lib/effects-server.ts'
 import { startLocalCluster, type LocalNode } from './lib/local-cluster.ts'
+import { LocalRegistry } from './lib/local-registry.ts'
 import { builtCli } from './lib/node-process.ts'
 import { printTable, quantile } from './lib/table.ts'
 import { untilHealthy } from './lib/unreliable-servers.ts'
 import { api } from './lib/workflow-api.ts'
 
-type Kind = 'read-only' | 'unmarked'
+const kinds = ['read-only', 'unmarked', 'volume'] as const
+type Kind = (typeof kinds)[number]
 type Result = {
   readonly kind: Kind
   readonly key: string
@@ -36,17 +38,24 @@ const { values: flags } = parseArgs({
 })
 const periodMs = Number(flags.every) * 1000
 const periods = Math.round((Number(flags.minutes) * 60_000) / periodMs)
-/** Each of the five clients sends one call of each kind in this time. */
+/** In this time, each of the five clients sends a read-only and an unmarked call, and one of them writes to the volume. */
 const paceMs = 100
 const folder = mkdtempSync(path.join(tmpdir(), 'quorate-availability-'))
-const everything = createRequire(import.meta.url).resolve('@modelcontextprotocol/server-everything/dist/index.js')
-// Neither server keeps state, so a session may move between replicas.
+const registry = await LocalRegistry.start()
+const published = (name: string): object => {
+  registry.publishInstalled(`@modelcontextprotocol/server-${name}`)
+  return { command: 'npx', args: ['-y', `@modelcontextprotocol/server-${name}`], package: true }
+}
+// A session of a server without state may move between replicas.
 const stateless = { affinity: 'none', isolation: 'shared', placement: { replicas: 2 } }
 const servers = {
-  everything: { command: process.execPath, args: [everything], tools: { echo: { readOnly: true } }, ...stateless },
+  everything: { ...published('everything'), tools: { echo: { readOnly: true } }, ...stateless },
   effects: { ...scriptCommand('effects-server', folder), ...stateless },
+  // This server reads, changes and writes its whole file without a lock.
+  memory: { ...published('memory'), volume: true, concurrencyMax: 1 },
 }
-const cluster = await startLocalCluster({ nodes: 5, config: { registry: { allowCommands: true } } })
+const env = { npm_config_registry: registry.url }
+const cluster = await startLocalCluster({ nodes: 5, env, config: { registry: { allowCommands: true } } })
 const nodeAt = (index: number): LocalNode => cluster.nodes[index % 5] as LocalNode
 
 /** Each takes half a period, and leaves the other half for recovery. */
@@ -66,10 +75,13 @@ const faults: Record<string, (victim: LocalNode, other: LocalNode) => Promise<un
     await sleep(periodMs / 2)
     await api(other, `DELETE /v1/nodes/${victim.id}/drain`)
   },
-  update: (_, other) =>
-    Promise.all(
-      Object.keys(servers).map((name) => api(other, `PATCH /v1/servers/${name}`, { env: { AT: `${Date.now()}` } })),
-    ),
+  async update(_, other) {
+    await registry.resume()
+    const patch = { env: { AT: `${Date.now()}` } }
+    await Promise.all(Object.keys(servers).map((name) => api(other, `PATCH /v1/servers/${name}`, patch)))
+    await sleep(periodMs * 0.9)
+    await registry.stop()
+  },
 }
 
 const results: Result[] = []
@@ -78,10 +90,12 @@ let fault = 'none'
 
 async function call(client: Client, kind: Kind, key: string): Promise<void> {
   const [during, startedAt] = [fault, performance.now()]
-  const params =
-    kind === 'read-only'
-      ? { name: 'everything__echo', arguments: { message: key } }
-      : { name: 'effects__act', arguments: { key, sleepMs: 20 } }
+  const entities = [{ name: key, entityType: 'call', observations: [] }]
+  const params = {
+    'read-only': { name: 'everything__echo', arguments: { message: key } },
+    unmarked: { name: 'effects__act', arguments: { key, sleepMs: 20 } },
+    volume: { name: 'memory__create_entities', arguments: { entities } },
+  }[kind]
   const error = await client.callTool(params).then(
     (result) => {
       if (result.isError === true) return JSON.stringify(result.content)
@@ -101,16 +115,18 @@ async function connect(first: number): Promise<Client> {
   return client
 }
 
-/** Returns whether the safety properties held. */
-function report(): boolean {
+/** Returns whether the safety properties held. `stored` is what the volume holds. */
+function report(stored: string): boolean {
   const runs = new Map<string, number>()
   for (const line of readFileSync(path.join(folder, 'effects'), 'utf8').trimEnd().split('\n')) {
     const { event, key } = JSON.parse(line) as Effect
     if (event === 'start') runs.set(key, (runs.get(key) ?? 0) + 1)
   }
-  const rows = (['read-only', 'unmarked'] as const).flatMap((kind) =>
-    ['all', ...Object.keys(faults)].map((name) => {
-      const made = results.filter((each) => each.kind === kind && (name === 'all' || each.fault === name))
+  const rows = [...kinds, 'all'].flatMap((kind) =>
+    [...Object.keys(faults), 'all but freeze'].map((name) => {
+      const made = results
+        .filter((each) => kind === 'all' || each.kind === kind)
+        .filter((each) => (name in faults ? each.fault === name : each.fault !== 'freeze'))
       const failed = made.filter(({ error }) => error !== undefined).length
       const durations = made.map(({ ms }) => ms)
       const share = (100 * (1 - failed / made.length)).toFixed(3)
@@ -133,10 +149,10 @@ function report(): boolean {
   for (const [text, count] of errors) console.log(`${count} × ${text}`)
   const twice = [...runs.values()].filter((count) => count > 1).length
   const unrun = results.filter(({ kind, key, error }) => kind === 'unmarked' && !error && !runs.has(key)).length
-  console.log(
-    `unmarked calls run twice: ${twice}; succeeded but never run: ${unrun}; wrong answers: ${wrongAnswers.length}`,
-  )
-  return twice + unrun + wrongAnswers.length === 0
+  const lost = results.filter(({ kind, key, error }) => kind === 'volume' && !error && !stored.includes(key)).length
+  console.log(`unmarked calls run twice: ${twice}; succeeded but never run: ${unrun}`)
+  console.log(`wrong answers: ${wrongAnswers.length}; acknowledged writes missing from the volume: ${lost}`)
+  return twice + unrun + wrongAnswers.length + lost === 0
 }
 
 const clients: Client[] = []
@@ -144,13 +160,15 @@ let pacer: NodeJS.Timeout | undefined
 try {
   for (const [name, entry] of Object.entries(servers)) {
     await api(nodeAt(0), 'POST /v1/servers', { name, ...entry })
-    for (const node of cluster.nodes) await untilHealthy(node, name, 2)
+    for (const node of cluster.nodes) await untilHealthy(node, name, name === 'memory' ? 1 : 2)
   }
+  await registry.stop()
   clients.push(...(await Promise.all(cluster.nodes.map((_, at) => connect(at)))))
-  let sent = 0
+  let [sent, turn] = [0, 0]
   pacer = setInterval(() => {
     for (const client of clients)
       for (const kind of ['read-only', 'unmarked'] as const) void call(client, kind, `<${++sent}>`)
+    void call(clients[++turn % clients.length] as Client, 'volume', `<${++sent}>`)
   }, paceMs)
   // Four faults and five nodes have no common factor, so twenty periods give every node every fault.
   for (let period = 0; period < periods; period += 1) {
@@ -161,10 +179,12 @@ try {
   }
   clearInterval(pacer)
   await waitFor('the last calls', () => results.length === sent, 120_000)
-  if (!report()) process.exitCode = 1
+  const graph = await clients[0]?.callTool({ name: 'memory__read_graph', arguments: {} })
+  if (!report(JSON.stringify(graph))) process.exitCode = 1
 } finally {
   clearInterval(pacer)
   await Promise.all(clients.map((client) => client.close()))
   await cluster.stop()
+  await registry.stop()
   rmSync(folder, { recursive: true })
 }
