@@ -15,9 +15,11 @@ async function change(world, key, route, body) {
   if (rolloutId) await world.serverWhen(({ rollout }) => rollout.id >= rolloutId && rollout.status !== 'running')
 }
 
+const patchAs = (world, key, patch) => world.code.during(() => change(world, key, 'PATCH /servers/boxes', patch))
+
 function update(world, version) {
   const patch = world.url ? { url: `${world.url}/${version}` } : { env: { VERSION: String(version) } }
-  return change(world, staffKeys.admin, 'PATCH /servers/boxes', patch)
+  return patchAs(world, staffKeys.admin, patch)
 }
 
 /** Takes the server's node out of the callers' rotation while `work` runs. */
@@ -101,7 +103,7 @@ export const events = {
   operator: (world, step) =>
     step(() => {
       const patch = world.url ? { url: `${world.url}/operator` } : { args: [...world.args, 'operator'] }
-      return change(world, staffKeys.operator, 'PATCH /servers/boxes', patch)
+      return patchAs(world, staffKeys.operator, patch)
     }),
 
   /** No call for twice the time after which a server sleeps. */

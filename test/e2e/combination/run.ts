@@ -69,6 +69,7 @@ class Run {
     this.broken.push(
       ...wrongEffects(this.calls, effects),
       ...lostWrites(this.calls),
+      ...this.#world.linesOf('unwanted').map(() => 'a release ran that nobody had asked for'),
       ...leaks([...this.#sights, stolen]),
     )
   }

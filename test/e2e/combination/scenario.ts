@@ -12,6 +12,7 @@ const optionValues = {
   policy: ['none', 'none', 'deny', 'approval'],
   // `one-machine`: only the first node that ran the server has its program.
   start: ['quick', 'quick', 'slow', 'one-machine'],
+  code: ['path', 'package', 'upload'],
   device: [false, false, false, true],
   fallback: [false, true],
   // `grant`: MCP clients use a token of the cluster's authorization server instead of their key.
@@ -41,7 +42,7 @@ export function scenarioOf(seed: number) {
   const options = Object.fromEntries(Object.entries(optionValues).map(([name, values]) => [name, pick(values)]))
   // The product refuses these combinations.
   if (options.transport === 'http')
-    Object.assign(options, { isolation: 'auto', volume: false, sandbox: false, start: 'quick' })
+    Object.assign(options, { isolation: 'auto', volume: false, sandbox: false, start: 'quick', code: 'path' })
   if (options.volume) options.isolation = 'auto'
   if (options.volume && options.credential === 'personal') options.credential = 'named'
   // A stand-in must have the same state, or none that is promised.
@@ -56,7 +57,8 @@ export function scenarioOf(seed: number) {
 /** The nearest options that every release since 0.3.0 has. */
 export function releasedOptions(options) {
   const isolation = options.isolation === 'principal' ? 'session' : options.isolation
-  return { ...options, isolation, volume: Boolean(options.volume), device: false, fallback: false, signIn: 'key' }
+  const released = { code: 'path', device: false, fallback: false, signIn: 'key' }
+  return { ...options, ...released, isolation, volume: Boolean(options.volume) }
 }
 
 /**

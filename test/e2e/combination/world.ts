@@ -1,13 +1,14 @@
 /** Three real nodes with the scenario's server, an admin, an operator and two users. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { copyFileSync, existsSync, mkdtempSync, readFileSync, realpathSync, rmSync } from 'node:fs'
+import { existsSync, mkdtempSync, readFileSync, realpathSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { freePorts } from '../../../scripts/lib/free-ports.ts'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { waitFor } from '../../wait.ts'
 import { oauthClient, publicUrl } from '../security/oauth-client.ts'
+import { Code } from './code.ts'
 
 export const staffKeys = { admin: 'key-of-the-admin-0123456789', operator: 'key-of-the-operator-0123456789' }
 
@@ -28,6 +29,7 @@ export class World {
   cluster
   url
   args
+  code
   #remote
   #turn = 0
   #hired = 0
@@ -37,7 +39,9 @@ export class World {
     this.policy = options.policy
     const apiKeys = Object.entries(staffKeys).map(([name, key]) => ({ name, key, roles: [name] }))
     const hasGrants = options.signIn === 'grant'
+    this.code = new Code(options.code, this.folder)
     this.cluster = await startLocalCluster({
+      env: await this.code.start(),
       nodes: 3,
       joiners: 8,
       cli,
@@ -51,9 +55,7 @@ export class World {
       },
     })
     if (options.credential === 'named') await this.admin('PUT /credentials/token', { value: 'named-secret-~admin~' })
-    const entry = await this.#entry()
-    if (options.fallback) await this.admin('POST /servers', { name: 'spare', ...entry, placement: { replicas: 1 } })
-    await this.admin('POST /servers', { name: 'boxes', ...entry, ...(options.fallback && { fallback: ['spare'] }) })
+    await this.code.during(() => this.#addServers())
     await this.admin('PUT /groups/desk', { tools: { put: { tool: 'boxes__put' }, get: { tool: 'boxes__get' } } })
     for (const tool of ['put', 'get']) {
       const steps = { call: { tool: `boxes__${tool}`, arguments: '${{ inputs.arguments }}' } }
@@ -63,10 +65,21 @@ export class World {
     await this.serverWhen(({ status }) => status === 'ready' || status === 'sleeping')
   }
 
+  async #addServers() {
+    const entry = await this.#entry()
+    const { fallback, code } = this.options
+    const entries = {
+      ...(fallback && { spare: { ...entry, placement: { replicas: 1 } } }),
+      boxes: { ...entry, ...(fallback && { fallback: ['spare'] }) },
+    }
+    for (const [name, each] of Object.entries(entries)) {
+      await this.admin('POST /servers', { name, ...each })
+      if (code === 'package') await this.serverWhen((view) => view.package, name)
+    }
+  }
+
   async #entry() {
     const { transport, isolation, volume, sandbox, sleep, credential, start, device } = this.options
-    const program = path.join(this.folder, 'server.mjs')
-    copyFileSync(path.join(import.meta.dirname, 'server.mjs'), program)
     const token = { none: 'none', named: '${credential:token}', personal: '${personal:token}' }[credential]
     const common = {
       placement: { replicas: 1, ...(volume && { leaseMs: 4000 }), ...(sleep && { idleMs: 1000 }), ...(device && { resources: { gpu: 1 } }) },
@@ -76,11 +89,12 @@ export class World {
       const env = { FOLDER: this.folder, MACHINE: '${MACHINE}', START: start, VERSION: '1', CREDENTIAL: token }
       const confined = sandbox && { write: [this.folder] }
       const kept = volume === 'home' ? { home: true } : volume
-      this.args = volume === 'home' ? [program, 'home'] : [program]
-      return { ...common, command: process.execPath, args: this.args, env, isolation, volume: kept, sandbox: confined }
+      const program = await this.code.keys(this.node(), staffKeys.admin)
+      this.args = volume === 'home' ? [...program.args, 'home'] : program.args
+      return { ...common, ...program, args: this.args, env, isolation, volume: kept, sandbox: confined }
     }
     const [port] = await freePorts(1)
-    this.#remote = spawn(process.execPath, [program], { env: { FOLDER: this.folder, PORT: String(port) } })
+    this.#remote = spawn(process.execPath, [this.code.program], { env: { FOLDER: this.folder, PORT: String(port) } })
     await once(this.#remote.stdout, 'data')
     this.url = `http://127.0.0.1:${port}`
     return { ...common, url: `${this.url}/1`, headers: { 'x-credential': token } }
@@ -130,10 +144,10 @@ export class World {
   }
 
   /** Resolves with the server's view once it meets the condition. */
-  serverWhen(condition) {
+  serverWhen(condition, name = 'boxes') {
     let view
     const probe = async () => {
-      view = (await this.send(staffKeys.admin, 'GET /servers/boxes')).body
+      view = (await this.send(staffKeys.admin, `GET /servers/${name}`)).body
       return view.replicas !== undefined && condition(view) && view
     }
     return waitFor(() => `${String(condition)}: ${JSON.stringify(view)}`, probe, 120_000, 200)
@@ -148,6 +162,7 @@ export class World {
   async stop() {
     await this.cluster?.stop()
     this.#remote?.kill()
+    await this.code?.stop()
     rmSync(this.folder, { recursive: true, force: true })
   }
 }
