@@ -70,7 +70,7 @@ export class LocalRegistry {
   /** Publishes a directory without its `node_modules` as `latest`. */
   publishDirectory(folder: string): Manifest {
     const manifest = JSON.parse(readFileSync(path.join(folder, 'package.json'), 'utf8')) as Manifest
-    const names = readdirSync(folder).filter((name) => name !== 'node_modules')
+    const names = readdirSync(folder).flatMap((name) => (name === 'node_modules' ? [] : `./${name}`))
     const options = { cwd: folder, prefix: 'package', gzip: { level: 1 }, portable: true, sync: true } as const
     const packed = create(options, names)
     const parts: Buffer[] = []

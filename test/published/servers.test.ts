@@ -87,10 +87,10 @@ describe('with the command from its README', () => {
   it.each(names)('%s runs in the sandbox as a package', async (name) => {
     const { add, prepare = [] } = servers[name]
     const args = [builtCli, 'server', 'add', name, ...add.split(' ')]
-    const failure = await new Promise((resolve) =>
+    const failure = await new Promise<Error | null>((resolve) =>
       execFile(process.execPath, args, { env: { QUORATE_URL: members[0].url } }, resolve),
     )
-    expect(failure).toBeNull()
+    expect(failure?.message).toBeUndefined()
     for (const [tool, input] of prepare) {
       const { status, body } = await call(members[0], `${name}__${tool}`, input)
       expect([status, body.result?.isError ?? false], JSON.stringify(body)).toEqual([200, false])
