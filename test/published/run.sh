@@ -17,7 +17,8 @@ if [ ! -d "$PUBLISHED_DIR/wheels" ]; then
   # The wheels must fit the Python that the nodes find.
   python=$(/usr/bin/python3 -c 'import sys; print("%d.%d" % sys.version_info[:2])')
   [ -d "$PUBLISHED_DIR/conda" ] ||
-    micromamba create -y -q -p "$PUBLISHED_DIR/conda" -c conda-forge "python=$python" mcp-server-fetch redis-server uv
+    micromamba create -y -q -p "$PUBLISHED_DIR/conda" -c conda-forge "python=$python" mcp-server-fetch \
+      "soupsieve<2.8" cryptography redis-server uv
   "$PUBLISHED_DIR/conda/bin/python" "$here/wheels.py" "$PUBLISHED_DIR/wheels"
 fi
 printf '127.0.0.1 localhost\n10.77.0.1 web.test search.test redis.test\n' >"$PUBLISHED_DIR/hosts"
