@@ -79,7 +79,11 @@ async function until(name: string, what: string, probe: () => Promise<unknown>) 
 async function expectItWorks(name: string) {
   const [tool, input, text] = servers[name].check
   let answer
-  await until(name, `an answer of ${name}`, async () => (answer = await call(members[0], `${name}__${tool}`, input)).status === 200)
+  await until(
+    name,
+    `an answer of ${name}`,
+    async () => (answer = await call(members[0], `${name}__${tool}`, input)).status === 200,
+  )
   expect(JSON.stringify(answer.body)).toContain(text)
 }
 
@@ -114,7 +118,12 @@ describe('while the registry is off', () => {
     for (const name of names) await expectItWorks(name)
 
     const taken = (route: string, body?: object) =>
-      waitFor(route, () => api(members[0], route, body).then((answer) => answer.status < 300 && answer.body), 60_000, 250)
+      waitFor(
+        route,
+        () => api(members[0], route, body).then((answer) => answer.status < 300 && answer.body),
+        60_000,
+        250,
+      )
     await taken(`DELETE /nodes/${id}`)
     const joiner = cluster.joiners.find(({ pid }) => pid === 0)
     await joinThrough(joiner, members, (await taken('POST /tokens', {})).token)

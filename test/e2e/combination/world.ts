@@ -82,7 +82,12 @@ export class World {
     const { transport, isolation, volume, sandbox, sleep, credential, start, device } = this.options
     const token = { none: 'none', named: '${credential:token}', personal: '${personal:token}' }[credential]
     const common = {
-      placement: { replicas: 1, ...(volume && { leaseMs: 4000 }), ...(sleep && { idleMs: 1000 }), ...(device && { resources: { gpu: 1 } }) },
+      placement: {
+        replicas: 1,
+        ...(volume && { leaseMs: 4000 }),
+        ...(sleep && { idleMs: 1000 }),
+        ...(device && { resources: { gpu: 1 } }),
+      },
       rollout: { healthyMs: 200, drainMs: 1000 },
     }
     if (transport === 'stdio') {

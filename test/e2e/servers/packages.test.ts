@@ -41,6 +41,11 @@ it('warns of data beside the code, and moves it into a volume that is added', as
   expect((await api(running(), 'GET /servers/notes')).body.warnings).toEqual([])
 })
 
+it('keeps a file with a relative path in the volume', async () => {
+  await run('notes', `fs.writeFileSync('relative.db', 'rows')`, { tool: 'write' })
+  expect(await run('notes', `return fs.readFileSync(process.env.QUORATE_VOLUME + '/relative.db', 'utf8')`)).toBe('rows')
+})
+
 it('makes a version of a restart only if the result differs, and keeps the data', async () => {
   expect(await server('restart', 'notes')).toMatchObject({ code: 0 })
   expect(await versions()).toHaveLength(2)

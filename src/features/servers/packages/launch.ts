@@ -110,8 +110,10 @@ export async function prepareLaunch(
         if (isFirst) await bringData(copies, given, place)
       }
       const code = `${copy}/code`
+      // The node's working directory does not follow the server, so a file with a relative path would stay behind.
+      const cwd = link.cwd ?? (volume?.home ? place : null)
       return installed
-        ? installedLink(link, code, installed)
+        ? installedLink({ ...link, cwd }, code, installed)
         : uploadedLink(link, code, isInVolume ? placeInVolume(place) : code)
     },
   }
