@@ -28,7 +28,7 @@ it('gives each principal a copy of its own, also of a personal server', async ()
   await ok('admin', 'PUT /credentials/npm', { value: token })
   const env = { NPM_TOKEN: '${credential:npm}' }
   await ok('admin', 'POST /servers', { name: 'apart', ...entry, env, isolation: 'principal' })
-  await ok('admin', 'POST /servers', { name: 'mine', ...entry, args: [...entry.args, '${personal:me}'], env })
+  await ok('admin', 'POST /servers', { name: 'mine', ...entry, args: [...entry.args, '--me=${personal:me}'], env })
   for (const name of ['apart', 'mine']) await settled(name)
   await registry.stop()
   for (const who of ['ada', 'bob']) await ok(who, 'PUT /credentials/me?personal=true', { value: `value-of-${who}` })
@@ -37,7 +37,7 @@ it('gives each principal a copy of its own, also of a personal server', async ()
     const hasData = (who: string) => run(who, name, `return fs.existsSync(here + 'data')`)
     expect([await hasData('ada'), await hasData('bob')]).toEqual([true, false])
   }
-  expect(await run('bob', 'mine', 'return process.argv.slice(2).join() === "value-of-bob"')).toBe(true)
+  expect(await run('bob', 'mine', 'return process.argv.slice(2).join() === "--me=value-of-bob"')).toBe(true)
   await registry.resume()
 })
 

@@ -92,12 +92,8 @@ it('restores the package and the data from a backup', async () => {
   expect(await quorate('snapshot', 'save', file)).toMatchObject({ code: 0 })
   const restore = await quorate('snapshot', 'restore', file, '--data-dir', `${dir}/n1/data`, '--node-id', 'n1')
   expect(restore).toMatchObject({ code: 0 })
-  const restored = await startLocalCluster({
-    nodes: 1,
-    dir,
-    env,
-    config: { ...config, cluster: { secretFile: `${cluster.dir}/secret` } },
-  })
+  const secret = { QUORATE_CLUSTER_SECRET_FILE: `${cluster.dir}/secret` }
+  const restored = await startLocalCluster({ nodes: 1, dir, env: { ...env, ...secret }, config })
   onTestFinished(() => void restored.stop())
   expect(await run('notes', state, { node: restored.nodes[0] })).toEqual(['1.0.0', '1.0.0', 'latest'])
   await restored.stop()

@@ -66,6 +66,7 @@ async function withPackage(seed: number, entry: object) {
     watchLeader()
     return () => void agent.stop()
   })
+  cluster.append({ command: { kind: 'module', module: 'feature-level', name: 'raise', input: '4' } })
   const first = () => [...cluster.nodes.values()][0].registry
   const current = () => first().entries.get('s')
   const tables = () => first().packages.tables

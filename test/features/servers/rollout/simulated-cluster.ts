@@ -32,7 +32,7 @@ export class SimulatedCluster {
   readonly random: Random
   readonly ids = ['n1', 'n2', 'n3', 'n4']
   readonly nodes = new Map<string, SimulatedNode>()
-  readonly log = [{ time: 0, command: moduleCommand('feature-level', 'raise', 4) }]
+  readonly log = [{ time: 0, command: moduleCommand('feature-level', 'raise', 3) }]
   /** Errors that a component logged, and calls whose fate contradicted their replica's record. */
   readonly errors: unknown[] = []
   readonly draining = new Set<string>()
