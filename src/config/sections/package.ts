@@ -52,6 +52,13 @@ export function packageSettingsOf({ package: given, command, args, env }: Server
   if (typeof read === 'string') return given
   const sources = Object.entries(env).filter(([name]) => isInstallSetting(name))
   const python = read.installer === 'uv' ? read.runtimeOption : null
-  const text = JSON.stringify([command, read.specs, read.options, read.program, python, sources.sort()])
+  const text = JSON.stringify([
+    command,
+    read.specs,
+    read.options,
+    read.program,
+    python,
+    sources.sort(([a], [b]) => (a < b ? -1 : 1)),
+  ])
   return { ...given, recipe: sha256Hex(text.replaceAll(/\/\/[^/"]*@/g, '//')) }
 }

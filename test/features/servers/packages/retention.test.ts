@@ -5,7 +5,9 @@ import { packagesState } from '../../../../src/features/servers/packages/state.t
 import { memoryState } from '../../../doubles/memory-state.ts'
 
 function withState() {
-  const { apply, tables } = memoryState(packagesState)
+  const state = memoryState(packagesState)
+  const { tables } = state
+  const apply = (name, input) => state.apply(name, input)
   const claim = (job: string, replaces = null) => apply('claim', { job, node: 'n1', generation: 1, replaces })
   const finish = (job: string, attempt) => {
     const installed = { lock: { key: `package-${job}/lock`, bytes: 1 }, builds: {} }
@@ -27,7 +29,12 @@ it('takes the result only of the latest claim, and only once', () => {
   const first = claim('r')
   expect(claim('r')).toBeNull()
   const second = claim('r', first)
-  expect([finish('r', first), finish('r', second), finish('r', second), claim('r')]).toEqual(['fenced', 'done', 'fenced', null])
+  expect([finish('r', first), finish('r', second), finish('r', second), claim('r')]).toEqual([
+    'fenced',
+    'done',
+    'fenced',
+    null,
+  ])
 })
 
 it("keeps a file's three earlier packages, and all of them for a while after nobody declares the server", () => {
