@@ -109,7 +109,7 @@ async function connect(): Promise<Client> {
   const options = { requestInit: { headers }, fetch: (to, init) => fetch(to, { ...init, dispatcher }) }
   const transport = new StreamableHTTPClientTransport(new URL(`${url}/mcp`), options)
   await client.connect(transport)
-  onTestFinished(() => transport.terminateSession().finally(() => client.close()))
+  onTestFinished(() => transport.terminateSession().then(() => client.close()))
   return client
 }
 

@@ -5,6 +5,7 @@ import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
 import { fetch } from 'undici'
 import { expect } from 'vitest'
+import { describeError } from '../../src/model/operating-error.ts'
 import type { Kube } from './kube/kube.ts'
 
 export const fixtures = {
@@ -129,7 +130,7 @@ class Load {
         if (result.isError) throw new Error(JSON.stringify(result))
         if (isWrite) this.#acknowledged.push(line)
       } catch (error) {
-        this.failures.push(`${new Date().toISOString()} ${line}: ${error} ${error.cause ?? ''}`)
+        this.failures.push(`${new Date().toISOString()} ${line}: ${describeError(error)}`)
       }
       await sleep(100)
     }
