@@ -32,6 +32,8 @@ export function makeHttpFront({
     // A GET or a listen request is an endless stream. API routes count their own requests.
     const isWork = req.method !== 'GET' && req.method !== 'HEAD' && req.headers['mcp-method'] !== listenMethod
     if (isWork) traffic.beginUntilClosed(res)
+    // A drain ends streams, and can no longer tell their clients then that the connection must not be used again.
+    else res.setHeader('Connection', 'close')
     gateway.handle(req, res, contextOf(req))
   }
   return authenticated(route, authentication)
