@@ -122,7 +122,10 @@ it('runs an added command in a sandbox with sandbox.enabled', async () => {
   const kube = await startKube()
   await kube.install({
     ...fixtures,
-    extraVolumeMounts: [...fixtures.extraVolumeMounts, { name: 'fixtures', mountPath: '/etc/quorate/public', readOnly: true }],
+    extraVolumeMounts: [
+      ...fixtures.extraVolumeMounts,
+      { name: 'fixtures', mountPath: '/etc/quorate/public', readOnly: true },
+    ],
     replicas: 1,
     sandbox: { enabled: true },
     config: { registry: { allowPaths: ['/opt/quorate', '/etc/quorate'] } },
@@ -148,7 +151,11 @@ it('upgrades a release of the last chart with its values, and then restarts and 
   kube.images['quorate:released'] = dir
   // That chart has no extra volumes, so the server's code is an argument.
   const code = readFileSync('test/fixtures/volume-server.mjs', 'utf8')
-  const notes = { command: 'node', args: ['--input-type=module', '-e', code.replaceAll('${', () => '$${')], volume: true }
+  const notes = {
+    command: 'node',
+    args: ['--input-type=module', '-e', code.replaceAll('${', () => '$${')],
+    volume: true,
+  }
   const released = { image: 'quorate:released', config: { mcpServers: { notes } } }
   await kube.install(released, path.join(dir, chart))
   await kube.settled()
