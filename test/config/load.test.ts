@@ -387,6 +387,8 @@ describe('a valid configuration', () => {
     const { config, warnings } = load(secretLine)
     expect(config.cluster).toEqual({
       name: 'quorate',
+      statefulSet: null,
+      serviceAccountDir: null,
       join: [],
       bootstrapExpect: 1,
       secret,
