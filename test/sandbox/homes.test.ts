@@ -44,7 +44,12 @@ it('shares a home only among definitions that see the same secrets', async () =>
   expect([licensed, open, written].map((home) => path.basename(home))).toEqual(['notes', 'notes+2', 'notes+3'])
 
   await send(node, 'admin', 'PUT /credentials/lic', { value: 'another-licence-value' })
-  expect(await homeWith('admin', { LICENCE: '${credential:lic}', MODE: 'verbose' })).toBe(licensed)
+  const addedAgain = await homeWith('admin', { LICENCE: '${credential:lic}' })
+  expect(addedAgain).not.toBe(licensed)
+  await send(node, 'admin', 'PUT /credentials/lic', { value: 'a-third-licence-value' })
+  await send(node, 'admin', 'PATCH /servers/notes', { env: { MODE: 'verbose' } })
+  await sendUntil(node, 'admin', 'GET /servers/notes', ({ version, updating }) => version > 1 && !updating)
+  expect(await ask('admin', 'notes__env')).toMatchObject({ HOME: addedAgain, MODE: 'verbose' })
   const { body } = await send(node, 'admin', 'PATCH /servers/notes?dryRun=true', { env: null })
   expect(body.warnings.join()).toContain('does not share that sandbox home')
 })
