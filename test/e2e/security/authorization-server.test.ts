@@ -344,16 +344,20 @@ describe('tokens', () => {
     const { access_token } = await client.connect({ key: keyOf('bob') })
     const headers = { authorization: `Bearer ${access_token}`, accept: 'text/event-stream' }
     const stream = await fetch(`${cluster.nodes[2].url}/sse`, { headers })
-    const closed = stream.text().catch(() => 'closed')
+    // The response says `Connection: close`, so fetch may take the end of the connection for the end of the body.
+    let isOpen = true
+    const closed = Promise.allSettled([stream.text()]).then(() => (isOpen = false))
     const { grants } = JSON.parse(await cli('bob', 'grant', 'list', '--json'))
     expect(grants).toMatchObject([
       { principal: 'key:bob', client: 'Test', endpoint: '/mcp', redirectsTo: '127.0.0.1:1' },
     ])
     expect(await cli('admin', 'grant', 'list', '--principal', 'key:bob')).toContain(grants[0].id)
     expect((await send(cluster.nodes[0], 'ada', `DELETE /grants/${grants[0].id}`)).status).toBe(404)
+    expect([stream.status, isOpen]).toEqual([200, true])
     await cli('bob', 'grant', 'revoke', grants[0].id)
     expect(await statuses(access_token)).toEqual([401, 401, 401])
-    expect(await closed).toBe('closed')
+    await closed
+    expect(isOpen).toBe(false)
   })
 })
 
