@@ -58,7 +58,9 @@ export function connect(world, { key, token }, kind: string) {
 }
 
 function outcomeOf({ result, error }) {
-  if (error) return { error: { code: error.data?.code ?? error.code, message: error.message } }
+  // Over MCP, `retry` has the outcome and `code` the cause.
+  const code = error?.data?.retry === 'outcome-unknown' ? 'outcome-unknown' : (error?.data?.code ?? error?.code)
+  if (error) return { error: { code, message: error.message } }
   const text = result.content.map((block) => block.text).join('')
   return result.isError ? { error: { code: 'tool-error', message: text } } : { text }
 }
