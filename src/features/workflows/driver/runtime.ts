@@ -90,6 +90,7 @@ export class WorkflowRuntime implements RunServices {
     const owner = this.liveness.ownerFor(spec.id, isIdle ? self.node : undefined)
     this.#starting += 1
     try {
+      await this.committer.nextCommand()
       if (text !== undefined)
         return await state.propose(
           'startOnce',
