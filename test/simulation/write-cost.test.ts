@@ -66,7 +66,7 @@ describe('a write', () => {
   it('among 64 clients shares its frames and fsyncs with many others', async () => {
     const { entries, frames, fsyncs } = await costOf({ clients: 64, ms: 300 })
     expect(entries).toBe(1)
-    expect(frames).toBeLessThan(0.25)
+    expect(frames).toBeLessThan(0.2)
     expect(fsyncs).toBeLessThan(0.08)
   })
 

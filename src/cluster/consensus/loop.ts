@@ -118,6 +118,7 @@ export class ConsensusLoop implements Consensus {
     this.#links = new PeerLinks(this.#transport, {
       self,
       clock,
+      heartbeatMs: options.heartbeatMs,
       counters: this.#counters,
       log,
       featureLevel: () => this.#featureLevel,

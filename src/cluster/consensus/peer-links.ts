@@ -32,6 +32,7 @@ export class PeerLinks implements TransportEvents {
   >()
   readonly #addresses = new Map<NodeId, string>()
   #lastAppend: { readonly message: AppendRequest; readonly encoded: EncodedMessage } | null = null
+  #lastResponse: { readonly message: HeartbeatResponse; readonly atMs: number } | null = null
   readonly #rejections: LogThrottle
 
   constructor(transport: Transport, options: PeerLinksOptions) {
@@ -68,7 +69,7 @@ export class PeerLinks implements TransportEvents {
       const message = messages[at] as Message
       const commands = this.#options.featureLevel() >= proposalsFrameLevel ? commandsFrom(messages, at) : []
       const count = Math.max(1, commands.length)
-      if (!isSuperseded(message, messages[at + 1])) {
+      if (!isSuperseded(message, messages[at + 1]) && !this.#isRepeat(message)) {
         const frame = count > 1 ? encodeProposals(message.term, commands) : this.#encode(message)
         if (!this.#send(message.to, laneOf[message.kind], frame)) unsent.push(...messages.slice(at, at + count))
       }
@@ -186,6 +187,19 @@ export class PeerLinks implements TransportEvents {
     if (![...this.#addresses.values()].includes(address)) this.#transport.undial(address)
   }
 
+  /**
+   * Under load, most heartbeats only carry a commit index, and their responses tell the leader nothing new. To Raft, a skipped
+   * response is a lost one. The leader still gets one in each heartbeat interval.
+   */
+  #isRepeat(message: Message): boolean {
+    if (message.kind !== 'heartbeat-response') return false
+    const { clock, heartbeatMs } = this.#options
+    const [last, atMs] = [this.#lastResponse, clock.monotonic()]
+    if (last !== null && atMs - last.atMs < heartbeatMs / 2 && isSameResponse(last.message, message)) return true
+    this.#lastResponse = { message, atMs }
+    return false
+  }
+
   /** Reuses the encoding when the same append request goes to several members. */
   #encode(message: Message): EncodedMessage {
     if (message.kind !== 'append-request') return encodeMessage(message)
@@ -204,6 +218,7 @@ export class PeerLinks implements TransportEvents {
 export type PeerLinksOptions = {
   readonly self: NodeId
   readonly clock: Clock
+  readonly heartbeatMs: number
   readonly counters: MutableCounters
   readonly log: ConsensusEvents['log']
   /** The cluster's feature level. */
@@ -224,6 +239,7 @@ export type PeerLinksOptions = {
 }
 
 type AppendRequest = Extract<Message, { kind: 'append-request' }>
+type HeartbeatResponse = Extract<Message, { kind: 'heartbeat-response' }>
 type EncodedMessage = ReturnType<typeof encodeMessage>
 
 const proposalsFrameLevel = 4
@@ -247,6 +263,10 @@ function commandsFrom(messages: readonly Message[], from: number): Command[] {
 function isSuperseded(message: Message, next: Message | undefined): boolean {
   if (message.kind !== 'append-accepted' || next?.kind !== 'append-accepted') return false
   return next.to === message.to && next.term === message.term && next.match >= message.match
+}
+
+function isSameResponse(a: HeartbeatResponse, b: HeartbeatResponse): boolean {
+  return a.to === b.to && a.term === b.term && a.read === b.read && a.isDiskFull === b.isDiskFull
 }
 
 /** Entries are immutable and contiguous, so comparing the first and last is enough. */

@@ -84,6 +84,23 @@ describe('messages of one turn', () => {
     expect(deliver([accepted(5), accepted(6), accepted(9)])).toEqual({ frames: 1, received: [accepted(9)] })
   })
 
+  it('a heartbeat response is skipped only if it repeats one of the last half interval', () => {
+    const [clock, counters] = [new ManualClock(), newCounters()]
+    const links = openLinks({ clock, counters }, () => true)
+    const isSent = (changes = {}): boolean => {
+      const before = counters.framesOut
+      links.send([{ ...envelope, kind: 'heartbeat-response', read: 0, isDiskFull: false, ...changes }])
+      return counters.framesOut > before
+    }
+    expect([isSent(), isSent()]).toEqual([true, false])
+    clock.advance(49)
+    expect(isSent()).toBe(false)
+    clock.advance(1)
+    expect(isSent()).toBe(true)
+    for (const news of [{ read: 1 }, { term: 3 }, { isDiskFull: true }, { to: 'c' }])
+      expect([isSent(news), isSent()]).toEqual([true, true])
+  })
+
   it('every command of a frame that did not leave is reported', () => {
     const messages = [propose(1), propose(2), accepted(5)]
     expect(openLinks({}, (_, lane) => lane !== 'log').send(messages)).toEqual(messages.slice(0, 2))
@@ -131,6 +148,7 @@ function openLinks(options: Partial<PeerLinksOptions> = {}, send?: Transport['se
     fatal: nothing,
     watermarks: nothing,
     featureLevel: () => 4,
+    heartbeatMs: 100,
     ...options,
   })
 }
