@@ -28,6 +28,8 @@ export const steps: Benchmark = {
       }
     const run = meter(bed.cluster, settings)
     await run('', runs(50), 12_000)
+    // A lone run calls other nodes' replicas, which runs under load do not.
+    await run('', runs(1), 1200)
     return { sample: async () => ({ ...(await run('steps', runs(50), 3000)), ...(await run('lone', runs(1), 120)) }) }
   },
 }
