@@ -72,6 +72,7 @@ export function serveStrayFiles({ rpc, dataDir, definition, processes }: LocalFi
       pids,
       dataDir,
       ignoresOldFiles: isVolumeUsed,
+      volume: settings && link.env[volumeVariable],
     })
     const { [volumeVariable]: volume = volumeReference, ...env } = link.env
     const refers = [...link.args, ...Object.values(env), link.cwd ?? ''].some(

@@ -25,6 +25,8 @@ export type StraySubject = {
   readonly dataDir: string
   /** The volume has data, so the files of earlier processes may have been superseded. */
   readonly ignoresOldFiles: boolean
+  /** The directory of its volume on this node. It may hold files that no checkpoint has yet. */
+  readonly volume?: string | undefined
 }
 
 /** Up to three paths. The homes of callers appear as a pattern, because their file names are private. */
@@ -32,9 +34,11 @@ export async function findStrayFiles(subject: StraySubject): Promise<string[]> {
   const dataDir = await realpath(subject.dataDir)
   const search = new Search(dataDir)
   const startedAt = Math.min(...subject.pids.map(startTimeOf))
-  if (subject.sandbox === null)
-    for (const pid of subject.pids.slice(0, processesMax)) await search.process(pid, subject.ignoresOldFiles)
-  else {
+  if (subject.sandbox === null) {
+    const unstored = subject.volume === undefined ? [] : await readdir(subject.volume).catch(() => [])
+    const hasVolumeData = subject.ignoresOldFiles || unstored.length > 0
+    for (const pid of subject.pids.slice(0, processesMax)) await search.process(pid, hasVolumeData)
+  } else {
     const homes = path.join(dataDir, 'sandboxes')
     const { home = subject.name } = subject
     const names = (await readdir(homes).catch(() => [])).filter((each) => each.split('@')[0] === home)

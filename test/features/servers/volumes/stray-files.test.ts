@@ -68,4 +68,6 @@ it.runIf(process.platform === 'linux')('finds what a process without a sandbox h
   onTestFinished(() => void child.kill())
   await once(child.stdout, 'data')
   expect(await find({ sandbox: null, pids: [child.pid] })).toEqual(['code/a.json', 'cwd/b.json', 'far/c.db'])
+  // Files in the volume explain that the process has written, so the shared directories prove nothing.
+  expect(await find({ sandbox: null, pids: [child.pid], volume: path.join(root, 'data') })).toEqual(['far/c.db'])
 })
