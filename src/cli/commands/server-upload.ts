@@ -45,6 +45,8 @@ export async function withUpload<Given extends Entry>(
   const stats = await stat(upload).catch(() => null)
   if (stats === null || !(stats.isDirectory() || stats.isFile()))
     throw mistake(`--upload ${upload}: there is no such directory or file`)
+  if (stats.isFile() && /\.(?:[cm]?[jt]s|py|rb|sh)$/.test(upload))
+    throw mistake(`--upload takes a directory or an archive; for ${upload}, name the directory that holds it`)
   if (stats.isFile() && include.length > 0) throw mistake('an archive is uploaded as it is; remove --include')
   const stored = verb === 'update' ? (await client.call(serverShow, { name })).definition : null
   const entry = { ...stored, ...given }

@@ -72,6 +72,8 @@ describe('an uploaded server', () => {
     const linked = await cli('add', 'linked', '--upload', directory, '--', 'node', 'main.mjs')
     expect(linked.stderr).toContain('"node_modules/shared" -> "../../shared"; replace it with a copy')
     expect((await cli('add', 'bare', '--upload', directory)).stderr).toContain('--upload needs a command')
+    const single = await cli('add', 'single', '--upload', path.join(directory, 'main.mjs'), '--', 'node', 'main.mjs')
+    expect(single.stderr).toContain('name the directory that holds it')
   })
 })
 
