@@ -26,7 +26,10 @@ export async function play(scenario, cli: string) {
       if (run.broken.length > 0) break
       await events[name](world, (action) => run.step(action))
     }
+    if (run.broken.length > 0) run.broken.push(world.keepLogs())
     return { broken: [...new Set(run.broken)], calls: run.calls }
+  } catch (cause) {
+    throw new Error(`${String(cause)}\n${world.keepLogs()}`, { cause })
   } finally {
     await world.stop()
   }

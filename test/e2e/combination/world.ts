@@ -1,7 +1,7 @@
 /** Three real nodes with the scenario's server, an admin, an operator and two users. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync, mkdtempSync, readFileSync, realpathSync, rmSync } from 'node:fs'
+import { copyFileSync, existsSync, mkdtempSync, readFileSync, realpathSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { freePorts } from '../../../scripts/lib/free-ports.ts'
@@ -162,6 +162,14 @@ export class World {
   linesOf(name: string): string[] {
     const file = path.join(this.folder, name)
     return existsSync(file) ? readFileSync(file, 'utf8').split('\n').filter(Boolean) : []
+  }
+
+  /** Copies the nodes' logs to a folder that outlives the test, and returns a line that names it. */
+  keepLogs(): string {
+    const kept = mkdtempSync(path.join(tmpdir(), 'quorate-combination-logs-'))
+    for (const { id, logFile } of [...(this.cluster?.nodes ?? []), ...(this.cluster?.joiners ?? [])])
+      if (existsSync(logFile)) copyFileSync(logFile, path.join(kept, `${id}.log`))
+    return `the nodes' logs are in ${kept}`
   }
 
   async stop() {
