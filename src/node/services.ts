@@ -227,6 +227,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   await startFeatures(parts)
   parts.blobsRegistered()
   builtin.publish()
+  stops.add('calls', () => calls.stop())
   stops.add('draining', () => draining.close())
   consensus.onStatus(() => draining.reconcile())
   consensus.onNews(() => draining.reconcile())

@@ -61,6 +61,7 @@ const noAffinity = { affinity: 'none', isolation: 'auto' } as const
  */
 export class Dispatch implements Calls {
   readonly #options: DispatchOptions
+  #isStopped = false
   readonly #counters = { active: 0, forwarded: 0, retries: 0, retriesDenied: 0 }
   readonly #route: Receive = (call, caller, delivery) => this.#routeAttempts(call, caller, delivery)
   #receive = this.#route
@@ -132,6 +133,11 @@ export class Dispatch implements Calls {
     } finally {
       this.#counters.active -= 1
     }
+  }
+
+  /** Calls that wait for a replica or a retry end at their next check, instead of keeping the process alive. */
+  stop(): void {
+    this.#isStopped = true
   }
 
   get router(): Router {
@@ -208,6 +214,7 @@ export class Dispatch implements Calls {
         log.debug('call-not-taken', { call: call.id, server: call.server, node, code: outcome.error.code })
         continue
       }
+      if (this.#isStopped) return failure ?? unroutedOutcome(call, affinity, stoppedError())
       if (await waiting.during(call, caller, (signal) => pause(delayMs, { clock, signal }).then(() => signal.aborted)))
         break
     }
@@ -254,6 +261,10 @@ export class Dispatch implements Calls {
       if (tool !== null && outcome.kind === 'result') route.recordLatency(tool, durationMs)
     }
   }
+}
+
+function stoppedError(): OperatingError {
+  return new OperatingError('stopped', 'this node is stopping', { retry: 'elsewhere' })
 }
 
 const abandoned: Outcome = { kind: 'cancelled' }

@@ -315,6 +315,13 @@ describe('retries', () => {
     expect(world.now).toBe(15_000)
   })
 
+  it('stop waiting for a replica when this node stops, and say that nothing was sent', async () => {
+    const world = simulate({ nodes: ['a'], policy: { isRescheduled: true, leaseMs: 10_000 } })
+    Object.defineProperty(world, 'down', { get: () => (world.now >= 1000 && world.dispatch.stop(), ['a']) })
+    expect(await world.call('write')).toMatchObject({ kind: 'not-sent', error: { code: 'stopped' } })
+    expect(world.now).toBe(1000)
+  })
+
   it('wait out the lease of an exclusive server as well', async () => {
     const world = simulate({ nodes: ['a'], policy: { isRescheduled: true, leaseMs: 10_000 } })
     world.down = ['a']
