@@ -1,4 +1,5 @@
 /** Wires reloads of the configuration file. */
+import { watchFailedServers } from '../features/cluster/reload/failed-servers.ts'
 import { configReload } from '../features/cluster/reload/operations.ts'
 import { reloadProblemKey, reloadProblems, type ReloadProblem } from '../features/cluster/reload/problems.ts'
 import { watchFile } from '../features/cluster/reload/watch-file.ts'
@@ -51,6 +52,10 @@ export function startReload({
   }
   reloader.onProblemChanged(publishProblem)
   consensus.levels.onRaised(publishProblem)
+  stops.add(
+    'failed-servers',
+    watchFailedServers(servers.upstreams, clock, (names) => reloader.setFailedServers(names)),
+  )
   if (!config.node.watchConfig || reloader.file === undefined) return
   const signal = new LightSignal()
   stops.add('config-watch', () => signal.abort())

@@ -171,6 +171,20 @@ describe('config reload', () => {
     await problemSeenByN1(false)
   })
 
+  it('shows that the new definition of a server has failed while its old process serves', async () => {
+    const remove = editConfig(n2, (config) => (config.mcpServers.fragile = echo))
+    await api(n2, 'POST /config/reload')
+    await hostsOf(n1, 'fragile')
+    const repair = editConfig(n2, (config) => (config.mcpServers.fragile.args = ['missing.mjs']))
+    await api(n2, 'POST /config/reload')
+    expect((await problemSeenByN1(true)).message).toContain('mcpServers.fragile has failed')
+    repair()
+    await api(n2, 'POST /config/reload')
+    await problemSeenByN1(false)
+    remove()
+    await api(n2, 'POST /config/reload')
+  })
+
   it("leaves other servers' calls alone, and makes a server from one node's file discoverable everywhere", async () => {
     const record = path.join(cluster.dir, 'slow.txt')
     editConfig(n1, (config) => (config.mcpServers.slow = { ...fixture('slow'), env: { SLOW_RECORD: record } }))

@@ -13,7 +13,7 @@ import type { configReload } from './operations.ts'
  * together or not at all. Any other key keeps its running value until the node restarts.
  *
  * A reload succeeds only if the whole file is in force afterwards. Otherwise it throws, and `problem` describes the
- * difference until a later reload removes it.
+ * difference until a later reload removes it. A changed server may also fail later, while its old process keeps serving.
  */
 export class Reloader {
   readonly #options: ReloaderOptions
@@ -22,6 +22,7 @@ export class Reloader {
   readonly #problemListeners: (() => void)[] = []
   #running: Running | undefined
   #problem: string | null = null
+  #failedServers: readonly string[] = []
 
   constructor(options: ReloaderOptions) {
     this.#options = options
@@ -39,7 +40,16 @@ export class Reloader {
 
   /** What the last reload left unapplied. It quotes no value, because viewers and webhooks receive it. */
   get problem(): string | null {
-    return this.#problem
+    const failed = this.#failedServers
+    if (failed.length === 0) return this.#problem
+    const servers = `the new definition of ${abridged(failed.map(serverKey))} has failed; for the reason, run: quorate server show ${failed[0]}`
+    return this.#problem === null ? servers : `${this.#problem}; also, ${servers}`
+  }
+
+  /** The file's servers whose replacement has failed. */
+  setFailedServers(names: readonly string[]): void {
+    this.#failedServers = names
+    for (const listener of this.#problemListeners) listener()
   }
 
   /**
