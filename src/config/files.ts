@@ -1,5 +1,6 @@
 /** Reads the configuration file and the files that it refers to. */
 import { readFileSync, statSync } from 'node:fs'
+import { isAbsolute } from 'node:path'
 import { OperatingError } from '../model/operating-error.ts'
 import { decodeText, encodingOf } from '../std/decode-text.ts'
 import { keyText } from './document/tree.ts'
@@ -49,10 +50,12 @@ export function readSecretFile({ cluster }: Config, source: Source): void {
   } catch (error) {
     const reason = reasonOf(error)
     // Never suggest overwriting a file that may hold the cluster's secret.
-    source.reject(
-      path,
-      `cannot read ${file} (${reason}); ${reason === 'ENOENT' ? generate : 'check the path and its permissions'}`,
-    )
+    const remedy =
+      reason === 'ENOENT'
+        ? `copy it from another node, or for a new cluster ${generate}`
+        : 'check the path and its permissions'
+    const where = isAbsolute(file) ? '' : ` in the working directory ${process.cwd()}`
+    source.reject(path, `cannot read ${file}${where} (${reason}); ${remedy}`)
   }
 }
 

@@ -244,7 +244,7 @@ describe('an invalid configuration is refused with key, line and remedy', () => 
     [
       'a secret file that is not there',
       'cluster:\n  secretFile: /nonexistent/secret',
-      'cluster.yaml:2: cluster.secretFile: cannot read /nonexistent/secret (ENOENT); generate one with: openssl rand -hex 32 > /nonexistent/secret',
+      'cluster.yaml:2: cluster.secretFile: cannot read /nonexistent/secret (ENOENT); copy it from another node, or for a new cluster generate one with: openssl rand -hex 32 > /nonexistent/secret',
     ],
     [
       'a secret file that may be there, which no advice may overwrite',

@@ -6,6 +6,8 @@ x-node: &node
   pull_policy: never
   # The files that `quorate init` writes are readable only by their owner.
   user: '${HOST_USER:?set HOST_USER to the UID:GID that owns quorate-cluster}'
+  # The paths in cluster.yaml start here.
+  working_dir: /etc/quorate/node
   command: [start, --config, /etc/quorate/node/cluster.yaml, --data-dir, /var/lib/quorate/data]
   environment:
     HOME: /tmp

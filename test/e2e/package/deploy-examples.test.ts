@@ -1,6 +1,6 @@
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { copyFileSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { copyFileSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { get } from 'node:https'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
@@ -19,19 +19,20 @@ const cli = path.resolve('dist/cli/main.js')
 const example = (file) => readFileSync(path.join('examples/deploy', file), 'utf8')
 const generated = (file) => readFileSync(path.join(dir, file), 'utf8').trim()
 const moved = (value) => value.replaceAll(/\/(?:etc|var\/lib)\/quorate(?:\/tls|\/config)?/g, dir)
+const imageDirectory = /.*^WORKDIR (\S+)/ms.exec(example('docker/Dockerfile'))?.[1]
 const runNode = (...args) => promisify(execFile)(process.execPath, args)
 
 beforeAll(() => runNode(cli, 'init', dir, '--hosts', 'n1,n2,n3', '--aliases', 'localhost,127.0.0.1'), 60_000)
 afterAll(() => rmSync(dir, { recursive: true, force: true }))
 
-async function start(args, env) {
+async function start(args, env, cwd) {
   const ports = await freePorts(3)
   const addresses = ['http', 'peer', 'raft'].flatMap((name, index) =>
     ['listen', 'advertise'].map((kind) => `--${kind}-${name}=127.0.0.1:${ports[index]}`),
   )
   const alone = [`--join=127.0.0.1:${ports[1]}`, '--bootstrap-expect=1']
   const child = spawn(process.execPath, [cli, ...args.map(moved), ...addresses, ...alone], {
-    cwd: path.join(dir, 'n1'),
+    cwd,
     env,
   })
   const exited = once(child, 'exit')
@@ -58,7 +59,8 @@ it("starts, reloads and stops with the systemd unit's command, and passes the Co
   const env = Object.fromEntries(
     Array.from(unit.matchAll(/^Environment=(QUORATE\w+)=(.*)$/gm), (match) => match.slice(1)),
   )
-  const node = await start(/^ExecStart=\S+ quorate (.*)$/m.exec(unit)?.[1].split(' '), env)
+  expect(unit).toContain('\nWorkingDirectory=/etc/quorate\n')
+  const node = await start(/^ExecStart=\S+ quorate (.*)$/m.exec(unit)?.[1].split(' '), env, path.join(dir, 'n1'))
   const { healthcheck } = parse(example('docker/compose.yaml'), { merge: true }).services.n1
   const check = () => runNode('-e', moved(healthcheck.test.at(-1).replace('6270', node.port)))
   node.child.kill('SIGHUP')
@@ -77,7 +79,8 @@ it("keeps the data in the volume with the Compose file's command", async () => {
   expect(volumes).toHaveProperty('n2')
   const mounted = (arg) =>
     arg.replace('/etc/quorate/node', path.join(dir, 'n2')).replace('/var/lib/quorate', path.join(dir, 'volume'))
-  await start(services.n2.command.map(mounted), {})
+  mkdirSync(path.join(dir, 'volume'))
+  await start(services.n2.command.map(mounted), {}, mounted(services.n2.working_dir ?? imageDirectory))
   expect([existsSync(path.join(dir, 'volume/data')), existsSync(path.join(dir, 'n2/data'))]).toEqual([true, false])
 })
 
@@ -108,7 +111,7 @@ it('serves the Kubernetes probes without a key, and the metrics of the Prometheu
 
   // Without the Kubernetes API, only a node outside the StatefulSet bootstraps. test/deploy runs the pods as they are.
   const { QUORATE_CLUSTER_STATEFUL_SET: _, ...alone } = env
-  const { ask } = await start(container.args, alone)
+  const { ask } = await start(container.args, alone, moved(imageDirectory))
   // The kubelet and Prometheus name a pod by its IP address.
   const host = '10.1.2.3:6270'
   for (const probe of ['startupProbe', 'livenessProbe', 'readinessProbe'])
