@@ -1,6 +1,6 @@
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { copyFileSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { copyFileSync, cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { get } from 'node:https'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
@@ -71,6 +71,19 @@ it("starts, reloads and stops with the systemd unit's command, and passes the Co
   node.child.kill('SIGTERM')
   expect(await node.exited).toEqual([0, null])
   await expect(check()).rejects.toThrow('ECONNREFUSED')
+})
+
+it("refuses to start the systemd unit without the data of the node's earlier runs", async () => {
+  const cwd = path.join(dir, 'n3')
+  const script = /^ExecStartPre=\/bin\/sh -c '(.*)'$/m.exec(example('systemd/quorate.service'))?.[1]
+  const check = () => promisify(execFile)('sh', ['-c', script.replace('/var/lib/quorate', 'state')], { cwd })
+  await check()
+  const node = await start(['start', '--config', 'cluster.yaml'], {}, cwd)
+  node.child.kill('SIGTERM')
+  await node.exited
+  await expect(check()).rejects.toMatchObject({ stderr: expect.stringContaining('move the contents') })
+  cpSync(path.join(cwd, 'data'), path.join(cwd, 'state'), { recursive: true })
+  await check()
 })
 
 it("keeps the data in the volume with the Compose file's command", async () => {
