@@ -112,9 +112,12 @@ describe('a registered entry', () => {
 })
 
 describe('the remedy for a guard', () => {
-  const remedy = (violation: string, secretFile: string, problem: string | null = null) => {
+  const remedy = (violation: string, secretFile: string, problem: string | null = null, statefulSet = null) => {
     const { config } = load({ registry: { allowPaths: ['/srv/a'] } })
-    const node = { config: { ...config, cluster: { ...config.cluster, secretFile } }, configFile: 'cluster.yaml' }
+    const node = {
+      config: { ...config, cluster: { ...config.cluster, secretFile, statefulSet } },
+      configFile: 'cluster.yaml',
+    }
     return guardRemedy(violation, ['/srv/b c'], { ...node, sandboxProblem: () => problem })
   }
 
@@ -122,6 +125,12 @@ describe('the remedy for a guard', () => {
     const violation = 'sandbox.read: /srv/b c is not under registry.allowPaths'
     expect(remedy(violation, 'dev-secret')).toContain(`"quorate dev --allow-path /srv/a --allow-path '/srv/b c'"`)
     expect(remedy(violation, 'secret')).toMatch(/set it in cluster\.yaml.*"quorate init --allow-path '\/srv\/b c'"/)
+  })
+
+  it("names the chart's values in a pod, whose file is read-only", () => {
+    const inPod = (violation: string) => remedy(violation, 'secret', null, 'quorate')
+    expect(inPod('command: needs registry.allowCommands: sandboxed or true')).toContain('sandbox.enabled: true')
+    expect(inPod('env: K is not in registry.allowEnv')).toContain('under "config"')
   })
 
   it('says how to repair the sandbox before it mentions running without one', () => {

@@ -70,6 +70,7 @@ it('has one pod template for every size, so that scaling restarts no pod', async
 it.each([
   ['registry.example.org:5000/quorate:1', 'registry.example.org:5000/quorate:1'],
   [{ tag: '0.4.0' }, 'quorate:0.4.0'],
+  [{ repository: 'registry.example.org:5000/quorate', tag: '1' }, 'registry.example.org:5000/quorate:1'],
   [{ repository: 'team/quorate', tag: 20_261_226 }, 'team/quorate:20261226'],
 ])('takes the image %j', async (image, expected) => {
   expect((await render({ image })).container.image).toBe(expected)
@@ -142,6 +143,10 @@ it('renders the same without the defaults of newer values, as after "helm upgrad
 it.each([
   [{ replica: 5 }, 'replica'],
   [{ image: { tags: '1' } }, 'tags'],
+  // As after --reuse-values, if the earlier image was one string.
+  [{ image: { repository: null, tag: '1' } }, 'set image.repository'],
+  [{ image: { repository: 'registry.example.org:5000/quorate:1' } }, 'repository'],
+  [{ podAnnotations: { scrape: true } }, 'scrape'],
   [{ ingress: { enabled: true } }, 'needs ingress.host'],
 ])('refuses %j', async (values, message) => {
   await expect(render(values)).rejects.toThrow(message)

@@ -26,6 +26,10 @@ export function guardRemedy(violation: string, paths: readonly string[], node: G
     if (problem === null) return '; set it in a file, and restart the cluster with "quorate dev --config FILE"'
     return `; this machine cannot run a sandbox: ${problem}; then restart the cluster. If you trust every command, it can also run unconfined${restartDev('--allow-commands')}`
   }
+  if (config.cluster.statefulSet !== null)
+    return violation.includes('registry.allowCommands: sandboxed')
+      ? "; set sandbox.enabled: true in the Helm chart's values"
+      : `; set it under "config" in the Helm chart's values, or in the ConfigMap`
   if (configFile === undefined) return '; set it in a file, and restart the node with "quorate start --config FILE"'
   const edit = `; set it in ${configFile} and in the files of the other nodes, then run "quorate config reload --all"`
   return needsPaths ? `${edit}; a new cluster gets it from "quorate init ${flags(paths)}"` : edit

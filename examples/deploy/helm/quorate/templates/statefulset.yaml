@@ -5,7 +5,7 @@
 {{- if kindIs "map" $image }}
 {{- $pullPolicy = $image.pullPolicy }}
 {{- $tag := $image.tag | default "local" }}
-{{- $image = printf "%s:%v" ($image.repository | default "quorate") (kindIs "string" $tag | ternary $tag (int64 $tag)) }}
+{{- $image = printf "%s:%v" (required "set image.repository together with image.tag" $image.repository) (kindIs "string" $tag | ternary $tag (int64 $tag)) }}
 {{- end }}
 {{- $annotations := deepCopy (.Values.podAnnotations | default dict) }}
 {{- with append (.Values.extraHosts | default list) (include "quorate.ingressHost" .) | compact }}
@@ -34,7 +34,7 @@ spec:
       {{- end }}
     spec:
       # A pod that leaves waits up to 120 s for its servers to move, drains, and hands over its data. A restart ends sooner.
-      terminationGracePeriodSeconds: {{ add 240 (div (dig "node" "drainTimeoutMs" 30000 .Values.config) 500) }}
+      terminationGracePeriodSeconds: {{ add 240 (div (dig "node" "drainTimeoutMs" 30000 (.Values.config | default dict)) 500) }}
       serviceAccountName: {{ include "quorate.serviceAccountName" . }}
       {{- if (.Values.sandbox).enabled }}
       hostUsers: false
