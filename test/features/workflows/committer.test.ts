@@ -23,7 +23,7 @@ function committerWith(commitMs: number) {
     committer,
     commands,
     /** Resolves to the time at which the run has ended. */
-    async run({ steps, stepMs, afterMs = 0 }) {
+    run: async ({ steps, stepMs, afterMs = 0 }) => {
       await sleep(afterMs)
       for (let left = steps; left >= 0; left--) {
         await committer.commit({ progress: { phase: left > 0 ? 'steps' : 'done' } }, 1)
@@ -31,7 +31,7 @@ function committerWith(commitMs: number) {
       }
       return clock.now()
     },
-    async advance(ms: number) {
+    advance: async (ms: number) => {
       for (let turn = 0; turn < 4 * ms; turn++) {
         await new Promise(setImmediate)
         clock.advance(0.25)
