@@ -2,10 +2,12 @@
 import { waitFor } from '../../wait.ts'
 import { modernRequest } from '../modern-client.ts'
 
-export function connect(world, { key, token }, kind: string) {
+export function connect(world, { key, token }, kind: string, index: number) {
   const headers = { authorization: `Bearer ${token}` }
   const endpoint = () => world.node().mcpUrl + (world.options.group ? '/group/desk' : '')
   const params = (tool, input) => ({ name: world.options.group ? tool : `boxes__${tool}`, arguments: input })
+  // Stateless requests of one principal with the same client info are one client, with one state.
+  const meta = { 'io.modelcontextprotocol/clientInfo': { name: `caller-${index}`, version: '1' } }
   let session
   let calls = 0
 
@@ -38,7 +40,7 @@ export function connect(world, { key, token }, kind: string) {
     session: (tool, input) => inSession(tool, input, {}),
     editor: (tool, input) => inSession(tool, input, { roots: {}, elicitation: {} }),
     stateless: async (tool, input) =>
-      outcomeOf(await modernRequest(endpoint(), 'tools/call', params(tool, input), { headers })),
+      outcomeOf(await modernRequest(endpoint(), 'tools/call', params(tool, input), { headers, meta })),
     async http(tool, input, idempotencyKey) {
       const { body } = await world.send(key, `POST /tools/boxes__${tool}/call`, { arguments: input, idempotencyKey })
       return outcomeOf(body)

@@ -97,7 +97,7 @@ class Run {
           person,
           kind,
           state: stateOf(options, kind),
-          call: connect(this.#world, person, kind),
+          call: connect(this.#world, person, kind, index),
         }
       return this.#clients[index]
     })
