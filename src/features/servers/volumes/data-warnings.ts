@@ -72,7 +72,7 @@ export function serveStrayFiles({ rpc, dataDir, definition, processes }: LocalFi
       pids,
       dataDir,
       ignoresOldFiles: isVolumeUsed,
-      volume: settings && link.env[volumeVariable],
+      volume: settings ? link.env[volumeVariable] : undefined,
     })
     const { [volumeVariable]: volume = volumeReference, ...env } = link.env
     const refers = [...link.args, ...Object.values(env), link.cwd ?? ''].some(
