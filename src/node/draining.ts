@@ -17,7 +17,7 @@ import { dataWarningParts, observedNodes } from './servers.ts'
 export function wireDraining(
   base: Parts<'consensus' | 'cluster' | 'traffic' | 'drainingMembers' | 'catchUp' | 'events'>,
   parts: () => Parts<'gateway' | 'servers' | 'selfReport' | 'toolCalls' | 'peers' | 'nodeCommands' | 'drains'>,
-  { left, http }: { readonly left: () => void; readonly http: Pick<HttpListener, 'keepAlive'> },
+  { left, http }: { readonly left: () => void; readonly http: Pick<HttpListener, 'keepAlive' | 'connections'> },
 ): Draining {
   const { node, config, traffic, cluster, catchUp, drainingMembers, events, clock, log } = base
   const { leadership } = base.consensus
@@ -48,6 +48,7 @@ export function wireDraining(
     limitMs: config.node.drainTimeoutMs,
     traffic,
     sessions: () => parts().gateway.counters().streams,
+    connections: () => http.connections,
     hasReplicasToMove: () =>
       clock.monotonic() < leaderlessSince + electionWaitMs && parts().servers.runner.hasReplicasToMove,
     isHeld,

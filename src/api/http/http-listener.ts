@@ -22,10 +22,11 @@ import { makePrefixStripper, publicHosts } from './public-url.ts'
 export class HttpListener {
   readonly #server: Server
   readonly #options: HttpListenerOptions
+  readonly #keepAliveMs: number
   readonly #stripPrefix: (req: IncomingMessage) => void
   #checkOrigin: OriginCheck
   #serve: Serve
-  #keepsAlive = true
+  #connections = 0
 
   constructor(options: HttpListenerOptions) {
     const { log, limits, publicUrl = null } = options
@@ -36,15 +37,17 @@ export class HttpListener {
     this.#serve = this.#refusal('this node is starting')
     const listener: Serve = (req, res) => {
       if (res.socket === null) closeWithConnection(req, res)
-      res.once('prefinish', () => {
-        cutUnread(res, unreadTimeout)
-        if (!this.#keepsAlive) res.socket?.destroySoon()
-      })
+      res.once('prefinish', () => cutUnread(res, unreadTimeout))
       this.handle(req, res)
     }
     const { certificate = null } = options
     this.#server = certificate === null ? createServer(times, listener) : new HttpsServer(certificate, times, listener)
     this.#server.maxConnections = connectionsMax
+    this.#keepAliveMs = times.keepAliveTimeout
+    this.#server.on('connection', (socket) => {
+      this.#connections += 1
+      socket.once('close', () => (this.#connections -= 1))
+    })
     this.#server.on('clientError', (error, socket) => onClientError(error, socket, times.requestTimeout))
     // Once listening, an error means that a connection could not be accepted, for example for lack of descriptors.
     this.#server.on('error', (error) => log.warn('http-listener-failed', { error }))
@@ -71,6 +74,11 @@ export class HttpListener {
     return this.#server instanceof HttpsServer ? 'https' : 'http'
   }
 
+  /** Open client connections, including idle ones. */
+  get connections(): number {
+    return this.#connections
+  }
+
   setCertificate(certificate: KeyPair): void {
     assert(this.#server instanceof HttpsServer, 'only an HTTPS listener has a certificate')
     this.#server.setCertificate(certificate)
@@ -86,11 +94,11 @@ export class HttpListener {
   }
 
   /**
-   * While this is off, no connection stays open between requests, so a client's next request goes through its load balancer
-   * again. That includes connections whose response began earlier and could not announce it.
+   * Turning this off closes the idle connections, so a client's next request goes through its load balancer again. A connection
+   * whose response is in progress closes shortly after it, because its client may be sending the next request by then.
    */
   keepAlive(isOn: boolean): void {
-    this.#keepsAlive = isOn
+    this.#server.keepAliveTimeout = isOn ? this.#keepAliveMs : lingerMs
     if (!isOn) this.#server.closeIdleConnections()
   }
 
@@ -209,6 +217,8 @@ export type HttpLimits = {
   /** The total size of a request's headers in bytes. A larger request gets 431. */
   readonly maxHeaderSize: number
 }
+
+const lingerMs = 1000
 
 const httpLimits: HttpLimits = {
   connectionsMax: 20_000,

@@ -68,11 +68,26 @@ it('closes idle connections, and those whose stream ends, while keep-alive is of
       return client
     }),
   )
+  expect(listener.connections).toBe(2)
   listener.keepAlive(false)
   await waitFor('the idle connection to close', () => clients[0].socket.closed)
   ;(await stream.promise)()
   await waitFor('the other one to close', () => clients[1].socket.closed)
   expect(clients[1].text).toMatch(/last\r\n0\r\n\r\n$/)
+  await waitFor('the count', () => listener.connections === 0)
+})
+
+it('answers a request that follows the response during which keep-alive was turned off', async () => {
+  const { port } = new URL(await open())
+  listener.serve((req, res) => {
+    listener.keepAlive(false)
+    res.end(req.url)
+  })
+  const socket = connect(Number(port), '127.0.0.1')
+  socket.write(`${head('GET /first')}\r\n`)
+  await once(socket, 'data')
+  socket.write(`${head('GET /second', { Connection: 'close' })}\r\n`)
+  expect(await text(socket)).toMatch(/\/second$/)
 })
 
 describe('the HTTP listener of a node whose state cannot be trusted', () => {

@@ -152,6 +152,7 @@ export class Draining {
       isMovingReplicas,
       lastEndMs,
       sessions: sessions(),
+      connections: this.#options.connections?.() ?? 0,
       mustTransferLeadership,
       canCancelLeave,
     }
@@ -269,6 +270,7 @@ export type DrainingOptions = {
   readonly limitMs: number
   readonly traffic: Traffic
   readonly sessions: () => number
+  readonly connections?: () => number
   /** Replicas that wait for their replacements hold up the drain like calls in flight. */
   readonly hasReplicasToMove?: () => boolean
   /** Whether closing would take down a server that can be kept serving. Only a signal overrides it. */

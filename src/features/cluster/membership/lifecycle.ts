@@ -42,6 +42,8 @@ export type Observation = {
   readonly lastEndMs: number
   /** Client sessions, which may call at any time. */
   readonly sessions: number
+  /** Open client connections. A drained node closes the idle ones, which fails a request that is sent at that moment. */
+  readonly connections: number
   /** This node leads, and another voter could take over. */
   readonly mustTransferLeadership: boolean
   /** The removal has certainly not taken effect, and will not unless it is retried. */
@@ -84,8 +86,10 @@ function endMs({ phase, sinceMs }: LifecycleState, observed: Observation, limitM
   // A stopping process transfers leadership again at shutdown, so its drain does not wait for the transfer.
   if (isBusy || (observed.mustTransferLeadership && observed.desired !== 'stop')) return latestMs
   if (phase === 'closing') return observed.nowMs
-  // A client with a session or a recent request may not have noticed the drain yet.
-  const quietSinceMs = Math.max(observed.lastEndMs, observed.sessions > 0 ? sinceMs : -Infinity)
+  // A client with a session or a recent request may not have noticed the drain yet. Whoever requested it may be about to
+  // check on it over an open connection.
+  const hasClients = observed.sessions > 0 || (observed.connections > 0 && observed.desired !== 'stop')
+  const quietSinceMs = Math.max(observed.lastEndMs, hasClients ? sinceMs : -Infinity)
   return Math.min(latestMs, quietSinceMs + quietMs)
 }
 

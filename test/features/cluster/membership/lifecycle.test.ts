@@ -12,6 +12,7 @@ const quiet: Observation = {
   isMovingReplicas: false,
   lastEndMs: -Infinity,
   sessions: 0,
+  connections: 0,
   mustTransferLeadership: false,
   canCancelLeave: false,
 }
@@ -30,6 +31,10 @@ const rows: readonly Row[] = [
   ['draining', 'a call has ended a second ago', { ...quiet, lastEndMs: 99_500 }, 'drained'],
   ['draining', 'a session has been there from the start', { ...quiet, sessions: 1 }, 'draining'],
   ['draining', 'a session did nothing for a second', { ...quiet, sessions: 1, nowMs: 101_000 }, 'drained'],
+  ['draining', 'a client has a connection', { ...quiet, connections: 1, nowMs: 100_999 }, 'draining'],
+  ['draining', 'a client has a connection during a leave', { ...quiet, connections: 1, desired: 'leave' }, 'draining'],
+  ['draining', 'a client has a connection during a stop', { ...quiet, connections: 1, desired: 'stop' }, 'drained'],
+  ['draining', 'a connection was idle for a second', { ...quiet, connections: 1, nowMs: 101_000 }, 'drained'],
   ['draining', 'it leads', { ...quiet, nowMs: 103_000, mustTransferLeadership: true }, 'draining'],
   ['draining', 'it leads and must leave', { ...quiet, desired: 'leave', mustTransferLeadership: true }, 'draining'],
   [
