@@ -32,6 +32,9 @@ export function isSleeping({ status, reason }: Pick<Replica, 'status' | 'reason'
   return status === 'ready' && reason === sleepingReason
 }
 
+/** The reason of a record that only keeps a server's listings visible while the server moves. It is published as failed. */
+export const stoppedReason = 'stopped on this node; waiting for a lease or a replacement'
+
 /**
  * What is known of a replica's node. A `draining` node still accepts calls. A `closed` one does not: it is drained, or its
  * drain only waits for the calls in flight.

@@ -2,6 +2,7 @@ import type { NamedUnits } from '../../../mcp/calls/named-units.ts'
 import type { LookupFunction } from 'node:net'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { stoppedReason } from '../../../model/replica.ts'
 import { rolloutSettingsOf } from '../../../model/rollout-settings.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
 import { isReady, type Gate } from '../../../replica/model.ts'
@@ -235,7 +236,7 @@ export class Runner {
     if (entry.disabled || entry.placement.replicas === null) return null
     // The last record keeps the server's tools listed while it moves.
     if (!this.#options.replicas().get(entry.name)?.get(this.#options.node)?.offer) return null
-    return this.#isServedElsewhere(entry.name) ? null : 'stopped on this node; waiting for a lease or a replacement'
+    return this.#isServedElsewhere(entry.name) ? null : stoppedReason
   }
 
   /** `refusal` says why the definition cannot run here although it should. */

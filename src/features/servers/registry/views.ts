@@ -1,7 +1,7 @@
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import type { Collision } from '../../../mcp/routing/public-lists.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
-import { isSleeping, phaseOf, type Phase, type Replica } from '../../../model/replica.ts'
+import { isSleeping, phaseOf, stoppedReason, type Phase, type Replica } from '../../../model/replica.ts'
 import { isCounted, type Placement, type PlanNode } from '../placement/core/model.ts'
 import { explainExclusions } from '../placement/core/node-pool.ts'
 import { isRolloutHost } from '../rollout/entry.ts'
@@ -35,6 +35,8 @@ export function serverView(name: ServerName, parts: ServerViewParts): ServerView
   const published = parts.replicas().get(name)
   if (entry === undefined && published === undefined) return undefined
   const placement = parts.placementOf(name)
+  const pending = entry === undefined || entry.disabled ? null : pendingOf(entry, parts)
+  const movedFrom = formerNodes([...(published?.values() ?? [])], placement, pending)
   // Routing and the catalog are rebuilt on demand, which a server that was just registered does not need.
   const routing = new Map(published && parts.routingOf(name).map((state) => [state.node, state]))
   const replicas = [...(published?.values() ?? [])].map((replica): ReplicaView => {
@@ -44,7 +46,7 @@ export function serverView(name: ServerName, parts: ServerViewParts): ServerView
       ...reported,
       isServing,
       reason: isServing || reported.status === 'starting' ? reported.reason : reported.reason || reason,
-      phase: parts.reachable(replica.node) ? shownPhase(replica, placement) : 'failed',
+      phase: parts.reachable(replica.node) ? shownPhase(replica, placement, movedFrom) : 'failed',
       health,
       breaker,
       placement: placementReason(replica.node, placement, entry),
@@ -53,9 +55,9 @@ export function serverView(name: ServerName, parts: ServerViewParts): ServerView
   const catalog = published && parts.catalog()
   const lists = catalog?.servers.get(name)
   const hidden = (catalog && hiddenEntries(catalog).get(name)) ?? []
-  const status = statusOrder.find((each) => replicas.some((replica) => statusForServer(replica) === each)) ?? 'pending'
+  const statuses = replicas.filter(({ node }) => !movedFrom.includes(node)).map(statusForServer)
+  const status = statusOrder.find((each) => statuses.includes(each)) ?? 'pending'
   const isServing = replicas.some((replica) => replica.isServing)
-  const pending = entry === undefined || entry.disabled ? null : pendingOf(entry, parts)
   const desired = entry?.rollout?.status === 'running' ? (entry.update?.next ?? entry) : entry
   return {
     name,
@@ -153,7 +155,20 @@ function problemOf(replicas: readonly ReplicaView[], pending: ServerView['pendin
   return [...causes, ...(pending === null ? [] : [pending.reason])].join('; ') || 'no node runs it'
 }
 
-function shownPhase(replica: Replica, placement: Placement | undefined): Phase {
+/** The nodes that have stopped the server for a successor that exists or is on its way. Nothing has failed there. */
+function formerNodes(
+  replicas: readonly Replica[],
+  placement: Placement | undefined,
+  pending: ServerView['pending'],
+): string[] {
+  const isAssigned = (node: NodeId): boolean =>
+    placement?.assignments.some((each) => each.node === node && each.state !== 'stopping') ?? true
+  const former = replicas.filter(({ node, reason }) => reason === stoppedReason && !isAssigned(node))
+  return pending?.blocked === false || former.length < replicas.length ? former.map(({ node }) => node) : []
+}
+
+function shownPhase(replica: Replica, placement: Placement | undefined, movedFrom: readonly string[]): Phase {
+  if (movedFrom.includes(replica.node)) return 'stopping'
   const isStopping = placement?.assignments.some(({ node, state }) => node === replica.node && state === 'stopping')
   return isStopping === true && replica.status !== 'ready' ? 'stopping' : phaseOf(replica)
 }

@@ -3,6 +3,7 @@ import { buildCatalog } from '../../../../src/mcp/routing/catalog.ts'
 import type { Command } from '../../../../src/features/cluster-state/command.ts'
 import { ClusterState } from '../../../../src/features/cluster-state/state.ts'
 import type { NodeId, ServerName } from '../../../../src/model/ids.ts'
+import { stoppedReason } from '../../../../src/model/replica.ts'
 import type { Offer } from '../../../../src/model/offer.ts'
 import { member, offer, replica } from '../../../mcp/routing/replicas.ts'
 import { serverViews } from '../../../../src/features/servers/registry/views.ts'
@@ -56,6 +57,31 @@ describe('the view of a server', () => {
       ['on-n1', 'ready', ''],
       ['on-n2', 'failed', 'its node can not be reached from node n1'],
     ])
+  })
+
+  const waiting = { count: 1, reason: 'waiting' }
+  it.each([
+    ['its replica stops for a move', { n1: 'stopping' }, waiting, null, 'pending', 'stopping'],
+    ['its successor has not reported yet', { n2: 'active' }, null, null, 'pending', 'stopping'],
+    ['its successor starts', { n2: 'active' }, null, 'starting', 'starting', 'stopping'],
+    ['its successor has failed', { n2: 'active' }, null, 'failed', 'failed', 'stopping'],
+    ['no node can take it', {}, waiting, null, 'failed', 'failed'],
+    ['its node has lost the lease', { n1: 'active' }, null, null, 'failed', 'failed'],
+  ])('has the right status while %s', (_, states, pending, successor, status, phase) => {
+    const records = [
+      replica({ server: 'a', node: 'n1', status: 'failed', reason: stoppedReason }),
+      ...(successor ? [replica({ server: 'a', node: 'n2', status: successor })] : []),
+    ]
+    const assignments = Object.entries(states).map(([node, state]) => ({ node, state, reason: '' }))
+    const [view] = serverViews({
+      ...partsOf(null),
+      registry: { entries: new Map([['a', { name: 'a', placement: { replicas: 1 }, policy: {} }]]) },
+      replicas: () => new Map([['a', new Map(records.map((each) => [each.node, each]))]]),
+      placementOf: () => ({ assignments, pending }),
+      catalog: () => buildCatalog([]),
+      reachable: () => true,
+    })
+    expect([view.status, view.isServing, view.replicas[0].phase]).toEqual([status, false, phase])
   })
 
   it('lists the entries that are hidden at every URL by a name collision', () => {
