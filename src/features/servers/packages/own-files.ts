@@ -12,6 +12,7 @@ import { createHash, randomBytes } from 'node:crypto'
 import fs from 'node:fs'
 import path from 'node:path'
 import { noFollowReadFlags, removeNoFollow } from '../../../std/no-follow.ts'
+import { packageDirectory } from '../volumes/core/exclusions.ts'
 import type { PackageTree } from './core/tree.ts'
 
 export type OwnFiles = {
@@ -25,7 +26,9 @@ export type OwnFiles = {
 }
 
 /** They lead into this node's copy, or Python makes them anew. */
-export const unstoredPaths = ['.package/node_modules', '.package/main/node_modules', '.package/main/**/__pycache__']
+export const unstoredPaths = ['node_modules', 'main/node_modules', 'main/**/__pycache__'].map(
+  (each) => `${packageDirectory}/${each}`,
+)
 
 const pathsMax = 5000
 
@@ -51,7 +54,7 @@ export function fitsVolume({ paths, bytes, isMovable }: OwnFiles, bytesMax: numb
   return isMovable && paths.length <= pathsMax && bytes <= bytesMax / 4
 }
 
-export const placeInVolume = (volume: string): string => path.join(volume, '.package/main')
+export const placeInVolume = (volume: string): string => path.join(volume, packageDirectory, 'main')
 
 /** Moves the own directory of a new copy out of the process's reach, to `own`, and puts a link to the volume in its place. */
 export function linkToVolume(copy: string, { directory }: OwnFiles, volume: string): void {

@@ -80,6 +80,9 @@ it.each([
   ['cache/', ['cache', 'cache/a'], ['a/cache']],
   ['*.log', ['a.log', '.log', 'a.log/b'], ['d/a.log', 'alog', 'a.logs']],
   ['**/tmp-?', ['tmp-1', 'a/b/tmp-2/c'], ['tmp-12', 'a/xtmp-1']],
+  ['**/*.json', ['a.json', 'a/.package/b.json'], ['.package/code.json', '.package/main/package.json']],
+  ['.*', ['.cache/a', '.packages'], ['.package', '.package/main/index.js']],
+  ['.package/main/*.log', ['.package/main/a.log'], ['.package/main/index.js']],
   ['a/**/*a*a*a*a*b', ['a/aaaab', 'a/x/y/aaaaab'], [`a/${'a'.repeat(255)}`]],
 ])('matches the pattern %s', (pattern, excluded, kept) => {
   expect([...excluded, ...kept].filter(exclusionOf([pattern]))).toEqual(excluded)

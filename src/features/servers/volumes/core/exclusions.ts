@@ -1,6 +1,9 @@
 /** The patterns of `volume.exclude`. Each starts at the volume's root. `*` and `?` match within a name, and `**` any depth. */
 export type Exclusion = (path: string) => boolean
 
+/** Holds the code of a server's package, which is the node's to manage. No wildcard matches it, so no pattern hits it by accident. */
+export const packageDirectory = '.package'
+
 /** A path is also excluded if a directory above it is. */
 export function exclusionOf(patterns: readonly string[] = []): Exclusion {
   if (patterns.length === 0) return () => false
@@ -14,7 +17,8 @@ export function exclusionOf(patterns: readonly string[] = []): Exclusion {
   })
   return (path) => {
     const names = path.split('/')
-    return parsed.some((pattern) => matches(pattern, names, '**', matchesName))
+    const applies = ([first]: readonly string[]): boolean => names[0] !== packageDirectory || first === packageDirectory
+    return parsed.some((pattern) => applies(pattern) && matches(pattern, names, '**', matchesName))
   }
 }
 
