@@ -21,7 +21,11 @@ export type Settings = {
   readonly defer: (stop: () => unknown) => void
 }
 
-export type Subject = { sample(): Promise<Sample> }
+export type Subject = {
+  sample(): Promise<Sample>
+  /** One client's operation, which returns how many it counts for. Its median time is the figure `lone.us`. */
+  lone?(): Promise<number>
+}
 
 /** A row for each figure: its label, the median of each build, their ratio, the range of the rounds' ratios, and the target. */
 export async function compare(
@@ -35,9 +39,16 @@ export async function compare(
     const prepared = [builds.baseline, builds.current].map((cli) => benchmark.prepare(cli, settings))
     await Promise.allSettled(prepared)
     const sides = (await Promise.all(prepared)).map((subject) => ({ subject, samples: [] as Sample[] }))
-    for (let round = 0; round < (options.rounds ?? benchmark.rounds); round += 1)
-      for (const { subject, samples } of round % 2 === 0 ? sides : sides.toReversed())
-        samples.push(await subject.sample())
+    for (let round = 0; round < (options.rounds ?? benchmark.rounds); round += 1) {
+      const order = round % 2 === 0 ? sides : sides.toReversed()
+      const samples: Sample[] = []
+      for (const { subject } of order) samples.push(await subject.sample())
+      const lone = await timeLone(
+        order.map(({ subject }) => subject),
+        options.scale,
+      )
+      order.forEach((side, at) => side.samples.push({ ...samples[at], ...lone[at] }))
+    }
     return benchmark.figures.map(({ key, label, target = '' }) => {
       const [baseline = [], current = []] = sides.map(({ samples }) => samples.map((each) => each[key] ?? Number.NaN))
       const ratios = current.map((value, round) => value / (baseline[round] ?? Number.NaN))
@@ -49,6 +60,22 @@ export async function compare(
     for (const stop of stops) await stop()
   }
 }
+
+/** A machine's latency drifts within a second by more than two builds differ, so they alternate in short turns. */
+async function timeLone(subjects: readonly Subject[], scale: number): Promise<Sample[]> {
+  const sides = subjects.map((subject) => ({ subject, times: [] as number[] }))
+  for (let turn = 0; turn < loneTurns * scale; turn += 1)
+    for (const { subject, times } of turn % 2 === 0 ? sides : sides.toReversed())
+      for (const until = performance.now() + loneTurnMs; subject.lone && performance.now() < until;) {
+        const began = performance.now()
+        const count = await subject.lone()
+        times.push(((performance.now() - began) * 1000) / count)
+      }
+  return sides.map(({ times }): Sample => (times.length === 0 ? {} : { 'lone.us': median(times) }))
+}
+
+const loneTurns = 14
+const loneTurnMs = 100
 
 function format(value: number): string {
   return value.toFixed(value < 100 ? 1 : 0)

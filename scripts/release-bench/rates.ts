@@ -1,10 +1,12 @@
 /** Workflow steps, writes and calls on three nodes. Each warms up by count, because V8 optimizes by count. */
+import { request } from 'undici'
 import { forkScript, forkServer, scriptCommand } from '../lib/child-script.ts'
 import { freePorts } from '../lib/free-ports.ts'
 import type { KvLoadMessage, KvLoadPlan } from '../lib/kv-load.ts'
 import type { LoadMessage, LoadPlan } from '../lib/load.ts'
 import { startLocalCluster, type LocalCluster, type LocalClusterOptions } from '../lib/local-cluster.ts'
 import { untilServers } from '../lib/many-servers.ts'
+import { callTool, createAgent, openSession } from '../lib/raw-mcp.ts'
 import { counting, timed, WorkflowBed } from '../lib/workflow-bed.ts'
 import type { Benchmark, Figure, Sample, Settings } from './comparison.ts'
 import { cpuTimeOf } from './threads.ts'
@@ -30,7 +32,10 @@ export const steps: Benchmark = {
     await run('', runs(50), 12_000)
     // A lone run calls other nodes' replicas, which runs under load do not.
     await run('', runs(1), 1200)
-    return { sample: async () => ({ ...(await run('steps', runs(50), 3000)), ...(await run('lone', runs(1), 120)) }) }
+    return {
+      sample: () => run('steps', runs(50), 3000),
+      lone: () => bed.load('ten', 1, { runs: 3 }).then(() => 30),
+    }
   },
 }
 
@@ -40,19 +45,28 @@ export const writes: Benchmark = {
   async prepare(cli, settings) {
     const cluster = await startCluster(cli, settings)
     const hosts = cluster.nodes.map(({ url }) => new URL(url).host)
-    const puts =
-      (clients: number, targets: readonly string[]): Load =>
-      (callsMax, begin) => {
-        const plan = { protocol: 'http', operation: 'put', targets, clients, keys: 1000, bytes: 256 } as const
-        return runLoad('kv-load', { ...plan, ...byCount, callsMax }, begin)
-      }
+    const puts: Load = (callsMax, begin) => {
+      const plan = { protocol: 'http', operation: 'put', targets: hosts, clients: 64, keys: 1000, bytes: 256 } as const
+      return runLoad('kv-load', { ...plan, ...byCount, callsMax }, begin)
+    }
     const run = meter(cluster, settings)
-    await run('', puts(64, hosts), 40_000)
+    await run('', puts, 40_000)
+    const agent = createAgent(1)
+    settings.defer(() => agent.destroy())
+    const body = JSON.stringify('x'.repeat(254))
+    let follower = ''
     return {
       async sample() {
+        const sample = await run('writes', puts, 10_000)
         const leader = await cluster.leader()
-        const follower = hosts.filter((_, at) => cluster.nodes[at]?.id !== leader)
-        return { ...(await run('writes', puts(64, hosts), 10_000)), ...(await run('lone', puts(1, follower), 200)) }
+        follower = cluster.nodes.find(({ id }) => id !== leader)?.url ?? ''
+        return sample
+      },
+      async lone() {
+        const answer = await request(`${follower}/v1/kv/lone`, { method: 'PUT', body, dispatcher: agent })
+        const text = await answer.body.text()
+        if (answer.statusCode >= 300) throw new Error(`a write failed: ${text}`)
+        return 1
       },
     }
   },
@@ -69,19 +83,28 @@ export const calls: Benchmark = {
     const http = { url: await startRawServer(settings), placement: { where: { node: 'n1' } } }
     const cluster = await startCluster(cli, settings, { http })
     const through =
-      (id: string, sessions: number): Load =>
+      (node: string): Load =>
       (callsMax, begin) => {
-        const plan = { target: cluster.node(id).mcpUrl, tool: 'http__echo', bytes: 100, sessions }
+        const plan = { target: cluster.node(node).mcpUrl, tool: 'http__echo', bytes: 100, sessions: 64 }
         return runLoad('load', { ...plan, ...byCount, callsMax }, begin)
       }
     const run = meter(cluster, settings)
-    for (const id of ['n1', 'n3']) await run('', through(id, 64), 20_000)
+    for (const node of ['n1', 'n3']) await run('', through(node), 20_000)
+    const agent = createAgent(1)
+    settings.defer(() => agent.destroy())
+    const session = await openSession(cluster.node('n1').mcpUrl, agent)
+    const input = { text: 'x'.repeat(100) }
+    let id = 0
     return {
       sample: async () => ({
-        ...(await run('local', through('n1', 64), 8000)),
-        ...(await run('forwarded', through('n3', 64), 8000)),
-        ...(await run('lone', through('n1', 1), 500)),
+        ...(await run('local', through('n1'), 8000)),
+        ...(await run('forwarded', through('n3'), 8000)),
       }),
+      async lone() {
+        const failure = await callTool(session, { id: (id += 1), name: 'http__echo', arguments: input })
+        if (failure !== null) throw new Error(`a call failed: ${failure}`)
+        return 1
+      },
     }
   },
 }
@@ -145,7 +168,6 @@ function meter(
     const after = cpuTimeOf(pids)
     return {
       [`${key}.rate`]: count / seconds,
-      [`${key}.us`]: (seconds * 1e6) / count,
       [`${key}.ownUs`]: (after.ownUs - before.ownUs) / count,
       [`${key}.v8Us`]: (after.v8Us - before.v8Us) / count,
     }
