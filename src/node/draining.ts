@@ -17,7 +17,7 @@ import { dataWarningParts, observedNodes } from './servers.ts'
 export function wireDraining(
   base: Parts<'consensus' | 'cluster' | 'traffic' | 'drainingMembers' | 'catchUp' | 'events'>,
   parts: () => Parts<'gateway' | 'servers' | 'selfReport' | 'toolCalls' | 'peers' | 'nodeCommands' | 'drains'>,
-  { left, http }: { readonly left: () => void; readonly http: Pick<HttpListener, 'keepAlive' | 'connections'> },
+  { left, http }: { readonly left: () => void; readonly http: Pick<HttpListener, 'mcpConnections'> },
 ): Draining {
   const { node, config, traffic, cluster, catchUp, drainingMembers, events, clock, log } = base
   const { leadership } = base.consensus
@@ -48,7 +48,7 @@ export function wireDraining(
     limitMs: config.node.drainTimeoutMs,
     traffic,
     sessions: () => parts().gateway.counters().streams,
-    connections: () => http.connections,
+    connections: () => http.mcpConnections.size,
     hasReplicasToMove: () =>
       clock.monotonic() < leaderlessSince + electionWaitMs && parts().servers.runner.hasReplicasToMove,
     isHeld,
@@ -67,7 +67,7 @@ export function wireDraining(
     publishClosing(isClosing) {
       if (cluster.state.featureLevel >= 4) parts().peers.gossip.setState(closingKey, String(isClosing))
     },
-    keepAlive: (isOn) => http.keepAlive(isOn),
+    keepAlive: (isOn) => http.mcpConnections.keepAlive(isOn),
     abandon() {
       parts().gateway.abandonSessions()
       parts().toolCalls.abandon()

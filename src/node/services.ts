@@ -1,3 +1,5 @@
+import type { IncomingMessage } from 'node:http'
+import { pathOf } from '../api/http/http-front.ts'
 import type { OperatingError } from '../model/operating-error.ts'
 import { OperationRegistry } from '../operations/registry.ts'
 import { Metrics } from '../std/metrics.ts'
@@ -233,6 +235,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   consensus.onNews(() => draining.reconcile())
   consensus.onStatus(() => void catchUp.check())
   const front = wireApi(parts, authentication)
+  const isMcp = ({ url }: IncomingMessage): boolean => parts.gateway.serves(pathOf(url))
   // A drain request and the leader may have become known before we subscribed.
   draining.reconcile()
   void catchUp.check()
@@ -242,7 +245,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     await requireConnections(parts, AbortSignal.any([stopAsked, failure])).finally(() => failure.throwIfAborted())
   }
   // Until the stored state is loaded, the node would deny keys, tools and members that it has on disk.
-  void consensus.regained.then(() => foundation.isStateLost() || http.serve(front))
+  void consensus.regained.then(() => foundation.isStateLost() || http.serve(front, isMcp))
   if (options.ownsProcess === true) releaseMemoryWhenIdle(base)
 
   const { addresses } = peers

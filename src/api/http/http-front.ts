@@ -39,7 +39,7 @@ export function makeHttpFront({
   return authenticated(route, authentication)
 }
 
-function pathOf(url: string | undefined): string {
+export function pathOf(url: string | undefined): string {
   if (url === undefined) return '/'
   const query = url.indexOf('?')
   return query === -1 ? url : url.slice(0, query)

@@ -13,6 +13,7 @@ import { OperatingError } from '../../model/operating-error.ts'
 import { assert } from '../../std/assert.ts'
 import { onClientError } from './client-errors.ts'
 import { HttpsServer, type KeyPair } from './https-server.ts'
+import { McpConnections } from './mcp-connections.ts'
 import { makePrefixStripper, publicHosts } from './public-url.ts'
 
 /**
@@ -20,13 +21,13 @@ import { makePrefixStripper, publicHosts } from './public-url.ts'
  * and answers 503 until the node can serve. A foreign Host or Origin gets 403, except for probes.
  */
 export class HttpListener {
+  readonly mcpConnections = new McpConnections()
   readonly #server: Server
   readonly #options: HttpListenerOptions
-  readonly #keepAliveMs: number
   readonly #stripPrefix: (req: IncomingMessage) => void
   #checkOrigin: OriginCheck
   #serve: Serve
-  #connections = 0
+  #isMcp: (req: IncomingMessage) => boolean = () => false
 
   constructor(options: HttpListenerOptions) {
     const { log, limits, publicUrl = null } = options
@@ -39,15 +40,11 @@ export class HttpListener {
       if (res.socket === null) closeWithConnection(req, res)
       res.once('prefinish', () => cutUnread(res, unreadTimeout))
       this.handle(req, res)
+      if (this.mcpConnections.has(req.socket) || this.#isMcp(req)) this.mcpConnections.track(res)
     }
     const { certificate = null } = options
     this.#server = certificate === null ? createServer(times, listener) : new HttpsServer(certificate, times, listener)
     this.#server.maxConnections = connectionsMax
-    this.#keepAliveMs = times.keepAliveTimeout
-    this.#server.on('connection', (socket) => {
-      this.#connections += 1
-      socket.once('close', () => (this.#connections -= 1))
-    })
     this.#server.on('clientError', (error, socket) => onClientError(error, socket, times.requestTimeout))
     // Once listening, an error means that a connection could not be accepted, for example for lack of descriptors.
     this.#server.on('error', (error) => log.warn('http-listener-failed', { error }))
@@ -74,32 +71,19 @@ export class HttpListener {
     return this.#server instanceof HttpsServer ? 'https' : 'http'
   }
 
-  /** Open client connections, including idle ones. */
-  get connections(): number {
-    return this.#connections
-  }
-
   setCertificate(certificate: KeyPair): void {
     assert(this.#server instanceof HttpsServer, 'only an HTTPS listener has a certificate')
     this.#server.setCertificate(certificate)
   }
 
-  serve(serve: Serve): void {
+  serve(serve: Serve, isMcp = this.#isMcp): void {
     this.#serve = serve
+    this.#isMcp = isMcp
   }
 
   /** From now on everything but the health check is answered with 503 and the reason. */
   refuse(reason: string): void {
     this.#serve = this.#refusal(reason)
-  }
-
-  /**
-   * Turning this off closes the idle connections, so a client's next request goes through its load balancer again. A connection
-   * whose response is in progress closes shortly after it, because its client may be sending the next request by then.
-   */
-  keepAlive(isOn: boolean): void {
-    this.#server.keepAliveTimeout = isOn ? this.#keepAliveMs : lingerMs
-    if (!isOn) this.#server.closeIdleConnections()
   }
 
   /** Stops accepting connections, lets requests in flight finish for `graceMs`, then closes their connections. */
@@ -217,8 +201,6 @@ export type HttpLimits = {
   /** The total size of a request's headers in bytes. A larger request gets 431. */
   readonly maxHeaderSize: number
 }
-
-const lingerMs = 1000
 
 const httpLimits: HttpLimits = {
   connectionsMax: 20_000,

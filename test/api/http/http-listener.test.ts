@@ -50,44 +50,51 @@ describe('the HTTP listener of a node that is starting', () => {
   })
 })
 
-it('closes idle connections, and those whose stream ends, while keep-alive is off', async () => {
-  const { port } = new URL(await open())
-  const stream = deferred<() => void>()
-  listener.serve((req, res) => {
-    if (req.url === '/idle') return void res.end('done')
-    res.write('begun')
-    stream.resolve(() => res.end('last'))
-  })
-  const clients = await Promise.all(
-    ['/idle', '/stream'].map(async (route) => {
-      const client = { socket: connect(Number(port), '127.0.0.1'), text: '' }
-      client.socket
-        .on('data', (chunk) => (client.text += chunk))
-        .write(`GET ${route} HTTP/1.1\r\nhost: localhost\r\n\r\n`)
-      await once(client.socket, 'data')
-      return client
-    }),
-  )
-  expect(listener.connections).toBe(2)
-  listener.keepAlive(false)
-  await waitFor('the idle connection to close', () => clients[0].socket.closed)
-  ;(await stream.promise)()
-  await waitFor('the other one to close', () => clients[1].socket.closed)
-  expect(clients[1].text).toMatch(/last\r\n0\r\n\r\n$/)
-  await waitFor('the count', () => listener.connections === 0)
-})
+describe('while keep-alive is off', () => {
+  const isMcp = ({ url }) => url.startsWith('/mcp')
+  async function ask(port: string, route: string) {
+    const client = { socket: connect(Number(port), '127.0.0.1'), text: '' }
+    client.socket.on('data', (chunk) => (client.text += chunk)).write(`${head(`GET ${route}`)}\r\n`)
+    await once(client.socket, 'data')
+    return client
+  }
+  async function askAgain(client: { socket: Socket; text: string }) {
+    client.socket.write(`${head('GET /again', { Connection: 'close' })}\r\n`)
+    await waitFor('the end', () => client.socket.closed)
+    return client.text
+  }
 
-it('answers a request that follows the response during which keep-alive was turned off', async () => {
-  const { port } = new URL(await open())
-  listener.serve((req, res) => {
-    listener.keepAlive(false)
-    res.end(req.url)
+  it("closes MCP clients' idle connections and those whose stream ends, and no others", async () => {
+    const { port } = new URL(await open())
+    const streams: (() => void)[] = []
+    listener.serve((req, res) => {
+      if (!req.url.endsWith('/stream')) return void res.end(req.url)
+      res.setTimeout(60_000).write('begun')
+      streams.push(() => res.end('last'))
+    }, isMcp)
+    const [idle, streaming, probe, watch] = await Promise.all(
+      ['/mcp', '/mcp/stream', '/readyz', '/v1/stream'].map((route) => ask(port, route)),
+    )
+    expect(listener.mcpConnections.size).toBe(2)
+    listener.mcpConnections.keepAlive(false)
+    await waitFor('the idle connection to close', () => idle.socket.closed)
+    for (const end of streams) end()
+    await waitFor('the other one to close', () => streaming.socket.closed)
+    expect(streaming.text).toMatch(/last\r\n0\r\n\r\n$/)
+    for (const client of [probe, watch]) expect(await askAgain(client)).toMatch(/\/again$/)
+    await waitFor('the count', () => listener.mcpConnections.size === 0)
   })
-  const socket = connect(Number(port), '127.0.0.1')
-  socket.write(`${head('GET /first')}\r\n`)
-  await once(socket, 'data')
-  socket.write(`${head('GET /second', { Connection: 'close' })}\r\n`)
-  expect(await text(socket)).toMatch(/\/second$/)
+
+  it('answers a request that follows a response which did not announce the end', async () => {
+    const { port } = new URL(await open())
+    listener.serve((req, res) => {
+      setImmediate(() => {
+        listener.mcpConnections.keepAlive(false)
+        res.end(req.url)
+      })
+    }, isMcp)
+    expect(await askAgain(await ask(port, '/mcp'))).toMatch(/\/again$/)
+  })
 })
 
 describe('the HTTP listener of a node whose state cannot be trusted', () => {

@@ -283,7 +283,7 @@ export type DrainingOptions = {
   /** Announces the status to the other nodes. */
   readonly publish: (how: DrainStatus) => void
   readonly publishClosing?: (isClosing: boolean) => void
-  /** Whether clients may keep their connections to this node for further requests. */
+  /** Whether MCP clients may keep their connections to this node for further requests. */
   readonly keepAlive?: (isOn: boolean) => void
   /** Ends the sessions, and fails the calls still in flight with an unknown outcome. */
   readonly abandon: () => void

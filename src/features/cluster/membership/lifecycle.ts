@@ -42,7 +42,7 @@ export type Observation = {
   readonly lastEndMs: number
   /** Client sessions, which may call at any time. */
   readonly sessions: number
-  /** Open client connections. A drained node closes the idle ones, which fails a request that is sent at that moment. */
+  /** Open connections of MCP clients. A drained node closes the idle ones, which fails a request that is sent at that moment. */
   readonly connections: number
   /** This node leads, and another voter could take over. */
   readonly mustTransferLeadership: boolean
