@@ -1,12 +1,25 @@
-/** Warns about what draining a node will cost, when the queried node (up to 0.3.0) returns no plan. */
+/** Warns about the costs of a drain that its plan does not show. A caller who may not read servers gets no warning. */
 import type { ApiClient } from '../../api/client/client.ts'
 import { serves, serverList, serverShow } from '../../features/servers/registry/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { warn, type Terminal } from '../printers/terminal.ts'
+import { oneLine, warn, type Terminal } from '../printers/terminal.ts'
 
 const serversCheckedMax = 50
 
-/** Names the servers whose only replica is on the node. A caller who may not read servers gets no warning. */
+/** A drain also finishes if a server that should move starts nowhere, not even on the draining node. */
+export async function warnOfFailedMoves(
+  terminal: Terminal,
+  client: ApiClient,
+  { moves = [] }: { readonly moves?: readonly { readonly server: string }[] },
+): Promise<void> {
+  if (moves.length === 0) return
+  const moved = new Set(moves.map(({ server }) => server))
+  const { servers = [] } = (await client.call(serverList, {}).catch(ignoreRefusal)) ?? {}
+  for (const { name, status, problem } of servers)
+    if (moved.has(name) && status === 'failed') warn(terminal, oneLine(`server ${name} does not serve: ${problem}`))
+}
+
+/** Names the servers whose only replica is on the node, when the queried node (up to 0.3.0) returns no plan. */
 export async function warnOfOnlyReplicas(terminal: Terminal, client: ApiClient, node: string): Promise<void> {
   try {
     const alone = (await client.call(serverList, {})).servers.filter(({ replicas }) => {
@@ -24,6 +37,10 @@ export async function warnOfOnlyReplicas(terminal: Terminal, client: ApiClient, 
     if (alone.length > serversCheckedMax)
       warn(terminal, `${alone.length - serversCheckedMax} more servers have their only replica on ${node}`)
   } catch (error) {
-    if (!(error instanceof OperatingError) || error.code === 'cancelled') throw error
+    ignoreRefusal(error)
   }
+}
+
+function ignoreRefusal(error: unknown): undefined {
+  if (!(error instanceof OperatingError) || error.code === 'cancelled') throw error
 }

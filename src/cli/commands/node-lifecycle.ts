@@ -20,7 +20,7 @@ import type { ExitCode } from '../exit-codes.ts'
 import { printJson } from '../printers/printers.ts'
 import { oneLine, say, type Terminal } from '../printers/terminal.ts'
 import { announceDrainPlan, printDrainPlan } from '../printers/drain-plan.ts'
-import { warnOfOnlyReplicas } from './drain-warnings.ts'
+import { warnOfFailedMoves, warnOfOnlyReplicas } from './drain-warnings.ts'
 
 type LeaveOptions = NodeOptions & { readonly dryRun?: boolean; readonly force?: boolean }
 type DrainOptions = LeaveOptions & { readonly cancel?: boolean; readonly wait?: boolean }
@@ -50,17 +50,15 @@ export function addNodeLifecycle(node: Command, context: CommandContext): void {
 function drain(context: CommandContext, id: string, options: DrainOptions): Promise<ExitCode> {
   const { terminal } = context
   return withClient(context, options, async (client) => {
-    const isCancelled = options.cancel === true
     if (options.dryRun === true) return printPlan(terminal, await client.call(nodeDrain, { id, dryRun: true }), options)
-    const body = isCancelled
-      ? await client.call(nodeUndrain, { id })
-      : await withPlan(terminal, client, id, client.call(nodeDrain, { id, force: options.force }))
-    const again = onward(terminal, options, `node drain ${id} --cancel`)
     const isAwaited = options.wait !== false
-    if (isCancelled) {
+    if (options.cancel === true) {
+      const body = await client.call(nodeUndrain, { id })
       const how = isAwaited ? await servesAgain(context, client, id) : `the drain of ${id} is cancelled`
       return tell(context, { options, body, text: `${how}; next: ${onward(terminal, options, 'node list')}` })
     }
+    const body = await withPlan(terminal, client, id, client.call(nodeDrain, { id, force: options.force }))
+    const again = onward(terminal, options, `node drain ${id} --cancel`)
     if (!isAwaited) return tell(context, { options, body, text: `${id} is draining; to cancel: ${again}` })
     say(terminal, `${id} is draining; waiting for its servers to move and its calls to finish`)
     const progress = new DrainRequest({
@@ -75,6 +73,7 @@ function drain(context: CommandContext, id: string, options: DrainOptions): Prom
       progress.check(member)
       return member.draining === 'drained'
     })
+    await warnOfFailedMoves(terminal, client, body)
     const text = `${id} is drained and stays drained across restarts; next: stop or upgrade it, or ${again}`
     return tell(context, { options, body, text })
   })
@@ -148,6 +147,7 @@ function leave(context: CommandContext, given: string | undefined, options: Leav
         if (member !== undefined) progress.check(member)
         return member === undefined
       })
+      await warnOfFailedMoves(terminal, witness, body)
       const rest = await restOf(witness)
       const text = `${id} has left and is shutting down; ${rest}; next: ${terminal.self} node list --url ${witness.url}`
       tell(context, { options, body, text })

@@ -101,6 +101,17 @@ it('brings back a server with a volume whose successors fail, and tells the trut
   await restore('stored', host, other)
 })
 
+it('warns of a server with a volume that the drain has stopped and that starts nowhere', async () => {
+  const { host, other, starts } = await add('broken', { volume: true })
+  starts({ only: 1 })
+  const drained = await quorate(other, 'node', 'drain', host.id)
+  expect([drained.code, drained.stderr]).toEqual([
+    0,
+    expect.stringMatching(/warning: server broken does not serve: on n/),
+  ])
+  await restore('broken', host, other)
+})
+
 it('lists a server that can run nowhere else as unavailable, and alerts once it is', async () => {
   const { host, other } = await add('pinned', { placement: { where: { node: 'n3' } } })
   const drained = await quorate(other, 'node', 'drain', host.id)
