@@ -46,17 +46,16 @@ export async function showPackage(parts: PackageViewParts, entry: RegistryEntry 
   const { registry, progressOf } = parts
   const tables = registry.packages?.tables
   const next = entry && (rolledBack(registry, entry) ?? entry).package
+  const warnings = entry === undefined ? [] : disagreementsOf(registry, entry.name)
   if (entry === undefined || tables === undefined || (next ?? entry.package) === undefined)
-    return { package: null, install: null, isInstalling: false, warnings: [] }
+    return { package: null, install: null, isInstalling: false, warnings }
   const refresh = refreshOf(tables, entry)
   const note = tables.resolutions.get(refresh?.id ?? entry.package?.request ?? '')?.note
   // The previous version runs until the next one is installed.
   const running = entry.package?.stored === null ? (entry.update?.previous ?? entry).package : entry.package
-  const shown = {
-    package: packageViewOf(parts, running),
-    warnings:
-      note === undefined ? [] : [`it keeps its installed package, because the search for a newer one failed: ${note}`],
-  }
+  if (note !== undefined)
+    warnings.push(`it keeps its installed package, because the search for a newer one failed: ${note}`)
+  const shown = { package: packageViewOf(parts, running), warnings }
   const key = refresh ? pendingRefresh(tables, refresh) : next && pendingJob(tables, next, next === entry.package)
   if (!key || entry.disabled) return { ...shown, install: null, isInstalling: false }
   const job = tables.jobs.get(key)
@@ -75,6 +74,17 @@ export async function showPackage(parts: PackageViewParts, entry: RegistryEntry 
   // The builds of other kinds, and automatic retries, hold up nothing.
   const isAwaited = !key.includes('/') && !job?.failure && (job !== undefined || hasCandidate(entry, parts))
   return { ...shown, install, isInstalling: isAwaited }
+}
+
+/** Each node runs what its own file says, so a move to one that names no package may change the version. */
+function disagreementsOf({ state }: Registry, name: string): string[] {
+  const variants = (state.tables.declared.get(name) ?? []).filter(({ declaration }) => !declaration.disabled)
+  const without = variants.filter(({ declaration }) => !declaration.policy.package)
+  if (without.length === 0 || without.length === variants.length) return []
+  const nodes = without.flatMap((variant) => variant.nodes).join(', ')
+  return [
+    `it has no package on ${nodes}, and may run another version there; set the same "package" in every node's file`,
+  ]
 }
 
 /** The search for a newer package, if the server has not changed since it was requested. */

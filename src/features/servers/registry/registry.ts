@@ -225,7 +225,8 @@ export class Registry implements RegistrationContext {
       restartedAt: tables.restarts.get(name) ?? 0,
       exclusion: ({ id, labels }) => {
         const declaration = byNode.get(id)
-        if (declaration === undefined) return 'does not define the server'
+        // No node publishes a definition that awaits an upgrade.
+        if (declaration === undefined) return this.awaitedUpgrade(policy) ?? 'does not define the server'
         if (override ?? declaration.disabled) return 'disabled'
         if (hasVolume && !declaration.policy.volume) return 'defines the server without its volume'
         return (

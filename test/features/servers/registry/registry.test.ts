@@ -2,6 +2,7 @@ import { expect, it } from 'vitest'
 import { configSchema } from '../../../../src/config/schema.ts'
 import { placementState } from '../../../../src/features/servers/placement/state.ts'
 import { RegistryChanges } from '../../../../src/features/servers/registry/changes.ts'
+import { showPackage } from '../../../../src/features/servers/packages/views.ts'
 import { publishDeclarations } from '../../../../src/features/servers/registry/declarations.ts'
 import { inProcessServer } from '../../../../src/features/servers/registry/in-process-server.ts'
 import { Registry } from '../../../../src/features/servers/registry/registry.ts'
@@ -131,11 +132,27 @@ it('neither declares nor runs a definition with a level-3 key until the cluster 
   expect(state.tables.declared.keys()).toEqual(['old'])
   expect(JSON.stringify(state.tables.declared.values())).not.toContain('affinity')
   expect(exclusion()).toContain('affinity needs feature level 3')
+  expect(a.entries.get('new').exclusion({ id: 'b', labels: {} })).toContain('needs feature level 3')
 
   state.raiseLevel(3)
   await publishDeclarations(a, { node: 'a', generation: 1 })
   expect(state.tables.declared.has('new')).toBe(true)
   expect(exclusion()).toBeNull()
+})
+
+it('warns of the nodes whose files define a packaged server without its package', async () => {
+  const { state, join } = cluster()
+  state.raiseLevel(4)
+  const plain = { command: 'npx', args: ['-y', 'notes'] }
+  const a = await join('a', { mixed: { ...plain, package: true }, same: plain })
+  const b = await join('b', { mixed: plain, same: plain })
+  await publishDeclarations(a, { node: 'a', generation: 1 })
+  await publishDeclarations(b, { node: 'b', generation: 1 })
+  for (const registry of [a, b]) {
+    const warningsOf = async (name) => (await showPackage({ registry }, registry.entries.get(name))).warnings
+    expect(await warningsOf('mixed')).toEqual([expect.stringContaining('it has no package on b,')])
+    expect(await warningsOf('same')).toEqual([])
+  }
 })
 
 it('refuses a reload that would stop a server until the cluster is at level 3', async () => {
