@@ -44,6 +44,8 @@ export type UpstreamLimits = {
    * Maximum concurrent notifications and responses to one HTTP server. Excess notifications drop, and responses wait.
    */
   readonly notificationsInFlightMax: number
+  /** How long a notification to an HTTP server waits for the one before it to be accepted. */
+  readonly notificationOrderMs: number
   /** All lists of a server after filtering, as JSON text. They must fit in one Raft entry (2 MiB). */
   readonly offerBytesMax: number
   /** Maximum entries, after filtering, and maximum pages of one list. */
@@ -130,6 +132,7 @@ export const defaultLimits: UpstreamLimits = {
   subscriptionsMax: 65_536,
   isolatedRetryAfterMs: 5000,
   notificationsInFlightMax: 64,
+  notificationOrderMs: 1000,
   offerBytesMax: 2_000_000,
   offerItemsMax: 10_000,
   offerPagesMax: 1000,

@@ -6,7 +6,7 @@ import type { UpstreamLimits } from '../limits.ts'
 /**
  * Posts notifications and responses to one HTTP server with limited concurrency. Excess notifications are dropped.
  * Responses never are, because the server waits for them: they are queued and retried, and the link ends if they cannot
- * be delivered.
+ * be delivered. A notification waits briefly for the one before it, which it could otherwise overtake on another connection.
  */
 export type HttpNotificationsOptions = {
   readonly limits: UpstreamLimits
@@ -24,6 +24,8 @@ export class HttpNotifications {
   #waiting: string[] = []
   #waitingBytes = 0
   #inFlight = 0
+  /** The delivery of the latest notification, until it ends. */
+  #latest: Promise<void> | null = null
   #isClosed = false
 
   constructor(options: HttpNotificationsOptions) {
@@ -37,7 +39,10 @@ export class HttpNotifications {
       return
     }
     this.#inFlight += 1
-    await this.#options.post(text)
+    const delivery = this.#postAfter(this.#latest, text)
+    this.#latest = delivery
+    await delivery
+    if (this.#latest === delivery) this.#latest = null
     this.#freed()
   }
 
@@ -64,6 +69,12 @@ export class HttpNotifications {
 
   get #isFull(): boolean {
     return this.#inFlight >= this.#options.limits.notificationsInFlightMax
+  }
+
+  async #postAfter(previous: Promise<void> | null, text: string): Promise<void> {
+    const { limits, post, pause } = this.#options
+    if (previous !== null) await Promise.race([previous, pause(limits.notificationOrderMs)])
+    if (!this.#isClosed) await post(text)
   }
 
   async #deliver(text: string): Promise<void> {
