@@ -252,6 +252,7 @@ describe('a workflow', () => {
     await expectAccessible(page, 'workflow-paused')
     expect((await api('workflows/nightly')).schedule.paused).toBe(true)
     await act(page, 'Resume schedule')
+    await button(page, 'Pause schedule').waitFor()
     await expectText(page.locator('.page-header'), 'next run')
     expect((await api('workflows/nightly')).schedule.paused).toBe(false)
     await act(page, 'Delete')
