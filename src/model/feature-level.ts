@@ -1,7 +1,13 @@
 import { OperatingError } from './operating-error.ts'
 
 /** The highest feature level that this build supports. A level is frozen once a release has it. */
-export const supportedFeatureLevel = 4
+export const supportedFeatureLevel = 5
+
+/** The level that each behaviour needs. Code that checks the cluster's level names a row of this table, never a number. */
+export const levelOf = {
+  /** `lostState`, `placement.users`, and what nodes tell each other about users' processes. */
+  userProcesses: 5,
+} as const
 
 /** What a node announces in its handshake. The first release sends neither field. */
 export type LevelSupport = {
