@@ -55,6 +55,9 @@ node:
     gpu: # default: none; unit: devices
     # A number of bytes, or a size such as 16GiB.
     memory: # default: none; unit: bytes
+  # Memory for all users' processes on this node, such as 8GiB. If omitted, half of the machine's or the cgroup's memory,
+  # and it then binds only servers with placement.users: spread.
+  processMemory: # default: none; unit: bytes
   # Time allowed for in-flight calls to finish on drain, leave, SIGTERM or SIGINT. Calls still running then end with an
   # unknown outcome. Give your process supervisor a stop timeout at least 5 s longer.
   drainTimeoutMs: 30000 # default: 30000; unit: ms
@@ -420,6 +423,9 @@ mcpServers:
     # then work only over HTTP during a call. auto: per-session if an HTTP server issues session IDs, if a server
     # declares tasks, or if the client of a stdio server accepts server-initiated requests; otherwise shared.
     isolation: auto # default: auto
+    # What the first call gets after its process was replaced. fail (if omitted): an error, and the call is not sent.
+    # notify: the call runs, and its result says that the earlier state is gone.
+    lostState: # default: none
     # Which calls stay on one replica. auto (if omitted): those of a session or workflow run, on a stdio server that has
     # writing tools and no loadBalancing of its own. principal: also all calls of one caller. none: balance every call.
     affinity: # default: none
@@ -445,6 +451,9 @@ mcpServers:
       where: { node: n1 } # default: {}
       # How many eligible nodes run the server. If omitted, all of them do.
       replicas: # default: none; unit: replicas
+      # Where users' processes run with isolation: principal. replicas (if omitted): only on the nodes of the replicas.
+      # spread: on all eligible nodes, within each one's node.processMemory; isolatedMax then has no default.
+      users: # default: none
       # Stop a replica after this long without a call; the next call starts it. If omitted, it never sleeps.
       idleMs: # default: none; unit: ms
       # Node capacity that each replica reserves, for example {gpu: 1}.

@@ -68,6 +68,8 @@ function checkTransport(path: readonly string[], server: ServerConfig, source: S
     )
   for (const key of isStdio ? httpKeys : stdioKeys)
     if (isSet(key)) source.reject([...path, key], `does not apply to a server with ${target}; remove it`)
+  if (!isStdio && server.placement.users === 'spread')
+    source.reject([...path, 'placement', 'users'], `a server with ${target} has no processes to spread; remove it`)
   if (isStdio && server.healthCheck.method === 'http')
     source.reject([...path, 'healthCheck', 'method'], 'http needs a server with a URL; use ping or list')
   for (const [index, { url }] of server.endpoints.entries())

@@ -3,7 +3,16 @@
  * check-server.ts.
  */
 import { z } from 'zod'
-import { affinities, endpointTiers, type Affinity, type EndpointTier } from '../model/configured-server.ts'
+import {
+  affinities,
+  endpointTiers,
+  lostStatePolicies,
+  userPlacements,
+  type Affinity,
+  type EndpointTier,
+  type LostStatePolicy,
+  type UserPlacement,
+} from '../model/configured-server.ts'
 import { isServerName } from '../model/ids.ts'
 import {
   amount,
@@ -138,6 +147,10 @@ export const serverSchema = z.strictObject({
     about: 'who shares a process or connection: everybody, one session, or one principal',
     ...oneOf(configuredIsolations),
   }),
+  lostState: optionalText<LostStatePolicy>({
+    about: 'whether the first call after a process was replaced fails, or runs with a notice; fail if omitted',
+    ...oneOf(lostStatePolicies),
+  }),
   affinity: optionalText<Affinity>({
     about: 'which calls stay on one replica; auto if omitted',
     ...oneOf(affinities),
@@ -169,6 +182,10 @@ export const serverSchema = z.strictObject({
     .strictObject({
       where: textMap({ about: 'labels that a node must have to run the server; node is its id', ...labels }),
       replicas: optionalWholeNumber({ unit: 'replicas', min: 1, max: 1000, about: 'how many nodes run the server' }),
+      users: optionalText<UserPlacement>({
+        about: "whether users' processes run only beside a replica, or on all eligible nodes; replicas if omitted",
+        ...oneOf(userPlacements),
+      }),
       resources: structure(z.record(z.string(), amount('amount reserved by a replica')).default({}), {
         about: 'node capacity reserved by each replica',
         expected: 'a map of amounts, for example {gpu: 1}',

@@ -1,4 +1,4 @@
-import type { ConfiguredServer } from '../model/configured-server.ts'
+import { spreadsUsers, type ConfiguredServer } from '../model/configured-server.ts'
 import { withCredentialUse } from '../model/credential-references.ts'
 import { compareIds, isServerName } from '../model/ids.ts'
 import { assert } from '../std/assert.ts'
@@ -10,8 +10,11 @@ import type { ServerConfig, ServerType } from './server-schema.ts'
 
 /** Converts the servers of a configuration to their runnable form, for one node or for all. */
 
-/** The default of a server's `isolatedMax`, the limit on per-session connections. */
-const isolatedMax = { stdio: 64, http: 1024 } as const
+/** The default of a server's `isolatedMax`, the limit on per-session connections. Spread users are limited by memory instead. */
+function defaultIsolatedMax(server: ServerConfig, link: ConfiguredServer['link']): number {
+  if (link.kind !== 'stdio') return 1024
+  return spreadsUsers(server) ? 100_000 : 64
+}
 
 /** Enabled servers whose `placement.where` the labels match; the caller adds the label `node`, the node's id. */
 export function upstreamServersOf(
@@ -64,7 +67,7 @@ export function resolveServer(name: string, server: ServerConfig, defaults: Orch
     declaredPriority: server.priority,
     timeoutMaxMs: Math.max(server.timeoutMs, server.timeoutMaxMs),
     startTimeoutMs: server.startTimeoutMs ?? Math.max(60_000, server.timeoutMs),
-    isolatedMax: server.isolatedMax ?? isolatedMax[link.kind === 'stdio' ? 'stdio' : 'http'],
+    isolatedMax: server.isolatedMax ?? defaultIsolatedMax(server, link),
     groups: [...new Set(server.groups)].sort(compareIds),
     domains: [...new Set(server.domains)],
     loadBalancing: { ...defaults.loadBalancing, ...server.loadBalancing },

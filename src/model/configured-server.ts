@@ -21,6 +21,8 @@ export type ConfiguredServer = {
   readonly timeoutMaxMs: number
   readonly protocol: 'auto' | 'legacy' | 'modern'
   readonly isolation: 'auto' | 'shared' | 'session' | 'principal'
+  /** What the next call gets after its process was replaced: an error, or its result with a notice. Unset means `fail`. */
+  readonly lostState?: LostStatePolicy | null
   /** Which calls stay on one replica. Unset means `auto`. */
   readonly affinity?: Affinity | null
   /** The entry sets `loadBalancing` itself, which turns `affinity: auto` off. */
@@ -104,6 +106,18 @@ export type ConfiguredServer = {
 export const affinities = ['auto', 'principal', 'none'] as const
 export type Affinity = (typeof affinities)[number]
 
+export const lostStatePolicies = ['fail', 'notify'] as const
+export type LostStatePolicy = (typeof lostStatePolicies)[number]
+
+export const userPlacements = ['replicas', 'spread'] as const
+export type UserPlacement = (typeof userPlacements)[number]
+
+/** Whether `placement.users: spread` takes effect. It needs a process for each user, and a server that may run more than once. */
+export function spreadsUsers(server: Pick<ConfiguredServer, 'isolation' | 'placement' | 'volume'>): boolean {
+  const { isolation, placement, volume } = server
+  return placement.users === 'spread' && isolation === 'principal' && !placement.exclusive && !volume
+}
+
 export type PlacementPolicy = {
   /** Null runs a replica on every eligible node. */
   readonly replicas: number | null
@@ -114,6 +128,8 @@ export type PlacementPolicy = {
   readonly leaseMs: number
   /** A replica sleeps after this long without a call. Unset means never. */
   readonly idleMs?: number | null
+  /** Where users' processes run. Unset means `replicas`; read it with `spreadsUsers`. */
+  readonly users?: UserPlacement | null
 }
 
 export type ToolPolicy = {

@@ -34,6 +34,7 @@ const keysByLevel: Readonly<Record<number, readonly NewKey[]>> = {
     ['isolation', (value) => value === 'principal'],
     ['forwardHeaders', isObject],
   ],
+  5: ['lostState', 'placement.users'],
 }
 
 type NewKey = string | readonly [key: string, isNew: (value: unknown) => boolean]

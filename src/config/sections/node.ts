@@ -43,6 +43,11 @@ export const nodeSection = z.strictObject({
       >,
     )
     .prefault({}),
+  processMemory: optionalBytes({
+    min: 2 ** 24,
+    max: 2 ** 50,
+    about: "memory for all users' processes on this node; half of the machine's or the cgroup's if omitted",
+  }),
   drainTimeoutMs: wholeNumber({
     default: 30_000,
     unit: 'ms',

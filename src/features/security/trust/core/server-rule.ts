@@ -102,6 +102,6 @@ const settings: ReadonlySet<string> = new Set(
       'metadata',
       'tools',
     ],
-    ['loadBalancing', 'healthCheck', 'circuitBreaker', 'retry'],
+    ['lostState', 'loadBalancing', 'healthCheck', 'circuitBreaker', 'retry'],
   ].flat(),
 )
