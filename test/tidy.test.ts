@@ -251,6 +251,11 @@ describe('source layout', () => {
     expect(violations.map((file) => path.relative(root, file))).toEqual([])
   })
 
+  it('compares feature levels with rows of levelOf, never with numbers', () => {
+    const bareLevel = /(?:[fF]eatureLevel(?:\(\)| \?\? 1\))?|levels\.current) (?:[<>]=?|[=!]==) \d|requireLevel\(\d/
+    expect(files.filter((file) => bareLevel.test(readFileSync(file, 'utf8')))).toEqual([])
+  })
+
   it('describes every folder of src/ in docs/internals/architecture.md', () => {
     const page = readFileSync(path.join(root, 'docs/internals/architecture.md'), 'utf8')
     expect([...new Set(files.map(folderOf))].filter((folder) => !page.includes(`\`${folder}/\``))).toEqual([])

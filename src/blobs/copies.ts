@@ -10,6 +10,7 @@
  * So each blob is either counted in step 1 or 3, or was written for the new voters. A learner is promoted only with every blob that
  * any node can supply. A member is removed only if a majority of the remaining voters has every blob that it may hold.
  */
+import { levelOf } from '../model/feature-level.ts'
 import type { NodeId } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import type { Rpc, RpcMethod } from '../net/peers/rpc.ts'
@@ -45,7 +46,6 @@ type Inventory = { readonly blobs: readonly StoredBlob[]; readonly fetchMs: numb
 const takeInventory: RpcMethod<Inventory, BlobKey[]> = { name: 'blobs.inventory' }
 const announceChange: RpcMethod<VoterChange, StoredBlob[]> = { name: 'blobs.announce' }
 const withdrawChange: RpcMethod<{ node: NodeId }, null> = { name: 'blobs.withdraw' }
-const rpcLevel = 4
 
 const batchBlobs = 1000
 const concurrency = 4
@@ -142,7 +142,9 @@ export class BlobCopies {
   /** The other members that can be told of a change. */
   #peers(members: Members): NodeId[] {
     const { node, isReachable, featureLevel } = this.#options
-    return featureLevel() < rpcLevel ? [] : allOf(members).filter((peer) => peer !== node && isReachable(peer))
+    return featureLevel() < levelOf.blobInventory
+      ? []
+      : allOf(members).filter((peer) => peer !== node && isReachable(peer))
   }
 
   /** Resolves once the pending blobs, and those that are referenced now, are safe or no longer needed. */
@@ -184,7 +186,7 @@ export class BlobCopies {
   #lackingOn(node: NodeId, inventory: Inventory): Promise<BlobKey[]> {
     const { rpc, featureLevel, node: self } = this.#options
     if (node === self) return this.#lackingHere(inventory)
-    if (featureLevel() >= rpcLevel)
+    if (featureLevel() >= levelOf.blobInventory)
       return rpc.request(node, takeInventory, inventory, { timeoutMs: Math.ceil(inventory.fetchMs) + answerMs })
     // An older release is asked for the last byte of each blob, and fetches only on request.
     return this.#lacking(inventory, {

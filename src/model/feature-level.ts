@@ -5,6 +5,79 @@ export const supportedFeatureLevel = 5
 
 /** The level that each behaviour needs. Code that checks the cluster's level names a row of this table, never a number. */
 export const levelOf = {
+  /** Links between nodes use TLS. */
+  peerTls: 2,
+  /** Nodes answer RPCs. */
+  peerRpc: 2,
+  /** Consensus links carry watermark frames. */
+  watermarks: 2,
+  /** Nodes can require credentials, and tell each other whether they do. */
+  authentication: 2,
+  /** A node halts on a command that it does not know, instead of skipping it. */
+  haltOnUnknownCommand: 2,
+
+  /** A leaving replica or a draining node serves its open sessions, and gets no new ones. */
+  sessionDrain: 3,
+  /** Trial processes, their diagnostics, and rollbacks. */
+  rollouts: 3,
+  /** Nodes declare their sandbox and all their guards. */
+  sandbox: 3,
+  /** Named and personal credentials. */
+  storedCredentials: 3,
+  /** The access policy holds the sealed sign-in settings. */
+  dashboardLogin: 3,
+  /** `auth.jwt.audienceClaim`. */
+  audienceClaim: 3,
+  /** Calls are held for approval. */
+  approvals: 3,
+  /** Large answers of keyed calls are stored as blobs. */
+  answerBlobs: 3,
+  /** Secret inputs of a run are sealed, and calls say whether they may contain one. */
+  secretInputs: 3,
+  /** A step calls a tool as an MCP task. */
+  toolTasks: 3,
+  /** A workflow is changed only if it has a given digest. */
+  conditionalDefine: 3,
+  /** The workflow syntax that `level3Uses` lists. */
+  extendedWorkflows: 3,
+  /** A retry names the steps that it repeats. */
+  plannedRetry: 3,
+
+  /** Held calls and stored answers belong to the caller instead of its name, and all answers are sealed. */
+  callerIdentity: 4,
+  /** Policies read `principal.claims`. */
+  claimsInPolicies: 4,
+  /** The start of a run is held for approval. */
+  heldRunStarts: 4,
+  /** Nodes list tools for one caller. */
+  ownToolLists: 4,
+  /** A group has `defaults`. */
+  groupDefaults: 4,
+  /** A run of a definition that is not stored. */
+  unstoredRuns: 4,
+  /** Uploaded packages. */
+  uploads: 4,
+  /** Nodes declare what their sandbox cannot enforce. */
+  sandboxLimitations: 4,
+  /** A volume is handed over, and placement follows its claim. */
+  volumeHandOver: 4,
+  /** File names in a volume that are not UTF-8. Earlier releases would restore them as other bytes. */
+  rawFileNames: 4,
+  /** Nodes report the files that a server would lose in a move. */
+  dataWarnings: 4,
+  /** Nodes exchange blob inventories, announce voter changes and gossip the blobs that they lack. */
+  blobInventory: 4,
+  /** A drain keeps its timeout. */
+  forcedDrain: 4,
+  /** A draining node gossips that it closes, and why it cannot leave. */
+  drainGossip: 4,
+  /** A node gossips why its reload failed. */
+  reloadGossip: 4,
+  /** Nodes answer the RPCs that grow and shrink the cluster. */
+  scaling: 4,
+  /** Forwarded commands share a frame. */
+  proposalFrames: 4,
+
   /** `lostState`, `placement.users`, and what nodes tell each other about users' processes. */
   userProcesses: 5,
 } as const

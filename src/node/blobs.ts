@@ -5,6 +5,7 @@ import type { Members } from '../blobs/quorums.ts'
 import { BlobStore } from '../blobs/store.ts'
 import { noConfiguration, type ConfigurationChange } from '../cluster/raft/configuration.ts'
 import { encodeMissing, missingBlobsKey, MissingCopies } from '../features/cluster/membership/missing-copies.ts'
+import { levelOf } from '../model/feature-level.ts'
 import { deferred } from '../std/deferred.ts'
 import type { NodeBase } from './parts.ts'
 import type { PeerNetwork } from './peer-network.ts'
@@ -33,7 +34,8 @@ export function startBlobs(base: NodeBase, peers: PeerNetwork): BlobParts {
     barrier: () => cluster.barrier(5000),
     onMissing(missing) {
       const text = encodeMissing(missing)
-      if (text !== published && cluster.state.featureLevel >= 4) gossip.setState(missingBlobsKey, (published = text))
+      if (text !== published && cluster.state.featureLevel >= levelOf.blobInventory)
+        gossip.setState(missingBlobsKey, (published = text))
     },
     clock,
     random,

@@ -1,3 +1,4 @@
+import { levelOf } from '../model/feature-level.ts'
 import type { Clock } from '../std/clock.ts'
 import { assert } from '../std/assert.ts'
 import { deferred } from '../std/deferred.ts'
@@ -156,7 +157,7 @@ export async function openConsensus(options: ConsensusHandleOptions): Promise<Co
   if (cluster.state.appliedIndex >= hadIndex) regained.resolve()
   thread.applied(cluster.state.appliedIndex)
   const levels = new FeatureLevels({ self: started.node, heldAt: settings.featureLevelMax, cluster, log })
-  if (levels.current > 1) thread.requireLevel(levels.current)
+  if (levels.current >= levelOf.peerTls) thread.requireLevel(levels.current)
   levels.onRaised((level) => {
     thread.requireLevel(level)
     if (cluster.state.appliedIndex <= hadIndex) return

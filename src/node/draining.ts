@@ -1,6 +1,7 @@
 import type { HttpListener } from '../api/http/http-listener.ts'
 import { CopiesMissing } from '../blobs/copies.ts'
 import { stateValueBytesMax } from '../cluster/gossip/limits.ts'
+import { levelOf } from '../model/feature-level.ts'
 import type { NodeId } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { Draining } from '../features/cluster/drain/draining.ts'
@@ -39,7 +40,7 @@ export function wireDraining(
   }
   let leaveBlocker = ''
   const publishLeaveBlocker = (text: string): void => {
-    if (text === leaveBlocker || cluster.state.featureLevel < 4) return
+    if (text === leaveBlocker || cluster.state.featureLevel < levelOf.drainGossip) return
     leaveBlocker = text
     parts().peers.gossip.setState(leaveBlockerKey, text.slice(0, stateValueBytesMax))
   }
@@ -65,7 +66,8 @@ export function wireDraining(
       events.drainingChanged(node, how)
     },
     publishClosing(isClosing) {
-      if (cluster.state.featureLevel >= 4) parts().peers.gossip.setState(closingKey, String(isClosing))
+      if (cluster.state.featureLevel >= levelOf.drainGossip)
+        parts().peers.gossip.setState(closingKey, String(isClosing))
     },
     keepAlive: (isOn) => http.mcpConnections.keepAlive(isOn),
     abandon() {

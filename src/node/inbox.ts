@@ -1,5 +1,4 @@
 /** Wires the inbox, which joins held calls with the approval steps of workflows. */
-import { callerLevel } from '../features/clients/idempotency/key.ts'
 import {
   handleInbox,
   type AwaitedCalls,
@@ -16,6 +15,7 @@ import { workflowState } from '../features/workflows/state/module.ts'
 import { tasksOf, type Run } from '../features/workflows/state/records.ts'
 import { parseTaskKey } from '../features/workflows/state/task-key.ts'
 import { forwardedPairs } from '../model/caller-headers.ts'
+import { levelOf } from '../model/feature-level.ts'
 import type { RequestContext } from '../model/principal.ts'
 import { isSecretName } from '../model/secrets.ts'
 import { RawJson } from '../operations/raw-json.ts'
@@ -54,7 +54,7 @@ export function wireInbox(parts: InboxParts, loadWorkflows: () => Promise<Workfl
 async function askAwaited(parts: InboxParts): Promise<AwaitedCalls> {
   const { node, cluster, peers } = parts
   const reachable = memberIds(parts).filter((member) => member === node || peers.reachable(member))
-  const asked = cluster.state.featureLevel >= callerLevel ? reachable : [node]
+  const asked = cluster.state.featureLevel >= levelOf.callerIdentity ? reachable : [node]
   const answers = await Promise.all(
     asked.map((member) =>
       peers.rpc.request(member, awaitedApprovals, null, { timeoutMs: askTimeoutMs }).catch(() => null),

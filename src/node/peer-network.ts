@@ -29,7 +29,7 @@ import type { ConsensusHandle } from './consensus.ts'
 import { joinAnswerMs, Joins } from '../features/cluster/membership/joins.ts'
 import { PeerAddresses } from '../features/cluster/membership/peer-addresses.ts'
 import { VersionMismatch } from '../features/cluster/membership/version-mismatch.ts'
-import { refuseOutdated } from '../model/feature-level.ts'
+import { levelOf, refuseOutdated } from '../model/feature-level.ts'
 import type { PeerFigures } from '../features/observability/metrics/mcp-metrics.ts'
 
 /**
@@ -114,7 +114,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
       }
     },
     ...parseSecrets(secrets.texts),
-    dialsPlaintext: () => levels.current === 1,
+    dialsPlaintext: () => levels.current < levelOf.peerTls,
     admit: (hello) => refuseOutdated(hello, levels.current),
     posts: { path: joinPath, answer: joins.answer, answerMs: joinAnswerMs },
     log,
@@ -134,7 +134,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     ...callsLaneDefaults,
     // Readiness depends on the consensus links, which can open before these.
     expectsLink: (peer) => consensus.status().reached.includes(peer) || transport.isDialing,
-    supportsRpc: (peer) => levels.current > 1 || (linked.get(peer)?.featureLevel ?? 1) > 1,
+    supportsRpc: (peer) => Math.max(levels.current, linked.get(peer)?.featureLevel ?? 1) >= levelOf.peerRpc,
     node,
     transport,
     serve,

@@ -7,6 +7,7 @@ import { workflowState } from '../features/workflows/state/module.ts'
 import type { Call } from '../mcp/calls/call.ts'
 import type { CallEnd } from '../mcp/calls/stages.ts'
 import { builtinServerName } from '../model/builtin-server.ts'
+import { levelOf } from '../model/feature-level.ts'
 import type { NodeId } from '../model/ids.ts'
 import { isGuardCall, type RequestContext } from '../model/principal.ts'
 import type { Permission } from '../operations/operation.ts'
@@ -23,7 +24,8 @@ export function startRecentCalls(
   const workflows = cluster.module(workflowState)
   // Below level 3, a run does not record whether it has secret inputs.
   const hasRunSecrets = ({ context }: Call): boolean =>
-    context?.hasRunSecrets === true || (context?.workflow !== undefined && workflows.featureLevel < 3)
+    context?.hasRunSecrets === true ||
+    (context?.workflow !== undefined && workflows.featureLevel < levelOf.secretInputs)
   const whyWithheld = ({ call, tool }: CallEnd): string | null => {
     // They carry keys, server definitions and other data that `operate` does not give access to.
     if (call.server === builtinServerName) return 'a built-in tool'

@@ -3,6 +3,7 @@ import { watchFailedServers } from '../features/cluster/reload/failed-servers.ts
 import { configReload } from '../features/cluster/reload/operations.ts'
 import { reloadProblemKey, reloadProblems, type ReloadProblem } from '../features/cluster/reload/problems.ts'
 import { watchFile } from '../features/cluster/reload/watch-file.ts'
+import { levelOf } from '../model/feature-level.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import type { RpcMethod } from '../net/peers/rpc.ts'
 import type { View } from '../operations/operation.ts'
@@ -47,7 +48,7 @@ export function startReload({
   let published = ''
   const publishProblem = (): void => {
     const problem = reloader.problem ?? ''
-    if (problem !== published && consensus.levels.current >= 4)
+    if (problem !== published && consensus.levels.current >= levelOf.reloadGossip)
       peers.gossip.setState(reloadProblemKey, (published = problem))
   }
   reloader.onProblemChanged(publishProblem)

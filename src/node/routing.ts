@@ -1,6 +1,7 @@
 import { Dispatch } from '../mcp/calls/dispatch.ts'
 import { headroomOf } from '../mcp/routing/headroom.ts'
 import { Router, type ReplicaState } from '../mcp/routing/router.ts'
+import { levelOf } from '../model/feature-level.ts'
 import type { ServerName } from '../model/ids.ts'
 import { routingPolicies } from '../model/routing-policy.ts'
 import { gossipedAmounts } from '../features/cluster/membership/capacity.ts'
@@ -51,7 +52,7 @@ export function wireRouting(
     draining: (other) => (other === node ? draining.phase !== 'serving' : drainingMembers.has(other)),
     closed: (other) => (other === node ? !draining.acceptsCalls : drainingMembers.isClosed(other)),
     servesSessions: (other) =>
-      cluster.state.featureLevel >= 3 &&
+      cluster.state.featureLevel >= levelOf.sessionDrain &&
       drainingMembers.servesSessions(other) &&
       (other !== node || draining.acceptsCalls),
     leaving: servers.isLeaving,

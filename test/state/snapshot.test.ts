@@ -1,5 +1,6 @@
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
+import { supportedFeatureLevel } from '../../src/model/feature-level.ts'
 import { decodeSnapshot, encodeSnapshot } from '../../src/features/cluster-state/snapshot.ts'
 import type { StateImage } from '../../src/features/cluster-state/snapshot.ts'
 import { ClusterState } from '../../src/features/cluster-state/state.ts'
@@ -140,7 +141,9 @@ describe('a state snapshot', () => {
   it('in a later format is refused with an explanation', () => {
     const bytes = bytesOf(new ClusterState().capture())
     expect(bytes[6]).toBe(5)
-    bytes[6] = 9
-    expect(decodeSnapshot(bytes)).toEqual({ malformed: expect.stringContaining('needs feature level 5') })
+    bytes[6] += supportedFeatureLevel
+    expect(decodeSnapshot(bytes)).toEqual({
+      malformed: expect.stringContaining(`needs feature level ${supportedFeatureLevel + 1}`),
+    })
   })
 })

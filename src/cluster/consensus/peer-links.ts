@@ -1,3 +1,4 @@
+import { levelOf } from '../../model/feature-level.ts'
 import type { Clock } from '../../std/clock.ts'
 import { LogThrottle } from '../../std/log-throttle.ts'
 import type { Message, MessageKind } from '../raft/messages.ts'
@@ -67,7 +68,7 @@ export class PeerLinks implements TransportEvents {
     const unsent: Message[] = []
     for (let at = 0; at < messages.length;) {
       const message = messages[at] as Message
-      const commands = this.#options.featureLevel() >= proposalsFrameLevel ? commandsFrom(messages, at) : []
+      const commands = this.#options.featureLevel() >= levelOf.proposalFrames ? commandsFrom(messages, at) : []
       const count = Math.max(1, commands.length)
       if (!isSuperseded(message, messages[at + 1]) && !this.#isRepeat(message)) {
         const frame = count > 1 ? encodeProposals(message.term, commands) : this.#encode(message)
@@ -84,7 +85,7 @@ export class PeerLinks implements TransportEvents {
 
   /** Skips a peer that supports only feature level 1, which would reject the frame. */
   sendWatermarks(to: NodeId, message: WatermarkMessage): void {
-    if ((this.#peers.get(to)?.level ?? 1) > 1) this.#send(to, 'ctl', encodeWatermarks(message))
+    if ((this.#peers.get(to)?.level ?? 1) >= levelOf.watermarks) this.#send(to, 'ctl', encodeWatermarks(message))
   }
 
   sendSnapshot(to: NodeId, message: SnapshotMessage): void {
@@ -241,8 +242,6 @@ export type PeerLinksOptions = {
 type AppendRequest = Extract<Message, { kind: 'append-request' }>
 type HeartbeatResponse = Extract<Message, { kind: 'heartbeat-response' }>
 type EncodedMessage = ReturnType<typeof encodeMessage>
-
-const proposalsFrameLevel = 4
 
 /** The forwarded commands from this position on that can share a frame: they have one receiver and one term. */
 function commandsFrom(messages: readonly Message[], from: number): Command[] {

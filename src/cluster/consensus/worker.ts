@@ -1,6 +1,7 @@
 import { randomBytes, randomUUID } from 'node:crypto'
 import { parentPort, workerData } from 'node:worker_threads'
 import type { MessagePort } from 'node:worker_threads'
+import { levelOf } from '../../model/feature-level.ts'
 import { parseSecrets } from '../../net/identity/secret.ts'
 import type { Log, LogFields } from '../../std/log/log.ts'
 import { assert, unreachable } from '../../std/assert.ts'
@@ -155,7 +156,7 @@ function makePorts(): ConsensusPorts {
         kind: 'raft',
         lanes: raftLanes,
         ...secrets,
-        dialsPlaintext: () => featureLevel === 1,
+        dialsPlaintext: () => featureLevel < levelOf.peerTls,
         log: lineLog({}),
         clock: realClock,
         random,

@@ -1,3 +1,4 @@
+import { levelOf } from '../../model/feature-level.ts'
 import { assert, unreachable } from '../../std/assert.ts'
 import type {
   AdmitPeer,
@@ -289,7 +290,9 @@ export function wrongSecret(): OperatingError {
  * by its proof, so breaking TLS handshakes cannot force a downgrade.
  */
 export function refusePlaintext({ featureLevel = 1 }: Pick<PeerHello, 'featureLevel'>): OperatingError | null {
-  return featureLevel > 1 ? new OperatingError('bad-request', 'plaintext is refused: both nodes support TLS') : null
+  return featureLevel >= levelOf.peerTls
+    ? new OperatingError('bad-request', 'plaintext is refused: both nodes support TLS')
+    : null
 }
 
 export const nonceBytes = 32

@@ -1,6 +1,6 @@
 import { assert } from '../../std/assert.ts'
 import { SequenceHash, sha256Hex } from '../../std/hash.ts'
-import { supportedFeatureLevel } from '../../model/feature-level.ts'
+import { levelOf, supportedFeatureLevel } from '../../model/feature-level.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Revision } from '../../model/revision.ts'
@@ -71,7 +71,9 @@ export abstract class StateMachine<Own extends Tagged, Lists extends RecordLists
   decode(bytes: Uint8Array): Logged<Own> | Malformed | OperatingError {
     const decoded = this.commands.decode(bytes)
     if ('malformed' in decoded) {
-      return this.#featureLevel > 1 && this.commands.isUnknown(bytes) ? this.#unsupported('its command') : decoded
+      return this.#featureLevel >= levelOf.haltOnUnknownCommand && this.commands.isUnknown(bytes)
+        ? this.#unsupported('its command')
+        : decoded
     }
     const { command } = decoded
     if (!isModuleCommand(command)) return decoded
@@ -81,7 +83,7 @@ export abstract class StateMachine<Own extends Tagged, Lists extends RecordLists
     const level = this.modules.levelOf(command)
     if (level !== undefined && level <= this.#featureLevel) return decoded
     const title = `the command "${this.commands.title(command)}"`
-    if (level === undefined && this.#featureLevel > 1) return this.#unsupported(title)
+    if (level === undefined && this.#featureLevel >= levelOf.haltOnUnknownCommand) return this.#unsupported(title)
     return { malformed: `${title} is not available at feature level ${this.#featureLevel}` }
   }
 

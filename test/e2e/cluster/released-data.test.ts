@@ -12,9 +12,10 @@ import { frozenApi, frozenConfig, startWebhook } from '../../fixtures/releases/f
 import { call, notes, payment, served } from '../../fixtures/releases/level-3.ts'
 import { releases } from '../../../scripts/lib/released-build.ts'
 import { SavedLogins } from '../../../src/cli/saved-logins.ts'
+import { supportedFeatureLevel } from '../../../src/model/feature-level.ts'
 import { waitFor } from '../../wait.ts'
 
-it('starts at level 4, and opens a data directory and a backup of 0.1.0', async () => {
+it('starts at the newest level, and opens a data directory and a backup of 0.1.0', async () => {
   const cluster = await startLocalCluster({ nodes: 1 })
   onTestFinished(async () => void (await cluster.stop()))
   const node = cluster.node('n1')
@@ -22,20 +23,22 @@ it('starts at level 4, and opens a data directory and a backup of 0.1.0', async 
     execFileSync(process.execPath, [builtCli, ...args], { encoding: 'utf8', stdio: 'pipe' })
   const keys = async () => (await getJson(`${node.url}/v1/kv?prefix=key/&limit=1000`))['entries']
   const wipe = () => node.kill('SIGKILL').then(() => rm(node.dataDir, { recursive: true }))
-  expect(await getJson(`${node.url}/v1/upgrade`)).toMatchObject({ featureLevel: 4 })
+  expect(await getJson(`${node.url}/v1/upgrade`)).toMatchObject({ featureLevel: supportedFeatureLevel })
 
   await wipe()
   const expected = unpackReleasedData('04d2e67', node.dataDir).listing.entries
   expect(expected).toHaveLength(129)
   await node.restart()
   expect(await keys()).toEqual(expected)
-  expect(quorate('upgrade', 'status', '--url', node.url)).toMatch(/^n1\t\S+\t4\tready$/m)
+  expect(quorate('upgrade', 'status', '--url', node.url)).toMatch(
+    new RegExp(`^n1\\t\\S+\\t${supportedFeatureLevel}\\tready$`, 'm'),
+  )
 
   await wipe()
   quorate('snapshot', 'restore', releasedBackup('04d2e67'), '--data-dir', node.dataDir, '--node-id', 'n1')
   await node.restart()
   expect(await keys()).toEqual(expected)
-  expect(await (await fetch(`${node.url}/metrics`)).text()).toContain('quorate_feature_level 4')
+  expect(await (await fetch(`${node.url}/metrics`)).text()).toContain(`quorate_feature_level ${supportedFeatureLevel}`)
 })
 
 async function expectLevel3(node, { key, run, paid, pending, group }, { isRestored }) {

@@ -479,7 +479,7 @@ export const mutants: readonly Mutant[] = [
     name: 'shares-frames-too-early',
     what: 'proposals share a frame although a member may not know that frame',
     file: 'src/cluster/consensus/peer-links.ts',
-    search: 'this.#options.featureLevel() >= proposalsFrameLevel',
+    search: 'this.#options.featureLevel() >= levelOf.proposalFrames',
     replace: 'true',
     within: 50,
   },

@@ -1,5 +1,6 @@
 /** Handles the operations on groups. */
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
+import { levelOf } from '../../../model/feature-level.ts'
 import { definedGroupsMax } from '../../../model/group.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/principal.ts'
@@ -32,7 +33,7 @@ export function handleGroups(
     const { definition, warnings } = await parseGroup(name, text)
     await state.barrier(timeoutMs)
     if (store.current.get(name)?.source === 'file') throw inFile(name)
-    if (hasDefaults(definition)) await state.requireLevel(4, `group ${name}: defaults`, timeoutMs)
+    if (hasDefaults(definition)) await state.requireLevel(levelOf.groupDefaults, `group ${name}: defaults`, timeoutMs)
     const command = hasDefaults(definition) ? 'registerWithDefaults' : 'register'
     const result = await state.propose(command, { name, definition, ifRevision }, { timeoutMs })
     if (result === 'in-file') throw inFile(name)

@@ -2,6 +2,7 @@
 import { answersGroup, hashOf, prefixOf } from '../../../blobs/keys.ts'
 import type { BlobStore } from '../../../blobs/store.ts'
 import type { Outcome } from '../../../mcp/calls/call.ts'
+import { levelOf } from '../../../model/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
@@ -9,7 +10,6 @@ import type { Sealer } from '../../../state/sealer.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { Answers, outcomeOf, partsOf } from '../run-once/answers.ts'
 import { answerKey, registerAnswerBlobs } from './answer-blobs.ts'
-import { callerLevel } from './key.ts'
 import type { callKeysState, StoredAnswer } from './state.ts'
 
 export class AnswerStore {
@@ -28,19 +28,19 @@ export class AnswerStore {
   /** Rejects unless this node can store an answer, so it precedes a claim. */
   async prepare(): Promise<void> {
     const { state, sealer } = this.#options
-    if (state.featureLevel >= callerLevel) await sealer.prepare()
+    if (state.featureLevel >= levelOf.callerIdentity) await sealer.prepare()
   }
 
   /** Never rejects. */
   async save(key: string, outcome: Outcome): Promise<StoredAnswer> {
     const { node, state, sealer } = this.#options
     const [kind, text] = partsOf(outcome)
-    if (state.featureLevel < 3 && Buffer.byteLength(text) > inlineBytesMax) {
+    if (state.featureLevel < levelOf.answerBlobs && Buffer.byteLength(text) > inlineBytesMax) {
       const digest = hashOf(text)
       return { kind, digest, holders: await this.#sendToHolders(digest, Buffer.from(text)) }
     }
     // The level may have risen while the call ran.
-    const isSealed = state.featureLevel >= callerLevel && sealer.hasKey && !sealer.isLocked
+    const isSealed = state.featureLevel >= levelOf.callerIdentity && sealer.hasKey && !sealer.isLocked
     const answer = await this.#answers.save([kind, text], isSealed ? contextOf(key) : null)
     if ('text' in answer) return answer
     const { key: blobKey, bytes } = answer.blob

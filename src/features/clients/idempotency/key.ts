@@ -9,9 +9,6 @@ import { normalizedJson } from '../../../std/json-normalize.ts'
 export const keyMember = 'quorate/idempotencyKey'
 const keyLengthMax = 255
 
-/** From this feature level, held calls and stored answers belong to the caller instead of its name, and all answers are sealed. */
-export const callerLevel = 4
-
 export const keyReused = new OperatingError(
   'bad-request',
   'the idempotency key was already used with a different tool, arguments or forwarded token; use a new key',
@@ -20,7 +17,7 @@ export const keyReused = new OperatingError(
 export type CallKey = {
   /** Hash of the caller and the client's key. */
   readonly key: string
-  /** Hash of the caller's name and the client's key. Records from before `callerLevel` have it. */
+  /** Hash of the caller's name and the client's key. Records from before `levelOf.callerIdentity` have it. */
   readonly keyByName: string
   /** Hash of the call and all its forwarded headers. */
   readonly fingerprint: string

@@ -3,6 +3,7 @@ import type { Call, Caller, CallListener, Calls, Outcome } from '../../../mcp/ca
 import type { ResumableCalls } from '../../../mcp/calls/resumable-calls.ts'
 import { calledToolPolicy, isRepeatable } from '../../../mcp/routing/demand.ts'
 import { builtinServerName } from '../../../model/builtin-server.ts'
+import { levelOf } from '../../../model/feature-level.ts'
 import type { CallId, NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RoutingPolicy } from '../../../model/routing-policy.ts'
@@ -16,7 +17,7 @@ import { unknown } from '../run-once/answers.ts'
 import type { Claims } from '../run-once/claims.ts'
 import { toolCall } from '../tools/operations.ts'
 import type { AnswerStore } from './answer-store.ts'
-import { callerLevel, callKeyOf, keyReused, type CallKey } from './key.ts'
+import { callKeyOf, keyReused, type CallKey } from './key.ts'
 import { isDefinite, keysMax, type callKeysState, type KeyRecord, type StoredAnswer } from './state.ts'
 import type { Stage } from '../../../std/stage.ts'
 import type { Receive } from '../../../mcp/calls/stages.ts'
@@ -60,7 +61,7 @@ export class KeyedCalls {
   #recordKeyOf({ key, keyByName, fingerprint, fingerprintByName }: CallKey): Pick<CallKey, 'key' | 'fingerprint'> {
     const { state, clock } = this.#options
     const isByName =
-      state.featureLevel < callerLevel || (state.tables.keys.get(keyByName)?.expiresAt ?? 0) > clock.now()
+      state.featureLevel < levelOf.callerIdentity || (state.tables.keys.get(keyByName)?.expiresAt ?? 0) > clock.now()
     return isByName ? { key: keyByName, fingerprint: fingerprintByName } : { key, fingerprint }
   }
 
@@ -69,7 +70,7 @@ export class KeyedCalls {
     const { state } = this.#options
     return (
       isRelay &&
-      state.featureLevel >= callerLevel &&
+      state.featureLevel >= levelOf.callerIdentity &&
       state.tables.keys.get(keyByName)?.fingerprint !== fingerprintByName
     )
   }
@@ -152,7 +153,7 @@ export class KeyedCalls {
       },
       send: async () => {
         // The level has risen under this claim, so another node may have claimed the same call under its new key.
-        if (key === keyByName && replaces === null && state.featureLevel >= callerLevel) return null
+        if (key === keyByName && replaces === null && state.featureLevel >= levelOf.callerIdentity) return null
         this.counters.executed += 1
         return this.#send(request, stopped)
       },

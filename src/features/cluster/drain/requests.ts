@@ -1,3 +1,4 @@
+import { levelOf } from '../../../model/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { Drain } from '../../../model/member.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
@@ -25,7 +26,11 @@ export class DrainRequests {
     if (dryRun) return { id, wanted: requested().get(node) ?? null, ...plan }
     // The force of one request must never apply to another, which may be a leave.
     if (force)
-      await forced.requireLevel(4, 'forcing a drain (SIGTERM also drains a node within its timeout)', limits.timeoutMs)
+      await forced.requireLevel(
+        levelOf.forcedDrain,
+        'forcing a drain (SIGTERM also drains a node within its timeout)',
+        limits.timeoutMs,
+      )
     // A first request records it beforehand, because a leader that starts to drain refuses proposals while it hands over.
     if (!force || !requested().has(node)) await this.#setForced(node, force, limits)
     await servers.forgetFailures(node, limits.timeoutMs)

@@ -1,4 +1,5 @@
 import { hasAuthentication, type AuthConfig, type JwtConfig, type LoginConfig } from '../../../config/sections/auth.ts'
+import { levelOf } from '../../../model/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Sealer } from '../../../state/sealer.ts'
@@ -94,7 +95,8 @@ export class PolicyStore {
     await this.#sealLogin()
     const { node, declaration: own } = this.#ownInForce()
     if (own === null) return
-    const declaration = state.featureLevel >= 3 ? own : { ...own, jwt: own.jwt && withoutAudienceClaim(own.jwt) }
+    const declaration =
+      state.featureLevel >= levelOf.audienceClaim ? own : { ...own, jwt: own.jwt && withoutAudienceClaim(own.jwt) }
     if (isReplicated(state.tables, { node, declaration })) return
     await state.propose(extendedKeysIn(declaration).length > 0 ? 'declareExtended' : 'declare', { node, declaration })
   }
@@ -104,7 +106,7 @@ export class PolicyStore {
     const { sealer } = this.#options
     const { node, declaration } = this.#own
     if (this.#login === null || declaration === null || declaration.login !== undefined) return
-    if (this.state.featureLevel < 3 || sealer.isLocked) return
+    if (this.state.featureLevel < levelOf.dashboardLogin || sealer.isLocked) return
     const login = await sealer.seal(JSON.stringify(this.#login), loginContext)
     if (declaration !== this.#own.declaration) return this.#sealLogin()
     this.#own = { node, declaration: { ...declaration, login } }

@@ -1,3 +1,4 @@
+import { levelOf } from '../../../model/feature-level.ts'
 import type { PeerHello } from '../../../model/handshake.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -65,7 +66,7 @@ export class StartGate {
 
   /** Null if the peer does not answer. A level 1 node has no authentication. */
   async #ask({ node, featureLevel = 1 }: Peer): Promise<Setting | null> {
-    if (featureLevel === 1) return 'off'
+    if (featureLevel < levelOf.authentication) return 'off'
     return this.#options.rpc.request(node, readSetting, null, { timeoutMs: 500 }).catch(() => null)
   }
 }

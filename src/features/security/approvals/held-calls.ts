@@ -17,6 +17,7 @@ import type { WaitingCalls } from '../../../mcp/calls/waiting-calls.ts'
 import { notificationText, rpcCodes, rpcError } from '../../../mcp/protocol/json-rpc.ts'
 import { emptyObject, patched, textAt } from '../../../mcp/protocol/modern.ts'
 import { callerKeys, callerOf, nameOf } from '../../../model/caller.ts'
+import { levelOf } from '../../../model/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
@@ -26,7 +27,7 @@ import { toJsonText, type JsonText } from '../../../std/json-text.ts'
 import { pause } from '../../../std/pause.ts'
 import { LightSignal, type Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
-import { callerLevel, keyReused } from '../../clients/idempotency/key.ts'
+import { keyReused } from '../../clients/idempotency/key.ts'
 import { unknown } from '../../clients/run-once/answers.ts'
 import type { ApprovalAnswers } from './answers.ts'
 import { awaitsInput, callerStep, isOpen, retryDelayMs, type Approval, type CallIdentity } from './core/approval.ts'
@@ -143,9 +144,9 @@ export class HeldCalls {
     const isNeeded = approvals.length > 0
     if (!isNeeded && open.earlierOf(identity, clock.now())?.isCollected !== false) return null
     if (isNeeded && Buffer.byteLength(call.params) > approvalLimits.argumentBytes) throw tooLarge
-    await state.requireLevel(3, 'holding a call for approval')
+    await state.requireLevel(levelOf.approvals, 'holding a call for approval')
     const id = randomBytes(6).toString('hex')
-    const recordsCaller = state.featureLevel >= callerLevel
+    const recordsCaller = state.featureLevel >= levelOf.callerIdentity
     const request: HoldRequest = {
       ...identity,
       id,
@@ -176,7 +177,7 @@ export class HeldCalls {
     const { state, open, sealer, clock } = this.#options
     if (open.earlierOf(byCaller, clock.now()) !== undefined) return byCaller
     const earlier = open.earlierOf(byName, clock.now())
-    const isByName = earlier ? isCallOf(sealer, earlier, callerOf(call)) : state.featureLevel < callerLevel
+    const isByName = earlier ? isCallOf(sealer, earlier, callerOf(call)) : state.featureLevel < levelOf.callerIdentity
     return isByName ? byName : byCaller
   }
 

@@ -16,6 +16,7 @@ import { ownListMethod, type ListKind } from '../../../mcp/upstream/listings/lis
 import { forwardedNames } from '../../../model/caller-headers.ts'
 import { callerKeys } from '../../../model/caller.ts'
 import { isPersonal } from '../../../model/credential-references.ts'
+import { levelOf } from '../../../model/feature-level.ts'
 import type { CallId, NodeId, ServerName, SessionId } from '../../../model/ids.ts'
 import { acceptsServerRequests, isIsolated } from '../../../model/isolation.ts'
 import type { Offer } from '../../../model/offer.ts'
@@ -112,7 +113,8 @@ export class OwnListings implements OwnListingsPort {
   /** The node that may have a connection of the client's own. */
   #holderOf({ server, isolations }: ServerCatalog, context: Viewing, asks: boolean): NodeId | undefined {
     const { sessions, principals, policyOf, featureLevel } = this.#options
-    if (featureLevel() < level || !isolations.some((each) => isIsolated(each, { asks }))) return undefined
+    if (featureLevel() < levelOf.ownToolLists || !isolations.some((each) => isIsolated(each, { asks })))
+      return undefined
     const client = context[clientKey]
     const isolation = policyOf(server)?.isolation
     if (typeof client === 'string' && isolation !== 'principal') return sessions.pinOf(client, server)
@@ -201,8 +203,6 @@ type OwnListRequest = {
 }
 
 const ownList: RpcMethod<OwnListRequest, string | null> = { name: 'tools.own-list' }
-/** The feature level at which every node answers `ownList`. */
-const level = 4
 const listWaitMs = 1000
 const connectWaitMs = 10_000
 const clientsMax = 256

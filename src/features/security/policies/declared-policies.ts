@@ -1,4 +1,5 @@
 import type { PolicyConfig } from '../../../config/sections/policies.ts'
+import { levelOf } from '../../../model/feature-level.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import type { policiesState } from './state.ts'
@@ -40,7 +41,7 @@ export class DeclaredPolicies {
 
   /** Below level 4 no node has claims, and a condition such as `has(principal.claims.x)` would let every call pass. */
   #ownInForce(): readonly PolicyConfig[] | null {
-    if (this.#own === null || this.state.featureLevel >= 4) return this.#own
+    if (this.#own === null || this.state.featureLevel >= levelOf.claimsInPolicies) return this.#own
     return this.#own.map((policy) => (readsClaims(policy) ? { ...policy, ...awaitingClaims } : policy))
   }
 

@@ -11,6 +11,7 @@ import { setImmediate as afterIo } from 'node:timers/promises'
 import type { Call, Calls, Outcome } from '../../../mcp/calls/call.ts'
 import { textAt } from '../../../mcp/protocol/modern.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
+import { levelOf } from '../../../model/feature-level.ts'
 import type { CallId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { refusingOverBudget } from '../../../model/over-budget.ts'
@@ -58,7 +59,7 @@ export class RunStarts {
     if (!this.#isBound(workflow, request) && !hasUncollected(`${workflowServerName}__${workflow}`))
       return start(workflow, inputs, context)
     // An older node would send an approved stand-in call to a server.
-    if (declared.state.featureLevel < 4) {
+    if (declared.state.featureLevel < levelOf.heldRunStarts) {
       this.admit(workflow, inputs, request)
       return start(workflow, inputs, context)
     }

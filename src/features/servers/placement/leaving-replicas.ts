@@ -1,3 +1,4 @@
+import { levelOf } from '../../../model/feature-level.ts'
 import type { Member } from '../../../model/member.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Registry } from '../registry/registry.ts'
@@ -13,7 +14,7 @@ export function leavingReplicas({ registry, placement, members }: Parts): (serve
 
   const isLeaving = (server: string, node: string): boolean => {
     const entry = registry.entries.get(server)
-    if (entry === undefined || placement.featureLevel < 3 || isRolloutHost(entry, node)) return false
+    if (entry === undefined || placement.featureLevel < levelOf.sessionDrain || isRolloutHost(entry, node)) return false
     if (entry.placement.replicas !== null) {
       const assignments = placement.tables.placements.get(server)?.assignments
       return assignments !== undefined && !assignments.some((each) => each.node === node && isCounted(each))

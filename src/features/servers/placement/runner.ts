@@ -1,5 +1,6 @@
 import type { NamedUnits } from '../../../mcp/calls/named-units.ts'
 import type { LookupFunction } from 'node:net'
+import { levelOf } from '../../../model/feature-level.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { stoppedReason } from '../../../model/replica.ts'
@@ -196,7 +197,7 @@ export class Runner {
     const { upstreams, placement } = this.#options
     const { name, source, rollout } = entry
     const { healthyMs } = rolloutSettingsOf(spec.server)
-    if (source === 'mounted' || placement.featureLevel < 3) return null
+    if (source === 'mounted' || placement.featureLevel < levelOf.rollouts) return null
     if (turn === 'trial') return { healthyMs: keepsProcess(entry, spec) ? 0 : healthyMs, rollout: rollout?.id ?? null }
     const running = upstreams.get(name)?.state.current
     if (!running || !isReady(running)) return null
@@ -265,7 +266,7 @@ export class Runner {
   }
 
   get #awaitsSessions(): boolean {
-    return this.#options.placement.featureLevel >= 3 && this.#options.awaitsSessions()
+    return this.#options.placement.featureLevel >= levelOf.sessionDrain && this.#options.awaitsSessions()
   }
 
   #isServedElsewhere(name: ServerName): boolean {

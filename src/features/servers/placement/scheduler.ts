@@ -1,4 +1,5 @@
 import type { RaftStatus } from '../../../cluster/raft/effects.ts'
+import { levelOf } from '../../../model/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { Replica } from '../../../model/replica.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
@@ -112,7 +113,7 @@ export class Scheduler {
       ...replicaFacts(replicas),
       // Older nodes would keep sending new sessions to a leaving replica.
       hasSessions: (server, node) =>
-        placement.featureLevel >= 3 && (pins ??= new Set(allPins())).has(`${server}/${node}`),
+        placement.featureLevel >= levelOf.sessionDrain && (pins ??= new Set(allPins())).has(`${server}/${node}`),
       holdsState: (server) => {
         const entry = registry.entries.get(server)
         return entry !== undefined && holdsState(entry, replicas().get(server)?.values() ?? [])
@@ -161,7 +162,10 @@ export class Scheduler {
    */
   #waitMs(server: string, { node, epoch, leaseMs }: Assignment, nodes: readonly PlanNode[]): number {
     const { placement, registry, volumeClaim } = this.#options
-    const claim = placement.featureLevel >= 4 && registry.entries.get(server)?.policy.volume && volumeClaim?.(server)
+    const claim =
+      placement.featureLevel >= levelOf.volumeHandOver &&
+      registry.entries.get(server)?.policy.volume &&
+      volumeClaim?.(server)
     const hasReadLease = Boolean(claim && claim.node === node && claim.epoch === epoch)
     if (hasReadLease && !this.#hasAppeared(node, nodes)) return lateStartWaitMs
     const isDown = (nodes.find(({ id }) => id === node)?.status ?? 'down') === 'down'

@@ -1,4 +1,5 @@
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import { levelOf } from '../../../model/feature-level.ts'
 import { levelNeededBy } from '../../../model/key-levels.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { redacted } from '../../../model/secrets.ts'
@@ -98,7 +99,7 @@ export class RegistryChanges {
   async rollback(name: string, { version, ifRevision }: Target, write: Write): Promise<Changed & { restored: number }> {
     const registry = this.#registry
     const { state } = registry
-    await state.requireLevel(3, 'server rollback')
+    await state.requireLevel(levelOf.rollouts, 'server rollback')
     await state.barrier(write.timeoutMs)
     return untilCurrent(name, async () => {
       const entry = this.registered(name, ifRevision)
@@ -122,7 +123,7 @@ export class RegistryChanges {
   async previewRollback(name: string, target: Target, write: Write): Promise<Revision & { restored: number }> {
     const registry = this.#registry
     const { state } = registry
-    await state.requireLevel(3, 'server rollback')
+    await state.requireLevel(levelOf.rollouts, 'server rollback')
     await state.barrier(write.timeoutMs)
     const entry = this.registered(name, target.ifRevision)
     const update = updateToEnd(entry, target.version)

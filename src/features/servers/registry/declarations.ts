@@ -1,3 +1,4 @@
+import { levelOf } from '../../../model/feature-level.ts'
 import { firstBatch } from '../../../state/reconcile-loop.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import { declaredAmounts } from '../../cluster/membership/capacity.ts'
@@ -19,7 +20,7 @@ export async function publishDeclarations(
     return sameValue(own, declarationOf(declared.get(name), node)) ? [] : [[name, own ?? null] as const]
   })
   const profile: NodeProfile = { generation, ...abilitiesOf(registry), capacity: declaredAmounts(config.node.capacity) }
-  const sandboxLimitations = state.featureLevel >= 4 ? registry.sandboxLimitations() : []
+  const sandboxLimitations = state.featureLevel >= levelOf.sandboxLimitations ? registry.sandboxLimitations() : []
   if (sandboxLimitations.length > 0) Object.assign(profile, { sandboxLimitations })
   if (changed.length === 0 && sameValue(profile, profiles.get(node))) return
   const servers = firstBatch(changed)
@@ -28,7 +29,7 @@ export async function publishDeclarations(
 
 /** An older leader knows no sandbox, so until level 3 a node that requires one says that it runs no commands. */
 function abilitiesOf({ state, config, sandboxProblem }: Registry): Pick<NodeProfile, 'guards' | 'sandboxProblem'> {
-  if (state.featureLevel >= 3) return { guards: guardsOf(config), sandboxProblem: sandboxProblem() }
+  if (state.featureLevel >= levelOf.sandbox) return { guards: guardsOf(config), sandboxProblem: sandboxProblem() }
   const { allowCommands, allowEnv, allowHosts } = config.registry
   return { guards: { allowCommands: allowCommands === true, allowEnv, allowHosts } }
 }

@@ -1,4 +1,5 @@
 import type { StderrLine } from '../../../mcp/upstream/stdio/stderr-tail.ts'
+import { levelOf } from '../../../model/feature-level.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -58,7 +59,7 @@ export class Diagnostics {
   /** Skips nodes that do not answer. */
   async replacements(server: ServerName, nodes: readonly NodeId[]): Promise<Map<string, Replacement>> {
     const { rpc, registry } = this.#options
-    const asked = (registry.state.featureLevel < 3 ? [] : nodes).map(async (node) => {
+    const asked = (registry.state.featureLevel < levelOf.rollouts ? [] : nodes).map(async (node) => {
       const answer = await rpc.request(node, readReplacement, { server }, { timeoutMs: 1000 }).catch(asNull)
       return answer === null ? [] : [[node, answer] as const]
     })

@@ -4,6 +4,7 @@ import path from 'node:path'
 import { writingTools } from '../../../mcp/routing/writing-tools.ts'
 import { homeOf } from '../../../mcp/upstream/sandbox/homes.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import { levelOf } from '../../../model/feature-level.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { volumeReference, volumeVariable } from '../../../model/volume.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
@@ -27,7 +28,7 @@ export const besideCode = 'it writes files beside its code'
 export async function dataWarning(parts: DataWarningParts, server: ServerName, node: NodeId): Promise<string | null> {
   const { rpc, registry, replicas, volumes } = parts
   const policy = registry.entries.get(server)?.policy
-  if (policy?.transport !== 'stdio' || registry.state.featureLevel < 4) return null
+  if (policy?.transport !== 'stdio' || registry.state.featureLevel < levelOf.dataWarnings) return null
   const isVolumeUsed = Boolean(policy.volume) && (volumes.get(server)?.entries ?? 0) > 0
   const beside =
     policy.package && (await rpc.request(node, readFilesBesideCode, { server }, { timeoutMs }).catch(asNull))

@@ -16,7 +16,6 @@ export type HandOverParts = {
 }
 
 const handOver: RpcMethod<{ server: ServerName }, 'busy' | 'done'> = { name: 'volumes.hand-over' }
-export const handOverLevel = 4
 const answerMs = 200
 const timeoutMs = 1000
 const waitMs = 20_000

@@ -2,13 +2,14 @@
 import { readdirSync } from 'node:fs'
 import path from 'node:path'
 import type { AttachedVolume, VolumeProvider } from '../../../mcp/upstream/stdio/volume-link.ts'
+import { levelOf } from '../../../model/feature-level.ts'
 import { folderOf, isServerName, serverOfFolder, type NodeId, type ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { VolumeSettings } from '../../../model/volume.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { deferred } from '../../../std/deferred.ts'
 import type { placementState } from '../placement/state.ts'
-import { awaitHandOver, handOverLevel, serveHandOver, type HandOverParts } from './hand-over.ts'
+import { awaitHandOver, serveHandOver, type HandOverParts } from './hand-over.ts'
 import { mayBeCommitted, volumeOfGroup } from './state.ts'
 import type { Volume, VolumeOptions } from './volume.ts'
 
@@ -100,7 +101,9 @@ export class LocalVolumes implements VolumeProvider {
       directory: new VolumeDirectory(this.directoryOf(name)),
       notes: new NoteFile(this.directoryOf(name)),
       awaitHandOver: (from) =>
-        state.featureLevel < handOverLevel ? Promise.resolve() : awaitHandOver(this.#options, name, from as NodeId),
+        state.featureLevel < levelOf.volumeHandOver
+          ? Promise.resolve()
+          : awaitHandOver(this.#options, name, from as NodeId),
       epoch: () => this.#epochOf(name),
       restart: () => restart(name),
       log: log.child({ server: name }),

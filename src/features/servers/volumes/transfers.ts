@@ -1,9 +1,10 @@
 /** Exports and imports volumes. Both work on the replicated checkpoint, so any node serves them, also for a stopped server. */
+import { levelOf } from '../../../model/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ByteSource } from '../../../operations/streams.ts'
 import { fromArchive, toArchive } from './archive.ts'
 import { usageOf } from './core/image.ts'
-import { hasRawBytes, rawNamesLevel } from './core/names.ts'
+import { hasRawBytes } from './core/names.ts'
 import { ChunkReader, loadImage, replicateLayer, writeLayer } from './layers.ts'
 import { layerPrefix, nonceLimit, type VolumeRecord } from './state.ts'
 import type { CopyOptions } from './working-copy.ts'
@@ -34,7 +35,7 @@ export async function importVolume(
   const unpin = blobs.pin([layer.key])
   try {
     if (index.changes.some(([path, entry]) => hasRawBytes(entry?.kind === 'link' ? path + entry.target : path)))
-      await state.requireLevel(rawNamesLevel, 'a file name that is not UTF-8')
+      await state.requireLevel(levelOf.rawFileNames, 'a file name that is not UTF-8')
     await replicateLayer(blobs, layer)
     const usage = usageOf(index.changes.flatMap(([, entry]) => entry ?? []))
     if ((await state.propose('replace', { name, id, layer, usage })) === 'not-found')

@@ -3,6 +3,7 @@
  * concurrently.
  */
 import type { BlobStore } from '../../../blobs/store.ts'
+import { levelOf } from '../../../model/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { VolumeSettings } from '../../../model/volume.ts'
 import { acrossElection } from '../../../state/across-election.ts'
@@ -15,7 +16,6 @@ import { ChunkHashes } from './chunk-hashes.ts'
 import type { Note, Notes } from './copy-note.ts'
 import { exclusionOf } from './core/exclusions.ts'
 import { dataBytesOf, type Image, type Usage } from './core/image.ts'
-import { rawNamesLevel } from './core/names.ts'
 import { isFile } from './directory.ts'
 import { ChunkReader, loadImage, replicateLayer, writeLayer, type LayerSource, type WrittenLayer } from './layers.ts'
 import type { Processes } from './server-processes.ts'
@@ -184,7 +184,7 @@ export class WorkingCopy {
       processes: this.#processes,
       bytesMax: this.#settings.bytesMax,
       storedBytes: Math.max(this.#storedBytes, this.#survey.usageWith(new Map()).bytes),
-      allowsRawNames: state.featureLevel >= rawNamesLevel,
+      allowsRawNames: state.featureLevel >= levelOf.rawFileNames,
       clock,
     })
     async function* source(): LayerSource {

@@ -1,4 +1,5 @@
 /** The owner's side of attempts: sends each one once, then asks for its outcome until it has one. */
+import { levelOf } from '../../../model/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 import { ChurningMap } from '../../../std/churning-map.ts'
@@ -74,7 +75,8 @@ export class Attempts {
     const workflow = { run, step: task, depth: depthOf(spec) }
     const context = { ...(this.#options.contextOf?.(spec, task) ?? spec.context), workflow }
     const { id, node, generation } = effect.attempt
-    let wantsTask = (state.featureLevel >= 3 && !state.tables.tasks.get(`${run}/${task}`)?.toolTask) || undefined
+    let wantsTask =
+      (state.featureLevel >= levelOf.toolTasks && !state.tables.tasks.get(`${run}/${task}`)?.toolTask) || undefined
     for (let tries = 0; !stopped.aborted && state.tables.tasks.get(`${run}/${task}`)?.attempt?.id === id; tries++) {
       const call = tries === 0 && effect.call !== null ? { context, isSealed: spec.isSealed, ...effect.call } : null
       const request = { run, task, id, generation, index: state.appliedIndex, call, wantsTask }

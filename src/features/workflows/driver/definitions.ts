@@ -2,6 +2,7 @@
 import { hashOf } from '../../../blobs/keys.ts'
 import { ValueError } from '../../../expressions/budget.ts'
 import { toText } from '../../../expressions/value.ts'
+import { levelOf } from '../../../model/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { assert } from '../../../std/assert.ts'
 import { applyRequirements, compileWorkflow, type CompiledWorkflow } from '../definition/compile.ts'
@@ -85,7 +86,8 @@ export class Definitions {
       digest: workflow.digest,
       requirements,
       createdAt: this.#options.clock.now(),
-      isSealed: (hasSecretInputs(compiled.definition) && this.#options.state.featureLevel >= 3) || undefined,
+      isSealed:
+        (hasSecretInputs(compiled.definition) && this.#options.state.featureLevel >= levelOf.secretInputs) || undefined,
       isReversible: compiled.isReversible,
       finallySteps: [...compiled.edges.finally.keys()],
       concurrency: asBadRequest(name, () => concurrencyOf(compiled, inputs)),

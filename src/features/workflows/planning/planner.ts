@@ -10,6 +10,7 @@ import { hashOf } from '../../../blobs/keys.ts'
 import type { ParsedDocument } from '../../../config/document/parse.ts'
 import { parseDocumentOffThread } from '../../../config/document/thread.ts'
 import { callerKeys } from '../../../model/caller.ts'
+import { levelOf } from '../../../model/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import type { OperationContext, View } from '../../../operations/operation.ts'
@@ -91,7 +92,11 @@ export class Planner {
   ): Promise<{ id: string; workflow: string; warnings: string[] }> {
     const { runtime, workflows, runs } = this.#services
     const { request, timeoutMs } = context
-    await runtime.options.state.requireLevel(4, 'a run of a definition that is not stored', timeoutMs)
+    await runtime.options.state.requireLevel(
+      levelOf.unstoredRuns,
+      'a run of a definition that is not stored',
+      timeoutMs,
+    )
     const parsed = await this.#parse(definition, request)
     const { compiled, written, hasQuota } = parsed
     const restrictions = this.#restrictions(parsed, request)

@@ -1,4 +1,5 @@
 /** The operations that change a run. Each returns once the owner has acted on it. */
+import { levelOf } from '../../../model/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { stringifyJson } from '../../../std/json-budget.ts'
 import { LightSignal } from '../../../std/signal.ts'
@@ -80,7 +81,7 @@ export class RunControls {
       return { ...(await this.request(id, { kind: 'retry' }, context)), rerun }
     const action =
       stale === undefined ? 'this retry' : `a retry that repeats the finished step "${stale}" instead of keeping it`
-    await options.state.requireLevel(3, action, context.timeoutMs)
+    await options.state.requireLevel(levelOf.plannedRetry, action, context.timeoutMs)
     if ((await options.state.propose('retry', { run: id, plan }, { timeoutMs: context.timeoutMs })) !== 'accepted')
       throw conflict(`run ${id} or its workflow changed meanwhile; check the run, then try again`)
     return { ...(await this.#runs.show(id, { values: false })), rerun }

@@ -1,6 +1,7 @@
 /** The operations on definitions and schedules. Reads use this node's state; the caller passes the read barrier first. */
 import type { ParsedDocument } from '../../../config/document/parse.ts'
 import { parseDocumentOffThread } from '../../../config/document/thread.ts'
+import { levelOf } from '../../../model/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { hashOf } from '../../../blobs/keys.ts'
@@ -46,9 +47,11 @@ export class WorkflowService {
   ): Promise<WorkflowView & { warnings: string[] }> {
     const { state } = this.#runtime.options
     const { compiled, findWarnings } = await this.#compile(name, source, request)
-    if (ifDigest !== undefined) await state.requireLevel(3, 'a conditional change of a workflow', timeoutMs)
+    if (ifDigest !== undefined)
+      await state.requireLevel(levelOf.conditionalDefine, 'a conditional change of a workflow', timeoutMs)
     const [newest] = compiled.level3Uses
-    if (newest !== undefined) await state.requireLevel(3, `a workflow with ${newest}`, timeoutMs)
+    if (newest !== undefined)
+      await state.requireLevel(levelOf.extendedWorkflows, `a workflow with ${newest}`, timeoutMs)
     await this.prepareKey(compiled)
     const { description = '', concurrencyMax = defaultConcurrencyMax, expose = false, schedule } = compiled.definition
     const text = JSON.stringify(compiled.definition)
@@ -67,7 +70,8 @@ export class WorkflowService {
   /** Creates the cluster's data key if the definition's runs need it. */
   async prepareKey(compiled: CompiledWorkflow): Promise<void> {
     const { state, sealer } = this.#runtime.options
-    const needsKey = usesSignalUrl(compiled) || (hasSecretInputs(compiled.definition) && state.featureLevel >= 3)
+    const needsKey =
+      usesSignalUrl(compiled) || (hasSecretInputs(compiled.definition) && state.featureLevel >= levelOf.secretInputs)
     if (needsKey) await sealer.prepare()
   }
 

@@ -3,6 +3,7 @@ import { expect, it } from 'vitest'
 import { encodeConfiguration, makeConfiguration } from '../../../../src/cluster/raft/configuration.ts'
 import { Cluster } from '../../../../src/features/cluster-state/cluster.ts'
 import { FeatureLevels } from '../../../../src/features/cluster/upgrades/feature-levels.ts'
+import { supportedFeatureLevel } from '../../../../src/model/feature-level.ts'
 import type { ClusterId, NodeId, ProposalId } from '../../../../src/model/ids.ts'
 import { keyringState } from '../../../../src/state/machine/keyring.ts'
 import { realClock } from '../../../../src/std/clock.ts'
@@ -59,8 +60,8 @@ it('stays held by one node until it is finalized, then tells the watchers of mod
   const { levels, keyring, write } = makeNode()
   const enabled: boolean[] = []
   keyring.watch(() => enabled.push(keyring.isEnabled))
-  levels.peerConnected(n2, { featureLevel: 4 })
-  levels.peerConnected(n3, { featureLevel: 4, featureLevelMax: 1 })
+  levels.peerConnected(n2, { featureLevel: supportedFeatureLevel })
+  levels.peerConnected(n3, { featureLevel: supportedFeatureLevel, featureLevelMax: 1 })
   await levels.reconcile(5000)
   await expect(write()).rejects.toThrow('cluster.featureLevelMax on n3')
   await levels.finalize(5000)
@@ -89,6 +90,6 @@ it('skips a known command with invalid fields, and halts on a level that it does
   await levels.reconcile(5000)
   commit(pack([2, null, 1, '', '1', null]))
   expect(failures).toEqual([])
-  commit(pack([2, null, 21, 'feature-level', 'raise', '5']))
-  expect(failures[0]?.message).toContain('does not support feature level 5')
+  commit(pack([2, null, 21, 'feature-level', 'raise', String(supportedFeatureLevel + 1)]))
+  expect(failures[0]?.message).toContain(`does not support feature level ${supportedFeatureLevel + 1}`)
 })

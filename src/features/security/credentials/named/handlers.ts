@@ -1,5 +1,6 @@
 /** Handles the operations on named credentials. */
 import { ignoreRefusal } from '../../../../mcp/calls/ignore-refusal.ts'
+import { levelOf } from '../../../../model/feature-level.ts'
 import type { RequestContext } from '../../../../model/principal.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import type { View } from '../../../../operations/operation.ts'
@@ -31,7 +32,7 @@ export function handleNamedCredentials(operations: OperationRegistry, ports: Por
     new OperatingError('denied', `another principal set credential "${name}"; only it or an admin can change that`)
 
   operations.register(credentialSet, async ({ name, value, servers = [], ifSetAt }, { request, timeoutMs }) => {
-    await state.requireLevel(3, 'credential set', timeoutMs)
+    await state.requireLevel(levelOf.storedCredentials, 'credential set', timeoutMs)
     await state.barrier(timeoutMs)
     const users = usersByCredential(registry, 'credential').get(name) ?? []
     checkNamedServers(servers, users, `\${credential:${name}}`)

@@ -3,6 +3,7 @@ import { randomUUID } from 'node:crypto'
 import { rm } from 'node:fs/promises'
 import path from 'node:path'
 import type { BlobStore } from '../../../../blobs/store.ts'
+import { levelOf } from '../../../../model/feature-level.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import type { OperationRegistry } from '../../../../operations/registry.ts'
 import type { ModuleHandle } from '../../../../state/module-handle.ts'
@@ -38,7 +39,7 @@ export function handleUploads(operations: OperationRegistry, parts: UploadParts)
         `this node refuses an upload: it ${needs}${registry.remedyFor?.(needs, []) ?? ''}`,
       )
     }
-    await state.requireLevel(4, 'an upload', timeoutMs)
+    await state.requireLevel(levelOf.uploads, 'an upload', timeoutMs)
     const { receiveUpload } = await import('./receive.ts')
     await (cleaned ??= remove(folder))
     if (running >= concurrentMax)

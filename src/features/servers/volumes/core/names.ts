@@ -5,9 +5,6 @@
 const escapedByte = /([\uDC80-\uDCFF])/u
 const escapeBase = 0xdc00
 
-/** Earlier releases would restore such a name as other bytes. */
-export const rawNamesLevel = 4
-
 export const hasRawBytes = (name: string): boolean => escapedByte.test(name)
 
 export function nameOf(bytes: Buffer): string {
