@@ -21,7 +21,7 @@ import type { NodeBase, Parts } from './parts.ts'
 import type { AuditRecorder } from '../features/security/audit/recorder.ts'
 
 export function makeAuthorizer(
-  parts: Pick<NodeBase, 'node' | 'config' | 'consensus' | 'cluster' | 'catalog' | 'operations' | 'clock'>,
+  parts: Pick<NodeBase, 'node' | 'config' | 'consensus' | 'cluster' | 'catalog' | 'operations' | 'clock' | 'random'>,
   hasHook: boolean,
 ): Authorizer {
   const { node, config, cluster, catalog, operations, clock } = parts
@@ -34,7 +34,7 @@ export function makeAuthorizer(
     sealer,
     clock,
   })
-  return new Authorizer(policies, () => catalog.current(), operations)
+  return new Authorizer(policies, () => catalog.current(), { operations, random: parts.random })
 }
 
 export function makeRevocations(
@@ -75,7 +75,7 @@ export function startAccess(
   access.onDenied((context, action, target) => {
     void chargedDenial(access, limiter, context, action).then(({ code }) => audit.denied(context, action, target, code))
   })
-  handleAccess(operations, { access, members, rpc, clock })
+  handleAccess(operations, { access, members, rpc, clock, random: parts.random })
   replicateSettings(parts)
   const staleness = new StalenessGate(policies, { clock, log })
   stops.add('access-staleness', () => staleness.stop())

@@ -1,6 +1,5 @@
 /** Wires alerts into a node: what each rule observes, and which node posts to the webhook. */
 import path from 'node:path'
-import { getHeapStatistics } from 'node:v8'
 import { Alerts } from '../features/observability/alerts/alerts.ts'
 import {
   highLatency,
@@ -23,7 +22,6 @@ import { volumesState } from '../features/servers/volumes/state.ts'
 import { volumeView } from '../features/servers/volumes/views.ts'
 import { workflowState } from '../features/workflows/state/module.ts'
 import type { NodeId } from '../model/ids.ts'
-import { machineLimits } from '../std/machine-limits.ts'
 import { memberIds } from './history.ts'
 import type { Parts } from './parts.ts'
 import { unappliedFiles } from './reload.ts'
@@ -66,7 +64,7 @@ export function startAlerts(
     volumes
       .entries()
       .map(([name, record]) => [name, volumeView(record, views.registry.entries.get(name)?.policy.volume)])
-  const limits = machineLimits()
+  const limits = parts.load.limits()
   const isOtherSender = (id: NodeId): boolean =>
     peers.reachable(id) && peers.gossip.published(id).state.get(senderKey) === 'true'
 
@@ -138,19 +136,18 @@ function membershipConditions(parts: Parts<'consensus' | 'cluster' | 'peers' | '
 }
 
 function observeResources(
-  { config, consensus, servers }: Parts<'consensus' | 'servers'>,
+  { config, consensus, servers, load }: Parts<'consensus' | 'servers'>,
   used: Usage,
   machine: Usage,
 ): ResourceObservation {
   const { counters, isDiskFull } = consensus.status()
   const { cpu, memory } = config.node.capacity
-  const heap = getHeapStatistics()
   return {
     ...servers.admission.usage(),
     measured: {
       cpu: { used: used.cores, limit: Math.min(cpu ?? Infinity, machine.cores) },
       memory: { used: used.bytes, limit: Math.min(memory ?? Infinity, machine.bytes) },
-      heap: { used: heap.used_heap_size, limit: heap.heap_size_limit },
+      heap: load.heap(),
     },
     diskFreeBytes: counters.diskFreeBytes,
     isDiskFull,

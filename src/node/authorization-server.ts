@@ -23,9 +23,9 @@ export function wireAuthorizationServer(
   audit: AuditRecorder,
   verify: SignInPorts['verify'],
 ): { holders: GrantHolders; oauth: AuthenticationOptions['oauth'] } {
-  const { access, cluster, operations, events, clock } = parts
+  const { access, cluster, operations, events, clock, random } = parts
   const state = cluster.module(authorizationState)
-  const base = { state, policies: access.policies, sealer: parts.consensus.sealer, audit, clock }
+  const base = { state, policies: access.policies, sealer: parts.consensus.sealer, audit, clock, random }
   const members = (): NodeId[] => cluster.state.members().map((member) => member.node)
   const ports = {
     ...base,

@@ -28,7 +28,7 @@ export function wireKeyedCalls(
     node,
     state,
     answers: new AnswerStore({ node, peers: reachable, rpc, blobs: parts.blobs, state, sealer, log }),
-    claims: new Claims({ during: (work) => traffic.during(work), stopped, clock, log }),
+    claims: new Claims({ during: (work) => traffic.during(work), stopped, clock, random: parts.random, log }),
     rpc,
     resumableCalls: servers.resumableCalls,
     policyOf: (server) => router.of(server).policy,

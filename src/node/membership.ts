@@ -42,6 +42,7 @@ export function wireMembership(
     used: () => processes.total,
     takeServers: () => servers.measurements.take(),
     clock,
+    load: parts.load,
   })
   stops.add('self-report', () => selfReport.stop())
   consensus.onStatus(() => selfReport.statusChanged())

@@ -12,7 +12,7 @@ export function wireMetrics(
   tokens: OperatorTokens,
 ): void {
   const { metrics, consensus, sessions, servers, peers, stops } = parts
-  stops.add('metrics', addProcessMetrics(metrics))
+  stops.add('metrics', addProcessMetrics(metrics, parts.load))
   addConsensusMetrics(metrics, () => consensus.status())
   addStateMetrics(metrics, consensus)
   addMembershipMetrics(metrics, { ...parts, gossip: peers.gossip, leadership: consensus.leadership, tokens })

@@ -9,7 +9,7 @@ import type { Config } from '../config/schema.ts'
 import { startConsensusThread } from '../cluster/consensus/thread.ts'
 import type { Log } from '../std/log/log.ts'
 import { makeLog } from '../std/log/pino-log.ts'
-import { listenAddress, openConsensus } from './consensus.ts'
+import { listenAddress, openConsensus, type ConsensusHandleOptions } from './consensus.ts'
 import { HttpListener } from '../api/http/http-listener.ts'
 import { settleMembership } from '../features/cluster/membership/membership.ts'
 import type { ConfigSource } from '../features/cluster/reload/reloader.ts'
@@ -17,6 +17,8 @@ import { Stops } from './shutdown.ts'
 import type { NodeParts } from './parts.ts'
 import type { Authenticate } from '../features/security/access/hook.ts'
 import { readServerCertificate } from '../config/certificates.ts'
+import { realLoad, type Load } from '../std/load.ts'
+import { realNetwork, type Network } from './network.ts'
 
 /**
  * Starts a node's parts in order; `stop` stops them in reverse. This folder only wires and holds no domain rules.
@@ -73,18 +75,33 @@ export type NodeOptions = {
   readonly onLeft: () => void
 }
 
-/** What a test may replace; sockets, disk, threads and child processes are real. */
-export type NodePorts = { readonly clock: Clock; readonly random: Random; readonly log: Log }
+/** The node's whole world. The cluster simulator replaces all of it. */
+export type NodePorts = {
+  readonly clock: Clock
+  readonly random: Random
+  readonly log: Log
+  readonly load: Load
+  readonly network: Network
+  /** Consensus with its own thread, log and links. */
+  readonly startConsensus: ConsensusHandleOptions['startConsensus']
+}
 
 export function realPorts(config: Config): NodePorts {
   const random = new Random(randomBytes(4).readUInt32LE())
-  return { clock: realClock, random, log: makeLog({ level: config.log.level }) }
+  return {
+    clock: realClock,
+    random,
+    log: makeLog({ level: config.log.level }),
+    load: realLoad,
+    network: realNetwork,
+    startConsensus: startConsensusThread,
+  }
 }
 
 async function startParts(
   configured: Config,
   options: NodeOptions,
-  { clock, random, log, stops }: NodePorts & { readonly stops: Stops },
+  { clock, random, log, load, network, startConsensus, stops }: NodePorts & { readonly stops: Stops },
 ): Promise<RunningNode> {
   const { version, isNameGiven, stopAsked, onFatal } = options
   const startedAt = clock.now()
@@ -98,7 +115,7 @@ async function startParts(
   })
 
   const certificate = readServerCertificate(configured.tls)
-  const http = new HttpListener({ ...configured.http, certificate, log })
+  const http = new HttpListener({ ...configured.http, certificate, createServer: network.createServer, clock, log })
   stops.add('http', () => http.close(httpGraceMs))
   const httpAddress = await http.open(listenAddress(configured.listen.http), configured.advertise.http)
   const config = await settleMembership(configured, {
@@ -106,6 +123,7 @@ async function startParts(
     version,
     signal: stopAsked,
     waiting: (why) => http.refuse(why),
+    postJoin: network.postJoin,
     clock,
     random,
     log,
@@ -115,7 +133,7 @@ async function startParts(
     config,
     version,
     startConsensus(settings, events) {
-      const starting = startConsensusThread(settings, events)
+      const starting = startConsensus(settings, events)
       // The thread opens the log and finds a leader while the rest loads. The second import reports a failure.
       import('./services.ts').catch(() => undefined)
       return starting
@@ -136,6 +154,8 @@ async function startParts(
     {
       config,
       startedAt,
+      load,
+      network,
       clock,
       random,
       log,

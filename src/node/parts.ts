@@ -45,6 +45,7 @@ import type { StoredCredentials } from './stored-credentials.ts'
 import type { SessionSettings } from '../features/clients/sessions/session-settings.ts'
 import type { Tracer } from '../features/observability/tracing/tracer.ts'
 import type { WaitingCalls } from '../mcp/calls/waiting-calls.ts'
+import type { Load } from '../std/load.ts'
 
 /** The parts of a node, by the stage of its start at which they exist. These exist once consensus has started. */
 export type NodeBase = {
@@ -55,6 +56,7 @@ export type NodeBase = {
   readonly startedAt: number
   readonly clock: Clock
   readonly random: Random
+  readonly load: Load
   readonly log: Log
   readonly stops: Stops
   readonly failed: (error: OperatingError) => void
@@ -115,4 +117,4 @@ export type NodeParts = NodeNetwork &
 /** What a wiring function takes: the parts that it names, and the node's identity, configuration and ports. */
 export type Parts<Names extends keyof NodeParts> = Pick<NodeParts, Ambient | Names>
 
-type Ambient = 'node' | 'generation' | 'version' | 'config' | 'clock' | 'random' | 'log' | 'stops'
+type Ambient = 'node' | 'generation' | 'version' | 'config' | 'clock' | 'random' | 'load' | 'log' | 'stops'

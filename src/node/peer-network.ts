@@ -21,7 +21,7 @@ import { livenessMs, LinkTimeouts, peerHeartbeatMs } from '../net/peers/link-tim
 import type { Rpc } from '../net/peers/rpc.ts'
 import { PeerLinks } from '../mcp/forwarding/peer-links.ts'
 import type { ServeCalls } from '../mcp/forwarding/inbound-calls.ts'
-import { transportDefaults, WebSocketTransport } from '../net/transport/websocket-transport.ts'
+import { transportDefaults } from '../net/transport/websocket-transport.ts'
 import { peerLanes } from '../net/wire/limits.ts'
 import { startGossip } from './gossip.ts'
 import { listenAddress } from './consensus.ts'
@@ -31,6 +31,7 @@ import { PeerAddresses } from '../features/cluster/membership/peer-addresses.ts'
 import { VersionMismatch } from '../features/cluster/membership/version-mismatch.ts'
 import { levelOf, refuseOutdated } from '../model/feature-level.ts'
 import type { PeerFigures } from '../features/observability/metrics/mcp-metrics.ts'
+import type { Network } from './network.ts'
 
 /**
  * Wires the main thread's links to other nodes. It finds peers through `cluster.join` and the member directory, passes
@@ -91,7 +92,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     log,
   })
   const linkTimeouts = new LinkTimeouts({ self: node, clock })
-  const transport = new WebSocketTransport({
+  const transport = await options.network.peerTransport({
     ...transportDefaults,
     heartbeatMs: peerHeartbeatMs,
     livenessMs,
@@ -256,6 +257,7 @@ export type PeerNetworkOptions = {
   readonly waiting: CancellableCalls
   /** The advertised address of the HTTP listener. */
   readonly http: string
+  readonly network: Network
   readonly clock: Clock
   readonly random: Random
   readonly log: Log

@@ -113,7 +113,7 @@ function startApprovals(parts: PolicyEngineParts, { state, approvals: open }: Po
   else stops.add('approvals', () => stopped.abort())
   const isDraining = (): boolean => stopped.aborted || draining.phase !== 'serving'
   const answers = new ApprovalAnswers({ sealer, blobs, log })
-  const claims = new Claims({ during: (work) => traffic.during(work), stopped, clock, log })
+  const claims = new Claims({ during: (work) => traffic.during(work), stopped, clock, random: parts.random, log })
   const isRevoked = revocationTest(parts)
   const runner = new Runner({ node, state, claims, answers, isRevoked, log })
   rpc.handle(holdsClaim, ({ token }) => runner.holds(token))
@@ -136,7 +136,7 @@ function startApprovals(parts: PolicyEngineParts, { state, approvals: open }: Po
   const common = { state, open, runner, sender, clock }
   void new Sweeper({ ...common, rpc, isLeader, mayRun, hasStepEnded, isRevoked, stopped, log }).run()
   const hasLeader = (): boolean => (consensus.status().raft?.leader ?? null) !== null
-  return new HeldCalls({ ...common, answers, sealer, waiting, waiters, isDraining, hasLeader })
+  return new HeldCalls({ ...common, answers, sealer, waiting, waiters, isDraining, hasLeader, random: parts.random })
 }
 
 /** A step follows the rules of its run, which outlives the rotation of a key. */

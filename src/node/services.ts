@@ -41,12 +41,16 @@ import { wirePolicies } from './policies.ts'
 import { declarePipelines } from './call-pipeline.ts'
 import { makeListingLoader, makeStoredCredentials } from './stored-credentials.ts'
 import { startHistory } from './history.ts'
+import type { Network } from './network.ts'
+
+export { WebSocketTransport } from '../net/transport/websocket-transport.ts'
 
 /** What runs before the rest of a node is loaded: the bound HTTP listener and consensus. */
 export type Foundation = Pick<
   NodeBase,
-  'config' | 'startedAt' | 'clock' | 'random' | 'log' | 'stops' | 'failed' | 'consensus'
+  'config' | 'startedAt' | 'clock' | 'random' | 'load' | 'log' | 'stops' | 'failed' | 'consensus'
 > & {
+  readonly network: Network
   readonly http: HttpListener
   readonly httpAddress: Awaited<ReturnType<HttpListener['open']>>
   readonly certificate: ReturnType<typeof readServerCertificate>
@@ -82,7 +86,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const drainingMembers = new DrainingMembers(() => cluster.state.drains())
   const operations = new OperationRegistry()
   const access = makeAuthorizer(
-    { node, config, consensus, cluster, catalog, operations, clock },
+    { node, config, consensus, cluster, catalog, operations, clock, random },
     authenticate !== undefined,
   )
   const catchUp = new CatchUp({
@@ -101,13 +105,14 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const events = new ClusterEvents(() => clock.now())
   stops.add('events', () => events.stop())
   const metrics = new Metrics()
-  const tracer = await startTracing({ config, node, generation, version, metrics, stops, clock, random, log })
+  const tracer = await startTracing({ ...foundation, node, generation, version, metrics })
   const base: NodeBase = {
     config,
     version,
     node,
     generation,
     startedAt,
+    load: foundation.load,
     clock,
     random,
     log,
@@ -176,6 +181,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     here: servers,
     waiting,
     http: httpAddress,
+    network: foundation.network,
     clock,
     random,
     log,
@@ -186,7 +192,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const network: NodeNetwork = { ...base, draining, servers, peers, ...startBlobs(base, peers) }
   const { calls, toolCalls, keyed, ownListings } = wireRouting(network)
   const audit = startAudit(network)
-  const processes = new ProcessUsage(() => upstreams.processes(), clock)
+  const processes = new ProcessUsage(() => upstreams.processes(), clock, base.load)
   const membership = wireMembership(network, calls, processes)
   const { publisher } = membership
   stops.add('upstreams', () => upstreams.stop())

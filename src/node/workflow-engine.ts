@@ -1,5 +1,5 @@
 /** Starts the workflow runtime on a node's parts. */
-import { uuidv7 } from 'uuidv7'
+import { V7Generator } from 'uuidv7'
 import { RunStarts } from '../features/security/policies/run-starts.ts'
 import type { RuntimeOptions } from '../features/workflows/driver/options.ts'
 import { makeTools } from '../features/workflows/driver/tools.ts'
@@ -84,6 +84,7 @@ export function startWorkflowEngine(
     calls,
     nextCallId,
   })
+  const runIds = new V7Generator({ nextUint32: () => parts.random.bytes(4).readUInt32LE() })
   const options: RuntimeOptions = {
     ...given,
     ...membership,
@@ -105,7 +106,7 @@ export function startWorkflowEngine(
     },
     awaitsApproval: (run, task) => parts.policies.approvals.isStepPending(run, task),
     admitStart: (...start) => starts.admit(...start),
-    newRunId: uuidv7,
+    newRunId: () => runIds.generateOrResetCore(Math.floor(clock.now()), 10_000).toString(),
     defer: (work) => void setImmediate(work),
     traffic,
     isLeader,

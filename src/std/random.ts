@@ -1,6 +1,9 @@
+import { randomBytes, randomUUID } from 'node:crypto'
+
 /**
  * A seeded generator: xoshiro128** (Blackman and Vigna, "Scrambled Linear Pseudorandom Number Generators", 2018),
- * initialized by splitmix32. It keeps the cores deterministic, and must not be used for secrets.
+ * initialized by splitmix32. It keeps the cores deterministic. Its numbers must not be used for secrets: `bytes` and `uuid`
+ * are for those, and ignore the seed. Only the simulator replaces them.
  */
 export class Random {
   #a: number
@@ -35,6 +38,16 @@ export class Random {
     this.#c ^= t
     this.#d = (this.#d << 11) | (this.#d >>> 21)
     return result
+  }
+
+  /** Unguessable bytes from the operating system. */
+  bytes(count: number): Buffer {
+    return randomBytes(count)
+  }
+
+  /** An unguessable UUID. */
+  uuid(): string {
+    return randomUUID()
   }
 
   /** An integer in [0, bound), without modulo bias. `bound` is at most 2^32. */

@@ -24,7 +24,11 @@ async function subscribe(principal) {
   state.apply('createKey', { name: 'other', hash: 'a', roles, expiresAt: 1000 })
   if (principal.id === 'key:ci') state.apply('createKey', { name: 'ci', hash: 'b', roles, expiresAt })
   const auth = authSection.parse({})
-  const access = new Authorizer(new PolicyStore({ node: 'n1', auth, hasHook: true, state: state.handle, clock }))
+  const access = new Authorizer(
+    new PolicyStore({ node: 'n1', auth, hasHook: true, state: state.handle, clock }),
+    undefined,
+    {},
+  )
   const batch = deferred()
   const [entries, errors, changes] = [[], [], []]
   const feed = { take: () => batch.promise, close: () => batch.resolve([]) }

@@ -1,6 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { createServer } from 'node:http'
-import type { IncomingMessage, Server, ServerResponse } from 'node:http'
+import type { IncomingMessage, Server, ServerOptions, ServerResponse } from 'node:http'
 import { isIP } from 'node:net'
 import { formatAddress } from '../../model/addresses.ts'
 import type { Address } from '../../model/addresses.ts'
@@ -15,6 +14,7 @@ import { onClientError } from './client-errors.ts'
 import { HttpsServer, type KeyPair } from './https-server.ts'
 import { McpConnections } from './mcp-connections.ts'
 import { makePrefixStripper, publicHosts } from './public-url.ts'
+import type { Clock } from '../../std/clock.ts'
 
 /**
  * The node's HTTP server, with the limits that apply to every request. It is bound first, so that its address is known,
@@ -42,7 +42,7 @@ export class HttpListener {
       this.handle(req, res)
       if (this.mcpConnections.has(req.socket) || this.#isMcp(req)) this.mcpConnections.track(res)
     }
-    const { certificate = null } = options
+    const { certificate = null, createServer } = options
     this.#server = certificate === null ? createServer(times, listener) : new HttpsServer(certificate, times, listener)
     this.#server.maxConnections = connectionsMax
     this.#server.on('clientError', (error, socket) => onClientError(error, socket, times.requestTimeout))
@@ -93,9 +93,9 @@ export class HttpListener {
       this.#server.close(() => resolve())
     })
     this.#server.closeIdleConnections()
-    const cut = setTimeout(() => this.#server.closeAllConnections(), graceMs)
+    const cut = this.#options.clock.after(graceMs, () => this.#server.closeAllConnections())
     await closed
-    clearTimeout(cut)
+    cut.cancel()
     this.#serve = (_req, res) => answer(res, new OperatingError('stopped', 'this node has stopped'))
   }
 
@@ -176,6 +176,9 @@ function answer(res: ServerResponse, error: OperatingError): void {
 
 export type HttpListenerOptions = OriginOptions & {
   readonly health: HealthAnswer
+  /** Creates the server if there is no certificate. */
+  readonly createServer: (options: ServerOptions, listener: Serve) => Server
+  readonly clock: Clock
   readonly log: Log
   readonly publicUrl?: string | null
   readonly certificate?: KeyPair | null

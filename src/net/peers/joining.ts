@@ -1,4 +1,3 @@
-import { request } from 'node:http'
 import type { BackoffLimits } from '../../std/backoff.ts'
 import { Backoff } from '../../std/backoff.ts'
 import type { Clock } from '../../std/clock.ts'
@@ -7,17 +6,15 @@ import type { Random } from '../../std/random.ts'
 import { JoinAttempt } from '../identity/join-exchange.ts'
 import type { JoinKey } from '../identity/join-key.ts'
 import type { Log } from '../../std/log/log.ts'
-import { parseAddress } from '../../model/addresses.ts'
 import type { ClusterId, NodeId } from '../../model/ids.ts'
-import { joinBytesMax, joinPath } from '../../model/join.ts'
 import type { JoinGrant } from '../../model/join.ts'
 import { describeError, OperatingError } from '../../model/operating-error.ts'
 import type { ErrorCode } from '../../model/operating-error.ts'
 import { wireVersions } from '../wire/handshake-codec.ts'
 import { decodeJoinAnswer, decodeJoinGrant, encodeJoinBody, encodeJoinRequest } from '../wire/join-codec.ts'
-import { sharedLookup } from '../../std/shared-lookup.ts'
-import { joinerKey, type LinkKey } from '../identity/link-keys.ts'
-import { connectLink, tlsFailureOf } from '../transport/link-tls.ts'
+import { joinerKey } from '../identity/link-keys.ts'
+import { tlsFailureOf } from '../transport/link-tls.ts'
+import type { HttpResponse, postJoin } from './join-post.ts'
 
 /**
  * Joins a cluster with a join token, trying the addresses in turn until a member accepts it or refuses it permanently.
@@ -65,14 +62,13 @@ export type JoiningOptions = {
   readonly signal: AbortSignal
   /** Called when the reason for waiting changes. */
   readonly waiting: (why: string) => void
+  readonly postJoin: typeof postJoin
   readonly clock: Clock
   readonly random: Random
   readonly log: Log
 }
 
 const backoffLimits: BackoffLimits = { minMs: 200, maxMs: 5000 }
-/** Longer than the member's own timeout for a join. */
-const responseTimeoutMs = 20_000
 /** Rounds of unproven refusals from all addresses before the join fails. */
 const refusedRoundsMax = 3
 
@@ -92,7 +88,7 @@ type Outcome =
   | { readonly kind: 'failed'; readonly why: string }
 
 async function tryJoin(address: string, options: JoiningOptions): Promise<Outcome> {
-  const { token, node, clusterName, version, clock, signal } = options
+  const { token, node, clusterName, version, clock, signal, postJoin: post } = options
   const attempt = new JoinAttempt({
     versions: wireVersions,
     tokenId: token.id,
@@ -141,45 +137,6 @@ function describeUnexpected({ status }: HttpResponse): string {
     default:
       return `the responder (status ${status}) is not a peer listener; use a peer address (listen.peer)`
   }
-}
-
-type HttpResponse = { readonly status: number; readonly body: Uint8Array }
-
-function post(
-  address: string,
-  options: { readonly body: string; readonly signal: AbortSignal; readonly key: LinkKey | null },
-): Promise<HttpResponse> {
-  const { host, port } = parseAddress(address) ?? { host: address, port: 0 }
-  const { body, signal, key } = options
-  return new Promise((resolve, reject) => {
-    const sent = request({
-      host,
-      port,
-      path: joinPath,
-      method: 'POST',
-      ...(key === null
-        ? { agent: false, lookup: sharedLookup }
-        : { createConnection: () => connectLink(address, key) }),
-      signal: AbortSignal.any([signal, AbortSignal.timeout(responseTimeoutMs)]),
-      headers: { 'content-type': 'application/json', 'content-length': Buffer.byteLength(body) },
-    })
-    sent.on('error', reject)
-    sent.once('response', (response) => {
-      const parts: Buffer[] = []
-      let length = 0
-      response.on('data', (part: Buffer) => {
-        length += part.length
-        if (length <= joinBytesMax) return void parts.push(part)
-        reject(new Error(`the response exceeds ${joinBytesMax} bytes`))
-        return void sent.destroy()
-      })
-      response.on('error', reject)
-      response.once('end', () =>
-        resolve({ status: response.statusCode ?? 0, body: new Uint8Array(Buffer.concat(parts)) }),
-      )
-    })
-    sent.end(body)
-  })
 }
 
 function stopped(): OperatingError {

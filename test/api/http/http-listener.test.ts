@@ -11,8 +11,12 @@ import { streamBody } from '../../../src/api/http/request-body.ts'
 import { silentLog } from '../../../src/std/log/log.ts'
 import { deferred } from '../../../src/std/deferred.ts'
 import { waitFor } from '../../wait.ts'
+import { realClock } from '../../../src/std/clock.ts'
+import { createServer } from 'node:http'
 
 const options = {
+  createServer,
+  clock: realClock,
   allowedHosts: ['mcp.example'],
   allowedOrigins: ['https://console.example'],
   health: { path: '/alive', status: 200, message: 'here' },

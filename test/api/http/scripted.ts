@@ -18,6 +18,7 @@ import { HttpListener } from '../../../src/api/http/http-listener.ts'
 import { realClock } from '../../../src/std/clock.ts'
 import { asJsonText } from '../../../src/std/json-text.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
+import { createServer } from 'node:http'
 
 /** The HTTP API and the real handlers on loopback, over parts that a test scripts. Using an unscripted part is a 500. */
 export type Scripted = Record<string, unknown>
@@ -54,7 +55,7 @@ export async function startAdmin(
     onBroken: (error) => broken.push(error),
   })
   const origins = { allowedHosts: ['node1.example:6270'], allowedOrigins: ['https://console.example'] }
-  const http = new HttpListener({ ...origins, health, log })
+  const http = new HttpListener({ ...origins, health, createServer, clock: realClock, log })
   http.serve(admin)
   const port = Number(new URL(`http://${await http.open({ host: '127.0.0.1', port: 0 }, null)}`).port)
   return {

@@ -29,6 +29,8 @@ import { RecordedFlow } from '../calls/recorded-flow.ts'
 import { countingClock } from '../../counting-clock.ts'
 import { offer, replica } from '../routing/replicas.ts'
 import { HandoffsInMemory, NotificationsInMemory, SessionsInMemory } from './ports-in-memory.ts'
+import { realClock } from '../../../src/std/clock.ts'
+import { createServer } from 'node:http'
 
 /** A gateway behind an HTTP listener on loopback. The test controls the outcome of its calls. */
 export type UnderTest = {
@@ -196,7 +198,14 @@ export async function startGateway(options: GatewayUnderTestOptions = {}): Promi
     options.limits,
   )
   const health = { path: '/healthz', status: 200, message: 'ok' }
-  const listener = new HttpListener({ allowedHosts: ['mcp.example'], allowedOrigins, health, log })
+  const listener = new HttpListener({
+    allowedHosts: ['mcp.example'],
+    allowedOrigins,
+    health,
+    createServer,
+    clock: realClock,
+    log,
+  })
   listener.serve((req, res) => gateway.handle(req, res))
   const origin = `http://${await listener.open({ host: '127.0.0.1', port: 0 }, null)}`
   onTestFinished(async () => {

@@ -14,6 +14,7 @@ import type { ErrorCode } from '../../../src/model/operating-error.ts'
 import { decodeJoinBody, encodeJoinAnswer, encodeJoinGrant } from '../../../src/net/wire/join-codec.ts'
 import { recordingLog } from '../transport/rig.ts'
 import { waitFor } from '../../wait.ts'
+import { postJoin } from '../../../src/net/peers/join-post.ts'
 
 // The joiner's handling of responses, over real sockets.
 const secret = ClusterSecret.from('the secret of the cluster that is joined')
@@ -85,6 +86,7 @@ function join(...addresses: readonly string[]): Promise<JoinGrant> {
     waiting: (why) => waits.push(why),
     // Waits are twenty times shorter.
     clock: { ...realClock, after: (ms, fire) => realClock.after(ms / 20, fire) },
+    postJoin,
     random: new Random(1),
     log: recordingLog(lines),
   })

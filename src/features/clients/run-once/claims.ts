@@ -9,7 +9,6 @@
  *
  * Each user keeps its own table, and decides when a call may be claimed and who waits for it.
  */
-import { randomUUID } from 'node:crypto'
 import type { Outcome } from '../../../mcp/calls/call.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Clock } from '../../../std/clock.ts'
@@ -18,6 +17,7 @@ import type { Log } from '../../../std/log/log.ts'
 import { pause } from '../../../std/pause.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
+import type { Random } from '../../../std/random.ts'
 
 /** `claim` and `settle` propose commands, and must be safe to repeat with the same token. */
 export type Claimable<Answer> = {
@@ -38,6 +38,7 @@ export type ClaimsOptions = {
   readonly during: <Value>(work: () => Promise<Value>) => Promise<Value>
   readonly stopped: Signal
   readonly clock: Clock
+  readonly random: Random
   readonly log: Log
 }
 
@@ -66,8 +67,8 @@ export class Claims {
   }
 
   async #run<Answer>(call: Claimable<Answer>): Promise<Outcome | Unclaimed> {
-    const { stopped, clock } = this.#options
-    const token = randomUUID()
+    const { stopped, clock, random } = this.#options
+    const token = random.uuid()
     const released = deferred<void>()
     this.#held.set(token, released.promise)
     let settled: Promise<unknown> = Promise.resolve()

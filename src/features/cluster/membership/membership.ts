@@ -9,7 +9,7 @@ import { membershipFileName } from '../../../config/check.ts'
 import type { Config } from '../../../config/schema.ts'
 import { parseJoinToken } from '../../../net/identity/join-token.ts'
 import type { Log } from '../../../std/log/log.ts'
-import { joinCluster } from '../../../net/peers/joining.ts'
+import { joinCluster, type JoiningOptions } from '../../../net/peers/joining.ts'
 import { settleNodeId } from '../../../cluster/storage/node-id.ts'
 import { namesIn, refuseUnfinished } from './data-dir.ts'
 import { readMembership, writeMembership } from './membership-file.ts'
@@ -60,6 +60,7 @@ export type SettleOptions = {
   readonly signal: AbortSignal
   /** Called whenever the reason that a join is waiting changes. */
   readonly waiting: (why: string) => void
+  readonly postJoin: JoiningOptions['postJoin']
   readonly clock: Clock
   readonly random: Random
   readonly log: Log

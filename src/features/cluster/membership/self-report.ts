@@ -1,6 +1,6 @@
 import type { Clock, Timer } from '../../../std/clock.ts'
-import { LoopDelay } from '../../../std/loop-delay.ts'
-import { hostPressure, machineLimits, pressureOf, type MachineUse } from '../../../std/machine-limits.ts'
+import type { Load } from '../../../std/load.ts'
+import { pressureOf, type MachineUse } from '../../../std/machine-limits.ts'
 import { isMember } from '../../../cluster/raft/quorum.ts'
 import type { ConsensusStatus } from '../../../cluster/consensus/consensus.ts'
 import type { ServedCalls } from '../../../mcp/calls/call-measurements.ts'
@@ -20,14 +20,17 @@ import { rounded, serverGauges } from './server-gauges.ts'
  */
 export class SelfReport {
   readonly #options: SelfReportOptions
-  readonly #loopDelay = new LoopDelay()
-  readonly #limits = machineLimits()
+  readonly #loopDelay: ReturnType<Load['loopDelay']>
+  readonly #limits: MachineUse
   #timer: Timer | null = null
-  #cpu = process.cpuUsage()
+  #cpuMs: number
   #measuredAtMs: number
 
   constructor(options: SelfReportOptions) {
     this.#options = options
+    this.#loopDelay = options.load.loopDelay()
+    this.#limits = options.load.limits()
+    this.#cpuMs = options.load.cpuMs()
     this.#measuredAtMs = options.clock.monotonic()
   }
 
@@ -66,18 +69,17 @@ export class SelfReport {
   }
 
   #gauges(): ReadonlyMap<string, number> {
-    const { clock, consensus, cluster, calls, takeServers } = this.#options
+    const { clock, load, consensus, cluster, calls, takeServers } = this.#options
     const { raft, counters } = consensus()
     const { oldestWriteMs, syncP99Ms, diskFreeBytes } = counters
     const { active, forwarded } = calls()
     const { proposals, reads } = cluster.queues
     const nowMs = clock.monotonic()
-    const cpu = process.cpuUsage()
-    const cpuMs = (cpu.user + cpu.system - this.#cpu.user - this.#cpu.system) / 1000
-    const pressure = pressureOf(this.#options.used(), this.#limits, hostPressure())
+    const cpuMs = load.cpuMs()
+    const pressure = pressureOf(this.#options.used(), this.#limits, load.hostPressure())
     const gauges = new Map([
-      ['cpu', rounded(cpuMs / Math.max(1, nowMs - this.#measuredAtMs))],
-      ['rssBytes', process.memoryUsage.rss()],
+      ['cpu', rounded((cpuMs - this.#cpuMs) / Math.max(1, nowMs - this.#measuredAtMs))],
+      ['rssBytes', load.residentBytes() ?? 0],
       ['hostLoad', rounded(pressure.cpu)],
       ['hostMemoryUsed', rounded(pressure.memory)],
       ['loopDelayMs', rounded(this.#loopDelay.take().maxMs)],
@@ -91,7 +93,7 @@ export class SelfReport {
       ['queue.committedEntries', Math.max(0, (raft?.commitIndex ?? 0) - cluster.state.appliedIndex)],
       ...(diskFreeBytes === null ? [] : [['diskFreeBytes', diskFreeBytes] as const]),
     ])
-    this.#cpu = cpu
+    this.#cpuMs = cpuMs
     this.#measuredAtMs = nowMs
     return new Map([...gauges, ...serverGauges(takeServers(), gauges)])
   }
@@ -110,6 +112,7 @@ export type SelfReportOptions = {
   /** Per-server statistics since the last call. */
   readonly takeServers: () => ReadonlyMap<ServerName, ServedCalls>
   readonly clock: Clock
+  readonly load: Load
 }
 
 const everyMs = 5000

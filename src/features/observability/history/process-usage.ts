@@ -2,11 +2,13 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { Clock } from '../../../std/clock.ts'
 import { processTree, readProc } from '../../../std/process-tree.ts'
 import type { Gauge } from './recorder.ts'
+import type { Load } from '../../../std/load.ts'
 
 /** The CPU and resident memory of the node's process and, on Linux, of each stdio server with its descendants. */
 export class ProcessUsage {
   readonly #children: () => ReadonlyMap<number, string>
   readonly #clock: Pick<Clock, 'monotonic'>
+  readonly #load: Load
   #own: Usage = { cores: 0, bytes: 0 }
   #ownCpu: CpuReading
   #servers = new Map<string, Usage>()
@@ -14,10 +16,11 @@ export class ProcessUsage {
   #nextScanMs = 0
 
   /** `children` gives the server of each child process, by pid. */
-  constructor(children: () => ReadonlyMap<number, string>, clock: Pick<Clock, 'monotonic'>) {
+  constructor(children: () => ReadonlyMap<number, string>, clock: Pick<Clock, 'monotonic'>, load: Load) {
     this.#children = children
     this.#clock = clock
-    this.#ownCpu = { cpuMs: ownCpuMs(), atMs: clock.monotonic() }
+    this.#load = load
+    this.#ownCpu = { cpuMs: load.cpuMs(), atMs: clock.monotonic() }
   }
 
   /** As of the latest sample. */
@@ -27,8 +30,8 @@ export class ProcessUsage {
 
   /** Servers are scanned less often and in the background, so their values repeat between scans. */
   sample(): Gauge[] {
-    const cpu = { cpuMs: ownCpuMs(), atMs: this.#clock.monotonic() }
-    this.#own = { cores: coresBetween(this.#ownCpu, cpu), bytes: ownBytes() ?? this.#own.bytes }
+    const cpu = { cpuMs: this.#load.cpuMs(), atMs: this.#clock.monotonic() }
+    this.#own = { cores: coresBetween(this.#ownCpu, cpu), bytes: this.#load.residentBytes() ?? this.#own.bytes }
     this.#ownCpu = cpu
     if (cpu.atMs >= this.#nextScanMs) void this.#scan()
     return [['', this.#own] as const, ...this.#servers].flatMap(([label, { cores, bytes }]): Gauge[] => [
@@ -67,20 +70,6 @@ const sum = (left: Usage, right: Usage): Usage => ({ cores: left.cores + right.c
 
 const coresBetween = (before: CpuReading, after: CpuReading): number =>
   Math.max(0, after.cpuMs - before.cpuMs) / Math.max(1, after.atMs - before.atMs)
-
-function ownCpuMs(): number {
-  const { user, system } = process.cpuUsage()
-  return (user + system) / 1000
-}
-
-/** Null while the process has no file descriptor left. */
-function ownBytes(): number | null {
-  try {
-    return process.memoryUsage.rss()
-  } catch {
-    return null
-  }
-}
 
 /** Launchers such as npx run the real server as a descendant. */
 function readTree(root: number): { cpuMs: number; bytes: number } {

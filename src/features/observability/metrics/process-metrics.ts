@@ -1,12 +1,12 @@
 /** Metrics of the process and its event loop, under prom-client's usual names. Its own collectors cannot be stopped. */
-import { LoopDelay } from '../../../std/loop-delay.ts'
+import type { Load } from '../../../std/load.ts'
 import type { Metrics } from '../../../std/metrics.ts'
 
 /** Returns a function that stops measuring. */
-export function addProcessMetrics(metrics: Metrics): () => void {
+export function addProcessMetrics(metrics: Metrics, load: Load): () => void {
   const startedAtS = Math.round(Date.now() / 1000 - process.uptime())
   const memory = metrics.oncePerScrape(() => process.memoryUsage())
-  const delay = new LoopDelay()
+  const delay = load.loopDelay()
   const lag = metrics.oncePerScrape(() => delay.take())
   delay.start()
 

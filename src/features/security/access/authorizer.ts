@@ -1,4 +1,3 @@
-import { randomUUID } from 'node:crypto'
 import type { Call, QueuedNotification } from '../../../mcp/calls/call.ts'
 import type { GatewayAccess } from '../../../mcp/gateway/shared/access-port.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
@@ -19,6 +18,7 @@ import { authWhoami } from './operations.ts'
 import type { PolicyStore } from './policy-store.ts'
 import { builtinServerName } from '../../../model/builtin-server.ts'
 import { matchesWildcard } from '../../../std/wildcard.ts'
+import type { Random } from '../../../std/random.ts'
 
 /**
  * Decides what a caller may see and do. With authentication off everything is allowed.
@@ -32,16 +32,18 @@ export class Authorizer implements GatewayAccess {
   filter: CallerFilter | undefined
   #catalog: (context?: RequestContext) => Catalog
   readonly #operations: Pick<OperationRegistry, 'list'>
+  readonly #random: Random
   readonly #views = new WeakMap<Catalog, WeakMap<Grants, CatalogView>>()
   /** By the view of the rights within the group, which belongs to one group. */
   readonly #groupViews = new WeakMap<CatalogView, GroupView>()
   readonly #openOperations = new Map<string, RequestTest>()
   readonly #listeners: DenialListener[] = []
 
-  constructor(policies: PolicyStore, catalog: () => Catalog, operations: Pick<OperationRegistry, 'list'>) {
+  constructor(policies: PolicyStore, catalog: () => Catalog, { operations, random }: AuthorizerParts) {
     this.policies = policies
     this.#catalog = catalog
     this.#operations = operations
+    this.#random = random
   }
 
   /** Replaces the cluster's catalog with one that depends on the caller. Roles still filter it. */
@@ -179,7 +181,8 @@ export class Authorizer implements GatewayAccess {
   }
 
   newSessionId({ principal }: RequestContext): SessionId {
-    return (principal === null ? randomUUID() : boundTo(principal, randomUUID())) as SessionId
+    const id = this.#random.uuid()
+    return (principal === null ? id : boundTo(principal, id)) as SessionId
   }
 
   ownsSession(context: RequestContext, id: string): boolean {
@@ -238,3 +241,5 @@ export class Authorizer implements GatewayAccess {
 type Input = Readonly<Record<string, unknown>> | null | undefined
 type RequestTest = (context: RequestContext, input: Input) => boolean
 type DenialListener = (context: RequestContext, action: string, target: string) => void
+
+type AuthorizerParts = { readonly operations: Pick<OperationRegistry, 'list'>; readonly random: Random }

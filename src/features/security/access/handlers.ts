@@ -1,5 +1,4 @@
 /** Handles the key and identity operations. */
-import { randomBytes } from 'node:crypto'
 import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -14,18 +13,21 @@ import type { Authorizer } from './authorizer.ts'
 import type { KnownKey } from './core/policy.ts'
 import { authWhoami, keyCreate, keyList, keyRevoke } from './operations.ts'
 import { createdKeysMax } from './state.ts'
+import type { Random } from '../../../std/random.ts'
 
 export type AccessParts = {
   readonly access: Authorizer
   readonly members: () => readonly NodeId[]
   readonly rpc: Rpc
   readonly clock: Clock
+  readonly random: Random
 }
 
 const catchUp: RpcMethod<null, null> = { name: 'access.catch-up' }
 const catchUpMs = 2000
 
-export function handleAccess(operations: OperationRegistry, { access, members, rpc, clock }: AccessParts): void {
+export function handleAccess(operations: OperationRegistry, parts: AccessParts): void {
+  const { access, members, rpc, clock, random } = parts
   const { policies } = access
   const { state } = policies
   rpc.handle(catchUp, () => state.barrier(catchUpMs).then(() => null))
@@ -45,7 +47,7 @@ export function handleAccess(operations: OperationRegistry, { access, members, r
   operations.register(keyCreate, async ({ name, roles, expiresInMs }, { request, timeoutMs }) => {
     await state.barrier(timeoutMs)
     checkGrantable(access, roles)
-    const key = createdKeyPrefix + randomBytes(32).toString('base64url')
+    const key = createdKeyPrefix + random.bytes(32).toString('base64url')
     const createdAt = clock.now()
     const expiresAt = expiresInMs === undefined ? null : createdAt + expiresInMs
     const record = { name, roles, hash: sha256Hex(key), createdAt, createdBy: request.principal?.id ?? '', expiresAt }

@@ -9,7 +9,6 @@
  * The record outlives its requests. Only a decision, its deadline, an explicit cancellation (waiters.ts), or the end of its step
  * or of its caller's key or grant ends it before it runs.
  */
-import { randomBytes } from 'node:crypto'
 import type { PolicyConfig } from '../../../config/sections/policies.ts'
 import type { Call, Caller, Flow, Outcome } from '../../../mcp/calls/call.ts'
 import type { Delivery } from '../../../mcp/calls/stages.ts'
@@ -39,6 +38,7 @@ import { approvalLimits, type approvalsState, type HoldRequest } from './state.t
 import { sealCall } from './stored-call.ts'
 import { approvalIdOf, createdTask, statusMessage, taskNotFound, taskResult, taskState, wantsTask } from './tasks.ts'
 import { withdraws, type Waiters } from './waiters.ts'
+import type { Random } from '../../../std/random.ts'
 
 export type HeldCallsOptions = {
   readonly state: ModuleHandle<typeof approvalsState>
@@ -52,6 +52,7 @@ export type HeldCallsOptions = {
   readonly isDraining: () => boolean
   readonly hasLeader: () => boolean
   readonly clock: Clock
+  readonly random: Random
 }
 
 export type Hold = {
@@ -145,7 +146,7 @@ export class HeldCalls {
     if (!isNeeded && open.earlierOf(identity, clock.now())?.isCollected !== false) return null
     if (isNeeded && Buffer.byteLength(call.params) > approvalLimits.argumentBytes) throw tooLarge
     await state.requireLevel(levelOf.approvals, 'holding a call for approval')
-    const id = randomBytes(6).toString('hex')
+    const id = this.#options.random.bytes(6).toString('hex')
     const recordsCaller = state.featureLevel >= levelOf.callerIdentity
     const request: HoldRequest = {
       ...identity,

@@ -115,7 +115,7 @@ export class AuthorizationServer {
     const { client, redirectUri, resource, endpoint, challenge } = request
     const holder = { owner: credentialKey(principal), principal: principal.id, signer: signerOf(sealer) }
     const grant = { ...holder, client, redirectUri, resource, endpoint, challenge }
-    const handle = newHandle()
+    const handle = newHandle(this.#ports.random)
     const id = grantIdOf(handle)
     const owned = new Map(state.tables.grants.entries().filter(([, { owner }]) => owner === holder.owner))
     const result = await log.propose('create', { id, grant, login: login && holders.sealLogin(id, login) })

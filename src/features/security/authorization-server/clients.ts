@@ -2,7 +2,6 @@
  * The clients of the authorization server. The cluster stores none: a registration (RFC 7591) is signed and returned as the
  * client ID, and any other client ID is the URL of a metadata document. So anyone may register, and it costs no log entry.
  */
-import { randomBytes } from 'node:crypto'
 import {
   CustomOAuthError,
   InvalidClientError,
@@ -31,7 +30,7 @@ export class Clients {
 
   /** Leaves out the redirect URIs that are not allowed, because many clients list one for each way in which they run. */
   async register(body: unknown, allowRedirects: readonly string[]): Promise<Registration> {
-    const { sealer, clock } = this.#ports
+    const { sealer, clock, random } = this.#ports
     const { name, redirectUris: asked, methods } = parseMetadata(body)
     const method = (methods.length === 0 ? ['client_secret_basic'] : methods).find((each) => authMethods.includes(each))
     if (method === undefined)
@@ -42,7 +41,7 @@ export class Clients {
       const reason = `the redirect URI ${first.slice(0, 200)} ${redirectProblem(first, allowRedirects)}`
       throw new CustomOAuthError('invalid_redirect_uri', reason)
     }
-    const signed: Signed = [randomBytes(9).toString('base64url'), method !== 'none', name, ...uris]
+    const signed: Signed = [random.bytes(9).toString('base64url'), method !== 'none', name, ...uris]
     const text = idPrefix + Buffer.from(JSON.stringify(signed)).toString('base64url')
     if (text.length > idLengthMax)
       throw new InvalidClientMetadataError('the name and the redirect URIs together exceed 3000 bytes')
@@ -92,7 +91,9 @@ export class Clients {
   }
 }
 
-type Ports = Pick<GrantPorts, 'sealer' | 'state' | 'clock'> & { readonly documents: Pick<ClientDocuments, 'read'> }
+type Ports = Pick<GrantPorts, 'sealer' | 'state' | 'clock' | 'random'> & {
+  readonly documents: Pick<ClientDocuments, 'read'>
+}
 type Signed = [nonce: string, hasSecret: boolean, name: string, ...redirectUris: string[]]
 type Registration = { readonly client_id: string; readonly client_name: string } & Record<string, unknown>
 

@@ -11,6 +11,7 @@ import type { PolicyStore } from '../access/policy-store.ts'
 import { endpointOfPath } from './core/endpoints.ts'
 import type { authorizationState, StoredGrant } from './state.ts'
 import { grantIdOf, readToken, signerOf, tokenPrefixes, type Token } from './tokens.ts'
+import type { Random } from '../../../std/random.ts'
 
 /**
  * Says who is behind a grant or an access token, from this node's copy of the state alone. A token names only its grant, so a
@@ -123,6 +124,7 @@ export type GrantPorts = {
   readonly policies: Pick<PolicyStore, 'current' | 'loginSettings'>
   readonly sealer: Sealer
   readonly clock: Clock
+  readonly random: Random
 }
 
 /** `token` is the user's JWT. `session` renews it, if the issuer sent a refresh token. */

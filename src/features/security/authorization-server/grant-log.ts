@@ -1,4 +1,3 @@
-import { randomUUID } from 'node:crypto'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import type { CommandName, InputOf, ResultOf } from '../../../state/machine/module.ts'
@@ -21,7 +20,7 @@ export class GrantLog {
     input: InputOf<State['commands'][Name]>,
     patienceMs = defaultPatienceMs,
   ): Promise<ResultOf<State['commands'][Name]>> {
-    const options = { idempotencyKey: randomUUID(), timeoutMs: attemptMs }
+    const options = { idempotencyKey: this.#ports.random.uuid(), timeoutMs: attemptMs }
     return this.#persist(() => this.#ports.state.propose(name, input, options), patienceMs)
   }
 
@@ -55,7 +54,9 @@ export class GrantLog {
   }
 }
 
-export type GrantLogPorts = Pick<GrantPorts, 'state' | 'clock'> & { readonly audit: Pick<AuditRecorder, 'record'> }
+export type GrantLogPorts = Pick<GrantPorts, 'state' | 'clock' | 'random'> & {
+  readonly audit: Pick<AuditRecorder, 'record'>
+}
 type State = typeof authorizationState
 type Details = { readonly code?: string | undefined; readonly address?: string | undefined }
 

@@ -1,4 +1,3 @@
-import { randomUUID } from 'node:crypto'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { pause } from '../../../std/pause.ts'
 import type { SignInRunner } from '../sign-in/handlers.ts'
@@ -21,7 +20,7 @@ export class IssuerLogins {
     if (login === undefined) return true
     const previous = holders.openLogin(id, login.sealed)
     const { session } = previous
-    const claim = { id, version: login.version, holder: randomUUID() }
+    const claim = { id, version: login.version, holder: this.#ports.random.uuid() }
     if (session === null || !(await this.#acquire(claim))) return true
     let next: IssuerLogin | undefined
     let isEnded = false
@@ -60,7 +59,7 @@ export class IssuerLogins {
   }
 }
 
-type Ports = Pick<GrantPorts, 'state' | 'clock'> &
+type Ports = Pick<GrantPorts, 'state' | 'clock' | 'random'> &
   Pick<SignInPorts, 'verify'> & {
     readonly holders: GrantHolders
     readonly log: GrantLog

@@ -4,9 +4,9 @@
  * The data key signs them, so they survive a rotation of the cluster secret. The handle is random, and the state holds only its
  * hash, as the grant's id. So even a backup together with the cluster secret yields no token.
  */
-import { randomBytes } from 'node:crypto'
 import type { Sealer } from '../../../state/sealer.ts'
 import { sha256Hex } from '../../../std/hash.ts'
+import type { Random } from '../../../std/random.ts'
 
 export type Token = {
   readonly kind: keyof typeof tokenPrefixes
@@ -20,8 +20,8 @@ export type Token = {
 
 export const tokenPrefixes = { code: 'qoc1.', access: 'qoa1.', refresh: 'qor1.' } as const
 
-export function newHandle(): string {
-  return randomBytes(18).toString('base64url')
+export function newHandle(random: Random): string {
+  return random.bytes(18).toString('base64url')
 }
 
 export function grantIdOf(handle: string): string {

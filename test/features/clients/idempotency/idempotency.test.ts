@@ -12,6 +12,7 @@ import { sha256Hex } from '../../../../src/std/hash.ts'
 import { silentLog as log } from '../../../../src/std/log/log.ts'
 import { LightSignal } from '../../../../src/std/signal.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
+import { Random } from '../../../../src/std/random.ts'
 
 const callOf = (input = '{}', id = 'ann', changes = {}) => ({
   server: 's',
@@ -40,7 +41,7 @@ function keyedNode(level = 4) {
     node: 'n1',
     state: Object.create(handle, { propose: { value: propose } }),
     answers: new AnswerStore({ rpc, blobs: { register: () => () => undefined }, state: handle, sealer, log }),
-    claims: new Claims({ during: (work) => work(), stopped, clock, log }),
+    claims: new Claims({ during: (work) => work(), stopped, clock, random: new Random(1), log }),
     rpc,
     resumableCalls: { call: (call, caller, upstreams) => upstreams.call(call, caller, new LightSignal()) },
     policyOf: () => defaultRoutingPolicy,

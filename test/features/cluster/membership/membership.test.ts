@@ -18,6 +18,7 @@ import type { JoinGrant } from '../../../../src/model/join.ts'
 import { describeError, OperatingError } from '../../../../src/model/operating-error.ts'
 import { decodeJoinBody, encodeJoinAnswer, encodeJoinGrant } from '../../../../src/net/wire/join-codec.ts'
 import { recordingLog } from '../../../net/transport/rig.ts'
+import { postJoin } from '../../../../src/net/peers/join-post.ts'
 
 // How a node determines its cluster before it starts, with a real directory and a real member.
 const secretText = 'the secret of the cluster that is joined'
@@ -63,6 +64,7 @@ function settle(config: Config, isNameGiven = false): Promise<Config> {
     signal: new AbortController().signal,
     waiting: () => undefined,
     clock: realClock,
+    postJoin,
     random: new Random(1),
     log: recordingLog(lines),
   })

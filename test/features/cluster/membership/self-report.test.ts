@@ -4,6 +4,7 @@ import { SelfReport } from '../../../../src/features/cluster/membership/self-rep
 import type { SelfReportOptions } from '../../../../src/features/cluster/membership/self-report.ts'
 import type { ServerName } from '../../../../src/model/ids.ts'
 import { ManualClock } from '../../../cluster/consensus/manual-clock.ts'
+import { realLoad } from '../../../../src/std/load.ts'
 
 let report: SelfReport | undefined
 afterEach(() => report?.stop())
@@ -39,6 +40,7 @@ function startReport(parts: Partial<SelfReportOptions> = {}): {
     used: () => ({ cores: 0, bytes: 0 }),
     takeServers: () => new Map(),
     clock,
+    load: realLoad,
     ...parts,
   })
   report.start()

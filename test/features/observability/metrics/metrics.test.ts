@@ -7,6 +7,7 @@ import { addProcessMetrics } from '../../../../src/features/observability/metric
 import { addStateMetrics } from '../../../../src/features/observability/metrics/state-metrics.ts'
 import { Metrics } from '../../../../src/std/metrics.ts'
 import { startAdmin } from '../../../api/http/scripted.ts'
+import { realLoad } from '../../../../src/std/load.ts'
 
 const configuration = { voters: ['n1', 'n2', 'n3'], learners: ['n4'], votersOutgoing: [] }
 const leading = {
@@ -55,7 +56,7 @@ function nodeMetrics(raft = leading) {
     ['files', { status: 'ready' }],
     ['sql', { status: 'failed' }],
   ])
-  onTestFinished(addProcessMetrics(metrics))
+  onTestFinished(addProcessMetrics(metrics, realLoad))
   addConsensusMetrics(metrics, () => ({
     raft,
     counters,

@@ -15,6 +15,7 @@ import { realClock } from '../../../../src/std/clock.ts'
 import { sha256Hex } from '../../../../src/std/hash.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
 import { matchesWildcard } from '../../../../src/std/wildcard.ts'
+import { Random } from '../../../../src/std/random.ts'
 
 const key = (name, roles = ['client']) => ({ name, key: `${name}-0123456789abcdef`, roles })
 const principalOf = (store, name) => store.current.principalOfKey(sha256Hex(key(name).key))
@@ -82,7 +83,10 @@ function authorizerFor(role, naming = 'always') {
   })
   const catalog = buildCatalog(replicas, naming)
   const store = storeOn(memoryState(accessState), 'n1', { apiKeys: [key('a', ['r'])], roles: { r: role } })
-  const access = new Authorizer(store, () => catalog, { list: () => [kvGet, kvPut] })
+  const access = new Authorizer(store, () => catalog, {
+    operations: { list: () => [kvGet, kvPut] },
+    random: new Random(1),
+  })
   const context = { principal: principalOf(store, 'a') }
   const may = (server, method, params) => access.mayCall({ server, method, params, context })
   const names = access.catalog(context).all.tools.entries.map(({ server, own }) => `${server}/${own}`)
@@ -160,7 +164,7 @@ describe('roles', () => {
 
 it('withholds a read during which a starting node learns that authentication is on', async () => {
   const state = memoryState(accessState)
-  const recheck = recheckAfterCatchUp(new Authorizer(storeOn(state, 'n2', {})), () => false)
+  const recheck = recheckAfterCatchUp(new Authorizer(storeOn(state, 'n2', {}), undefined, {}), () => false)
   const read = { operation: kvGet, input: {}, context: { request: { principal: null } } }
   expect(await recheck(async () => 'value')(read)).toBe('value')
   await expect(recheck(() => storeOn(state, 'n1', { apiKeys: [key('a')] }).publish())(read)).rejects.toThrow(

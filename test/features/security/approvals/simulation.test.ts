@@ -146,7 +146,7 @@ async function simulate(seed) {
     const isRevoked = (approval) => revokedAt.get(credentialIn(callerKeyOf(sealer, approval))) < applied
     const common = { state, open, sealer, waiting, isRevoked, stopped, clock, log }
     const answers = new ApprovalAnswers(common)
-    const claims = new Claims({ ...common, during: (work) => work() })
+    const claims = new Claims({ ...common, random: new Random(1), during: (work) => work() })
     const runner = new Runner({ ...common, node: index, claims, answers })
     const sender = new Sender({
       ...common,
@@ -169,7 +169,7 @@ async function simulate(seed) {
       policies: () => policySets[added],
       catalog: () => ({ servers: new Map() }),
       listingLoader: { lacks: () => false },
-      held: new HeldCalls({ ...ports, isDraining: () => false, hasLeader: () => !node.isCut }),
+      held: new HeldCalls({ ...ports, random: new Random(1), isDraining: () => false, hasLeader: () => !node.isCut }),
       guards,
       waiting,
       onDecision() {},

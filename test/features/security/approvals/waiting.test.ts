@@ -8,6 +8,7 @@ import { WaitingCalls } from '../../../../src/mcp/calls/waiting-calls.ts'
 import { realClock } from '../../../../src/std/clock.ts'
 import { LightSignal } from '../../../../src/std/signal.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
+import { Random } from '../../../../src/std/random.ts'
 
 beforeEach(() => void vi.useFakeTimers({ now: 0 }))
 afterEach(() => void vi.useRealTimers())
@@ -26,6 +27,7 @@ function setUp() {
     clock,
   }
   const held = new HeldCalls({
+    random: new Random(1),
     ...common,
     waiters: new Waiters(common),
     isDraining: () => false,

@@ -1,0 +1,21 @@
+/** The sockets of a node's main thread. Consensus has its own, and servers are reached through `programs`. */
+import { createServer } from 'node:http'
+import type { HttpListenerOptions } from '../api/http/http-listener.ts'
+import { postJoin } from '../net/peers/join-post.ts'
+import type { Transport } from '../net/transport/transport.ts'
+import type { WebSocketTransport, WebSocketTransportOptions } from '../net/transport/websocket-transport.ts'
+
+export type Network = {
+  readonly createServer: HttpListenerOptions['createServer']
+  readonly postJoin: typeof postJoin
+  readonly peerTransport: (
+    options: WebSocketTransportOptions,
+  ) => Promise<Transport & Pick<WebSocketTransport, 'counters' | 'isDialing' | 'setSecrets'>>
+}
+
+export const realNetwork: Network = {
+  createServer,
+  postJoin,
+  // The transport loads with the node's services, while consensus starts.
+  peerTransport: async (options) => new (await import('./services.ts')).WebSocketTransport(options),
+}
