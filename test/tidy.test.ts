@@ -100,6 +100,20 @@ const featureImports: Record<string, readonly string[]> = {
   'state-modules.ts': ['cluster', 'clients', 'servers', 'security', 'workflows'],
 }
 
+// A folder of features/servers/ imports only from those before it. The files beside the folders assemble them.
+const serverFolders = [
+  'registry',
+  'processes',
+  'placement',
+  'routing',
+  'volumes',
+  'packages',
+  'rollout',
+  'pinning',
+  'management',
+  '.',
+]
+
 const root = path.resolve(import.meta.dirname, '..')
 const src = path.join(root, 'src')
 /** Replicated state and feature cores are pure wherever they live. */
@@ -188,6 +202,12 @@ describe('source layout', () => {
       return ![group, 'cluster-state', ...featureImports[group]].some((allowed) => `${to}/`.startsWith(`${allowed}/`))
     })
     expect(violations).toEqual([])
+  })
+
+  it('has the folders of features/servers/ import one way', () => {
+    const rankOf = (file) => serverFolders.indexOf(file.includes('/') ? file.split('/')[0] : '.')
+    const imports = importsWithin('features/servers')
+    expect(imports.filter(({ from, to }) => rankOf(to) === -1 || rankOf(to) > rankOf(from))).toEqual([])
   })
 
   it('keeps the two eras of the gateway apart', () => {

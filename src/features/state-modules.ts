@@ -17,7 +17,7 @@ import { approvalsState } from './security/approvals/state.ts'
 import { policiesState } from './security/policies/state.ts'
 import { personalCredentialsState } from './security/credentials/personal/state.ts'
 import { trustState } from './security/trust/state.ts'
-import { packagesState } from './servers/packages/state.ts'
+import { packagesState } from './servers/registry/state/packages.ts'
 import { pinningState } from './servers/pinning/state.ts'
 import { volumesState } from './servers/volumes/state.ts'
 

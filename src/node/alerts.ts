@@ -16,7 +16,7 @@ import type { Condition } from '../features/observability/alerts/core/tracker.ts
 import { SharedConditions } from '../features/observability/alerts/shared-conditions.ts'
 import type { Usage } from '../features/observability/history/process-usage.ts'
 import { pendingApprovals } from '../features/security/approvals/core/notifications.ts'
-import { troubledServers } from '../features/servers/registry/views.ts'
+import { troubledServers } from '../features/servers/management/views.ts'
 import { volumesFailing, volumesFull } from '../features/observability/alerts/core/full-volumes.ts'
 import { volumesState } from '../features/servers/volumes/state.ts'
 import { volumeView } from '../features/servers/volumes/views.ts'

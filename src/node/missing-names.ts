@@ -1,7 +1,7 @@
 /** Wires the lookup of names that the catalog lacks. */
 import { refreshOwners } from '../features/clients/tools/list-refresh.ts'
 import { awaitStartingOwners, type WaitLimits } from '../features/clients/tools/starting-owners.ts'
-import { serverView } from '../features/servers/registry/views.ts'
+import { serverView } from '../features/servers/management/views.ts'
 import { ignoreRefusal } from '../mcp/calls/ignore-refusal.ts'
 import type { UnknownName } from '../mcp/routing/unknown-names.ts'
 import type { ServerName } from '../model/ids.ts'

@@ -1,7 +1,7 @@
 /** `quorate status`: the cluster as one node sees it. */
 import { Option, type Command } from 'commander'
 import { clusterStatus } from '../../features/observability/status/operations.ts'
-import { serverList } from '../../features/servers/registry/operations.ts'
+import { serverList } from '../../features/servers/management/operations.ts'
 import { fieldText, listOf, objectOf } from '../client.ts'
 import { talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
 import { printJson, printPairs, printRows, type Column } from '../printers/printers.ts'

@@ -2,7 +2,7 @@
 import type { ApiClient } from '../../api/client/client.ts'
 import type { Config } from '../../config/schema.ts'
 import { allServersOf, upstreamServersOf } from '../../config/servers.ts'
-import { serverList, serverLogs, serves, type ServerView } from '../../features/servers/registry/operations.ts'
+import { serverList, serverLogs, serves, type ServerView } from '../../features/servers/management/operations.ts'
 import { describeError, OperatingError } from '../../model/operating-error.ts'
 import { pause } from '../../std/pause.ts'
 import type { DevProcess } from './dev-process.ts'

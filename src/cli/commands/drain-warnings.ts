@@ -1,6 +1,6 @@
 /** Warns about the costs of a drain that its plan does not show. A caller who may not read servers gets no warning. */
 import type { ApiClient } from '../../api/client/client.ts'
-import { serves, serverList, serverShow } from '../../features/servers/registry/operations.ts'
+import { serves, serverList, serverShow } from '../../features/servers/management/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { oneLine, warn, type Terminal } from '../printers/terminal.ts'
 

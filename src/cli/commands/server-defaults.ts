@@ -2,7 +2,7 @@
 import type { ApiClient } from '../../api/client/client.ts'
 import { clusterStatus } from '../../features/observability/status/operations.ts'
 import { authWhoami } from '../../features/security/access/operations.ts'
-import { serverShow } from '../../features/servers/registry/operations.ts'
+import { serverShow } from '../../features/servers/management/operations.ts'
 import { defaultKeys, isCommand } from '../../model/server-defaults.ts'
 import { warn, type Terminal } from '../printers/terminal.ts'
 

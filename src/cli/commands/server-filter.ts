@@ -1,5 +1,5 @@
 import type { ApiClient } from '../../api/client/client.ts'
-import { serverShow } from '../../features/servers/registry/operations.ts'
+import { serverShow } from '../../features/servers/management/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 
 /** The entries of one server, or all. An empty result must not hide a mistyped name, which throws `not-found`. */

@@ -1,7 +1,7 @@
 /** The package options of `server add` and `server update`, and how a command follows an install. */
 import type { Command } from 'commander'
 import type { InstallView } from '../../features/servers/packages/operations.ts'
-import { serverShow } from '../../features/servers/registry/operations.ts'
+import { serverShow } from '../../features/servers/management/operations.ts'
 import { readLauncherCommand } from '../../model/launcher-command.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { View } from '../../operations/operation.ts'

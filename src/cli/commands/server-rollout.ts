@@ -1,5 +1,5 @@
 /** `quorate server history` and `rollback`, and how `update` and `restart` follow a rollout. */
-import { isSettled, serverRollback, serverShow } from '../../features/servers/registry/operations.ts'
+import { isSettled, serverRollback, serverShow } from '../../features/servers/management/operations.ts'
 import { serverHistory, type RolloutView } from '../../features/servers/rollout/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { View } from '../../operations/operation.ts'

@@ -10,15 +10,15 @@ import {
   serverRemove,
   serverRestart,
   serverUpdate,
-} from '../../features/servers/registry/operations.ts'
+} from '../../features/servers/management/operations.ts'
 import {
   serverFollow,
   serverList,
   serverLogs,
   serverMatrix,
   serverShow,
-} from '../../features/servers/registry/operations.ts'
-import type { LogLine } from '../../features/servers/registry/operations.ts'
+} from '../../features/servers/management/operations.ts'
+import type { LogLine } from '../../features/servers/management/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { withoutOptOut } from '../../model/server-defaults.ts'
 import { pause } from '../../std/pause.ts'

@@ -1,7 +1,7 @@
 /** Prints servers. The list and `show` read loosely, because an older node's answer lacks the newer fields. */
 import type { View } from '../../operations/operation.ts'
 import type { serverHeadroom } from '../../features/servers/placement/operations.ts'
-import { serves, type LogLine, type serverMatrix } from '../../features/servers/registry/operations.ts'
+import { serves, type LogLine, type serverMatrix } from '../../features/servers/management/operations.ts'
 import { isObject } from '../../std/is-object.ts'
 import { fieldText, listOf, objectOf } from '../client.ts'
 import { printPairs, printRows, timeText, type Column } from './printers.ts'

@@ -24,7 +24,7 @@ import type * as personal from '../../features/security/credentials/personal/ope
 import type * as placement from '../../features/servers/placement/operations.ts'
 import type * as resources from '../../features/clients/resources/operations.ts'
 import type * as routing from '../../features/servers/routing/operations.ts'
-import type * as servers from '../../features/servers/registry/operations.ts'
+import type * as servers from '../../features/servers/management/operations.ts'
 import type * as rollouts from '../../features/servers/rollout/operations.ts'
 import type * as sessions from '../../features/clients/sessions/operations.ts'
 import type * as signIn from '../../features/security/sign-in/operations.ts'

@@ -9,7 +9,7 @@ import { OperatingError } from '../../../src/model/operating-error.ts'
 import { realClock } from '../../../src/std/clock.ts'
 import { silentLog } from '../../../src/std/log/log.ts'
 import { LightSignal } from '../../../src/std/signal.ts'
-import { serverAdd } from '../../../src/features/servers/registry/operations.ts'
+import { serverAdd } from '../../../src/features/servers/management/operations.ts'
 import { toolCall } from '../../../src/features/clients/tools/operations.ts'
 
 const catalog = () => ({ all: { tools: { find: () => ({ server: 's', own: 'write' }) } } })

@@ -4,7 +4,7 @@ import type { ResumableCalls } from '../../../mcp/calls/resumable-calls.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
 import type { MetricRow, Metrics } from '../../../std/metrics.ts'
 import type { ClientSessions } from '../../clients/sessions/client-sessions.ts'
-import { upstreamStates } from '../../servers/registry/operations.ts'
+import { upstreamStates } from '../../servers/management/operations.ts'
 
 export function addMcpMetrics(metrics: Metrics, sources: McpSources): void {
   const { sessions, upstreams, notificationQueues, peers } = sources

@@ -23,7 +23,7 @@ import type { Registry, RegistryEntry } from '../registry/registry.ts'
 import { claimOf } from './core/claims.ts'
 import { garbageOf } from './core/retention.ts'
 import type { InstallOrder } from './install/install.ts'
-import type { Holding, Job, Outcome, packagesState } from './state.ts'
+import type { Holding, Job, Outcome, packagesState } from '../registry/state/packages.ts'
 import { refreshOf, type Progress } from './views.ts'
 import { usesIn, wantsOf, type Want } from './wants.ts'
 

@@ -15,7 +15,7 @@ import { sha256Hex } from '../../../std/hash.ts'
 import { notesOf, writeNotes, type Archive, type Copies } from './copies.ts'
 import { carryOver, fitsVolume, linkToVolume, placeInVolume, putInVolume, unstoredPaths } from './own-files.ts'
 import type { Runtime } from './runtime.ts'
-import type { Build } from './state.ts'
+import type { Build } from '../registry/state/packages.ts'
 
 type Link = ChildOptions['link']
 

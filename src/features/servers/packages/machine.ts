@@ -20,7 +20,7 @@ import type { ProcessPorts } from './install/workspace.ts'
 import { launchOf, prepareLaunch, spareOf, type LaunchPorts, type Runnable } from './launch.ts'
 import { writtenFiles } from './own-files.ts'
 import { anyKind, buildFor, runtimeOf } from './runtime.ts'
-import { uploadKey, type Holding, type Outcome, type packagesState } from './state.ts'
+import { uploadKey, type Holding, type Outcome, type packagesState } from '../registry/state/packages.ts'
 import { referencesIn, type Want } from './wants.ts'
 
 export type MachinePorts = ProcessPorts &

@@ -8,7 +8,7 @@ import { findOnPath } from '../../../mcp/upstream/sandbox/support.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { readLauncherCommand } from '../../../model/launcher-command.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { Build, Package } from './state.ts'
+import type { Build, Package } from '../registry/state/packages.ts'
 
 export type Runtime = { readonly kind: string; readonly program: string }
 

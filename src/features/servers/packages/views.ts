@@ -4,9 +4,9 @@ import type { RpcMethod } from '../../../net/peers/rpc.ts'
 import type { PlanNode } from '../placement/core/model.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
 import { versionKey } from '../registry/state/versions.ts'
-import type { Standing } from './core/standing.ts'
+import type { Standing } from '../registry/core/standing.ts'
 import type { InstallStep, InstallView, PackageView } from './operations.ts'
-import type { PackageTables, Refresh } from './state.ts'
+import type { PackageTables, Refresh } from '../registry/state/packages.ts'
 
 export type Progress = { readonly step: InstallStep; readonly output: readonly string[] }
 

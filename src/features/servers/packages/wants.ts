@@ -1,7 +1,7 @@
 /** What the registry asks of packages: which ones this node should hold, and which ones the cluster must keep. */
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
 import type { Uses } from './core/retention.ts'
-import { fileReference, type PackageReference, type Standing } from './core/standing.ts'
+import { fileReference, type PackageReference, type Standing } from '../registry/core/standing.ts'
 
 /** A version that this node could be asked to run. */
 export type Want = { readonly entry: RegistryEntry; readonly version: RegistryEntry; readonly standing: Standing }

@@ -3,13 +3,14 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { View } from '../../../operations/operation.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
-import type { LocalServers } from '../registry/local-servers.ts'
+import type { ReplicaIndex } from '../../../model/replica-table.ts'
+import type { Registry } from '../registry/registry.ts'
 import { changesOf, differencesOf, supersededBy, type Change } from './core/changes.ts'
 import { serverApprove, serverDiff, serverUnpin } from './operations.ts'
 import { fitIntoEntry, type Pins } from './pins.ts'
 import type { Pin } from './state.ts'
 
-type Ports = Pick<LocalServers, 'registry' | 'replicas'> & { readonly pins: Pins; readonly rpc: Rpc }
+type Ports = { readonly registry: Registry; readonly replicas: ReplicaIndex; readonly pins: Pins; readonly rpc: Rpc }
 type Diff = View<typeof serverDiff.output>
 type Review = Pick<Diff, 'pinning' | 'unreachable'> & {
   readonly revision: number

@@ -2,7 +2,7 @@ import { levelOf } from '../../../model/feature-level.ts'
 import type { Member } from '../../../model/member.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Registry } from '../registry/registry.ts'
-import { isRolloutHost } from '../rollout/entry.ts'
+import { isRolloutHost } from '../registry/during-update.ts'
 import { isCounted } from './core/model.ts'
 import type { placementState } from './state.ts'
 

@@ -7,7 +7,7 @@ import { firstBatch, ReconcileLoop, type LoopPorts } from '../../../state/reconc
 import { coalescingMs } from '../registry/coalescing.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
 import type { RolloutReport } from '../registry/state/versions.ts'
-import { withReport } from '../rollout/core/model.ts'
+import { withReport } from '../registry/core/rollout.ts'
 import type { placementState, PlannedChange, ReplicaReport } from './state.ts'
 
 /** Tells the leader what only this node knows: failed starts, returned leases and the progress of its rollout steps. */

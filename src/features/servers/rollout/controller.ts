@@ -8,9 +8,9 @@ import type { Registry, RegistryEntry } from '../registry/registry.ts'
 import type { ReplicaIndex } from '../../../model/replica-table.ts'
 import type { Decided } from '../registry/state/versions.ts'
 import { decide } from './core/decide.ts'
-import { isActive, type Decision, type Rollout } from './core/model.ts'
+import { isActive, type Decision, type Rollout } from '../registry/core/rollout.ts'
 import { observer, type Subject } from './core/observe.ts'
-import { stopsFirst } from './entry.ts'
+import { stopsFirst } from '../registry/during-update.ts'
 
 /** The leader's side of rollouts. It lives for one term, so a new leader gives every step its full time again. */
 export class RolloutController {

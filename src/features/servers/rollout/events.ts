@@ -1,5 +1,5 @@
 import type { EntryChange } from '../registry/registry.ts'
-import { isVerified } from './core/model.ts'
+import { isVerified } from '../registry/core/rollout.ts'
 import { rolloutViewOf } from './views.ts'
 
 /** The event for a change of a server's rollout, if there is one. */

@@ -1,6 +1,6 @@
 import { rolloutSettingsOf } from '../../../model/rollout-settings.ts'
 import type { RegistryEntry } from '../registry/registry.ts'
-import { isVerified, type Rollout, type RolloutFailure } from './core/model.ts'
+import { isVerified, type Rollout, type RolloutFailure } from '../registry/core/rollout.ts'
 import type { RolloutView } from './operations.ts'
 
 /** The latest rollout of a server. */

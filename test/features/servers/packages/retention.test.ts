@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
 import { garbageOf } from '../../../../src/features/servers/packages/core/retention.ts'
-import { fileReference } from '../../../../src/features/servers/packages/core/standing.ts'
-import { packagesState } from '../../../../src/features/servers/packages/state.ts'
+import { fileReference } from '../../../../src/features/servers/registry/core/standing.ts'
+import { packagesState } from '../../../../src/features/servers/registry/state/packages.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
 
 function withState() {

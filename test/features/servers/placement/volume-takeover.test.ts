@@ -2,7 +2,7 @@
 import { setImmediate as settle } from 'node:timers/promises'
 import { expect, it, onTestFinished } from 'vitest'
 import { lateStartWaitMs } from '../../../../src/features/servers/placement/leases.ts'
-import { Scheduler } from '../../../../src/features/servers/placement/scheduler.ts'
+import { Scheduler } from '../../../../src/features/servers/scheduler.ts'
 import { placementState } from '../../../../src/features/servers/placement/state.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'
 import { Random } from '../../../../src/std/random.ts'

@@ -4,10 +4,10 @@
  */
 import { configSchema } from '../../../../src/config/schema.ts'
 import { ClusterState } from '../../../../src/features/cluster-state/state.ts'
-import { packagesState } from '../../../../src/features/servers/packages/state.ts'
-import { ServerDrains } from '../../../../src/features/servers/placement/drains.ts'
+import { packagesState } from '../../../../src/features/servers/registry/state/packages.ts'
+import { ServerDrains } from '../../../../src/features/servers/management/drains.ts'
 import { Runner } from '../../../../src/features/servers/placement/runner.ts'
-import { Scheduler } from '../../../../src/features/servers/placement/scheduler.ts'
+import { Scheduler } from '../../../../src/features/servers/scheduler.ts'
 import { placementState } from '../../../../src/features/servers/placement/state.ts'
 import { RegistryChanges } from '../../../../src/features/servers/registry/changes.ts'
 import { publishDeclarations } from '../../../../src/features/servers/registry/declarations.ts'

@@ -2,7 +2,7 @@
 import type { AlertRules } from '../../../../config/sections/alerts.ts'
 import type { Amounts } from '../../../../model/routing-policy.ts'
 import { percentile, type Cell } from '../../history/core/frame.ts'
-import type { ServerView } from '../../../servers/registry/operations.ts'
+import type { ServerView } from '../../../servers/management/operations.ts'
 import type { Condition } from './tracker.ts'
 
 export function noQuorum(seen: QuorumObservation): Condition[] {

@@ -1,5 +1,5 @@
 /** When a node takes a job. Every node that could run the server asks this, and the log decides between those that try. */
-import type { Job } from '../state.ts'
+import type { Job } from '../../registry/state/packages.ts'
 
 export type Candidate = {
   readonly node: string

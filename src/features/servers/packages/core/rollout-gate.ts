@@ -1,6 +1,6 @@
 /** Holds an update back until its package is where it is needed, so that a failed install touches no replica. */
-import type { Decision, Rollout } from '../../rollout/core/model.ts'
-import type { Standing } from './standing.ts'
+import type { Decision, Rollout } from '../../registry/core/rollout.ts'
+import type { Standing } from '../../registry/core/standing.ts'
 
 type Nodes = readonly { readonly node: string }[]
 

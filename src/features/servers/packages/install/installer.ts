@@ -1,7 +1,7 @@
 /** What an install needs from npm or uv. Only they resolve versions. */
 import { unescape } from 'node:querystring'
 import type { InstallStep } from '../operations.ts'
-import type { Build, Package } from '../state.ts'
+import type { Build, Package } from '../../registry/state/packages.ts'
 
 export type Installer = {
   /** Chooses the versions, and returns them as text. With `earlier`, it keeps that text's versions. */

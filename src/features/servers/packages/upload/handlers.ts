@@ -9,7 +9,7 @@ import type { OperationRegistry } from '../../../../operations/registry.ts'
 import type { ModuleHandle } from '../../../../state/module-handle.ts'
 import type { Clock } from '../../../../std/clock.ts'
 import type { RegistrationContext } from '../../registry/registration.ts'
-import { uploadPrefix, type packagesState } from '../state.ts'
+import { uploadPrefix, type packagesState } from '../../registry/state/packages.ts'
 import { serverUpload } from './operations.ts'
 
 type UploadParts = {

@@ -1,8 +1,8 @@
 /** The history and rollouts of servers. They share the registry's module, because a rollback rewrites a registration. */
 import { table, type ApplyContext, type ReadonlyTable } from '../../../../state/machine/module.ts'
 import { sameValue } from '../../../../std/same-value.ts'
-import { isActive, isVerified, withReport } from '../../rollout/core/model.ts'
-import type { Decision, Rollout, RolloutFailure, StepReport } from '../../rollout/core/model.ts'
+import { isActive, isVerified, withReport } from '../core/rollout.ts'
+import type { Decision, Rollout, RolloutFailure, StepReport } from '../core/rollout.ts'
 import type { Registration } from './registry.ts'
 
 /** A registration without `version` is version 1. */

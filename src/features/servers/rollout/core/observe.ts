@@ -3,7 +3,7 @@ import { isCounted, type Assignment, type PlanInput, type PlanServer } from '../
 import { explainExclusions } from '../../placement/core/node-pool.ts'
 import { previewer } from '../../placement/core/planner.ts'
 import type { Observed } from './decide.ts'
-import type { Rollout } from './model.ts'
+import type { Rollout } from '../../registry/core/rollout.ts'
 
 /** Returns a function that tells where a server's next version would run, without changing any placement. */
 export function observer(input: PlanInput): (subject: Subject) => Placed {

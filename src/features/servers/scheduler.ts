@@ -1,21 +1,28 @@
-import type { RaftStatus } from '../../../cluster/raft/effects.ts'
-import { levelOf } from '../../../model/feature-level.ts'
-import type { NodeId } from '../../../model/ids.ts'
-import type { Replica } from '../../../model/replica.ts'
-import type { ModuleHandle } from '../../../state/module-handle.ts'
-import type { StateReader } from '../../cluster-state/reader.ts'
-import { firstBatch, ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
-import { sameValue } from '../../../std/same-value.ts'
-import { coalescingMs } from '../registry/coalescing.ts'
-import type { Registry } from '../registry/registry.ts'
-import type { ReplicaIndex } from '../../../model/replica-table.ts'
-import { RolloutController } from '../rollout/controller.ts'
-import { Liveness, type Contact } from './core/liveness.ts'
-import type { Assignment, PlanInput, PlanNode } from './core/model.ts'
-import { failureMemoryMs, plan } from './core/planner.ts'
-import { lateStartWaitMs, leaseWaitMs, readLeaseWaitMs } from './leases.ts'
-import { holdsState, onRolloutTargets, planNode, planServers, replicaFacts, withFixedReplicas } from './plan-input.ts'
-import type { placementState } from './state.ts'
+import type { RaftStatus } from '../../cluster/raft/effects.ts'
+import { levelOf } from '../../model/feature-level.ts'
+import type { NodeId } from '../../model/ids.ts'
+import type { Replica } from '../../model/replica.ts'
+import type { ModuleHandle } from '../../state/module-handle.ts'
+import type { StateReader } from '../cluster-state/reader.ts'
+import { firstBatch, ReconcileLoop, type LoopPorts } from '../../state/reconcile-loop.ts'
+import { sameValue } from '../../std/same-value.ts'
+import { coalescingMs } from './registry/coalescing.ts'
+import type { Registry } from './registry/registry.ts'
+import type { ReplicaIndex } from '../../model/replica-table.ts'
+import { RolloutController } from './rollout/controller.ts'
+import { Liveness, type Contact } from './placement/core/liveness.ts'
+import type { Assignment, PlanInput, PlanNode } from './placement/core/model.ts'
+import { failureMemoryMs, plan } from './placement/core/planner.ts'
+import { lateStartWaitMs, leaseWaitMs, readLeaseWaitMs } from './placement/leases.ts'
+import {
+  holdsState,
+  onRolloutTargets,
+  planNode,
+  planServers,
+  replicaFacts,
+  withFixedReplicas,
+} from './placement/plan-input.ts'
+import type { placementState } from './placement/state.ts'
 
 /** Runs the planner and the rollouts on the leader whenever their input changes, commits the result, and cleans up after lost nodes. */
 export class Scheduler {

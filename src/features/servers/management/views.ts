@@ -4,10 +4,10 @@ import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { isSleeping, phaseOf, stoppedReason, type Phase, type Replica } from '../../../model/replica.ts'
 import { isCounted, type Placement, type PlanNode } from '../placement/core/model.ts'
 import { explainExclusions } from '../placement/core/node-pool.ts'
-import { isRolloutHost } from '../rollout/entry.ts'
+import { isRolloutHost } from '../registry/during-update.ts'
 import { rolloutViewOf } from '../rollout/views.ts'
 import type { ServerView } from './operations.ts'
-import type { Registry, RegistryEntry } from './registry.ts'
+import type { Registry, RegistryEntry } from '../registry/registry.ts'
 import type { ReplicaIndex } from '../../../model/replica-table.ts'
 
 /** The servers of the cluster as this node sees them, sorted by name. */

@@ -9,10 +9,10 @@ import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { volumeReference, volumeVariable } from '../../../model/volume.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import { readFilesBesideCode } from '../packages/views.ts'
-import { asNull } from '../registry/diagnostics.ts'
+import { asNull } from './diagnostics.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { ReplicaIndex } from '../../../model/replica-table.ts'
-import type { VolumeRecord } from './state.ts'
+import type { VolumeRecord } from '../volumes/state.ts'
 
 export type DataWarningParts = {
   readonly rpc: Rpc
@@ -63,7 +63,7 @@ export function serveStrayFiles({ rpc, dataDir, definition, processes }: LocalFi
   rpc.handle(readFiles, async ({ server: name, isVolumeUsed }) => {
     const { link, sandbox, trustDomain, volume: settings } = definition(name) ?? {}
     if (link?.kind !== 'stdio') return { files: [], defaults: null }
-    const { findStrayFiles } = await import('./stray-files.ts')
+    const { findStrayFiles } = await import('../volumes/stray-files.ts')
     const pids = [...processes()].flatMap(([pid, server]) => (server === name ? [pid] : []))
     const own = sandbox ? path.basename(homeOf(dataDir, { name, ...(trustDomain && { trustDomain }) })) : undefined
     const files = await findStrayFiles({

@@ -6,10 +6,10 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { Reloader } from '../../cluster/reload/reloader.ts'
 import type { Replacement } from '../rollout/views.ts'
-import { maskDefinition } from './masking.ts'
+import { maskDefinition } from '../registry/masking.ts'
 import type { LogLine } from './operations.ts'
-import { openEntry } from './registration.ts'
-import type { Registry } from './registry.ts'
+import { openEntry } from '../registry/registration.ts'
+import type { Registry } from '../registry/registry.ts'
 
 /** Fetches what is not replicated from the nodes that have it: stderr, list problems and file definitions. All travel masked. */
 export class Diagnostics {

@@ -5,10 +5,23 @@ import { firstBatch } from '../../../state/reconcile-loop.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { DrainPlan } from '../../cluster/membership/schemas.ts'
-import type { ServerViewParts } from '../registry/views.ts'
-import { drainHolds, forecastDrain, type DrainEffect, type DrainHold, type DrainInput } from './core/drain.ts'
-import { holdsState, onRolloutTargets, planServer, planServers, replicaFacts, withFixedReplicas } from './plan-input.ts'
-import type { placementState } from './state.ts'
+import type { ServerViewParts } from './views.ts'
+import {
+  drainHolds,
+  forecastDrain,
+  type DrainEffect,
+  type DrainHold,
+  type DrainInput,
+} from '../placement/core/drain.ts'
+import {
+  holdsState,
+  onRolloutTargets,
+  planServer,
+  planServers,
+  replicaFacts,
+  withFixedReplicas,
+} from '../placement/plan-input.ts'
+import type { placementState } from '../placement/state.ts'
 
 /** Answers what a drain waits for and what it would do, from this node's state. The rules are in core/drain.ts. */
 export class ServerDrains {

@@ -1,6 +1,6 @@
 import { NodePool } from '../placement/core/node-pool.ts'
 import { planServer, planServers } from '../placement/plan-input.ts'
-import type { RegistryEntry } from './registry.ts'
+import type { RegistryEntry } from '../registry/registry.ts'
 import type { ServerViewParts } from './views.ts'
 
 /** The nodes that have no replica of the server and could not take one, each with the planner's reason. */

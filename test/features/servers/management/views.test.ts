@@ -6,7 +6,7 @@ import type { NodeId, ServerName } from '../../../../src/model/ids.ts'
 import { stoppedReason } from '../../../../src/model/replica.ts'
 import type { Offer } from '../../../../src/model/offer.ts'
 import { member, offer, replica } from '../../../mcp/routing/replicas.ts'
-import { serverViews } from '../../../../src/features/servers/registry/views.ts'
+import { serverViews } from '../../../../src/features/servers/management/views.ts'
 
 const partsOf = (state) => ({
   node: 'n1',

@@ -2,12 +2,12 @@ import { planServers, replicaFacts, withFixedReplicas } from '../placement/plan-
 import { runsAlike } from '../../../replica/spec.ts'
 import type { Revision } from '../registry/changes.ts'
 import { maskDefinition } from '../registry/masking.ts'
-import type { ServerViewParts } from '../registry/views.ts'
-import { subjectOf } from './controller.ts'
-import { changedPaths, valueAt } from './core/differences.ts'
-import { observer } from './core/observe.ts'
-import { stopsFirst } from './entry.ts'
-import type { UpdatePlan } from './operations.ts'
+import type { ServerViewParts } from './views.ts'
+import { subjectOf } from '../rollout/controller.ts'
+import { changedPaths, valueAt } from '../rollout/core/differences.ts'
+import { observer } from '../rollout/core/observe.ts'
+import { stopsFirst } from '../registry/during-update.ts'
+import type { UpdatePlan } from '../rollout/operations.ts'
 
 /** What an update would do, as this node sees the cluster now. */
 export function planUpdate(parts: ServerViewParts, { entry, stored, written, ...revision }: Revision): UpdatePlan {

@@ -5,7 +5,7 @@ import { singleFileWarning } from '../../../model/sandbox.ts'
 import type { Replica } from '../../../model/replica.ts'
 import { effectiveAffinity } from '../../../model/routing-policy.ts'
 import { jsonAt } from '../../../std/json-text.ts'
-import type { Registry, RegistryEntry } from './registry.ts'
+import type { Registry, RegistryEntry } from '../registry/registry.ts'
 
 /** What an operator should know about a server whose definition is valid. */
 export function serverWarnings(entry: RegistryEntry, replicas: readonly Replica[]): string[] {

@@ -3,8 +3,8 @@
  * commits the package that answers it. A package has one build for each kind of node, each made by a job of its own. Archives and
  * lock files are in the blob store.
  */
-import type { BlobKey, StoredBlob } from '../../../blobs/keys.ts'
-import { defineModule, table, type ReadonlyTables, type Tables } from '../../../state/machine/module.ts'
+import type { BlobKey, StoredBlob } from '../../../../blobs/keys.ts'
+import { defineModule, table, type ReadonlyTables, type Tables } from '../../../../state/machine/module.ts'
 
 /** The answer to a request. It changes only when `server restart` moves a server from a file to a newer package. */
 export type Resolution = {

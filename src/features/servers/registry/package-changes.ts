@@ -5,8 +5,8 @@ import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { isPinned, readLauncherCommand } from '../../../model/launcher-command.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { sha256Hex } from '../../../std/hash.ts'
-import type { Registry, RegistryEntry } from '../registry/registry.ts'
-import { historyOf } from '../registry/state/versions.ts'
+import type { Registry, RegistryEntry } from './registry.ts'
+import { historyOf } from './state/versions.ts'
 import { missingUpload, nextReference, type PackageReference } from './core/standing.ts'
 
 /** With a `seed`, a repeated request gets the same id. */

@@ -4,7 +4,7 @@ import { sameValue } from '../../../std/same-value.ts'
 import type { placementState } from '../placement/state.ts'
 import { rolloutEvent } from '../rollout/events.ts'
 import type { ServerView } from './operations.ts'
-import type { EntryChange, Registry } from './registry.ts'
+import type { EntryChange, Registry } from '../registry/registry.ts'
 
 /** Publishes registry and placement changes as events and metrics. Every node reports all of them. */
 export function reportServers({ registry, placement, views, publish, metrics }: ReportingParts): void {

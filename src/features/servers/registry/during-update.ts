@@ -1,5 +1,5 @@
-import type { RegistryEntry } from '../registry/registry.ts'
-import { isActive, turnOf, type Rollout, type Turn } from './core/model.ts'
+import type { RegistryEntry } from './registry.ts'
+import { isActive, turnOf, type Rollout, type Turn } from './core/rollout.ts'
 
 /** The two versions of a server while an update is running or paused. */
 export type Update = { readonly previous: RegistryEntry; readonly next: RegistryEntry }

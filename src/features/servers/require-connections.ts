@@ -1,9 +1,9 @@
-import type { NodeId } from '../../../model/ids.ts'
-import { OperatingError } from '../../../model/operating-error.ts'
-import type { Clock } from '../../../std/clock.ts'
-import { pause } from '../../../std/pause.ts'
+import type { NodeId } from '../../model/ids.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import type { Clock } from '../../std/clock.ts'
+import { pause } from '../../std/pause.ts'
 import type { LocalServers } from './local-servers.ts'
-import type { RegistryEntry } from './registry.ts'
+import type { RegistryEntry } from './registry/registry.ts'
 
 /**
  * Implements `failFast.connect`: waits for the first connection to each server of this node's file, then throws one error
