@@ -21,6 +21,7 @@ const belowFeatures = [
   'state',
   'blobs',
   ...mcp,
+  'process',
   'replica',
   'operations',
 ]
@@ -47,9 +48,10 @@ const table: Record<string, Folder> = {
   'mcp/routing': { imports: [...base, 'mcp/protocol'], pure: true },
   'mcp/calls': { imports: [...base, 'mcp/protocol', 'mcp/routing'] },
   'mcp/forwarding': { imports: [...base, ...net, 'cluster/gossip-driver', 'mcp/protocol', 'mcp/calls'] },
-  'mcp/upstream': { imports: [...base, 'net/http-client', 'mcp/protocol', 'mcp/routing', 'mcp/calls'] },
+  process: { imports: [...base, 'net/http-client'], packages: ['smol-toml'] },
+  'mcp/upstream': { imports: [...base, 'net/http-client', 'process', 'mcp/protocol', 'mcp/routing', 'mcp/calls'] },
   'mcp/gateway': { imports: [...base, 'mcp/protocol', 'mcp/calls', 'mcp/routing'] },
-  replica: { imports: [...base, 'mcp/protocol', 'mcp/routing', 'mcp/calls', 'mcp/upstream'], packages: [] },
+  replica: { imports: [...base, 'process', 'mcp/protocol', 'mcp/routing', 'mcp/calls', 'mcp/upstream'], packages: [] },
   operations: { imports: [...base, 'mcp/calls'] },
   features: { imports: belowFeatures },
   api: {
@@ -75,6 +77,7 @@ const table: Record<string, Folder> = {
       'net/http-client',
       'mcp/protocol',
       'mcp/upstream',
+      'process',
       'replica',
       'operations',
       'features',
@@ -259,8 +262,7 @@ describe('source layout', () => {
       'oauth.*Request\\(': 'customFetch',
     }
     // Links between nodes are direct, the sandbox's proxy applies the settings itself, and the dashboard runs in a browser.
-    const exempt =
-      /^(?:net\/(?:http-client|transport|peers)\/|dashboard\/|mcp\/upstream\/sandbox\/egress(?:-proxy)?\.ts)/
+    const exempt = /^(?:net\/(?:http-client|transport|peers)\/|dashboard\/|process\/sandbox\/egress(?:-proxy)?\.ts)/
     const violations = files.filter((file) => {
       const text = withoutComments(readFileSync(file, 'utf8'))
       const bypasses =

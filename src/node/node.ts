@@ -16,6 +16,7 @@ import type { ConfigSource } from '../features/cluster/reload/reloader.ts'
 import { Stops } from './shutdown.ts'
 import type { NodeParts } from './parts.ts'
 import type { Authenticate } from '../features/security/access/hook.ts'
+import type { Programs } from '../mcp/upstream/programs.ts'
 import { readServerCertificate } from '../config/certificates.ts'
 import { realLoad, type Load } from '../std/load.ts'
 import { realNetwork, type Network } from './network.ts'
@@ -82,6 +83,8 @@ export type NodePorts = {
   readonly log: Log
   readonly load: Load
   readonly network: Network
+  /** Called once. It is a function so that the real programs load after consensus has started. */
+  readonly programs: () => Promise<Programs>
   /** Consensus with its own thread, log and links. */
   readonly startConsensus: ConsensusHandleOptions['startConsensus']
 }
@@ -94,6 +97,7 @@ export function realPorts(config: Config): NodePorts {
     log: makeLog({ level: config.log.level }),
     load: realLoad,
     network: realNetwork,
+    programs: async () => (await import('../mcp/upstream/real-programs.ts')).realPrograms(config.node.dataDir),
     startConsensus: startConsensusThread,
   }
 }
@@ -101,7 +105,7 @@ export function realPorts(config: Config): NodePorts {
 async function startParts(
   configured: Config,
   options: NodeOptions,
-  { clock, random, log, load, network, startConsensus, stops }: NodePorts & { readonly stops: Stops },
+  { clock, random, log, load, network, programs, startConsensus, stops }: NodePorts & { readonly stops: Stops },
 ): Promise<RunningNode> {
   const { version, isNameGiven, stopAsked, onFatal } = options
   const startedAt = clock.now()
@@ -149,6 +153,7 @@ async function startParts(
   })
   stops.add('consensus', () => consensus.stop())
   const { startServices } = await import('./services.ts')
+  const ownPrograms = await programs()
   failure.signal.throwIfAborted()
   return startServices(
     {
@@ -159,6 +164,7 @@ async function startParts(
       clock,
       random,
       log,
+      programs: ownPrograms,
       stops,
       failed,
       consensus,

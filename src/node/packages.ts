@@ -61,7 +61,7 @@ async function start(parts: PackageParts): Promise<Loaded> {
   const common = { state: cluster.module(packagesState), registry, clock, log }
   const machine = new LocalMachine({
     ...common,
-    records: connections.records,
+    records: connections.programs.records,
     limits: connections.limits,
     dataDir,
     blobs,

@@ -43,6 +43,7 @@ import type { OwnListings } from '../features/security/identity/own-listings.ts'
 import type { ListingLoader } from '../features/security/credentials/personal/listing-loader.ts'
 import type { StoredCredentials } from './stored-credentials.ts'
 import type { SessionSettings } from '../features/clients/sessions/session-settings.ts'
+import type { Programs } from '../mcp/upstream/programs.ts'
 import type { Tracer } from '../features/observability/tracing/tracer.ts'
 import type { WaitingCalls } from '../mcp/calls/waiting-calls.ts'
 import type { Load } from '../std/load.ts'
@@ -58,6 +59,7 @@ export type NodeBase = {
   readonly random: Random
   readonly load: Load
   readonly log: Log
+  readonly programs: Programs
   readonly stops: Stops
   readonly failed: (error: OperatingError) => void
   readonly consensus: ConsensusHandle

@@ -2,12 +2,9 @@
 import { isSessionOf } from '../model/session-owner.ts'
 import type { Parts } from './parts.ts'
 
-export function wireRevocations(parts: Parts<'revocations' | 'sessions' | 'servers'>): void {
-  const { config, revocations, sessions, servers } = parts
-  revocations.onRevoked(async (hasEnded) => {
-    const { removeEndedHomes } = await import('../mcp/upstream/sandbox/homes.ts')
-    await removeEndedHomes(config.node.dataDir, hasEnded)
-  })
+export function wireRevocations(parts: Parts<'programs' | 'revocations' | 'sessions' | 'servers'>): void {
+  const { programs, revocations, sessions, servers } = parts
+  revocations.onRevoked((hasEnded) => programs.removeEndedHomes(hasEnded))
   // A later key of the name may use the session's id, but it gets none of its processes, answers or notifications.
   revocations.onNameEnded((principal) =>
     servers.releaseSessions(sessions.all().flatMap(({ id }) => (isSessionOf(id, principal) ? [id] : []))),

@@ -48,7 +48,7 @@ export { WebSocketTransport } from '../net/transport/websocket-transport.ts'
 /** What runs before the rest of a node is loaded: the bound HTTP listener and consensus. */
 export type Foundation = Pick<
   NodeBase,
-  'config' | 'startedAt' | 'clock' | 'random' | 'load' | 'log' | 'stops' | 'failed' | 'consensus'
+  'config' | 'startedAt' | 'clock' | 'random' | 'load' | 'log' | 'programs' | 'stops' | 'failed' | 'consensus'
 > & {
   readonly network: Network
   readonly http: HttpListener
@@ -116,6 +116,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     clock,
     random,
     log,
+    programs: foundation.programs,
     stops,
     failed,
     consensus,
@@ -164,6 +165,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     acceptsCalls: () => draining.acceptsCalls,
     awaitsSessions: () => draining.acceptsCalls && !draining.isStopping,
     publishEvent: (kind, data) => events.publish(kind, data),
+    programs: base.programs,
     sealer: consensus.sealer,
     credentials: base.storedCredentials.named,
     revocations: base.revocations,

@@ -6,7 +6,7 @@ import type { Call, CallListener, ControlMessage, ControlSink, Outcome } from '.
 import { ListingFilter } from '../mcp/upstream/listings/listing-filter.ts'
 import type { Connections } from '../mcp/upstream/server/connections.ts'
 import type { EndpointState } from '../mcp/upstream/server/endpoint-set.ts'
-import type { StderrLine } from '../mcp/upstream/stdio/stderr-tail.ts'
+import type { StderrLine } from '../process/child/stderr-tail.ts'
 import type { ConnectionProviders, Upstreams } from '../mcp/upstream/upstreams.ts'
 import type { ConfiguredServer } from '../model/configured-server.ts'
 import type { NodeId, ServerName, SessionId } from '../model/ids.ts'

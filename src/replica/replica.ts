@@ -7,8 +7,8 @@ import { toolNameOf } from '../mcp/routing/demand.ts'
 import { isSubscribed } from '../mcp/upstream/connection/clients.ts'
 import type { EndpointState } from '../mcp/upstream/server/endpoint-set.ts'
 import { timeOf } from '../mcp/upstream/server/call-time.ts'
-import { StderrTail } from '../mcp/upstream/stdio/stderr-tail.ts'
-import { describeStartFailure } from '../mcp/upstream/stdio/spawn-failure.ts'
+import { StderrTail } from '../process/child/stderr-tail.ts'
+import { describeStartFailure } from '../process/child/spawn-failure.ts'
 import type { ConnectionOwner, ConnectionProviders, Launch, Upstreams } from '../mcp/upstream/upstreams.ts'
 import type { NodeId, ServerName, SessionId } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
@@ -29,7 +29,7 @@ import { Traffic } from './traffic.ts'
 
 export type ReplicaOptions = {
   readonly node: NodeId
-  readonly upstreams: Pick<Upstreams, 'connect' | 'kill' | 'clients' | 'limits'>
+  readonly upstreams: Pick<Upstreams, 'connect' | 'kill' | 'clients' | 'limits' | 'programs'>
   readonly providers: StartProviders & ConnectionProviders
   readonly clock: Clock
   readonly random: Random
@@ -241,7 +241,11 @@ export class Replica {
     }
     try {
       const stopped = (): Signal => this.#stopSignalOf(instance)
-      const launch = prepareLaunch({ ...this.#options.providers, spec: instance.launched, stopped, fetching })
+      const {
+        providers,
+        upstreams: { programs },
+      } = this.#options
+      const launch = prepareLaunch({ ...providers, programs, spec: instance.launched, stopped, fetching })
       if (launch instanceof Promise) launch.then((prepared) => this.#connect(instance, prepared)).catch(fail)
       else this.#connect(instance, launch)
     } catch (error) {

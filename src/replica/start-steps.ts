@@ -5,11 +5,11 @@
  * The result is handed to the connections, which spawn the process or dial the URL, shake hands and fetch the listings. A
  * restart after a crash, and a waking, repeat only that, so they run exactly what the first start ran.
  */
-import { homeOf } from '../mcp/upstream/sandbox/homes.ts'
 import { unitVariables, type NamedUnits, type UnitNames } from '../mcp/calls/named-units.ts'
-import { SandboxRefusal, type SandboxHost } from '../mcp/upstream/sandbox/host.ts'
+import { SandboxRefusal, type SandboxHost } from '../process/sandbox/host.ts'
 import type { TokenSource } from '../mcp/upstream/http/token-source.ts'
 import type { AttachedVolume, VolumeProvider } from '../mcp/upstream/stdio/volume-link.ts'
+import type { Programs } from '../mcp/upstream/programs.ts'
 import type { Launch } from '../mcp/upstream/upstreams.ts'
 import type { ConfiguredServer } from '../model/configured-server.ts'
 import { isPersonal, withCredentialValues } from '../model/credential-references.ts'
@@ -25,6 +25,7 @@ type StartStep = (launch: Launch, context: StartContext) => Launch | Promise<Lau
 
 export type StartContext = StartProviders & {
   readonly spec: ReplicaSpec
+  readonly programs: Programs
   /** Shows the replica as `fetching` until `work` has ended. `what` completes "is fetching". */
   fetching<Result>(what: string, work: Promise<Result>): Promise<Result>
   /** Aborts once the instance has stopped and its processes are gone. */
@@ -104,25 +105,22 @@ function devices(launch: Launch, context: StartContext): Launch | Promise<Launch
 /** Every process of the server first waits until its directory holds the newest checkpoint. */
 function volume(launch: Launch, context: StartContext): Launch {
   const { name, volume: settings, sandbox: isSandboxed } = launch.server
-  const { volumes, sandboxHost } = context
+  const { volumes, programs } = context
   if (!settings) return launch
   assert(volumes !== undefined, 'a server with a volume runs only on a node')
   // The volume replaces the sandbox's home, so it starts with what the server has stored there.
-  const seed = settings.home && isSandboxed && sandboxHost ? homeOf(sandboxHost.dataDir, launch.server) : undefined
+  const seed = settings.home && isSandboxed ? programs.homeOf(launch.server) : undefined
   const attach = (): Promise<AttachedVolume> => context.fetching('its volume', volumes.attach(name, settings, seed))
   return { ...launch, volume: { directory: volumes.directoryOf(name), attach } }
 }
 
 /** Loads the sandbox's code on first use, and confines every process of the server. */
-function sandbox(launch: Launch, { sandboxHost }: StartContext): Launch | Promise<Launch> {
+function sandbox(launch: Launch, { sandboxHost, programs }: StartContext): Launch | Promise<Launch> {
   const { sandbox: settings, link } = launch.server
   if (!settings || link.kind !== 'stdio') return launch
   if (sandboxHost === undefined) throw new SandboxRefusal('this process cannot run sandboxes')
   // A personal server spawns nothing before its first call.
   const support = isPersonal(launch.server) ? sandboxHost.support() : null
   if (support?.bubblewrap === null) throw new SandboxRefusal(support.problem)
-  return import('../mcp/upstream/sandbox/sandbox.ts').then(({ Sandbox }) => ({
-    ...launch,
-    confine: (options) => new Sandbox(options, settings, sandboxHost),
-  }))
+  return programs.confinement(settings, sandboxHost).then((confine) => ({ ...launch, confine }))
 }

@@ -31,3 +31,11 @@ export function threadsOf(pid: number): string[] {
     return []
   }
 }
+
+/** The memory of a process and its descendants. Leaves out mapped program files, which are shared and reclaimable. */
+export function treeBytes(root: number): number {
+  const sizes = processTree(root).flatMap((pid) => [
+    ...readProc(`${pid}/status`).matchAll(/^(?:RssAnon|RssShmem|VmSwap):\s*(\d+)/gm),
+  ])
+  return sizes.reduce((total, [, kibibytes]) => total + Number(kibibytes) * 1024, 0)
+}

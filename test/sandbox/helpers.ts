@@ -6,7 +6,7 @@ import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import type { LocalNode } from '../../scripts/lib/local-cluster.ts'
-import { findOnPath } from '../../src/mcp/upstream/sandbox/support.ts'
+import { findOnPath } from '../../src/process/sandbox/support.ts'
 import { call } from '../e2e/server-api.ts'
 
 export const inspectorFile = path.join(import.meta.dirname, 'inspector.mjs')

@@ -13,6 +13,7 @@ import { showConfig } from '../../config/show.ts'
 import { silentLog } from '../../std/log/log.ts'
 import { realClock } from '../../std/clock.ts'
 import { Random } from '../../std/random.ts'
+import { realPrograms } from '../../mcp/upstream/real-programs.ts'
 import { Upstreams } from '../../mcp/upstream/upstreams.ts'
 import { LocalReplicas } from '../../replica/local-replicas.ts'
 import type { ReplicaStatus } from '../../replica/model.ts'
@@ -131,7 +132,7 @@ async function reach(
   const ports = { ...noClients, log: silentLog, clock: realClock, random: new Random(Date.now()) }
   const upstreams = new LocalReplicas({
     ...ports,
-    upstreams: new Upstreams({ ...ports, dataDir, version }),
+    upstreams: new Upstreams({ ...ports, programs: realPrograms(dataDir), version }),
     onStatus: (server, status) => {
       // A restart must not hide the failure that caused it.
       if (status.status !== 'starting') seen.set(server, status)

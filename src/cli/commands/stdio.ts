@@ -5,7 +5,7 @@
 import { randomInt } from 'node:crypto'
 import { Option, type Command } from 'commander'
 import { Random } from '../../std/random.ts'
-import { LineSplitter } from '../../mcp/upstream/stdio/line-splitter.ts'
+import { LineSplitter } from '../../process/child/line-splitter.ts'
 import { trustedCa, defaultUrl, loginTokens, urlsOf } from '../client.ts'
 import type { CommandContext } from '../command.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'

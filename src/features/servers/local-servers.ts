@@ -30,6 +30,7 @@ import { registryState } from './registry/state/registry.ts'
 import type { Log } from '../../std/log/log.ts'
 import type { ServeCalls } from '../../mcp/forwarding/inbound-calls.ts'
 import type { Replica } from '../../model/replica.ts'
+import type { Programs } from '../../mcp/upstream/programs.ts'
 import { Upstreams } from '../../mcp/upstream/upstreams.ts'
 import { LocalReplicas } from '../../replica/local-replicas.ts'
 import type { ClientSessions } from '../clients/sessions/client-sessions.ts'
@@ -60,7 +61,7 @@ export type LocalServers = {
   /** By server, the paths that its sandbox on this node could not protect. */
   readonly missingSandboxPaths: () => ReadonlyMap<string, readonly string[]>
   readonly sandboxHost: NodeSandboxHost
-  readonly connections: Pick<Upstreams, 'records' | 'limits'>
+  readonly connections: Pick<Upstreams, 'programs' | 'limits'>
   /** Whether the node's replica only finishes its sessions. */
   readonly isLeaving: (server: string, node: string) => boolean
   /** Adds or replaces a server on this node alone. With `links`, it runs in this process and `server.link` is ignored. */
@@ -91,6 +92,7 @@ export type LocalServersOptions = {
   readonly generation: number
   readonly version: string
   readonly cluster: Pick<Cluster, 'watch' | 'module' | 'state'>
+  readonly programs: Programs
   readonly sealer: Sealer
   readonly credentials: RegistryCredentials
   readonly sessions: ClientSessions
@@ -120,7 +122,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     config,
     state: cluster.module(registryState),
     packages: cluster.module(packagesState),
-    env: process.env,
+    env: options.programs.env,
     sealer: options.sealer,
     credentials: options.credentials,
     sandboxProblem: () => sandboxHost.support().problem,
@@ -135,8 +137,8 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
   const placement = cluster.module(placementState)
   const replicas = (): ReturnType<ReplicaIndex> => cluster.state.replicasByServer()
   const notificationQueues = new NotificationQueues({ epoch: generation, clock })
-  const { dataDir } = config.node
-  const connections = new Upstreams({ node, generation, sessions, dataDir, log, clock, random, version })
+  const { programs } = options
+  const connections = new Upstreams({ node, generation, sessions, programs, log, clock, random, version })
   const upstreams: LocalReplicas = new LocalReplicas({
     node,
     upstreams: connections,

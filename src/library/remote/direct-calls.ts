@@ -6,6 +6,7 @@ import { rpcCodes, rpcError } from '../../mcp/protocol/json-rpc.ts'
 import type { ClientEnvelope } from '../../mcp/protocol/modern.ts'
 import { latestSessionRevision } from '../../mcp/protocol/revisions.ts'
 import type { ClientSession } from '../../mcp/upstream/server/upstream.ts'
+import { realPrograms } from '../../mcp/upstream/real-programs.ts'
 import { Upstreams } from '../../mcp/upstream/upstreams.ts'
 import type { ServerName, ServerRequestId, SessionId } from '../../model/ids.ts'
 import { describeError } from '../../model/operating-error.ts'
@@ -60,7 +61,13 @@ export class DirectCalls {
     const find = (id: SessionId): ClientSession | undefined => this.#sessions.get(id)?.record
     const all = (): Joined['record'][] => Array.from(this.#sessions.values(), ({ record }) => record)
     const sessions = { find, all, seek: async (id: SessionId) => find(id), logTime: Date.now }
-    this.#upstreams = new Upstreams({ ...ports, generation: 0, dataDir: null, version: packageVersion(), sessions })
+    this.#upstreams = new Upstreams({
+      ...ports,
+      generation: 0,
+      programs: realPrograms(null),
+      version: packageVersion(),
+      sessions,
+    })
     this.servers = new ServerSet({
       ...options,
       replicas: (onStatus) =>

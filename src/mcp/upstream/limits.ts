@@ -1,15 +1,13 @@
+import type { ChildLimits } from '../../process/child/limits.ts'
+
 /** All limits and timeouts of upstream connections. Nodes use the defaults, and tests pass smaller values. */
-export type UpstreamLimits = {
+export type UpstreamLimits = ChildLimits & {
   /** Maximum size of one server message: a stdout line, an HTTP body or an SSE event. A larger one fails its call. */
   readonly messageBytesMax: number
   /** A stdout line that exceeds this size terminates the process. */
   readonly skippedBytesMax: number
   /** Maximum HTTP error body that is read as a possible JSON-RPC error. For a larger one, only the status counts. */
   readonly refusalBytesMax: number
-  /** Maximum length of a logged stderr line. The rest of the line is dropped. */
-  readonly stderrLineBytesMax: number
-  /** Rate limit, per server, for logging stderr lines and malformed output. */
-  readonly logLinesPerSecond: number
   /** Maximum bytes queued for a server's stdin. Beyond it, calls are `overloaded`. One message is always accepted. */
   readonly stdinQueueBytesMax: number
   /**
@@ -107,12 +105,6 @@ export type UpstreamLimits = {
   readonly mainReturnMs: number
   /** The delay from closing stdin to SIGTERM. */
   readonly exitGraceMs: number
-  /** The delay from SIGTERM to SIGKILL. */
-  readonly termGraceMs: number
-  /** How long to wait for a process to disappear after SIGKILL. */
-  readonly killWaitMs: number
-  /** How long output is read after a child exits, if other processes hold its pipes open. */
-  readonly drainMs: number
 }
 
 export const defaultLimits: UpstreamLimits = {

@@ -1,18 +1,13 @@
+/** Builds the mask that hides the secrets of a server in what it says. */
 import { unescape } from 'node:querystring'
 import { inputPrefix, isSecretName, redactText } from '../../model/secrets.ts'
 import type { ConfiguredServer } from '../../model/configured-server.ts'
 import { basicAuthorization } from '../../model/url-credentials.ts'
 import { KnownSecrets } from '../../std/log/known-secrets.ts'
 import type { Environment } from '../../net/http-client/proxy-settings.ts'
+import type { Mask } from '../../process/child/mask.ts'
 
-/** Hides a server's secrets in what it prints. */
-export type Mask = {
-  (text: string): string
-  /** What to hide in its logs: every configured value, since servers print their environment. */
-  readonly inLogs?: () => KnownSecrets
-  /** What to hide in its messages. Directories and plain URLs stay, because a caller needs them to understand an error. */
-  readonly inMessages?: () => KnownSecrets
-}
+export type { Mask }
 
 export type MaskSources = {
   /** The current OAuth tokens. The array stays the same object until they change. */

@@ -1,6 +1,6 @@
 /**
  * Connections to MCP servers. This module builds the connections of a prepared launch, and holds what those of all servers share:
- * the records of child processes, the queue of spawns and the requests that servers have sent to clients. When a server starts,
+ * the node's programs and the requests that servers have sent to clients. When a server starts,
  * sleeps or stops is decided above it, by the server's replica.
  */
 import type { LookupFunction } from 'node:net'
@@ -19,6 +19,7 @@ import { Clients } from './connection/clients.ts'
 import type { RootsSource } from './connection/roots.ts'
 import { ServerRequests } from './connection/server-requests.ts'
 import { defaultLimits, type UpstreamLimits } from './limits.ts'
+import type { Programs } from './programs.ts'
 import type { Accounts, ConnectionCredentials } from './server/accounts.ts'
 import { connectionOptions, type ConnectionHost, type ConnectionOptions } from './server/connection-options.ts'
 import type { Connections } from './server/connections.ts'
@@ -26,17 +27,13 @@ import { connectEndpoints } from './server/endpoint-set.ts'
 import { HeaderConnections } from './server/header-connections.ts'
 import { PersonalConnections } from './server/personal-connections.ts'
 import type { ServerOptions } from './server/server-upstreams.ts'
-import { StartQueue } from './server/start-queue.ts'
 import type { ClientSessions } from './server/upstream.ts'
-import { ChildRecords } from './stdio/child-records.ts'
-import { signalGroup } from './stdio/process-group.ts'
 
 export type UpstreamsOptions = {
   /** This node's id and generation. The ids of server-initiated requests contain both. */
   readonly node: NodeId
   readonly generation: number
-  /** The directory that holds the records of running child processes. Null outside a node, which keeps none. */
-  readonly dataDir: string | null
+  readonly programs: Programs
   readonly log: Log
   readonly clock: Clock
   readonly random: Random
@@ -70,15 +67,14 @@ export class Upstreams {
   readonly limits: UpstreamLimits
   readonly clients: Clients
   readonly serverRequests: ServerRequests
-  readonly records: ChildRecords
+  readonly programs: Programs
   readonly #options: UpstreamsOptions
-  readonly #startQueue = new StartQueue()
 
   constructor(options: UpstreamsOptions) {
     const { node, generation, clock } = options
     const limits = { ...defaultLimits, ...options.limits }
     this.#options = options
-    this.records = new ChildRecords(options.dataDir)
+    this.programs = options.programs
     this.limits = limits
     this.clients = new Clients(options.sessions)
     this.serverRequests = new ServerRequests({
@@ -90,11 +86,11 @@ export class Upstreams {
 
   /** Terminates the orphans of an earlier run of this node. */
   reap(): Promise<void> {
-    return this.records.reap({ ...this.#options, limits: this.limits })
+    return this.programs.records.reap({ ...this.#options, limits: this.limits })
   }
 
   hasLeftovers(): boolean {
-    return this.records.hasLeftovers()
+    return this.programs.records.hasLeftovers()
   }
 
   /** Nothing is opened yet. */
@@ -117,12 +113,11 @@ export class Upstreams {
       random,
       version,
       limits,
+      programs: this.programs,
       ...(lookup && { lookup }),
     }
     const host = {
       ...common,
-      records: this.records,
-      startQueue: this.#startQueue,
       stderr,
       links,
       volume,
@@ -167,11 +162,11 @@ export class Upstreams {
 
   /** Sends SIGKILL to the server's processes, for a stop that must not wait any longer. */
   kill(server: ServerName): void {
-    for (const group of this.records.groupsOf(server)) signalGroup(group, 'SIGKILL')
+    this.programs.kill(server)
   }
 
   /** The server of each child process, by pid. */
   processes(): ReadonlyMap<number, string> {
-    return this.records.running
+    return this.programs.records.running
   }
 }

@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { probeSandbox } from '../../../src/mcp/upstream/sandbox/support.ts'
+import { probeSandbox } from '../../../src/process/sandbox/support.ts'
 import { runAgainst } from '../../cli/fake-node.ts'
 import { waitFor } from '../../wait.ts'
 import { roomyAddresses } from '../roomy-addresses.ts'

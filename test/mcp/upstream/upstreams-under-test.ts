@@ -9,6 +9,7 @@ import type { UpstreamLimits } from '../../../src/mcp/upstream/limits.ts'
 import type { ClientSession } from '../../../src/mcp/upstream/server/upstream.ts'
 import { defaultRoutingPolicy } from '../../../src/model/routing-policy.ts'
 import type { ConfiguredServer } from '../../../src/model/configured-server.ts'
+import { realPrograms } from '../../../src/mcp/upstream/real-programs.ts'
 import { Upstreams } from '../../../src/mcp/upstream/upstreams.ts'
 import { LocalReplicas } from '../../../src/replica/local-replicas.ts'
 import type { Gate, ReplicaStatus } from '../../../src/replica/model.ts'
@@ -115,7 +116,7 @@ export async function startUpstreams(
       all: () => [...sessions].map(([id, session]) => ({ id, ...session })),
       logTime: () => Date.now() + leader.aheadMs,
     },
-    dataDir,
+    programs: realPrograms(dataDir),
     version: '1.2.3',
     limits: { restartDelayMinMs: 10, restartDelayMaxMs: 100, ...limits },
   })

@@ -1,6 +1,6 @@
 import { inspect } from 'node:util'
 import { expect, it } from 'vitest'
-import { MaskedLines } from '../../../src/mcp/upstream/stdio/masked-lines.ts'
+import { MaskedLines } from '../../../src/process/child/masked-lines.ts'
 import { KnownSecrets } from '../../../src/std/log/known-secrets.ts'
 import { Random } from '../../../src/std/random.ts'
 

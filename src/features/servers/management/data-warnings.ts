@@ -2,7 +2,7 @@
 import { homedir } from 'node:os'
 import path from 'node:path'
 import { writingTools } from '../../../mcp/routing/writing-tools.ts'
-import { homeOf } from '../../../mcp/upstream/sandbox/homes.ts'
+import { homeOf } from '../../../process/sandbox/homes.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { levelOf } from '../../../model/feature-level.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'

@@ -1,4 +1,4 @@
-import type { StderrLine } from '../../../mcp/upstream/stdio/stderr-tail.ts'
+import type { StderrLine } from '../../../process/child/stderr-tail.ts'
 import { levelOf } from '../../../model/feature-level.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'

@@ -1,4 +1,4 @@
-import { stderrLinesMax } from '../../../mcp/upstream/stdio/stderr-tail.ts'
+import { stderrLinesMax } from '../../../process/child/stderr-tail.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Clock } from '../../../std/clock.ts'

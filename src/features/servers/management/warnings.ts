@@ -1,6 +1,6 @@
 import path from 'node:path'
 import { writingTools } from '../../../mcp/routing/writing-tools.ts'
-import { realPath } from '../../../mcp/upstream/sandbox/real-path.ts'
+import { realPath } from '../../../process/sandbox/real-path.ts'
 import { singleFileWarning } from '../../../model/sandbox.ts'
 import type { Replica } from '../../../model/replica.ts'
 import { effectiveAffinity } from '../../../model/routing-policy.ts'

@@ -1,8 +1,8 @@
 /** Turns a launcher's command into the command that runs in a copy of its package. */
 import fs from 'node:fs'
 import path from 'node:path'
-import { findOnPath } from '../../../mcp/upstream/sandbox/support.ts'
-import type { ChildOptions } from '../../../mcp/upstream/stdio/child-process.ts'
+import { findOnPath } from '../../../process/sandbox/support.ts'
+import type { ChildOptions } from '../../../process/child/child-process.ts'
 import type { StartOutcome } from '../../../mcp/upstream/stdio/stdio-link.ts'
 import type { Launch } from '../../../mcp/upstream/upstreams.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'

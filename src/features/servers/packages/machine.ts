@@ -1,7 +1,7 @@
 /** This node's side of packages: its installers, its copies, and the start of a server from them. */
 import fs from 'node:fs'
 import type { BlobStore } from '../../../blobs/store.ts'
-import { findOnPath } from '../../../mcp/upstream/sandbox/support.ts'
+import { findOnPath } from '../../../process/sandbox/support.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { isPersonal } from '../../../model/credential-references.ts'
 import type { ServerName } from '../../../model/ids.ts'

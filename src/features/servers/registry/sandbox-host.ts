@@ -1,6 +1,7 @@
 import type { Config } from '../../../config/schema.ts'
-import type { SandboxHost } from '../../../mcp/upstream/sandbox/host.ts'
-import { probeSandbox, type SandboxSupport } from '../../../mcp/upstream/sandbox/support.ts'
+import type { SandboxHost } from '../../../process/sandbox/host.ts'
+import type { Programs } from '../../../mcp/upstream/programs.ts'
+import type { SandboxSupport } from '../../../process/sandbox/support.ts'
 import type { Member } from '../../../model/member.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
 import type { Log } from '../../../std/log/log.ts'
@@ -59,7 +60,7 @@ export class NodeSandboxHost implements SandboxHost {
   }
 
   #probe(): SandboxSupport {
-    this.#support = probeSandbox()
+    this.#support = this.#options.programs.probeSandbox()
     if (this.#support.problem !== null) this.#retryLater()
     return this.#support
   }
@@ -85,6 +86,7 @@ type Options = {
   readonly configFile: string | undefined
   readonly registry: () => Registry
   readonly members: () => readonly Pick<Member, 'addresses'>[]
+  readonly programs: Pick<Programs, 'probeSandbox'>
   readonly clock: Clock
   readonly log: Log
 }

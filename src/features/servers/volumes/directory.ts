@@ -11,7 +11,7 @@ import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promi
 import { promisify } from 'node:util'
 import pLimit from 'p-limit'
 import type { Parts } from '../../../blobs/keys.ts'
-import { isLauncherFile } from '../../../mcp/upstream/stdio/launcher-home.ts'
+import { isLauncherFile } from '../../../process/child/launcher-home.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { noFollowReadFlags, openDirectoryNoFollow, type OpenDirectory } from '../../../std/no-follow.ts'
 import { ChangeTracker, type Scope } from './change-tracker.ts'

@@ -7,7 +7,7 @@
  */
 import type { ChildProcess } from 'node:child_process'
 import { createInterface } from 'node:readline'
-import { spawnIsolated } from '../../../mcp/upstream/stdio/spawn-isolated.ts'
+import { spawnIsolated } from '../../../process/child/spawn-isolated.ts'
 import { nameOf, systemName } from './core/names.ts'
 
 export type InotifyEvent = { readonly watch: number; readonly mask: number; readonly name: string }

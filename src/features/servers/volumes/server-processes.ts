@@ -7,7 +7,7 @@
 import type { ChildProcess } from 'node:child_process'
 import fs from 'node:fs'
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
-import { spawnIsolated } from '../../../mcp/upstream/stdio/spawn-isolated.ts'
+import { spawnIsolated } from '../../../process/child/spawn-isolated.ts'
 import { processTree, readProc, threadsOf } from '../../../std/process-tree.ts'
 
 export type Processes = Pick<ServerProcesses, keyof ServerProcesses>

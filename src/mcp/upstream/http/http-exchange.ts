@@ -1,7 +1,7 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import type { Controller, Sender } from '../../../net/http-client/sender.ts'
 import { ChunkBuffer } from '../../../std/chunk-buffer.ts'
-import { TurnBudget } from '../connection/turn-budget.ts'
+import { TurnBudget } from '../../../std/turn-budget.ts'
 import { firstValue, makeBody, mediaType, textOf, type Body } from './http-body.ts'
 import type { SessionCookies } from './http-cookies.ts'
 import { Decompressor } from './http-decompressor.ts'

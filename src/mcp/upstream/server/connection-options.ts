@@ -1,11 +1,10 @@
 /** Builds everything about a server's connections that holds credentials. */
 import { assert } from '../../../std/assert.ts'
 import type { LinkSource } from '../connection/link.ts'
-import { httpLinks } from '../http/http-links.ts'
 import type { HttpServerOptions } from '../http/http-server.ts'
 import { makeMask } from '../mask.ts'
-import type { StderrTail } from '../stdio/stderr-tail.ts'
-import { stdioLinks } from '../stdio/stdio-link.ts'
+import type { StderrTail } from '../../../process/child/stderr-tail.ts'
+import type { Program, Programs } from '../programs.ts'
 import { withVolume, type ServerVolume } from '../stdio/volume-link.ts'
 import type { ConnectionCredentials } from './accounts.ts'
 import type { ServerOptions } from './server-upstreams.ts'
@@ -15,7 +14,8 @@ export type ConnectionOptions = Pick<ServerOptions, 'server' | 'links' | 'linksW
 
 /** What all connections of one server share. */
 export type ConnectionHost = Omit<HttpServerOptions, 'server' | 'link' | 'tokens'> &
-  Pick<Parameters<typeof stdioLinks>[0], 'records' | 'startQueue' | 'confine' | 'locate'> & {
+  Pick<Program, 'confine' | 'locate'> & {
+    readonly programs: Programs
     readonly volume?: ServerVolume | undefined
     readonly stderr: readonly StderrTail[]
     /** Every process runs with one principal's credentials. */
@@ -26,10 +26,10 @@ export type ConnectionHost = Omit<HttpServerOptions, 'server' | 'link' | 'tokens
 
 export function connectionOptions(
   { server, secrets, tokens }: ConnectionCredentials,
-  { volume, stderr, links: given, isOwnAccount = false, ...host }: ConnectionHost,
+  { programs, volume, stderr, links: given, isOwnAccount = false, ...host }: ConnectionHost,
 ): ConnectionOptions {
   const { link, endpoints } = server
-  const mask = makeMask(link, process.env, {
+  const mask = makeMask(link, programs.env, {
     tokens: tokens && (() => tokens.secrets()),
     endpoints,
     credentials: secrets,
@@ -40,13 +40,19 @@ export function connectionOptions(
   const onStderr = recorder(isOwnAccount)
   let links = given
   if (link.kind === 'stdio')
-    links = withVolume(server, link, volume, (filled) => stdioLinks({ ...common, link: filled, onStderr }))
-  if (link.kind === 'http') links = httpLinks({ ...common, link })
+    links = withVolume(
+      server,
+      link,
+      volume,
+      (filled) => programs.stdio({ ...common, link: filled, onStderr }),
+      programs,
+    )
+  if (link.kind === 'http') links = programs.http({ ...common, link })
   assert(links !== undefined, 'an in-process server comes with its links')
   const own = links
   const linksWith = (account: string): LinkSource =>
     link.kind === 'stdio'
-      ? stdioLinks({ ...common, server: { ...server, account }, link, onStderr: recorder(true) })
+      ? programs.stdio({ ...common, server: { ...server, account }, link, onStderr: recorder(true) })
       : own
   return { server, links, linksWith, mask, tokens }
 }

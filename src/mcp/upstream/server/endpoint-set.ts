@@ -17,7 +17,6 @@ import { healthOf, healthStates, type Health } from '../../routing/health.ts'
 import { preferredNode } from '../../routing/choose.ts'
 import { Pool, Target } from '../../routing/pool.ts'
 import { ownListMethod, refreshListMethod } from '../listings/listings.ts'
-import { httpLinks } from '../http/http-links.ts'
 import { ServerUpstreams, type ServerOptions } from './server-upstreams.ts'
 import { timeOf } from './call-time.ts'
 import type { Connections, ConnectionStatus } from './connections.ts'
@@ -180,7 +179,7 @@ export class EndpointSet implements Connections {
     const options = { ...this.#options, server: { ...server, link }, log: log.child({ endpoint: index }) }
     const upstream = new ServerUpstreams({
       ...options,
-      links: httpLinks({ ...options, link }),
+      links: options.programs.http({ ...options, link }),
       isEndpoint: true,
       reconnects: true,
       onStatus: (status) => this.#onStatus(endpoint, status),

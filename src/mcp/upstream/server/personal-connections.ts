@@ -24,7 +24,6 @@ import { toolNameOf } from '../../routing/demand.ts'
 import { connectTool, placeholderOffer } from '../../routing/personal-servers.ts'
 import { ownListMethod, refreshListMethod } from '../listings/listings.ts'
 import type { Mask } from '../mask.ts'
-import { foreseeSpawnFailure } from '../stdio/spawn-failure.ts'
 import { AccountFailures } from './account-failures.ts'
 import type { Account, Accounts, AccountUser, ConnectionCredentials } from './accounts.ts'
 import { timeOf } from './call-time.ts'
@@ -272,9 +271,7 @@ export class PersonalConnections implements Connections {
   #missingProgram(): string | null {
     const { name, link } = this.#options.server
     const failure =
-      link.kind === 'stdio' && process.platform !== 'win32' && !this.#options.server.packageId
-        ? foreseeSpawnFailure(link)
-        : null
+      link.kind === 'stdio' && !this.#options.server.packageId ? this.#options.programs.foreseeFailure(link) : null
     return failure && `server ${name} ${failure}`
   }
 

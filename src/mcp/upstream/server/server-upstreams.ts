@@ -38,6 +38,7 @@ import { ListingFilter } from '../listings/listing-filter.ts'
 import { allLists, ownListMethod, refreshListMethod } from '../listings/listings.ts'
 import { PinFilter, type ToolPins } from '../listings/pin-filter.ts'
 import type { Mask } from '../mask.ts'
+import type { Programs } from '../programs.ts'
 import type { LoopSettings, Sending } from './connection-loop.ts'
 import type { Connections, ConnectionStatus } from './connections.ts'
 import type { EndpointState } from './endpoint-set.ts'
@@ -52,6 +53,7 @@ export type ServerOptions = Omit<LoopSettings, 'ping'> & {
   readonly node: NodeId
   /** Quorate's version, sent in `initialize`. */
   readonly version: string
+  readonly programs: Programs
   readonly clients: Clients
   readonly serverRequests: ServerRequests
   /** Without it, only sessions are told of lost state. */

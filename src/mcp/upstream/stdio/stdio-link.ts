@@ -4,13 +4,14 @@ import { assert } from '../../../std/assert.ts'
 import { errorText, rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import { MessageOutline } from '../../protocol/message-outline.ts'
 import { readServerMessages } from '../../protocol/server-messages.ts'
-import { Child, type ChildOptions, type Confinement } from './child-process.ts'
-import { LineSplitter } from './line-splitter.ts'
+import { Child, type ChildOptions, type Confinement } from '../../../process/child/child-process.ts'
+import { LineSplitter } from '../../../process/child/line-splitter.ts'
 import type { Link, LinkFailure, LinkEvents, LinkSource } from '../connection/link.ts'
-import type { StartQueue } from '../server/start-queue.ts'
+import type { StartQueue } from '../../../process/child/start-queue.ts'
+import type { UpstreamLimits } from '../limits.ts'
 import { notSent, oversized } from '../connection/unanswered.ts'
-import { describeSpawnFailure, describeStartFailure } from './spawn-failure.ts'
-import { SandboxRefusal } from '../sandbox/host.ts'
+import { describeSpawnFailure, describeStartFailure } from '../../../process/child/spawn-failure.ts'
+import { SandboxRefusal } from '../../../process/sandbox/host.ts'
 
 /**
  * Newline-delimited JSON-RPC over a child's pipes. While the child is not reading, messages queue here instead of in
@@ -23,7 +24,8 @@ export function stdioLinks(options: StdioOptions): LinkSource {
   }
 }
 
-type StdioOptions = ChildOptions & {
+export type StdioOptions = ChildOptions & {
+  readonly limits: UpstreamLimits
   /** Shared by all servers on this node. */
   readonly startQueue: StartQueue
   /** Required for a server with a sandbox. */

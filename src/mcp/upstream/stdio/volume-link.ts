@@ -13,7 +13,7 @@ import { jsonScalarAt } from '../../../std/json-text.ts'
 import { readServerMessages } from '../../protocol/server-messages.ts'
 import type { Link, LinkEvents, LinkSource } from '../connection/link.ts'
 import { notSent } from '../connection/unanswered.ts'
-import { launcherHome } from './launcher-home.ts'
+import type { Programs } from '../programs.ts'
 
 export type VolumeProvider = {
   directoryOf(server: ServerName): string
@@ -49,13 +49,14 @@ export function withVolume(
   link: StdioDefinition,
   volume: ServerVolume | undefined,
   linksOf: (link: StdioDefinition) => LinkSource,
+  programs: Pick<Programs, 'launcherHome'>,
 ): LinkSource {
   if (volume === undefined) return linksOf(link)
   const { directory, attach } = volume
   const fill = (text: string): string => text.replaceAll(volumeReference, () => directory)
   const env = Object.fromEntries(Object.entries(link.env).map(([variable, value]) => [variable, fill(value)]))
   // A sandbox has its own place for what launchers download.
-  const home = settings?.home && { ...(!sandbox && launcherHome(process.env)), HOME: directory }
+  const home = settings?.home && { ...(!sandbox && programs.launcherHome()), HOME: directory }
   const links = linksOf({
     ...link,
     args: link.args.map(fill),

@@ -9,6 +9,7 @@ import { exclusionOf } from '../../../../src/features/servers/volumes/core/exclu
 import { chunkBytes, holeHash } from '../../../../src/features/servers/volumes/core/image.ts'
 import { chunkHash } from '../../../../src/features/servers/volumes/layers.ts'
 import { volumeView } from '../../../../src/features/servers/volumes/views.ts'
+import { realPrograms } from '../../../../src/mcp/upstream/real-programs.ts'
 import { withVolume } from '../../../../src/mcp/upstream/stdio/volume-link.ts'
 import { MiB, result, setUp } from './volume-harness.ts'
 
@@ -91,7 +92,13 @@ it.each([
 it("makes the volume the home, and leaves launchers' downloads where they were", () => {
   const envOf = (volume) => {
     const linksOf = vi.fn<(link: unknown) => void>()
-    withVolume({ name: 's', volume }, { args: [], env: { UV_CACHE_DIR: '/own' } }, { directory: '/v' }, linksOf)
+    withVolume(
+      { name: 's', volume },
+      { args: [], env: { UV_CACHE_DIR: '/own' } },
+      { directory: '/v' },
+      linksOf,
+      realPrograms(null),
+    )
     return linksOf.mock.calls[0][0].env
   }
   expect(envOf({})).toEqual({ QUORATE_VOLUME: '/v', UV_CACHE_DIR: '/own' })

@@ -4,10 +4,10 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { realClock } from '../../../../src/std/clock.ts'
-import { Child, type ChildEvents } from '../../../../src/mcp/upstream/stdio/child-process.ts'
-import { ChildRecords, type ChildRecord } from '../../../../src/mcp/upstream/stdio/child-records.ts'
+import { Child, type ChildEvents } from '../../../../src/process/child/child-process.ts'
+import { ChildRecords, type ChildRecord } from '../../../../src/process/child/child-records.ts'
 import { defaultLimits, type UpstreamLimits } from '../../../../src/mcp/upstream/limits.ts'
-import { isGroupAlive, startTimeOf } from '../../../../src/mcp/upstream/stdio/process-group.ts'
+import { isGroupAlive, startTimeOf } from '../../../../src/process/child/process-group.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'
 import { waitFor } from '../../../wait.ts'
 import { isAlive, messageOf, resultOf, startUpstreams, stdioServer } from '../upstreams-under-test.ts'
@@ -205,7 +205,7 @@ describe('the processes of a server', () => {
 
 it('a group counts as alive when the open-file limit prevents checking it', async () => {
   const script = `import { openSync, writeSync } from 'node:fs'
-    import { isGroupAlive } from '${path.resolve(import.meta.dirname, '../../../../src/mcp/upstream/stdio/process-group.ts')}'
+    import { isGroupAlive } from '${path.resolve(import.meta.dirname, '../../../../src/process/child/process-group.ts')}'
     try { for (;;) openSync('/dev/null', 'r') } catch (error) { if (error.code !== 'EMFILE') throw error }
     writeSync(1, String(isGroupAlive(process.pid)))`
   const node = [process.execPath, '--import', 'tsx', '--input-type=module', '-e', script]

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, expect, it, onTestFinished } from 'vitest'
-import { childEnvironment } from '../../../../src/mcp/upstream/stdio/environment.ts'
+import { childEnvironment } from '../../../../src/process/child/environment.ts'
 import { waitFor } from '../../../wait.ts'
 import { messageOf, resultOf, startUpstreams, stdioServer } from '../upstreams-under-test.ts'
 

@@ -6,7 +6,7 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { homedir } from 'node:os'
 import path from 'node:path'
-import { findOnPath } from '../../../../mcp/upstream/sandbox/support.ts'
+import { findOnPath } from '../../../../process/sandbox/support.ts'
 import type { InstallSubject } from './workspace.ts'
 
 type Settings = Record<string, string>

@@ -7,11 +7,11 @@ import { mkdirSync, readFileSync, realpathSync, statSync } from 'node:fs'
 import path from 'node:path'
 import { stripVTControlCharacters } from 'node:util'
 import { makeMask, type Mask } from '../../../../mcp/upstream/mask.ts'
-import { homeOf } from '../../../../mcp/upstream/sandbox/homes.ts'
-import type { SandboxHost } from '../../../../mcp/upstream/sandbox/host.ts'
-import { Child, type ChildOptions, type Confinement } from '../../../../mcp/upstream/stdio/child-process.ts'
-import { lastWordsOf } from '../../../../mcp/upstream/stdio/last-words.ts'
-import { describeSpawnFailure, describeStartFailure } from '../../../../mcp/upstream/stdio/spawn-failure.ts'
+import { homeOf } from '../../../../process/sandbox/homes.ts'
+import type { SandboxHost } from '../../../../process/sandbox/host.ts'
+import { Child, type ChildOptions, type Confinement } from '../../../../process/child/child-process.ts'
+import { lastWordsOf } from '../../../../process/child/last-words.ts'
+import { describeSpawnFailure, describeStartFailure } from '../../../../process/child/spawn-failure.ts'
 import type { ConfiguredServer } from '../../../../model/configured-server.ts'
 import type { ServerName } from '../../../../model/ids.ts'
 import { isInstallSetting, type LauncherCommand } from '../../../../model/launcher-command.ts'
@@ -153,7 +153,7 @@ export class Workspace {
   async #confinement(options: ChildOptions): Promise<((onStderr: (text: string) => void) => Confinement) | undefined> {
     const { sandbox, package: settings } = this.subject.server
     if (!sandbox) return undefined
-    const { Sandbox } = await import('../../../../mcp/upstream/sandbox/sandbox.ts')
+    const { Sandbox } = await import('../../../../process/sandbox/sandbox.ts')
     const node = this.#ports.sandboxHost
     const host: SandboxHost = {
       dataDir: this.#root,

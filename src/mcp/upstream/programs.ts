@@ -1,0 +1,46 @@
+/**
+ * The port through which a node reaches everything outside itself for its servers: programs, HTTP servers, sandboxes and what they
+ * cost. `real-programs.ts` implements it. With a stand-in, running a server touches no process, file or socket.
+ */
+import type { ConfiguredServer } from '../../model/configured-server.ts'
+import type { ServerName } from '../../model/ids.ts'
+import type { SandboxSettings } from '../../model/sandbox.ts'
+import type { Environment } from '../../net/http-client/proxy-settings.ts'
+import type { ChildRecords } from '../../process/child/child-records.ts'
+import type { SandboxHost } from '../../process/sandbox/host.ts'
+import type { SandboxSupport } from '../../process/sandbox/support.ts'
+import type { LinkSource } from './connection/link.ts'
+import type { HttpServerOptions } from './http/http-server.ts'
+import type { StdioOptions } from './stdio/stdio-link.ts'
+
+export type Programs = {
+  /** The node's environment. */
+  readonly env: Environment
+  /** Each `open` starts one process, and reports its pid with `spawned`. `close` resolves once the process is gone. */
+  stdio(program: Program): LinkSource
+  http(server: HttpServerOptions): LinkSource
+  /** Why the program would not start, as far as that shows without starting it. */
+  foreseeFailure(link: Program['link']): string | null
+  /** The running processes, and the orphans of an earlier run of the node. */
+  readonly records: ChildRecords
+  /** Ends the server's processes at once. */
+  kill(server: ServerName): void
+  /** The memory of a process with its descendants. 0 if it is unknown. */
+  memoryOf(pid: number): number
+  /** The memory of the machine, or of the node's cgroup if that is less. */
+  machineMemory(): number
+  probeSandbox(): SandboxSupport
+  /** Resolves with the `confine` of a sandboxed program. */
+  confinement(settings: SandboxSettings, host: SandboxHost): Promise<Program['confine']>
+  /** The directory that is the server's home in a sandbox. */
+  homeOf(server: ConfiguredServer): string
+  removeEndedHomes(hasEnded: (account: string) => boolean): Promise<void>
+  /** The variables that keep launchers such as npx in the node's home when a volume becomes the server's. */
+  launcherHome(): Readonly<Record<string, string>>
+}
+
+/**
+ * `link` has every value filled in. `server.account` names the principal or account whose home the process gets, and
+ * `server.sandbox` says whether it is confined.
+ */
+export type Program = Omit<StdioOptions, 'records' | 'startQueue'>

@@ -1,0 +1,237 @@
+import type { ChildProcess } from 'node:child_process'
+import type { Readable } from 'node:stream'
+import type { Clock, Timer } from '../../std/clock.ts'
+import { deferred } from '../../std/deferred.ts'
+import type { Log } from '../../std/log/log.ts'
+import type { ChildRecords } from './child-records.ts'
+import type { ChildLimits } from './limits.ts'
+import type { Mask } from './mask.ts'
+import { RecentLines, lastWordsOf } from './last-words.ts'
+import { LineSplitter } from './line-splitter.ts'
+import { LogBudget } from './log-budget.ts'
+import { MaskedLines } from './masked-lines.ts'
+import { endGroup, signalGroup } from './process-group.ts'
+import { TurnBudget } from '../../std/turn-budget.ts'
+import type { ConfiguredServer } from '../../model/configured-server.ts'
+import { childEnvironment } from './environment.ts'
+import { describeSpawnFailure } from './spawn-failure.ts'
+import { spawnIsolated } from './spawn-isolated.ts'
+
+/**
+ * A child process in its own process group, with a minimal environment. No shell interprets its command. Its record
+ * exists until the whole group has exited. Its stderr is logged within limits. The owner interprets its stdout.
+ */
+export type ChildOptions = {
+  readonly server: ConfiguredServer
+  readonly link: Extract<ConfiguredServer['link'], { kind: 'stdio' }>
+  readonly records: ChildRecords
+  readonly mask: Mask
+  /** Receives each stderr line, with known secrets masked and without the log's rate limit. */
+  readonly onStderr?: (text: string) => void
+  readonly log: Log
+  readonly clock: Clock
+  readonly limits: ChildLimits
+}
+
+export type ChildEvents = {
+  output(chunk: Buffer): void
+  /** Stdin accepts writes again. */
+  drained(): void
+  /** Called once, after the last output. `reason` is one clause. */
+  ended(reason: string): void
+}
+
+/** Starts the process in place of a plain spawn, and owns what confines it. */
+export type Confinement = {
+  spawn(): ChildProcess
+  /** Asks the server to end, in place of SIGTERM to its group. */
+  terminate(): void
+  /** Why the confinement ended the process, if it did. */
+  readonly stopReason: string | null
+  /** What the confinement denied the process, as one clause, if these stderr lines show that it mattered. */
+  denialIn(lines: readonly string[]): string | null
+  close(): void
+}
+
+export class Child {
+  readonly #confinement: Confinement | undefined
+  readonly #options: ChildOptions
+  readonly #events: ChildEvents
+  /** Its streams are null when the spawn itself failed. */
+  readonly #process: ChildProcess
+  readonly #isClosed = deferred<void>()
+  readonly #recent = new RecentLines()
+  /** Set at the exit, if the confinement may have caused it. */
+  #denial: string | null = null
+  #drainTimer: Timer | null = null
+  #hasEnded = false
+  #flushStderr: (() => void) | undefined
+
+  constructor(options: ChildOptions, events: ChildEvents, confinement?: Confinement) {
+    this.#confinement = confinement
+    this.#options = options
+    this.#events = events
+    const { command, args, env, cwd } = options.link
+    this.#process =
+      confinement?.spawn() ??
+      spawnIsolated(command, args, {
+        cwd: cwd ?? undefined,
+        env: childEnvironment(process.env, env),
+        stdio: ['pipe', 'pipe', 'pipe'],
+      })
+    this.#record()
+    this.#watch()
+  }
+
+  /** Undefined if the spawn failed. */
+  get pid(): number | undefined {
+    return this.#process.pid
+  }
+
+  /** Returns false if the caller must wait for `drained` before writing again. */
+  write(text: string): boolean {
+    return this.#process.stdin?.write(text) ?? true
+  }
+
+  /**
+   * Terminates the whole group: closes stdin, waits `graceMs`, then sends SIGTERM and SIGKILL. Pass 0 for a child that
+   * no longer responds. Must be called only once.
+   */
+  async end(graceMs: number): Promise<void> {
+    const { clock, limits, log, records } = this.#options
+    this.#process.stdin?.end()
+    const group = this.#process.pid
+    if (group !== undefined) {
+      const terminate = this.#confinement?.terminate.bind(this.#confinement)
+      if (await endGroup({ group, clock, limits, graceMs, terminate })) records.remove(group)
+      else log.error('upstream-process-stays', { group })
+    }
+    this.#release('was stopped')
+    await this.#closed()
+    this.#confinement?.close()
+  }
+
+  lastWords(): string {
+    const { mask } = this.#options
+    const words = lastWordsOf(this.#recentLines.map(mask))
+    return this.#denial === null ? words : `${words} (${mask(this.#denial)})`
+  }
+
+  get #recentLines(): string[] {
+    return this.#recent.at(this.#options.clock.monotonic())
+  }
+
+  #record(): void {
+    const { records, server, link, log } = this.#options
+    const group = this.#process.pid
+    if (group === undefined) return
+    try {
+      records.add({ group, server: server.name, command: link.command })
+      log.info('upstream-process-started', { group })
+    } catch (error) {
+      // Without a record, the child could outlive this node unnoticed.
+      log.error('upstream-record-failed', { group, error })
+      signalGroup(group, 'SIGKILL')
+    }
+  }
+
+  #watch(): void {
+    const { log } = this.#options
+    const child = this.#process
+    child.on('error', (error: NodeJS.ErrnoException) => {
+      this.#isClosed.resolve()
+      this.#release(this.#options.mask(describeSpawnFailure(error, this.#options.link)))
+    })
+    child.on('exit', (code, signal) => {
+      log.info('upstream-process-exited', { group: child.pid, code, signal })
+      const exit = signal === null ? `exited with code ${code}` : `was killed by ${signal}`
+      const reason = this.#confinement?.stopReason ?? exit
+      // The last output may still be in the pipe, or a grandchild may hold the pipe open.
+      this.#releaseSoon(reason)
+      child.on('close', () => {
+        this.#release(reason)
+        this.#isClosed.resolve()
+      })
+    })
+    this.#watchStreams(child)
+  }
+
+  #watchStreams({ stdin, stdout, stderr }: ChildProcess): void {
+    // A broken pipe usually precedes an exit, which gives a better reason. Wait briefly for it.
+    stdin?.on('error', () => this.#releaseSoon('closed its stdin'))
+    stdin?.on('drain', () => this.#events.drained())
+    stdout?.on('error', () => undefined)
+    if (stdout !== null)
+      readInTurns(stdout, (chunk) => {
+        if (!this.#hasEnded) this.#events.output(chunk)
+      })
+    if (stderr !== null) this.#readStderr(stderr)
+  }
+
+  #readStderr(stderr: Readable): void {
+    const { clock, limits, log, mask, onStderr } = this.#options
+    const budget = new LogBudget(clock, limits.logLinesPerSecond)
+    const write = (text: string, isCut: boolean): void => {
+      onStderr?.(text)
+      this.#recent.add(text, clock.monotonic())
+      const suppressed = budget.take()
+      if (suppressed === null) return
+      log.info('upstream-stderr', {
+        text: mask(text),
+        ...(isCut ? { isCut } : {}),
+        ...(suppressed > 0 ? { suppressed } : {}),
+      })
+    }
+    const masked = new MaskedLines({ secrets: mask.inLogs, clock, line: write })
+    const lines = new LineSplitter(limits.stderrLineBytesMax, {
+      line: (text) => masked.add(text, false),
+      tooLong: (beginning) => masked.add(beginning, true),
+    })
+    this.#flushStderr = () => masked.flush()
+    stderr.on('error', () => undefined)
+    readInTurns(stderr, (chunk) => {
+      lines.push(chunk)
+      masked.release()
+    })
+    stderr.on('end', () => {
+      lines.finish()
+      masked.flush()
+    })
+  }
+
+  #releaseSoon(reason: string): void {
+    if (this.#hasEnded) return
+    this.#drainTimer?.cancel()
+    this.#drainTimer = this.#options.clock.after(this.#options.limits.drainMs, () => this.#release(reason))
+  }
+
+  #release(reason: string): void {
+    if (this.#hasEnded) return
+    this.#hasEnded = true
+    this.#drainTimer?.cancel()
+    this.#process.stdin?.destroy()
+    this.#process.stdout?.destroy()
+    this.#process.stderr?.destroy()
+    this.#flushStderr?.()
+    if (this.#process.exitCode !== null) this.#denial = this.#confinement?.denialIn(this.#recentLines) ?? null
+    this.#events.ended(this.#denial === null ? reason : `${reason} in its sandbox`)
+  }
+
+  /** Waits briefly for the `close` event of a process that has already exited. */
+  async #closed(): Promise<void> {
+    const { clock, limits } = this.#options
+    const timer = clock.after(limits.drainMs, () => this.#isClosed.resolve())
+    await this.#isClosed.promise
+    timer.cancel()
+  }
+}
+
+function readInTurns(stream: Readable, take: (chunk: Buffer) => void): void {
+  const budget = new TurnBudget()
+  stream.on('data', (chunk: Buffer) => {
+    take(chunk)
+    if (!budget.take(chunk)) return
+    stream.pause()
+    setImmediate(() => stream.resume())
+  })
+}

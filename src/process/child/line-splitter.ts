@@ -1,0 +1,64 @@
+import { ChunkBuffer } from '../../std/chunk-buffer.ts'
+
+/**
+ * Splits a byte stream into lines and buffers at most `bytesMax`. For a longer line, `tooLong` receives the beginning
+ * once, and the rest is dropped.
+ */
+export type LineEvents = {
+  line(text: string): void
+  tooLong(beginning: string): void
+  /** Receives the rest of a line that is too long, then null at its end. */
+  dropped?(piece: Buffer | null): void
+}
+
+export class LineSplitter {
+  readonly #bytesMax: number
+  readonly #events: LineEvents
+  readonly #parts = new ChunkBuffer()
+  #skipping = false
+
+  constructor(bytesMax: number, events: LineEvents) {
+    this.#bytesMax = bytesMax
+    this.#events = events
+  }
+
+  push(chunk: Buffer): void {
+    let at = 0
+    while (at < chunk.length) {
+      const end = chunk.indexOf(0x0a, at)
+      if (end === -1) return this.#add(chunk.subarray(at))
+      if (this.#parts.length > 0 || this.#skipping || end - at > this.#bytesMax) {
+        this.#add(chunk.subarray(at, end))
+        this.finish()
+      } else this.#emit(chunk.toString('utf8', at, end))
+      at = end + 1
+    }
+  }
+
+  /** Ends the current line. Call it at the end of the stream. */
+  finish(): void {
+    const text = this.#take()
+    if (this.#skipping) this.#events.dropped?.(null)
+    else this.#emit(text)
+    this.#skipping = false
+  }
+
+  #emit(text: string): void {
+    if (text !== '') this.#events.line(text.endsWith('\r') ? text.slice(0, -1) : text)
+  }
+
+  #add(piece: Buffer): void {
+    if (piece.length === 0) return
+    if (this.#skipping) return this.#events.dropped?.(piece)
+    const room = this.#bytesMax - this.#parts.length
+    this.#parts.add(piece.length > room ? piece.subarray(0, room) : piece)
+    if (piece.length <= room) return
+    this.#skipping = true
+    this.#events.tooLong(this.#take())
+    this.#events.dropped?.(piece.subarray(room))
+  }
+
+  #take(): string {
+    return this.#parts.take().toString('utf8')
+  }
+}

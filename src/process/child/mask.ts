@@ -1,0 +1,10 @@
+import type { KnownSecrets } from '../../std/log/known-secrets.ts'
+
+/** Hides a server's secrets in what it prints. */
+export type Mask = {
+  (text: string): string
+  /** What to hide in its logs: every configured value, since servers print their environment. */
+  readonly inLogs?: () => KnownSecrets
+  /** What to hide in its messages. Directories and plain URLs stay, because a caller needs them to understand an error. */
+  readonly inMessages?: () => KnownSecrets
+}

@@ -1,0 +1,130 @@
+import { execFileSync } from 'node:child_process'
+import { readFileSync, readdirSync } from 'node:fs'
+import type { Clock } from '../../std/clock.ts'
+import { pause } from '../../std/pause.ts'
+import type { ChildLimits } from './limits.ts'
+
+/**
+ * Inspects and terminates process groups. Zombies count as exited: they hold no resources, and reaping them is their
+ * parent's job.
+ */
+
+/**
+ * Distinguishes reuses of a pid: field 22 of /proc/PID/stat on Linux, `ps -o lstart=` elsewhere. Null if no such
+ * process.
+ */
+export function startTimeOf(pid: number): string | null {
+  if (onLinux) return readStat(pid)?.startTime ?? null
+  const text = ps(['-o', 'lstart=', '-p', String(pid)]).trim()
+  return text === '' ? null : text
+}
+
+/** Whether any process of the group is alive, even if its leader has exited. */
+export function isGroupAlive(group: number): boolean {
+  return livingMember(group, group) !== null
+}
+
+/**
+ * Returns a live process of the group, or null. Checks `known` first, because scanning all processes is slow. If the
+ * scan fails, for example at the open-file limit, `known` is assumed to be alive.
+ */
+function livingMember(group: number, known: number): number | null {
+  try {
+    process.kill(-group, 0)
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ESRCH') return null
+  }
+  if (!onLinux) {
+    const isAlive = ps(['-axo', 'pgid=,stat='])
+      .split('\n')
+      .some((line) => {
+        const [pgid, state] = line.trim().split(/\s+/)
+        return Number(pgid) === group && state?.startsWith('Z') === false
+      })
+    return isAlive ? known : null
+  }
+  const isMember = (pid: number): boolean => {
+    const stat = readStat(pid)
+    return stat?.group === group && !stat.isZombie
+  }
+  if (isMember(known)) return known
+  try {
+    return (
+      readdirSync('/proc')
+        .map(Number)
+        .find((pid) => pid > 0 && isMember(pid)) ?? null
+    )
+  } catch {
+    return known
+  }
+}
+
+export type EndGroupOptions = {
+  readonly group: number
+  readonly clock: Clock
+  readonly limits: ChildLimits
+  /** How long the group may take to exit before the first signal. */
+  readonly graceMs: number
+  /** Replaces SIGTERM to the whole group. */
+  readonly terminate?: (() => void) | undefined
+}
+
+/** Waits `graceMs`, then sends SIGTERM and SIGKILL to the group. Returns false if a process survives. */
+export async function endGroup(options: EndGroupOptions): Promise<boolean> {
+  const { group, clock, limits } = options
+  if (await isGoneWithin(options, options.graceMs)) return true
+  if (options.terminate === undefined) signalGroup(group, 'SIGTERM')
+  else options.terminate()
+  if (await isGoneWithin({ group, clock }, limits.termGraceMs)) return true
+  signalGroup(group, 'SIGKILL')
+  return isGoneWithin({ group, clock }, limits.killWaitMs)
+}
+
+export function signalGroup(group: number, signal: NodeJS.Signals): void {
+  try {
+    process.kill(-group, signal)
+  } catch {
+    // The group has exited or is no longer ours. Polling for its exit shows which.
+  }
+}
+
+const onLinux = process.platform === 'linux'
+const pollMinMs = 10
+const pollMaxMs = 100
+
+async function isGoneWithin({ group, clock }: { group: number; clock: Clock }, ms: number): Promise<boolean> {
+  const deadline = clock.monotonic() + ms
+  let member: number | null = group
+  for (let pollMs = pollMinMs; ; pollMs = Math.min(pollMaxMs, pollMs * 2)) {
+    member = livingMember(group, member)
+    if (member === null) return true
+    const left = deadline - clock.monotonic()
+    if (left <= 0) return false
+    await pause(Math.min(pollMs, left), { clock })
+  }
+}
+
+type Stat = { readonly group: number; readonly startTime: string; readonly isZombie: boolean }
+
+function readStat(pid: number): Stat | undefined {
+  let text: string
+  try {
+    text = readFileSync(`/proc/${pid}/stat`, 'latin1')
+  } catch {
+    return undefined
+  }
+  // The second field is the command in parentheses and may contain anything, so split after the last parenthesis.
+  const fields = text.slice(text.lastIndexOf(')') + 2).split(' ')
+  const [state, , group] = fields
+  const startTime = fields[19]
+  if (state === undefined || group === undefined || startTime === undefined) return undefined
+  return { group: Number(group), startTime, isZombie: state === 'Z' || state === 'X' }
+}
+
+function ps(args: readonly string[]): string {
+  try {
+    return execFileSync('ps', args, { encoding: 'utf8', stdio: ['ignore', 'pipe', 'ignore'] })
+  } catch {
+    return ''
+  }
+}

@@ -1,0 +1,58 @@
+/** Looks for evidence that its sandbox is why a server exited. Most exits have other causes, such as a wrong key or version. */
+import { existsSync } from 'node:fs'
+import path from 'node:path'
+import { isWithin } from '../../model/sandbox.ts'
+
+export type SandboxFacts = {
+  readonly cwd: string
+  /** A server must not learn, or make the node tell, what exists in them. */
+  readonly privatePaths: readonly string[]
+  /** Whether it has a network of its own. */
+  readonly isOffline: boolean
+  /** The last host that the filter refused. */
+  readonly refusedHost: string | null
+}
+
+/** Returns what the sandbox denied, as one clause, or null if the end of stderr shows no denial. */
+export function denialIn(stderr: readonly string[], facts: SandboxFacts): string | null {
+  const lines = stderr.map((line) => line.slice(0, 1000))
+  const shows = (pattern: RegExp): boolean => lines.some((line) => pattern.test(line))
+  const { refusedHost, isOffline } = facts
+  if (shows(/^bwrap: /)) return 'the sandbox could not be set up'
+  const hidden = hiddenName(lines, facts)
+  if (hidden !== undefined) return `the sandbox hides ${hidden}`
+  if (shows(/EBUSY.*rename|resource busy.* -> /i))
+    return 'a file that sandbox.write names cannot be replaced; name its directory'
+  if (shows(/EROFS|read-only file system/i)) return 'the sandbox does not let it write there'
+  if (refusedHost !== null && (shows(refusal) || lines.some((line) => line.includes(refusedHost))))
+    return `the sandbox refused ${refusedHost}`
+  return isOffline && shows(noNetwork) ? 'the sandbox reaches only the hosts and ports in sandbox.allowHosts' : null
+}
+
+const missing = /ENOENT|no such file|cannot find (?:module|package)|no module named|can't open file|does not exist/i
+const refusal = /\b403\b|proxy|tunnel|fetch failed|connect/i
+const noNetwork =
+  /ENOTFOUND|EAI_AGAIN|ENETUNREACH|ECONNREFUSED|name resolution|network is unreachable|connection refused/i
+
+/** The name of a file or module that the server misses, although the node has it. */
+function hiddenName(lines: readonly string[], { cwd, privatePaths }: SandboxFacts): string | undefined {
+  // A relative name is looked up from the files of the stack trace.
+  const files = lines.flatMap((line) => line.match(/\/[\w./@+-]+\.(?:[cm]?[jt]s|py)\b/g) ?? [])
+  const folders = [...new Set([cwd, ...files.map((file) => path.dirname(path.normalize(file)))])].slice(0, foldersMax)
+  const exists = (file: string): boolean => !privatePaths.some((each) => isWithin(file, each)) && existsSync(file)
+  return lines
+    .filter((line) => missing.test(line))
+    .slice(-namesMax)
+    .flatMap((line) => /(?<=\W['"])[^'"\s][^'"]*(?=['"])/.exec(line)?.[0] ?? /(?<=\s)\/[^\s:,]+/.exec(line)?.[0] ?? [])
+    .find((name) => folders.some((folder) => placesOf(name, folder).some(exists)))
+}
+
+function placesOf(name: string, folder: string): string[] {
+  const places = ['', '.js', '.json', '.py'].map((ending) => path.resolve(folder, name + ending))
+  if (/^[./]/.test(name)) return places
+  const packages = ['.', '..', '../..', '../../..'].map((up) => path.resolve(folder, up, 'node_modules', name))
+  return [...places, ...packages]
+}
+
+const foldersMax = 8
+const namesMax = 3

@@ -1,0 +1,39 @@
+/** Advice about files that an entry names, and that the server will not find or cannot save. Many servers fail only in a call. */
+import path from 'node:path'
+import { singleFileWarning, type SandboxSettings } from '../../model/sandbox.ts'
+import { mentionedPaths, type Mentioning } from './mentions.ts'
+import { isWithinAny, mountAround, type Mount } from './mount-plan.ts'
+import { realPath } from './real-path.ts'
+
+const pathsCheckedMax = 64
+/** The sandbox has its own. */
+const ownPaths = /^\/(?:tmp$|(?:dev|proc)(?:\/|$))/
+
+/** Says nothing about `privatePaths`, because a server must not learn what exists in them. */
+export function fileNotes(
+  entry: Mentioning,
+  settings: SandboxSettings,
+  mounts: readonly Mount[],
+  privatePaths: readonly string[],
+): string[] {
+  const concealed = [...privatePaths, ...settings.denyRead].map((each) => realPath(each).path)
+  const hidden = mentionedPaths(entry)
+    .slice(0, pathsCheckedMax)
+    .flatMap(({ path: written, source }) => {
+      const { path: real, kind } = realPath(written)
+      const cover = mountAround(real, mounts)?.kind
+      if ((cover !== undefined && cover !== 'hide-directory') || isWithinAny(real, concealed)) return []
+      const directory = path.dirname(real)
+      if (ownPaths.test(real) || real === '/') return []
+      if (kind !== 'missing')
+        return [`the sandbox hides ${written}, which ${source} names; add it to sandbox.read or sandbox.write`]
+      // The server probably means to create it.
+      return directory !== '/' && !ownPaths.test(directory) && realPath(directory).kind === 'directory'
+        ? [`the sandbox hides ${directory}, where ${source} names a file; add it to sandbox.write, or use a volume`]
+        : []
+    })
+  const single = mounts
+    .filter((mount) => mount.kind === 'write' && realPath(mount.path).kind === 'file')
+    .map((mount) => singleFileWarning(mount.path))
+  return [...hidden, ...single]
+}

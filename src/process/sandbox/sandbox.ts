@@ -1,0 +1,318 @@
+import type { ChildProcess } from 'node:child_process'
+import { closeSync, constants, lstatSync, openSync, readlinkSync, watch } from 'node:fs'
+import path from 'node:path'
+import type { Writable } from 'node:stream'
+import { rootCertificates } from 'node:tls'
+import type { SandboxSettings } from '../../model/sandbox.ts'
+import { stepsDirectory } from '../../model/step-directory.ts'
+import { volumeVariable } from '../../model/volume.ts'
+import { processTree } from '../../std/process-tree.ts'
+import { sharedLookup } from '../../std/shared-lookup.ts'
+import type { ChildOptions, Confinement } from '../child/child-process.ts'
+import type { Environment } from '../../net/http-client/proxy-settings.ts'
+import { childEnvironment } from '../child/environment.ts'
+import { launcherHome } from '../child/launcher-home.ts'
+import { signalGroup } from '../child/process-group.ts'
+import { spawnIsolated } from '../child/spawn-isolated.ts'
+import { commandLine, type OwnNetwork, type Source } from './command-line.ts'
+import { denialIn } from './denials.ts'
+import type { EgressPolicy } from './egress-rules.ts'
+import { fileNotes } from './file-notes.ts'
+import { fileViewOf } from './file-view.ts'
+import { homeLinksOf } from './home-links.ts'
+import { homeOf } from './homes.ts'
+import { SandboxRefusal, type SandboxHost } from './host.ts'
+import { launcherNeeds, type LauncherNeeds } from './launchers.ts'
+import { MemoryLimit } from './memory-limit.ts'
+import { mentionedHosts } from './mentions.ts'
+import { mountAround, planMounts, type Mount } from './mount-plan.ts'
+import { forwardedMax, nameServerAddress, planNetwork, proxyAddress } from './network-plan.ts'
+import { SandboxNetwork } from './network.ts'
+import { programDefaults } from './programs.ts'
+import { readHead, realPath } from './real-path.ts'
+import { SandboxReports } from './reports.ts'
+import { routingStage } from './routing-stage.ts'
+import { findOnPath, type Bubblewrap } from './support.ts'
+import { systemFiles } from './system-files.ts'
+import { versionManagerNeeds, type ManagerNeeds } from './version-managers.ts'
+
+/** One run of a stdio server under bubblewrap, with its network and its memory limit. */
+export class Sandbox implements Confinement {
+  readonly #options: ChildOptions
+  readonly #settings: SandboxSettings
+  readonly #host: SandboxHost
+  readonly #resources: { close(): void }[] = []
+  readonly #reports: SandboxReports
+  #memory: MemoryLimit | null = null
+  #network: SandboxNetwork | null = null
+  /** How many bubblewrap processes lie outside the sandbox. */
+  #monitors = 1
+  #pid: number | undefined
+  #stopReason: string | null = null
+
+  constructor(options: ChildOptions, settings: SandboxSettings, host: SandboxHost) {
+    this.#options = options
+    this.#settings = settings
+    this.#host = host
+    this.#reports = new SandboxReports(options)
+  }
+
+  spawn(): ChildProcess {
+    try {
+      return this.#spawn()
+    } catch (error) {
+      this.close()
+      if (error instanceof SandboxRefusal) throw error
+      // A file system error names only a path, whereas a spawn error may quote secret arguments.
+      const { code, path: file, message } = error as NodeJS.ErrnoException
+      throw file === undefined || code === undefined ? error : new SandboxRefusal(message)
+    }
+  }
+
+  get stopReason(): string | null {
+    return this.#stopReason ?? (this.#memory?.wasKilledByKernel === true ? this.#memory.reason : null)
+  }
+
+  denialIn(lines: readonly string[]): string | null {
+    const { dataDir } = this.#host
+    const privatePaths = [dataDir, ...this.#host.privatePaths()].map((each) => path.resolve(each))
+    const cwd = path.resolve(this.#options.link.cwd ?? '.')
+    const isOffline = this.#settings.network !== 'host'
+    this.#network?.checkFailures()
+    return denialIn(lines, { cwd, privatePaths, isOffline, refusedHost: this.#reports.refusedHost })
+  }
+
+  /** Spares bubblewrap, whose end would kill the server before it could clean up. */
+  terminate(): void {
+    for (const pid of this.#pid === undefined ? [] : processTree(this.#pid).slice(this.#monitors))
+      try {
+        process.kill(pid, 'SIGTERM')
+      } catch {
+        // The process has already ended.
+      }
+  }
+
+  close(): void {
+    for (const resource of this.#resources.splice(0)) resource.close()
+  }
+
+  #spawn(): ChildProcess {
+    const { link, server, log, clock } = this.#options
+    const { bubblewrap, problem } = this.#host.support()
+    if (bubblewrap === null) throw new SandboxRefusal(problem)
+    const { network, memory } = this.#settings
+    const cwd = realPath(link.cwd ?? '.').path
+    const searchPath = link.env['PATH'] ?? process.env['PATH'] ?? ''
+    const program = findOnPath(link.command, searchPath, cwd)
+    if (program === null) throw Object.assign(new Error('command not found'), { code: 'ENOENT' })
+    const launcher = launcherNeeds(link, program, process.env, this.#settings.write)
+    const managers = versionManagerNeeds(program, searchPath, cwd, process.env)
+    const home = homeOf(this.#host.dataDir, server)
+    const mounts = this.#planMounts(home, launcher, managers)
+    const own = network === 'proxy' ? this.#openNetwork(bubblewrap, launcher, mounts) : null
+    const line = commandLine({
+      bubblewrap,
+      mounts,
+      network: own,
+      homeLinks: homeLinksOf(this.#settings, link.env['HOME'] ?? home, mounts),
+      tmpBytes: memory ?? tmpBytesDefault,
+      cwd,
+      command: [link.command, ...link.args],
+      env: {
+        ...inheritedEnvironment(own),
+        ...(server.volume?.home && launcherHome({ HOME: home })),
+        HOME: home,
+        TMPDIR: '/tmp',
+        ...programDefaults,
+        ...managers.env,
+        ...launcher.env,
+        ...link.env,
+      },
+    })
+    this.#watchMasks(mounts)
+    const limit = (this.#memory = memory === null ? null : new MemoryLimit(memory))
+    if (limit !== null) this.#resources.push(limit)
+    const child = spawnWith(limit?.wrap(line.command) ?? line.command, line.env, own !== null, line.sources)
+    this.#pid = child.pid
+    child.once('exit', () => (this.#pid = undefined))
+    child.on('message', (_message, socket) => this.#network?.adopt(socket))
+    child.once('message', () => {
+      const [, inside] = this.#pid === undefined ? [] : processTree(this.#pid)
+      if (inside !== undefined) this.#network?.watch(inside)
+    })
+    if (child.pid !== undefined) limit?.watch(child.pid, clock, () => this.#stop(limit.reason))
+    log.info('sandbox-started', { group: child.pid, network, memoryLimit: limit?.method ?? 'none' })
+    return child
+  }
+
+  #planMounts(home: string, launcher: LauncherNeeds, managers: ManagerNeeds): Mount[] {
+    const { link, server } = this.#options
+    const dataDir = path.resolve(this.#host.dataDir)
+    const nodeSearchPath = process.env['PATH'] ?? ''
+    const volume = server.volume ? link.env[volumeVariable] : undefined
+    const privatePaths = [dataDir, ...this.#host.privatePaths()]
+    const commands = [...launcher.commands, ...managers.commands]
+    const view = fileViewOf({
+      ...link,
+      settings: this.#settings,
+      bounds: link.sandboxBounds,
+      searchPath: link.env['PATH'] ?? nodeSearchPath,
+      nodeSearchPath,
+      ownDirectories: [
+        home,
+        stepsDirectory(dataDir, server.name, server.account),
+        ...(volume === undefined ? [] : [volume]),
+        ...(link.package ? [link.package.directory] : []),
+      ],
+      privatePaths,
+      helpers: [
+        process.execPath,
+        ...(link.package?.programs ?? []),
+        ...commands.flatMap((name) => findOnPath(name, nodeSearchPath, '/') ?? []),
+      ],
+      helperFiles: [...launcher.files, ...certificateVariables.flatMap((name) => process.env[name] || [])],
+    })
+    const { denyRead, denyWrite, network } = this.#settings
+    this.#host.reportMissing?.(
+      server.name,
+      [...denyRead, ...denyWrite].filter((each) => realPath(each).kind === 'missing'),
+    )
+    const generated = [...systemFiles(link.env['HOME'] ?? home, network === 'proxy'), ...managers.generated]
+    const mounts = planMounts({ ...view, generated })
+    for (const note of fileNotes(link, this.#settings, mounts, privatePaths)) this.#reports.note(note)
+    return mounts
+  }
+
+  #openNetwork(bubblewrap: Bubblewrap, launcher: LauncherNeeds, mounts: readonly Mount[]): OwnNetwork & Loopback {
+    const { link, clock } = this.#options
+    const reports = this.#reports
+    const named = [...this.#settings.allowHosts, ...launcher.entryHosts]
+    const bounds = link.sandboxBounds
+    const policy: EgressPolicy = {
+      trusted: [...launcher.nodeHosts, ...(bounds === undefined ? named : [])],
+      registered: bounds === undefined ? [] : named,
+      bounds: bounds?.allowHosts ?? [],
+      denied: this.#settings.denyHosts,
+    }
+    const mentioned = mentionedHosts(link)
+    const plan = planNetwork(policy, mentioned)
+    this.#network = new SandboxNetwork({
+      policy,
+      plan,
+      mentioned,
+      clock,
+      listeners: () => this.#host.listeners(),
+      lookup: sharedLookup,
+      env: process.env,
+      launcher: { hosts: [...launcher.nodeHosts, ...launcher.entryHosts], proxy: launcher.proxy },
+      authorities: () => authoritiesOf(link.env['NODE_EXTRA_CA_CERTS'], mounts),
+      onRefused: (host, reason) => reports.refused(host, reason),
+      onFailed: (host, cause) => reports.failed(host, cause),
+      onNote: (text) => reports.note(text),
+    })
+    this.#resources.push(this.#network)
+    if (plan.omitted > 0)
+      reports.note(
+        `the sandbox forwards only ${forwardedMax} ports; name fewer hosts in sandbox.allowHosts, or use *.DOMAIN:PORT`,
+      )
+    const routing = plan.routes.length === 0 ? null : routingStage(bubblewrap, plan.routes)
+    if (routing?.problem)
+      reports.note(`only programs that follow HTTP_PROXY can connect to an IP address: ${routing.problem}`)
+    if (routing?.command) this.#monitors = 2
+    return {
+      routing: routing?.command ?? null,
+      listeners: [proxyAddress, ...plan.forwarded],
+      nameServer: nameServerAddress,
+      proxiesLoopback: plan.proxiesLoopback,
+    }
+  }
+
+  /** The kernel drops a mask when its file is replaced from outside, so the server has to start again with a new one. */
+  #watchMasks(mounts: readonly Mount[]): void {
+    const inodeOf = (file: string): number | undefined => lstatSync(file, { throwIfNoEntry: false })?.ino
+    for (const { path: file } of mounts.filter(({ kind }) => kind === 'hide-file')) {
+      const inode = inodeOf(file)
+      const stop = (): void => this.#stop(`was stopped because the hidden file ${file} was replaced`)
+      const watcher = watch(path.dirname(file), (event, name) => {
+        if (name === path.basename(file) && (event === 'rename' || inodeOf(file) !== inode)) stop()
+      })
+      this.#resources.push(watcher.on('error', stop))
+    }
+  }
+
+  #stop(reason: string): void {
+    if (this.#pid === undefined || this.#stopReason !== null) return
+    this.#stopReason = reason
+    signalGroup(this.#pid, 'SIGKILL')
+    this.#options.log.warn('sandbox-stopped', { reason })
+    this.#options.onStderr?.(`quorate: the server ${reason}`)
+  }
+}
+
+const tmpBytesDefault = 2 ** 30
+const certificateVariables = [
+  'NODE_EXTRA_CA_CERTS',
+  'SSL_CERT_FILE',
+  'SSL_CERT_DIR',
+  'REQUESTS_CA_BUNDLE',
+  'CURL_CA_BUNDLE',
+]
+
+type Loopback = { readonly proxiesLoopback: boolean }
+
+/** The node's own proxy settings may hold a password, so a sandbox with its own network does not get them. */
+function inheritedEnvironment(network: Loopback | null): Environment {
+  const inherited = childEnvironment(process.env, {})
+  if (network === null) return inherited
+  const url = `http://${proxyAddress.address}:${proxyAddress.port}`
+  const direct = 'localhost,127.0.0.1,::1,0.0.0.0'
+  return {
+    ...Object.fromEntries(Object.entries(inherited).filter(([name]) => !/^(?:all|no)_proxy$/i.test(name))),
+    ...Object.fromEntries(['http_proxy', 'https_proxy', 'HTTP_PROXY', 'HTTPS_PROXY'].map((name) => [name, url])),
+    ...(!network.proxiesLoopback && { no_proxy: direct, NO_PROXY: direct }),
+    NODE_USE_ENV_PROXY: '1',
+  }
+}
+
+const authoritiesBytesMax = 2 ** 20
+
+/** Undefined stands for the node's own. The entry's file counts only if the server could read it too. */
+function authoritiesOf(file: string | undefined, mounts: readonly Mount[]): string[] | undefined {
+  const real = realPath(file ?? '/')
+  const kind = mountAround(real.path, mounts)?.kind
+  if (real.kind !== 'file' || (kind !== 'read' && kind !== 'write')) return undefined
+  return [...rootCertificates, readHead(real.path, authoritiesBytesMax)]
+}
+
+/** Linux's O_PATH: refers to a file of any type without opening it for reading. */
+const pathOnly = 0o10000000
+
+function spawnWith(
+  command: readonly string[],
+  env: Environment,
+  hasChannel: boolean,
+  sources: readonly Source[],
+): ChildProcess {
+  const [file = '', ...args] = command
+  const descriptors: number[] = []
+  const open = (source: string): number => {
+    const descriptor = openSync(source, pathOnly | constants.O_NOFOLLOW)
+    descriptors.push(descriptor)
+    if (readlinkSync(`/proc/self/fd/${descriptor}`) !== source || lstatSync(source).isSymbolicLink())
+      throw new SandboxRefusal(`${source} changed while the sandbox was starting`)
+    return descriptor
+  }
+  try {
+    const standard = ['pipe', 'pipe', 'pipe', hasChannel ? 'ipc' : 'ignore'] as const
+    const stdio = [...standard, ...sources.map((source) => ('text' in source ? 'pipe' : open(source.path)))]
+    const child = spawnIsolated(file, args, { cwd: '/', env, stdio })
+    for (const [index, source] of sources.entries()) {
+      // A spawn that ran out of descriptors has no streams.
+      const pipe = (child.stdio as readonly unknown[] | undefined)?.[standard.length + index] as Writable | undefined
+      if ('text' in source) pipe?.on('error', () => undefined).end(source.text)
+    }
+    return child
+  } finally {
+    for (const descriptor of descriptors) closeSync(descriptor)
+  }
+}

@@ -1,0 +1,224 @@
+import { chownSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import { parse as parseToml } from 'smol-toml'
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { delegatedCgroup, MemoryCgroup } from '../../../src/process/sandbox/cgroup.ts'
+import { launcherNeeds } from '../../../src/process/sandbox/launchers.ts'
+import { remedyFor } from '../../../src/process/sandbox/obstacles.ts'
+import { probeSandbox } from '../../../src/process/sandbox/support.ts'
+import { versionManagerNeeds } from '../../../src/process/sandbox/version-managers.ts'
+
+function directoryWith(files: Record<string, string>): string {
+  const root = mkdtempSync(path.join(tmpdir(), 'quorate-host-'))
+  onTestFinished(() => rmSync(root, { recursive: true }))
+  for (const [name, text] of Object.entries(files)) {
+    mkdirSync(path.dirname(path.join(root, name)), { recursive: true })
+    writeFileSync(path.join(root, name), text, { mode: 0o755 })
+  }
+  return root
+}
+
+const unrestricted = {
+  supervisor: null,
+  hasSeccompFilter: false,
+  isRestrictedByAppArmor: false,
+  neededSysctl: null,
+  isRoot: false,
+}
+
+describe('the probe', () => {
+  const bwrap = (help: string) =>
+    `#!/bin/sh\n[ "$1" = --help ] && echo "${help}" && exit\necho "no uid map" >&2; exit 1`
+
+  it.each([
+    [{}, 'linux', 'install the package bubblewrap'],
+    [{}, 'darwin', 'needs Linux'],
+    [{ bwrap: bwrap('--bind') }, 'linux', 'update the package bubblewrap'],
+    [{ bwrap: bwrap('--bind-fd') }, 'linux', 'fails (no uid map); allow it to create user namespaces'],
+  ] as const)('names what is missing: %#', (files, platform, problem) => {
+    expect(probeSandbox(directoryWith(files), platform, () => unrestricted)).toEqual({
+      bubblewrap: null,
+      problem: expect.stringContaining(problem),
+    })
+  })
+})
+
+describe('a bubblewrap that works', () => {
+  const probe = (version: string, options: string, trial = 'exit 0') => {
+    const bwrap = `#!/bin/sh\ncase "$1" in --help) echo "--bind-fd ${options}";; --version) echo "bubblewrap ${version}";; *) ${trial};; esac`
+    return probeSandbox(directoryWith({ bwrap }), 'linux').bubblewrap
+  }
+
+  it.each([
+    ['0.6.3', '', ['needs 0.7', 'needs 0.8', 'needs 0.12']],
+    ['0.7.0', '--size', ['needs 0.8', 'needs 0.12']],
+    ['0.11.1', '--size --disable-userns', ['needs 0.12']],
+    ['0.12.0', '--size --disable-userns', []],
+    ['1.0', '--size --disable-userns', []],
+  ])('lists what %s cannot enforce', (version, options, needs) => {
+    expect(probe(version, options)?.limitations).toEqual(
+      needs.map((each) => expect.stringContaining(`(${each}); install`)),
+    )
+  })
+
+  it('still runs sandboxes if it cannot open low ports', () => {
+    expect(probe('0.12.0', '--size --disable-userns', 'case "$*" in *--file*) exit 1;; esac')).toMatchObject({
+      canOpenLowPorts: false,
+      limitations: [expect.stringContaining('cannot resolve names')],
+    })
+  })
+})
+
+describe('a blocked bubblewrap', () => {
+  const noNamespace = 'bwrap: No permissions to create a new namespace'
+  const noProc = "bwrap: Can't mount proc on /proc: Operation not permitted"
+  const noMap = 'bwrap: setting up uid map: Permission denied'
+  const unit = { supervisor: 'systemd', hasSeccompFilter: true } as const
+
+  it.each([
+    ["bwrap: Can't open source /: Function not implemented", unit, 'remove RestrictSUIDSGID='],
+    [noNamespace, unit, 'remove RestrictNamespaces='],
+    ['SIGSYS', unit, 'add @mount to SystemCallFilter='],
+    [noProc, unit, 'remove ProtectKernelTunables='],
+    ["bwrap: Can't read /proc/sys/kernel/overflowuid: No such file or directory", unit, 'remove ProcSubset='],
+    ['bwrap: loopback: Failed to create NETLINK_ROUTE socket', unit, 'add AF_NETLINK'],
+    [noMap, { ...unit, isRestrictedByAppArmor: true }, 'apparmor_parser -r /etc/apparmor.d/bwrap-userns-restrict'],
+    ['bwrap: loopback: Failed RTM_NEWADDR: Operation not permitted', { isRestrictedByAppArmor: true }, 'AppArmor'],
+    [noNamespace, { ...unit, neededSysctl: 'user.max_user_namespaces=16384' }, 'sysctl user.max_user_namespaces=16384'],
+    [noNamespace, { supervisor: 'systemd' }, 'allow it to create user namespaces'],
+    [noNamespace, { supervisor: 'container', hasSeccompFilter: true, isRestrictedByAppArmor: true }, 'security_opt'],
+    [noMap, { supervisor: 'container', isRestrictedByAppArmor: true }, 'on the host'],
+    [noProc, { supervisor: 'kubernetes' }, 'sandbox.enabled: true'],
+    [noMap, { isRoot: true }, 'run the node as another user'],
+  ] as const)('answers %s under %j', (failure, restrictions, remedy) => {
+    expect(remedyFor(failure, { ...unrestricted, ...restrictions })).toContain(remedy)
+  })
+})
+
+describe('version managers', () => {
+  const needs = (home: string, shim: string) =>
+    versionManagerNeeds(path.join(home, shim), '', path.join(home, 'project'), { HOME: home })
+
+  it("gives mise's shims the chosen versions, and none of its other settings", () => {
+    const home = directoryWith({
+      'bin/mise': '',
+      'mise/shims/.keep': '',
+      '.config/mise/config.toml':
+        '[tools]\nnode = "22"\ngo = { version = "1", token = "secret" }\n[env]\nKEY = "secret"',
+      'project/.tool-versions': 'node 20 # pinned',
+    })
+    symlinkSync('../../bin/mise', path.join(home, 'mise/shims/node'))
+    const { env, generated } = needs(home, 'mise/shims/node')
+    expect(env).toMatchObject({ MISE_DATA_DIR: path.join(home, 'mise'), MISE_GLOBAL_CONFIG_FILE: generated[0].path })
+    expect(parseToml(generated[0].text)).toEqual({ tools: { node: ['20'], go: ['1'] } })
+  })
+
+  it("gives asdf's shims the chosen versions, and follows no link in a project", () => {
+    const home = directoryWith({
+      '.asdf/shims/node': '#!/bin/sh\n# asdf-plugin: nodejs 20.1.0\n',
+      '.tool-versions': 'nodejs 20.1.0\n',
+      'project/.keep': '',
+      secret: 'password hunter2',
+    })
+    symlinkSync('../secret', path.join(home, 'project/.tool-versions'))
+    expect(needs(home, '.asdf/shims/node').env).toEqual({
+      ASDF_DATA_DIR: path.join(home, '.asdf'),
+      ASDF_NODEJS_VERSION: '20.1.0',
+    })
+  })
+})
+
+describe('launchers', () => {
+  const needs = (command: string, files: Record<string, string>, entry = {}, env = {}) =>
+    launcherNeeds({ command, args: [], env: {}, ...entry }, null, { HOME: directoryWith(files), ...env }, [])
+
+  it('passes on the registries of .npmrc without credentials', () => {
+    const lines = [
+      '; comment',
+      'registry = "https://me:pass@npm.corp/"',
+      '@a:registry=${A}',
+      '//npm.corp/:_authToken=pass',
+    ]
+    const { env, nodeHosts } = needs('npx', { '.npmrc': lines.join('\r\n') }, {}, { A: 'http://a.corp:4873' })
+    expect(nodeHosts).toEqual(['npm.corp:443', 'a.corp:4873'])
+    expect(env).toMatchObject({
+      npm_config_registry: 'https://npm.corp/',
+      'npm_config_@a:registry': 'http://a.corp:4873',
+    })
+    expect(JSON.stringify(env)).not.toContain('pass')
+  })
+
+  it.each([
+    ['npx', '.npmrc', 'proxy=http://a.corp:1\nhttps-proxy=http://me:pass@proxy.corp:3128\nnoproxy=b.corp'],
+    ['uvx', '.config/uv/uv.toml', 'https-proxy = "http://me:pass@proxy.corp:3128"'],
+    ['pipx', '.config/pip/pip.conf', '[global]\nproxy = http://me:pass@proxy.corp:3128'],
+  ])('finds the proxy of %s in %s, and keeps it from the server', (command, file, text) => {
+    const { proxy, env } = needs(command, { [file]: text })
+    expect(proxy.https_proxy).toBe('http://me:pass@proxy.corp:3128')
+    expect(JSON.stringify(env)).not.toContain('proxy.corp')
+  })
+
+  it("keeps an entry's registry apart from the node's", () => {
+    const entry = { env: { NPM_CONFIG_REGISTRY: 'https://a.org' }, args: ['--registry', 'https://b.org'] }
+    const found = needs('npx', {}, entry)
+    expect(found).toMatchObject({ nodeHosts: [], entryHosts: ['a.org:443', 'b.org:443'] })
+    expect(found.env).not.toHaveProperty('npm_config_registry')
+  })
+
+  it("allows PyPI and its file host, or uv's configured indexes", () => {
+    expect(needs('uvx', {}).nodeHosts).toEqual(['pypi.org:443', 'files.pythonhosted.org:443'])
+    const toml =
+      '[[index]]\nurl = "https://extra.corp/simple"\n[[index]]\nurl = "https://main.corp/simple"\ndefault = true'
+    expect(needs('uvx', { '.config/uv/uv.toml': toml })).toMatchObject({
+      nodeHosts: ['main.corp:443', 'extra.corp:443'],
+      env: { UV_DEFAULT_INDEX: 'https://main.corp/simple', UV_INDEX: 'https://extra.corp/simple' },
+    })
+  })
+
+  it('ignores a settings file that the server can write to', () => {
+    const home = directoryWith({ '.npmrc': 'registry=https://a.org/${SECRET}\ncafile=/etc/hostname' })
+    const found = launcherNeeds({ command: 'npx', args: [], env: {} }, null, { HOME: home, SECRET: 'value' }, [home])
+    expect(JSON.stringify(found)).not.toMatch(/a\.org|hostname/)
+  })
+
+  it('allows no registry to other commands', () => {
+    expect(needs('node', { '.npmrc': 'registry=https://npm.corp' })).toMatchObject({ nodeHosts: [], env: {} })
+  })
+})
+
+// A directory stands in for the cgroup file system, so these tests check what the node writes and not what the kernel does.
+describe.runIf(process.platform === 'linux')('cgroups', () => {
+  const controllers = { 'cgroup.controllers': 'cpu memory pids' }
+
+  it('uses the parent of a leaf named quorate-node', () => {
+    const root = directoryWith(controllers)
+    expect(delegatedCgroup(path.join(root, 'quorate-node'))).toBe(root)
+    expect(readFileSync(path.join(root, 'cgroup.subtree_control'), 'utf8')).toBe('+memory')
+  })
+
+  it("moves the node into a leaf only if the cgroup is its user's and holds no other process", () => {
+    const root = directoryWith({ ...controllers, 'cgroup.procs': `${process.pid}\n${process.ppid}\n` })
+    if (process.getuid?.() === 0) chownSync(root, 1000, 1000)
+    const { uid } = statSync(root)
+    expect(delegatedCgroup(root, uid)).toBeNull()
+    writeFileSync(path.join(root, 'cgroup.procs'), `${process.pid}\n`)
+    expect(delegatedCgroup(root, uid + 1)).toBeNull()
+    expect(delegatedCgroup(root, uid)).toBe(root)
+    expect(readFileSync(path.join(root, 'quorate-node/cgroup.procs'), 'utf8')).toBe(String(process.pid))
+  })
+
+  it('needs the memory controller', () => {
+    expect(delegatedCgroup(path.join(directoryWith({ 'cgroup.controllers': 'pids' }), 'quorate-node'))).toBeNull()
+  })
+
+  it('sets the limit and recognizes a kill by the kernel', () => {
+    const cgroup = new MemoryCgroup(directoryWith(controllers), 1024)
+    const file = (name: string) => path.join(cgroup.membersFile, '..', name)
+    expect(readFileSync(file('memory.max'), 'utf8')).toBe('1024')
+    writeFileSync(file('memory.events'), 'oom 1\noom_kill 0\n')
+    expect(cgroup.wasExceeded).toBe(false)
+    writeFileSync(file('memory.events'), 'oom 1\noom_kill 3\n')
+    expect(cgroup.wasExceeded).toBe(true)
+  })
+})
