@@ -1,11 +1,8 @@
 /** This node's blobs on disk, as `blobs/KEY` in the data directory. */
 import { createHash, randomUUID } from 'node:crypto'
-import { readFileSync } from 'node:fs'
-import { mkdir, open, readdir, readFile, rename, rm, stat, type FileHandle } from 'node:fs/promises'
 import path from 'node:path'
-import { syncFolder } from '../cluster/storage/sync-folder.ts'
 import { OperatingError } from '../model/operating-error.ts'
-import { readRange } from '../std/read-range.ts'
+import { readRange, syncFolder, type Files, type OpenFile } from '../std/files.ts'
 import { answersGroup, groupOf, hashOf, isBlobKey, prefixOf } from './keys.ts'
 import type { BlobKey, Parts, StoredBlob } from './keys.ts'
 
@@ -13,12 +10,14 @@ import type { BlobKey, Parts, StoredBlob } from './keys.ts'
 export const partBytes = 256 * 1024
 
 export class BlobFiles {
+  readonly #files: Files
   readonly #dataDir: string
   readonly #root: string
   /** Temporary files of writes in progress. */
   readonly #writing = new Set<string>()
 
-  constructor(dataDir: string) {
+  constructor(files: Files, dataDir: string) {
+    this.#files = files
     this.#dataDir = dataDir
     this.#root = path.join(dataDir, 'blobs')
   }
@@ -33,12 +32,13 @@ export class BlobFiles {
     const failed = (cause: unknown): never => {
       throw new OperatingError('storage-failed', `cannot write to ${folder}; check the disk's free space`, { cause })
     }
-    const create = (): Promise<FileHandle> =>
-      mkdir(folder, { recursive: true, mode: 0o700 })
-        .then(() => open(temporary, 'wx', 0o600))
+    const create = (): Promise<OpenFile> =>
+      this.#files
+        .mkdir(folder, { recursive: true, mode: 0o700 })
+        .then(() => this.#files.open(temporary, 'wx', 0o600))
         .catch(failed)
     const hash = createHash('sha256')
-    let handle: FileHandle | undefined
+    let handle: OpenFile | undefined
     let bytes = 0
     this.#writing.add(temporary)
     try {
@@ -52,26 +52,27 @@ export class BlobFiles {
       if (expected !== undefined && key !== expected) return null
       handle ??= await create()
       await handle.sync().catch(failed)
-      await rename(temporary, this.#pathOf(key)).catch(failed)
+      await this.#files.rename(temporary, this.#pathOf(key)).catch(failed)
       this.#writing.delete(temporary)
-      await Promise.all([...new Set([folder, path.dirname(folder), this.#dataDir])].map(syncFolder)).catch(failed)
+      const folders = [...new Set([folder, path.dirname(folder), this.#dataDir])]
+      await Promise.all(folders.map((each) => syncFolder(this.#files, each))).catch(failed)
       return { key, bytes }
     } finally {
       await handle?.close().catch(() => undefined)
-      if (this.#writing.delete(temporary)) await rm(temporary, { force: true }).catch(() => undefined)
+      if (this.#writing.delete(temporary)) await this.#files.rm(temporary, { force: true }).catch(() => undefined)
     }
   }
 
   /** Null: missing or damaged. */
   async read(key: BlobKey): Promise<Buffer | null> {
-    const data = await readFile(this.#pathOf(key)).catch(() => null)
+    const data = await this.#files.readFile(this.#pathOf(key)).catch(() => null)
     return data !== null && key.endsWith(hashOf(data)) ? data : null
   }
 
   /** For synchronous cores. Parsing the content blocks for longer than reading it does. */
   readSync(key: BlobKey): Buffer | null {
     try {
-      const data = readFileSync(this.#pathOf(key))
+      const data = this.#files.readFileSync(this.#pathOf(key))
       return key.endsWith(hashOf(data)) ? data : null
     } catch {
       return null
@@ -80,17 +81,17 @@ export class BlobFiles {
 
   /** Not verified. Empty if the blob is missing. */
   readRange(key: BlobKey, offset: number, length: number): Promise<Uint8Array> {
-    return readRange(this.#pathOf(key), offset, length).catch(() => new Uint8Array())
+    return readRange(this.#files, this.#pathOf(key), offset, length).catch(() => new Uint8Array())
   }
 
   /** Whether the file exists and matches its hash. */
   async isIntact(key: BlobKey): Promise<boolean> {
-    const handle = await open(this.#pathOf(key)).catch(() => null)
+    const handle = await this.#files.open(this.#pathOf(key), 'r').catch(() => null)
     if (handle === null) return false
     const [hash, buffer] = [createHash('sha256'), Buffer.allocUnsafe(partBytes)]
     try {
-      for (let read = await handle.read(buffer); read.bytesRead > 0; read = await handle.read(buffer))
-        hash.update(buffer.subarray(0, read.bytesRead))
+      const next = async (): Promise<number> => (await handle.read(buffer, 0, partBytes)).bytesRead
+      for (let bytes = await next(); bytes > 0; bytes = await next()) hash.update(buffer.subarray(0, bytes))
       return prefixOf(key) + hash.digest('hex') === key
     } catch {
       return false
@@ -101,37 +102,38 @@ export class BlobFiles {
 
   /** Null if the blob is missing. */
   sizeOf(key: BlobKey): Promise<number | null> {
-    return stat(this.#pathOf(key)).then(
+    return this.#files.stat(this.#pathOf(key)).then(
       ({ size }) => size,
       () => null,
     )
   }
 
   async groups(): Promise<string[]> {
-    return [answersGroup, ...(await readdir(this.#root).catch(() => []))]
+    return [answersGroup, ...(await this.#files.readdir(this.#root).catch(() => []))]
   }
 
   /** Lists a group, and deletes the temporary files that an earlier process left in it. */
   async scan(group: string): Promise<BlobKey[]> {
     const folder = this.#folderOf(group)
     const keys: BlobKey[] = []
-    for (const name of await readdir(folder).catch(() => [])) {
+    for (const name of await this.#files.readdir(folder).catch(() => [])) {
       const file = path.join(folder, name)
       if (isBlobKey(`${group}/${name}`)) keys.push(`${group}/${name}`)
-      else if (/^[0-9a-f-]{36}(?:\.tmp)?$/.test(name) && !this.#writing.has(file)) await rm(file, { force: true })
+      else if (/^[0-9a-f-]{36}(?:\.tmp)?$/.test(name) && !this.#writing.has(file))
+        await this.#files.rm(file, { force: true })
     }
     return keys
   }
 
   remove(key: BlobKey): Promise<void> {
-    return rm(this.#pathOf(key), { force: true })
+    return this.#files.rm(this.#pathOf(key), { force: true })
   }
 
   /** Does nothing while a blob of the group is being written. */
   async removeGroup(group: string): Promise<void> {
     const folder = this.#folderOf(group)
     if ([...this.#writing].some((file) => path.dirname(file) === folder)) return
-    await rm(folder, { recursive: true, force: true })
+    await this.#files.rm(folder, { recursive: true, force: true })
   }
 
   #folderOf(group: string): string {

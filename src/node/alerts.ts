@@ -70,6 +70,7 @@ export function startAlerts(
 
   const alerts = new Alerts({
     ...parts,
+    files: parts.disk.files,
     file: path.join(config.node.dataDir, 'alerts.json'),
     sender: { cluster: config.cluster.name, node },
     settings: () => settings,

@@ -18,7 +18,7 @@ export function startAudit(
   let settings = parts.config.audit
   const config = (): typeof settings => settings
   const isEnabled = (): boolean => settings.enabled ?? access.isEnabled
-  const files = new AuditFiles(join(parts.config.node.dataDir, 'audit'))
+  const files = new AuditFiles(parts.disk.files, join(parts.config.node.dataDir, 'audit'))
   const onFailing = (isFailing: boolean): void => peers.gossip.setState(auditFailingKey, String(isFailing))
   const auditLog = new AuditLog({
     node,

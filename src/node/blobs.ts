@@ -27,7 +27,7 @@ export function startBlobs(base: NodeBase, peers: PeerNetwork): BlobParts {
   let published = encodeMissing({ count: 0, fetching: 0 })
   const blobs = new BlobStore({
     node,
-    files: new BlobFiles(config.node.dataDir),
+    files: new BlobFiles(base.disk.files, config.node.dataDir),
     rpc,
     members,
     nodes: () => cluster.state.members().map((member) => member.node),

@@ -29,6 +29,7 @@ import { Sealer } from '../state/sealer.ts'
 import { encodeSnapshot } from '../features/cluster-state/snapshot.ts'
 import { FeatureLevels } from '../features/cluster/upgrades/feature-levels.ts'
 import { HeldSecrets } from '../features/security/tls/held-secrets.ts'
+import type { Files } from '../std/files.ts'
 
 /**
  * Connects the consensus thread to the replicated state: starts the thread, applies the entries that it commits,
@@ -112,10 +113,10 @@ export async function openConsensus(options: ConsensusHandleOptions): Promise<Co
   })
 
   const { cluster: settings, node, consensus } = config
-  await refuseUnfinished(node.dataDir)
+  await refuseUnfinished(options.files, node.dataDir)
   const { maxVoters: votersMax, ...timing } = consensus
   assert(settings.secret !== null, 'a node knows its cluster and the secret before it starts')
-  const secrets = await HeldSecrets.load(node.dataDir, settings.secret)
+  const secrets = await HeldSecrets.load(options.files, node.dataDir, settings.secret)
   await secrets.discardCopyOf(settings.secret)
   if (settings.secretFile !== null && !secretList(secrets.texts).includes(settings.secret))
     log.warn('secret-outdated', { file: settings.secretFile, advice: 'replace it with the rotated cluster secret' })
@@ -227,6 +228,7 @@ export type ConsensusHandleOptions = {
   readonly version: string
   /** Implemented by cluster/consensus/thread.ts. */
   readonly startConsensus: (options: ConsensusOptions, events: ConsensusEvents) => Promise<ConsensusStarted>
+  readonly files: Files
   readonly clock: Clock
   readonly random: Random
   readonly log: Log

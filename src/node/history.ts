@@ -12,7 +12,7 @@ export function startHistory(
   processes: ProcessUsage,
 ): NodeParts['history'] {
   const { node, config, consensus, peers, operations, stops, clock, log } = parts
-  const store = new HistoryStore(path.join(config.node.dataDir, 'history'), log)
+  const store = new HistoryStore(parts.disk, path.join(config.node.dataDir, 'history'), log)
   const recorder = new Recorder({
     store,
     gauges: () => [...processes.sample(), ...nodeGauges(parts)],

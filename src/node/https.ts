@@ -13,6 +13,7 @@ export function watchCertificate(
   const watcher = new CertificateWatcher(config.tls, certificate, {
     apply: (next) => http.setCertificate(next),
     publish: (kind, data) => events.publish(kind, { node, ...data }),
+    files: base.disk.files,
     clock,
     log,
   })

@@ -20,6 +20,7 @@ import type { Programs } from '../mcp/upstream/programs.ts'
 import { readServerCertificate } from '../config/certificates.ts'
 import { realLoad, type Load } from '../std/load.ts'
 import { realNetwork, type Network } from './network.ts'
+import { realDisk, type Disk } from './disk.ts'
 
 /**
  * Starts a node's parts in order; `stop` stops them in reverse. This folder only wires and holds no domain rules.
@@ -85,6 +86,7 @@ export type NodePorts = {
   readonly network: Network
   /** Called once. It is a function so that the real programs load after consensus has started. */
   readonly programs: () => Promise<Programs>
+  readonly disk: Disk
   /** Consensus with its own thread, log and links. */
   readonly startConsensus: ConsensusHandleOptions['startConsensus']
 }
@@ -98,6 +100,7 @@ export function realPorts(config: Config): NodePorts {
     load: realLoad,
     network: realNetwork,
     programs: async () => (await import('../mcp/upstream/real-programs.ts')).realPrograms(config.node.dataDir),
+    disk: realDisk,
     startConsensus: startConsensusThread,
   }
 }
@@ -105,7 +108,7 @@ export function realPorts(config: Config): NodePorts {
 async function startParts(
   configured: Config,
   options: NodeOptions,
-  { clock, random, log, load, network, programs, startConsensus, stops }: NodePorts & { readonly stops: Stops },
+  { clock, random, log, load, network, disk, programs, startConsensus, stops }: NodePorts & { readonly stops: Stops },
 ): Promise<RunningNode> {
   const { version, isNameGiven, stopAsked, onFatal } = options
   const startedAt = clock.now()
@@ -128,6 +131,7 @@ async function startParts(
     signal: stopAsked,
     waiting: (why) => http.refuse(why),
     postJoin: network.postJoin,
+    files: disk.files,
     clock,
     random,
     log,
@@ -142,6 +146,7 @@ async function startParts(
       import('./services.ts').catch(() => undefined)
       return starting
     },
+    files: disk.files,
     clock,
     random,
     log,
@@ -163,6 +168,7 @@ async function startParts(
       network,
       clock,
       random,
+      disk,
       log,
       programs: ownPrograms,
       stops,

@@ -1,5 +1,4 @@
 /** Wires server packages. Must run before any server starts. Their code is loaded when the first one appears. */
-import { existsSync } from 'node:fs'
 import path from 'node:path'
 import type { PackageAgent } from '../features/servers/packages/agent.ts'
 import type { LocalMachine } from '../features/servers/packages/machine.ts'
@@ -35,7 +34,7 @@ export function wirePackages(parts: PackageParts): void {
     loadIf(loading === undefined && hasRecords())
   })
   registry.onChange((changes) => loadIf(loading === undefined && changes.some(({ after }) => after?.package)))
-  const hasCopies = existsSync(path.join(config.node.dataDir, 'packages'))
+  const hasCopies = parts.disk.files.existsSync(path.join(config.node.dataDir, 'packages'))
   loadIf(hasCopies || hasRecords() || [...registry.entries.values()].some((entry) => entry.package))
 
   upstreams.provide({

@@ -47,6 +47,7 @@ import type { Programs } from '../mcp/upstream/programs.ts'
 import type { Tracer } from '../features/observability/tracing/tracer.ts'
 import type { WaitingCalls } from '../mcp/calls/waiting-calls.ts'
 import type { Load } from '../std/load.ts'
+import type { Disk } from './disk.ts'
 
 /** The parts of a node, by the stage of its start at which they exist. These exist once consensus has started. */
 export type NodeBase = {
@@ -58,6 +59,7 @@ export type NodeBase = {
   readonly clock: Clock
   readonly random: Random
   readonly load: Load
+  readonly disk: Disk
   readonly log: Log
   readonly programs: Programs
   readonly stops: Stops
@@ -119,4 +121,4 @@ export type NodeParts = NodeNetwork &
 /** What a wiring function takes: the parts that it names, and the node's identity, configuration and ports. */
 export type Parts<Names extends keyof NodeParts> = Pick<NodeParts, Ambient | Names>
 
-type Ambient = 'node' | 'generation' | 'version' | 'config' | 'clock' | 'random' | 'load' | 'log' | 'stops'
+type Ambient = 'node' | 'generation' | 'version' | 'config' | 'clock' | 'random' | 'load' | 'disk' | 'log' | 'stops'

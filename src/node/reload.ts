@@ -23,6 +23,7 @@ export function startReload({
   peers,
   operations,
   config,
+  disk,
   stops,
   clock,
   log,
@@ -60,7 +61,7 @@ export function startReload({
   if (!config.node.watchConfig || reloader.file === undefined) return
   const signal = new LightSignal()
   stops.add('config-watch', () => signal.abort())
-  void watchFile(reloader.file, () => reloader.reloadUnattended(), { clock, signal })
+  void watchFile(reloader.file, () => reloader.reloadUnattended(), { files: disk.files, clock, signal })
 }
 
 /** The members whose file is not in force. */

@@ -1,4 +1,3 @@
-import { existsSync } from 'node:fs'
 import path from 'node:path'
 import { membershipFileName } from '../config/check.ts'
 import { OutdatedSecret } from '../features/security/tls/outdated-secret.ts'
@@ -55,12 +54,20 @@ export function startSecretRotation(
   )
 }
 
-function reportOutdatedSecret({ config, consensus, peers, clock, stops }: Parts<'consensus' | 'peers'>): void {
+function reportOutdatedSecret({
+  config,
+  consensus,
+  peers,
+  disk: { files },
+  clock,
+  stops,
+}: Parts<'consensus' | 'peers'>): void {
   const { secret, secretFile } = config.cluster
   // A node that joined by token has no secret in its configuration.
-  if (secret === null || (secretFile === null && existsSync(path.join(config.node.dataDir, membershipFileName)))) return
+  if (secret === null || (secretFile === null && files.existsSync(path.join(config.node.dataDir, membershipFileName))))
+    return
   const configured = { secret, secretFile }
-  const outdated = new OutdatedSecret({ configured, secrets: consensus.secrets, gossip: peers.gossip, clock })
+  const outdated = new OutdatedSecret({ configured, secrets: consensus.secrets, gossip: peers.gossip, files, clock })
   stops.add('outdated-secret', () => outdated.stop())
   void outdated.check()
 }

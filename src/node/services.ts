@@ -48,7 +48,7 @@ export { WebSocketTransport } from '../net/transport/websocket-transport.ts'
 /** What runs before the rest of a node is loaded: the bound HTTP listener and consensus. */
 export type Foundation = Pick<
   NodeBase,
-  'config' | 'startedAt' | 'clock' | 'random' | 'load' | 'log' | 'programs' | 'stops' | 'failed' | 'consensus'
+  'config' | 'startedAt' | 'clock' | 'random' | 'load' | 'disk' | 'log' | 'programs' | 'stops' | 'failed' | 'consensus'
 > & {
   readonly network: Network
   readonly http: HttpListener
@@ -115,6 +115,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     load: foundation.load,
     clock,
     random,
+    disk: foundation.disk,
     log,
     programs: foundation.programs,
     stops,

@@ -17,6 +17,7 @@ export function wireVolumes(
   const state = cluster.module(volumesState)
   const volumes = new LocalVolumes({
     node,
+    disk: parts.disk,
     dataDir: config.node.dataDir,
     state,
     blobs,

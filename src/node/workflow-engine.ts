@@ -93,11 +93,11 @@ export function startWorkflowEngine(
     blobs: parts.blobs,
     sealer: consensus.sealer,
     publicUrl: () => config.http.publicUrl?.replace(/\/+$/, '') ?? ownUrl,
-    stepDirectories: new StepDirectories(config.node.dataDir, (name, caller) => {
+    stepDirectories: new StepDirectories(parts.disk.files, config.node.dataDir, (name, caller) => {
       const server = servers.upstreams.definition(name as ServerName)
       return server !== undefined && hasSandboxPerPrincipal(server) ? callerKeys.stepFiles(caller) : null
     }),
-    turnMarks: turnMarkFiles(config.node.dataDir),
+    turnMarks: turnMarkFiles(parts.disk.files, config.node.dataDir),
     retention: { ...config.workflows, idempotencyTtlMs: config.orchestration.idempotencyTtlMs },
     contextOf: (spec, task) => spans.contextOf(spec, task),
     committed(spec, update) {

@@ -6,6 +6,7 @@ import { onTestFinished, vi } from 'vitest'
 import { BlobFiles } from '../../src/blobs/files.ts'
 import { BlobStore } from '../../src/blobs/store.ts'
 import { OperatingError } from '../../src/model/operating-error.ts'
+import { realFiles } from '../../src/std/files.ts'
 import { silentLog } from '../../src/std/log/log.ts'
 import { Random } from '../../src/std/random.ts'
 import { ManualClock } from '../cluster/consensus/manual-clock.ts'
@@ -33,7 +34,7 @@ export function blobCluster(ids = ['n1', 'n2', 'n3']) {
       barrier: async () => undefined,
     }
     const ports = { clock, random: new Random(1), log: silentLog }
-    const store = new BlobStore({ node, files: new BlobFiles(dataDir), rpc, ...members, ...ports })
+    const store = new BlobStore({ node, files: new BlobFiles(realFiles, dataDir), rpc, ...members, ...ports })
     return { node, dataDir, rpc, store, fileOf: ({ key }) => path.join(dataDir, 'blobs', key) }
   })
   onTestFinished(() => {

@@ -11,6 +11,7 @@ import type { Entry } from '../../src/cluster/raft/entry.ts'
 import { realClock } from '../../src/std/clock.ts'
 import { Random } from '../../src/std/random.ts'
 import type { NodeId, ProposalId } from '../../src/model/ids.ts'
+import { realFiles } from '../../src/std/files.ts'
 
 const folder = mkdtempSync(path.join(tmpdir(), 'quorate-consensus-'))
 afterAll(() => rmSync(folder, { recursive: true, force: true }))
@@ -33,6 +34,7 @@ async function start(commitIndex: number | null): Promise<{ consensus: Consensus
   const { config } = loadConfig({ file: null, env, flags: [] })
   let events: ConsensusEvents | undefined
   const consensus = await openConsensus({
+    files: realFiles,
     config,
     version: '0.0.0',
     startConsensus: (_, given) => {

@@ -18,6 +18,7 @@ import { Random } from '../../src/std/random.ts'
 import { asJsonText } from '../../src/std/json-text.ts'
 import type { ClusterId, NodeId } from '../../src/model/ids.ts'
 import type { OperatingError } from '../../src/model/operating-error.ts'
+import { realFiles } from '../../src/std/files.ts'
 import { Hub } from '../cluster/consensus/hub.ts'
 import { waitFor } from '../wait.ts'
 
@@ -62,6 +63,7 @@ class Nodes {
     })
     const [lost, failures, logged]: [OperatingError[], OperatingError[], string[]] = [[], [], []]
     const consensus = await openConsensus({
+      files: realFiles,
       config,
       version: '0.0.0',
       startConsensus: (options, events) =>

@@ -3,11 +3,12 @@ import path from 'node:path'
 import { Level } from 'level'
 import { assert } from '../../std/assert.ts'
 import { OperatingError } from '../../model/operating-error.ts'
+import { realFiles, syncFolder } from '../../std/files.ts'
 import { inspectFolder, namesIn, salvage } from './level-files.ts'
 import { LevelScrub } from './level-scrub.ts'
 import { RecordsDamaged } from './records.ts'
 import type { DamagedRecords, FilesReport, RecordBatch, Records, Row, RowIterator } from './records.ts'
-import { syncFolder, syncParentOf } from './sync-folder.ts'
+import { syncParentOf } from './sync-folder.ts'
 
 /**
  * Records in LevelDB, in `<dataDir>/raft/`. The files are verified before LevelDB opens them, because it may crash on a
@@ -51,7 +52,7 @@ export class LevelRecords implements Records {
       return { why: `LevelDB cannot open it: ${messageOf(error)}`, remains: await salvage(this.#folder) }
     }
     // LevelDB syncs its files but not their folders, and an earlier process may have died before syncing them.
-    for (const at of [this.#folder, this.#dataDir]) await syncFolder(at)
+    for (const at of [this.#folder, this.#dataDir]) await syncFolder(realFiles, at)
     await syncParentOf(this.#dataDir)
     return null
   }
@@ -97,16 +98,16 @@ export class LevelRecords implements Records {
     await this.close()
     await rm(this.#newFolder, { recursive: true, force: true })
     await fill(this.#newFolder, records)
-    await syncFolder(this.#newFolder)
-    await syncFolder(this.#dataDir)
+    await syncFolder(realFiles, this.#newFolder)
+    await syncFolder(realFiles, this.#dataDir)
     const kept = path.join(this.#asideFolder, aside)
     await rm(kept, { recursive: true, force: true })
     await mkdir(kept, { recursive: true })
     if ((await namesIn(this.#folder)).length > 0) await rename(this.#folder, path.join(kept, 'raft'))
     else await rm(this.#folder, { recursive: true, force: true })
-    for (const at of [kept, this.#asideFolder, this.#dataDir]) await syncFolder(at)
+    for (const at of [kept, this.#asideFolder, this.#dataDir]) await syncFolder(realFiles, at)
     await rename(this.#newFolder, this.#folder)
-    await syncFolder(this.#dataDir)
+    await syncFolder(realFiles, this.#dataDir)
     for (const name of await readdir(this.#asideFolder))
       if (name !== aside) await rm(path.join(this.#asideFolder, name), { recursive: true })
     this.#db = await openDatabase(this.#folder)
@@ -129,7 +130,7 @@ export class LevelRecords implements Records {
     if ((await namesIn(this.#folder)).length > 0) return rm(this.#newFolder, { recursive: true })
     await rm(this.#folder, { recursive: true, force: true })
     await rename(this.#newFolder, this.#folder)
-    await syncFolder(this.#dataDir)
+    await syncFolder(realFiles, this.#dataDir)
   }
 
   /** A folder that another process is writing looks corrupt, so check the lock and inspect again. */

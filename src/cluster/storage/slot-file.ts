@@ -1,8 +1,8 @@
 import { open } from 'node:fs/promises'
 import type { FileHandle } from 'node:fs/promises'
 import path from 'node:path'
+import { realFiles, syncFolder } from '../../std/files.ts'
 import type { SlotFile } from './records.ts'
-import { syncFolder } from './sync-folder.ts'
 
 /** A small file that is written in place. */
 export class DiskSlotFile implements SlotFile {
@@ -42,7 +42,7 @@ export class DiskSlotFile implements SlotFile {
     this.#file ??= await this.#openToWrite()
     await this.#file.datasync()
     if (this.#isFolderSynced) return
-    await syncFolder(path.dirname(this.#path))
+    await syncFolder(realFiles, path.dirname(this.#path))
     this.#isFolderSynced = true
   }
 

@@ -5,6 +5,7 @@ import { assert } from '../../std/assert.ts'
 import { crc32 } from '../../std/hash.ts'
 import type { SnapshotMeta } from '../raft/effects.ts'
 import { OperatingError } from '../../model/operating-error.ts'
+import { realFiles, syncFolder } from '../../std/files.ts'
 import { damaged, isDamage } from './log-record.ts'
 import type { Damage } from './log-record.ts'
 import {
@@ -19,7 +20,7 @@ import {
 } from './snapshot-record.ts'
 import type { SnapshotStore } from './snapshot-store.ts'
 import { isMissing } from './slot-file.ts'
-import { syncFolder, syncParentOf } from './sync-folder.ts'
+import { syncParentOf } from './sync-folder.ts'
 
 /**
  * Stores snapshots as files in `<dataDir>/snapshots/`. A file gets its final name only once it is complete, verified
@@ -40,7 +41,7 @@ export class SnapshotFileStore implements SnapshotStore {
       await mkdir(this.#folder, { recursive: true })
       const dataDir = path.dirname(this.#folder)
       await syncParentOf(dataDir)
-      await syncFolder(dataDir)
+      await syncFolder(realFiles, dataDir)
       const found = await readdir(this.#folder)
       const removed = found.filter((file) => file.endsWith(asideEnding) || file.endsWith('.tmp'))
       for (const file of removed) await rm(this.#pathOf(file), { force: true })
@@ -50,7 +51,7 @@ export class SnapshotFileStore implements SnapshotStore {
         if (damage !== null) damaged.push(`the snapshot ${file} is damaged: ${damage}`)
         if (file.endsWith(partEnding)) await this.#openPart(file)
       }
-      await syncFolder(this.#folder)
+      await syncFolder(realFiles, this.#folder)
       const all = [...this.#whole.values()].map(({ snapshot }) => snapshot)
       return { newest: all.sort((a, b) => b.index - a.index || b.term - a.term)[0] ?? null, damaged }
     })
@@ -61,7 +62,7 @@ export class SnapshotFileStore implements SnapshotStore {
       if (this.#part !== null) await this.#discard()
       for (const name of this.#whole.keys()) await this.#putAside(`${name}${wholeEnding}`)
       this.#whole.clear()
-      await syncFolder(this.#folder)
+      await syncFolder(realFiles, this.#folder)
     })
   }
 
@@ -218,7 +219,7 @@ export class SnapshotFileStore implements SnapshotStore {
   async #name(temporary: string, whole: WholeSnapshot): Promise<void> {
     const name = snapshotName(whole.snapshot)
     await rename(temporary, this.#pathOf(`${name}${wholeEnding}`))
-    await syncFolder(this.#folder)
+    await syncFolder(realFiles, this.#folder)
     this.#whole.set(name, whole)
   }
 

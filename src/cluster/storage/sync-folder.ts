@@ -1,15 +1,5 @@
-import { open } from 'node:fs/promises'
 import path from 'node:path'
-
-/** Makes a folder's entries durable. Without this, even a synced file may vanish in a power cut. */
-export async function syncFolder(folder: string): Promise<void> {
-  const handle = await open(folder, 'r')
-  try {
-    await handle.sync()
-  } finally {
-    await handle.close()
-  }
-}
+import { realFiles, syncFolder } from '../../std/files.ts'
 
 /**
  * Makes the data directory's own entry durable. A parent that this user cannot read (mode 0711) cannot be opened for
@@ -17,7 +7,7 @@ export async function syncFolder(folder: string): Promise<void> {
  */
 export async function syncParentOf(dataDir: string): Promise<void> {
   try {
-    await syncFolder(path.dirname(dataDir))
+    await syncFolder(realFiles, path.dirname(dataDir))
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'EACCES') throw error
   }

@@ -4,6 +4,7 @@ import path from 'node:path'
 import { beforeEach, expect, it } from 'vitest'
 import { fileLimits } from '../../../src/features/workflows/files/core/names.ts'
 import { StepDirectories } from '../../../src/features/workflows/files/directory.ts'
+import { realFiles } from '../../../src/std/files.ts'
 
 let dataDir, outside, directory
 beforeEach(async () => {
@@ -11,7 +12,7 @@ beforeEach(async () => {
   outside = path.join(dataDir, 'outside')
   fs.mkdirSync(outside)
   fs.writeFileSync(`${outside}/secret`, 'secret')
-  directory = await new StepDirectories(dataDir).create('server')
+  directory = await new StepDirectories(realFiles, dataDir).create('server')
   return () => fs.rmSync(dataDir, { recursive: true })
 })
 
@@ -60,6 +61,6 @@ it('refuses an output that is missing, a directory, too large or still being wri
 
 it('deletes the directories of an earlier process', async () => {
   await directory.write('a', [])
-  const next = await new StepDirectories(dataDir).create('server')
+  const next = await new StepDirectories(realFiles, dataDir).create('server')
   expect(fs.readdirSync(path.dirname(next.path))).toEqual([path.basename(next.path)])
 })

@@ -12,10 +12,10 @@ import { encodeSnapshot } from '../../cluster-state/snapshot.ts'
 import type { StateImage } from '../../cluster-state/snapshot.ts'
 import { firstGenerationNow, LevelLogStore } from '../../../cluster/storage/level-log-store.ts'
 import { SnapshotFileStore } from '../../../cluster/storage/snapshot-file-store.ts'
-import { syncFolder } from '../../../cluster/storage/sync-folder.ts'
 import { namesIn, stagingName } from '../membership/data-dir.ts'
 import { readMembership, writeMembership } from '../membership/membership-file.ts'
 import { BlobFiles } from '../../../blobs/files.ts'
+import { realFiles, syncFolder } from '../../../std/files.ts'
 import { restoredImage } from './core/restored-image.ts'
 import { secretsFileName } from '../../security/tls/held-secrets.ts'
 
@@ -40,7 +40,7 @@ export async function bootstrapCluster(options: Founding): Promise<Founded> {
     try {
       await mkdir(built, { recursive: true, mode: 0o700 })
       await writeNode(built, { nodeId, snapshot, image })
-      await options.copyBlobs?.(new BlobFiles(built))
+      await options.copyBlobs?.(new BlobFiles(realFiles, built))
       // The marker says that the staged files are complete, so write it fully before giving it its name.
       await writeSynced(path.join(built, 'built'), JSON.stringify(founded))
       await rename(path.join(built, 'built'), path.join(staging, 'built'))
@@ -49,8 +49,8 @@ export async function bootstrapCluster(options: Founding): Promise<Founded> {
       await removeStaging(dataDir)
       throw error
     }
-    await syncFolder(staging)
-    await syncFolder(dataDir)
+    await syncFolder(realFiles, staging)
+    await syncFolder(realFiles, dataDir)
     await finish(dataDir, founded)
   })
   return founded
@@ -140,37 +140,37 @@ async function writeNode(
 async function finish(dataDir: string, { clusterId, aside }: Founded): Promise<void> {
   const staging = path.join(dataDir, stagingName)
   const built = path.join(staging, 'new')
-  if ((await namesIn(staging)).includes('built')) {
+  if ((await namesIn(realFiles, staging)).includes('built')) {
     if (aside !== null) await moveAside(dataDir, path.join(dataDir, aside))
     await rename(path.join(staging, 'built'), path.join(staging, 'placing'))
-    await syncFolder(staging)
+    await syncFolder(realFiles, staging)
   }
-  for (const name of await namesIn(built)) await rename(path.join(built, name), path.join(dataDir, name))
-  await syncFolder(dataDir)
+  for (const name of await namesIn(realFiles, built)) await rename(path.join(built, name), path.join(dataDir, name))
+  await syncFolder(realFiles, dataDir)
   await rebind(dataDir, clusterId)
-  for (const name of await namesIn(staging))
+  for (const name of await namesIn(realFiles, staging))
     if (name !== 'placing') await rm(path.join(staging, name), { recursive: true })
   await rm(path.join(staging, 'placing'))
-  await syncFolder(staging)
+  await syncFolder(realFiles, staging)
   await removeStaging(dataDir)
 }
 
 /** A node that joined with a token now belongs to the new cluster. Other nodes need no change. */
 async function rebind(dataDir: string, clusterId: ClusterId): Promise<void> {
-  const kept = await readMembership(dataDir)
+  const kept = await readMembership(realFiles, dataDir)
   if (!kept?.joined) return
-  await writeMembership(dataDir, { ...kept, joined: { ...kept.joined, clusterId } })
+  await writeMembership(realFiles, dataDir, { ...kept, joined: { ...kept.joined, clusterId } })
 }
 
 async function moveAside(dataDir: string, aside: string): Promise<void> {
   assert(path.basename(aside).startsWith(asidePrefix), 'what is moved aside is found again by its name')
   await mkdir(aside, { recursive: true })
-  for (const name of await namesIn(dataDir)) {
+  for (const name of await namesIn(realFiles, dataDir)) {
     if (keptNames.includes(name) || name.startsWith(asidePrefix)) continue
     await rename(path.join(dataDir, name), path.join(aside, name))
   }
-  await syncFolder(aside)
-  await syncFolder(dataDir)
+  await syncFolder(realFiles, aside)
+  await syncFolder(realFiles, dataDir)
 }
 
 async function readIfThere(file: string): Promise<string | null> {

@@ -15,6 +15,7 @@ import type { StoredNode } from '../../../cluster/storage/log-store.ts'
 import { SnapshotFileStore } from '../../../cluster/storage/snapshot-file-store.ts'
 import type { SnapshotStore } from '../../../cluster/storage/snapshot-store.ts'
 import type { Recovered } from '../../../cluster/consensus/recovery.ts'
+import { realFiles } from '../../../std/files.ts'
 import { namesIn, stagingName } from '../membership/data-dir.ts'
 import { asidePrefix, bootstrapCluster, removeStaging } from './bootstrap-files.ts'
 import type { Founded } from './bootstrap-files.ts'
@@ -104,8 +105,8 @@ export class Survivor {
  */
 async function linkNode(dataDir: string): Promise<string> {
   const likeness = likenessOf(dataDir)
-  const names = await namesIn(dataDir)
-  const begun = await namesIn(path.join(dataDir, stagingName))
+  const names = await namesIn(realFiles, dataDir)
+  const begun = await namesIn(realFiles, path.join(dataDir, stagingName))
   if (begun.includes('built') || begun.includes('placing'))
     throw new OperatingError(
       'storage-failed',

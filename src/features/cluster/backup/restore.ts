@@ -15,6 +15,7 @@ import type { SnapshotFacts } from './snapshot-file.ts'
 import { ClusterSecret } from '../../../net/identity/secret.ts'
 import { isKeyringRow, secretIdsOf } from '../../../state/machine/keyring.ts'
 import { sealedByAnotherSecret } from '../../../state/sealer.ts'
+import { realFiles } from '../../../std/files.ts'
 import type { StateImage } from '../../cluster-state/snapshot.ts'
 
 /**
@@ -37,7 +38,7 @@ export async function restoreSnapshot(options: {
   const { file, dataDir, nodeId, voters, clusterId, secretFile, discardSecrets = false } = options
   if (!voters.includes(nodeId))
     throw new OperatingError('bad-request', `node ${nodeId} is not one of the voters ${voters.join(', ')}`)
-  const found = (await namesIn(dataDir)).filter((name) => name !== auditFolder)
+  const found = (await namesIn(realFiles, dataDir)).filter((name) => name !== auditFolder)
   if (found.length > 0)
     throw new OperatingError(
       'bad-request',

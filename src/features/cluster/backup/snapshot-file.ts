@@ -3,7 +3,6 @@ import { open, rename, rm, stat } from 'node:fs/promises'
 import type { FileHandle } from 'node:fs/promises'
 import path from 'node:path'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { readRange } from '../../../std/read-range.ts'
 import type { ClusterId, NodeId } from '../../../model/ids.ts'
 import type { SnapshotMeta } from '../../../cluster/raft/effects.ts'
 import { runSteps } from '../../../state/machine/steps.ts'
@@ -13,9 +12,9 @@ import type { StateImage } from '../../cluster-state/snapshot.ts'
 import { isDamage } from '../../../cluster/storage/log-record.ts'
 import type { Damage } from '../../../cluster/storage/log-record.ts'
 import { decodeHead, decodeSnapshot, headBytes, statedLength } from '../../../cluster/storage/snapshot-record.ts'
-import { syncFolder } from '../../../cluster/storage/sync-folder.ts'
 import { snapshotBytesMax } from '../../../net/wire/limits.ts'
 import { encodedSize, readBlobs } from '../../../blobs/backup.ts'
+import { readRange, realFiles, syncFolder } from '../../../std/files.ts'
 import { blobsIn } from './backed-up-blobs.ts'
 import { contentsOf, type BackupContents } from './core/contents.ts'
 
@@ -124,7 +123,7 @@ export async function writeSnapshotFile(options: {
     const { facts } = await readSnapshotFile(temporary)
     await refuseTarget(file, replace)
     await rename(temporary, file)
-    await syncFolder(path.dirname(path.resolve(file)))
+    await syncFolder(realFiles, path.dirname(path.resolve(file)))
     return facts
   } catch (error) {
     await rm(temporary, { force: true })
@@ -150,13 +149,14 @@ async function readSnapshotPart(file: string): Promise<{ bytes: Uint8Array; size
     const found = await stat(file)
     if (!found.isFile()) throw new OperatingError('storage-failed', `read the snapshot ${file}: it ${isNoFile}`)
     const { size } = found
-    const length = size < headBytes ? size : Math.min(size, statedLength(await readRange(file, 0, headBytes)))
+    const length =
+      size < headBytes ? size : Math.min(size, statedLength(await readRange(realFiles, file, 0, headBytes)))
     if (length > snapshotBytesMax)
       throw new OperatingError(
         'storage-failed',
         `read the snapshot ${file}: it has ${size} bytes, which exceeds the snapshot size limit (${snapshotBytesMax})`,
       )
-    return { bytes: await readRange(file, 0, length), size }
+    return { bytes: await readRange(realFiles, file, 0, length), size }
   } catch (cause) {
     if (cause instanceof OperatingError) throw cause
     const isMissing = cause instanceof Error && 'code' in cause && cause.code === 'ENOENT'

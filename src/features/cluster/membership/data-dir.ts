@@ -1,6 +1,6 @@
-import { readdir } from 'node:fs/promises'
 import path from 'node:path'
 import { OperatingError } from '../../../model/operating-error.ts'
+import type { Files } from '../../../std/files.ts'
 
 /** Inspects a data directory without opening it, so that no node starts from a half-built one. */
 
@@ -8,8 +8,8 @@ import { OperatingError } from '../../../model/operating-error.ts'
 export const stagingName = 'founding'
 
 /** Call before a node starts. Fails with `storage-failed`. */
-export async function refuseUnfinished(dataDir: string): Promise<void> {
-  if ((await namesIn(path.join(dataDir, stagingName))).length === 0) return
+export async function refuseUnfinished(files: Files, dataDir: string): Promise<void> {
+  if ((await namesIn(files, path.join(dataDir, stagingName))).length === 0) return
   throw new OperatingError(
     'storage-failed',
     `cannot start from ${dataDir}: a "snapshot restore" or "raft recover" is in progress or was interrupted: wait for it, run "raft recover" again, or empty the directory and run "snapshot restore" again`,
@@ -17,9 +17,9 @@ export async function refuseUnfinished(dataDir: string): Promise<void> {
 }
 
 /** The directory's entries, except those that the file system creates. Empty if it does not exist. */
-export async function namesIn(dataDir: string): Promise<readonly string[]> {
+export async function namesIn(files: Files, dataDir: string): Promise<readonly string[]> {
   try {
-    return (await readdir(dataDir)).filter((name) => name !== 'lost+found')
+    return (await files.readdir(dataDir)).filter((name) => name !== 'lost+found')
   } catch (cause) {
     if (cause instanceof Error && 'code' in cause && cause.code === 'ENOENT') return []
     throw new OperatingError(

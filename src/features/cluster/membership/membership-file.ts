@@ -1,5 +1,4 @@
 import { randomBytes } from 'node:crypto'
-import { link, mkdir, open, readFile, rename, rm } from 'node:fs/promises'
 import path from 'node:path'
 import { isObject } from '../../../std/is-object.ts'
 import { isNodeId } from '../../../model/ids.ts'
@@ -7,8 +6,8 @@ import type { NodeId } from '../../../model/ids.ts'
 import type { JoinGrant } from '../../../model/join.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { membershipFileName } from '../../../config/check.ts'
-import { syncFolder } from '../../../cluster/storage/sync-folder.ts'
 import { decodeJoinGrant } from '../../../net/wire/join-codec.ts'
+import { syncFolder, type Files } from '../../../std/files.ts'
 
 /**
  * What a node that joins with a token stores in its data directory. The id is stored before the first request, so that
@@ -24,11 +23,11 @@ export type StoredMembership = {
 }
 
 /** Null if there is no file. Fails with `storage-failed`. */
-export async function readMembership(dataDir: string): Promise<StoredMembership | null> {
+export async function readMembership(files: Files, dataDir: string): Promise<StoredMembership | null> {
   const file = path.join(dataDir, membershipFileName)
   let bytes: Buffer
   try {
-    bytes = await readFile(file)
+    bytes = await files.readFile(file)
   } catch (cause) {
     if (cause instanceof Error && 'code' in cause && cause.code === 'ENOENT') return null
     throw new OperatingError('storage-failed', `cannot read ${file}: it must be readable by this user`, { cause })
@@ -46,6 +45,7 @@ export async function readMembership(dataDir: string): Promise<StoredMembership 
  * another process has created one, because only one id can be kept. Other failures are `storage-failed`.
  */
 export async function writeMembership(
+  files: Files,
   dataDir: string,
   { node, joined, addresses }: StoredMembership,
   { first = false }: { readonly first?: boolean } = {},
@@ -53,20 +53,20 @@ export async function writeMembership(
   const file = path.join(dataDir, membershipFileName)
   const half = `${file}.${randomBytes(4).toString('hex')}`
   try {
-    await mkdir(dataDir, { recursive: true, mode: 0o700 })
+    await files.mkdir(dataDir, { recursive: true, mode: 0o700 })
     try {
-      const handle = await open(half, 'wx', 0o600)
+      const handle = await files.open(half, 'wx', 0o600)
       try {
         await handle.writeFile(`${JSON.stringify({ node, ...joined, ...addresses })}\n`)
         await handle.sync()
       } finally {
         await handle.close()
       }
-      await (first ? link(half, file) : rename(half, file))
+      await (first ? files.link(half, file) : files.rename(half, file))
     } finally {
-      await rm(half, { force: true })
+      await files.rm(half, { force: true })
     }
-    await syncFolder(dataDir)
+    await syncFolder(files, dataDir)
   } catch (cause) {
     if (first && cause instanceof Error && 'code' in cause && cause.code === 'EEXIST') {
       const message = `another process is already joining from ${dataDir}: run only one node per data directory`

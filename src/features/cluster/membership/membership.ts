@@ -1,4 +1,3 @@
-import { readFile, stat } from 'node:fs/promises'
 import type { Clock } from '../../../std/clock.ts'
 import { decodeText } from '../../../std/decode-text.ts'
 import type { Random } from '../../../std/random.ts'
@@ -11,6 +10,7 @@ import { parseJoinToken } from '../../../net/identity/join-token.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { joinCluster, type JoiningOptions } from '../../../net/peers/joining.ts'
 import { settleNodeId } from '../../../cluster/storage/node-id.ts'
+import type { Files } from '../../../std/files.ts'
 import { namesIn, refuseUnfinished } from './data-dir.ts'
 import { readMembership, writeMembership } from './membership-file.ts'
 import type { StoredMembership } from './membership-file.ts'
@@ -22,7 +22,8 @@ import type { StoredMembership } from './membership-file.ts'
  */
 export async function settleMembership(config: Config, options: SettleOptions): Promise<Config> {
   const { dataDir } = config.node
-  const kept = await readMembership(dataDir)
+  const { files } = options
+  const kept = await readMembership(files, dataDir)
   if (kept?.joined) return startedFrom(config, { ...kept, joined: kept.joined }, options)
   const { tokenFile, secret } = config.cluster
   if (tokenFile === null) {
@@ -32,10 +33,10 @@ export async function settleMembership(config: Config, options: SettleOptions): 
       `${dataDir} belongs to node ${kept?.node ?? ''}, which has not finished joining: start it with --join HOST:PORT and --token-file FILE`,
     )
   }
-  await refuseIfBootstrapped(dataDir)
-  const token = parseToken(tokenFile, await readToken(tokenFile, options.log))
+  await refuseIfBootstrapped(files, dataDir)
+  const token = parseToken(tokenFile, await readToken(files, tokenFile, options.log))
   const node = settleNodeId({ given: config.node.id, stored: kept?.node ?? null, where: dataDir })
-  if (kept === null) await writeMembership(dataDir, { node, joined: null }, { first: true })
+  if (kept === null) await writeMembership(files, dataDir, { node, joined: null }, { first: true })
   const { listen, advertise, cluster } = config
   const addresses = cluster.join.filter((address) => address !== (advertise.peer ?? listen.peer))
   const { log } = options
@@ -47,7 +48,7 @@ export async function settleMembership(config: Config, options: SettleOptions): 
     node,
     clusterName: options.isNameGiven ? cluster.name : null,
   })
-  await writeMembership(dataDir, { node, joined, addresses: { listen, advertise } })
+  await writeMembership(files, dataDir, { node, joined, addresses: { listen, advertise } })
   log.info('let-in', { node, clusterId: joined.clusterId, clusterName: joined.clusterName, peers: joined.peers })
   return asMember(config, { node, joined })
 }
@@ -61,6 +62,7 @@ export type SettleOptions = {
   /** Called whenever the reason that a join is waiting changes. */
   readonly waiting: (why: string) => void
   readonly postJoin: JoiningOptions['postJoin']
+  readonly files: Files
   readonly clock: Clock
   readonly random: Random
   readonly log: Log
@@ -68,7 +70,7 @@ export type SettleOptions = {
 
 type Member = { readonly node: StoredMembership['node']; readonly joined: JoinGrant }
 
-async function startedFrom(config: Config, kept: Member, { isNameGiven, log }: SettleOptions): Promise<Config> {
+async function startedFrom(config: Config, kept: Member, { isNameGiven, files, log }: SettleOptions): Promise<Config> {
   const { name, tokenFile } = config.cluster
   const { clusterId, clusterName } = kept.joined
   const { dataDir } = config.node
@@ -79,7 +81,7 @@ async function startedFrom(config: Config, kept: Member, { isNameGiven, log }: S
     )
   }
   if (tokenFile !== null) {
-    const other = await clusterNamedIn(tokenFile)
+    const other = await clusterNamedIn(files, tokenFile)
     if (other !== null && other !== clusterId) {
       throw new OperatingError(
         'wrong-cluster',
@@ -92,9 +94,9 @@ async function startedFrom(config: Config, kept: Member, { isNameGiven, log }: S
 }
 
 /** Null if the file is gone or holds no token, which is harmless after the join. */
-async function clusterNamedIn(tokenFile: string): Promise<ClusterId | null> {
+async function clusterNamedIn(files: Files, tokenFile: string): Promise<ClusterId | null> {
   try {
-    return parseJoinToken(decodeText(await readFile(tokenFile))).clusterId
+    return parseJoinToken(decodeText(await files.readFile(tokenFile))).clusterId
   } catch {
     return null
   }
@@ -118,9 +120,9 @@ function asMember(config: Config, { node, joined }: Member): Config {
 }
 
 /** A node that bootstrapped, or joined without a token, needs its original secret. */
-async function refuseIfBootstrapped(dataDir: string): Promise<void> {
-  await refuseUnfinished(dataDir)
-  const names = await namesIn(dataDir)
+async function refuseIfBootstrapped(files: Files, dataDir: string): Promise<void> {
+  await refuseUnfinished(files, dataDir)
+  const names = await namesIn(files, dataDir)
   if (!names.includes('raft') && !names.includes('vote')) return
   throw new OperatingError(
     'bad-config',
@@ -128,7 +130,7 @@ async function refuseIfBootstrapped(dataDir: string): Promise<void> {
   )
 }
 
-async function readToken(file: string, log: Log): Promise<string> {
+async function readToken(files: Files, file: string, log: Log): Promise<string> {
   if (/^qj\d+\./.test(file)) {
     // Never echo the value: it may be a token, and would stay in the logs.
     const message = 'cluster.tokenFile (--token-file) must be a path, not the token itself; save the token in a file'
@@ -138,12 +140,12 @@ async function readToken(file: string, log: Log): Promise<string> {
     )
   }
   try {
-    const { mode, size } = await stat(file)
+    const { mode, size } = await files.stat(file)
     if (size > tokenBytesMax) throw new OperatingError('bad-config', `it is larger than ${tokenBytesMax} bytes`)
     if ((mode & 0o077) !== 0) {
       log.warn('join-token-readable', { file, why: `other users of this machine can read it; run: chmod 600 ${file}` })
     }
-    return decodeText(await readFile(file))
+    return decodeText(await files.readFile(file))
   } catch (cause) {
     throw new OperatingError(
       'bad-config',

@@ -1,5 +1,5 @@
-import { stat } from 'node:fs/promises'
 import type { Clock } from '../../../std/clock.ts'
+import type { Files } from '../../../std/files.ts'
 import { pause } from '../../../std/pause.ts'
 import type { Signal } from '../../../std/signal.ts'
 
@@ -10,13 +10,13 @@ import type { Signal } from '../../../std/signal.ts'
 export async function watchFile(
   file: string,
   changed: () => void,
-  { clock, signal }: { readonly clock: Clock; readonly signal: Signal },
+  { files, clock, signal }: { readonly files: Files; readonly clock: Clock; readonly signal: Signal },
 ): Promise<void> {
   // The first check counts as a change, because the file may have been edited while the node was starting.
   let reported: string | null = null
   let previous: string | null = null
   while (!signal.aborted) {
-    const current = await versionOf(file)
+    const current = await versionOf(files, file)
     if (!signal.aborted && current !== null && current === previous && current !== reported) {
       reported = current
       changed()
@@ -29,7 +29,7 @@ export async function watchFile(
 const intervalMs = 500
 
 /** Null while the file is missing or empty. */
-async function versionOf(file: string): Promise<string | null> {
-  const found = await stat(file).catch(() => null)
+async function versionOf(files: Files, file: string): Promise<string | null> {
+  const found = await files.stat(file).catch(() => null)
   return found === null || found.size === 0 ? null : `${found.ino} ${found.size} ${found.mtimeMs} ${found.ctimeMs}`
 }

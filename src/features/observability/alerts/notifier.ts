@@ -1,9 +1,8 @@
-import { readFileSync } from 'node:fs'
-import { rename, writeFile } from 'node:fs/promises'
 import { z } from 'zod'
 import type { AlertsConfig } from '../../../config/sections/alerts.ts'
 import { Backoff } from '../../../std/backoff.ts'
 import type { Clock } from '../../../std/clock.ts'
+import type { Files } from '../../../std/files.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { pause } from '../../../std/pause.ts'
 import type { Random } from '../../../std/random.ts'
@@ -77,15 +76,16 @@ export class Notifier {
 
   /** Delivery goes on without the file, since a full disk is one of the things to report. */
   #save(): void {
-    const { file, log } = this.#options
+    const { files, file, log } = this.#options
     this.#saving = this.#saving
-      .then(() => writeFile(`${file}.new`, JSON.stringify(this.#outbox.saved), { mode: 0o600 }))
-      .then(() => rename(`${file}.new`, file))
+      .then(() => files.writeFile(`${file}.new`, JSON.stringify(this.#outbox.saved), { mode: 0o600 }))
+      .then(() => files.rename(`${file}.new`, file))
       .catch((error: unknown) => log.warn('alert-queue-not-saved', { file, error }))
   }
 }
 
 export type NotifierOptions = {
+  readonly files: Files
   readonly file: string
   readonly sender: Sender
   readonly settings: () => AlertsConfig['webhook']
@@ -97,9 +97,9 @@ export type NotifierOptions = {
 
 const retryDelayMaxMs = 60_000
 
-function readOutbox({ file, log }: NotifierOptions): SavedOutbox | undefined {
+function readOutbox({ files, file, log }: NotifierOptions): SavedOutbox | undefined {
   try {
-    const saved: unknown = JSON.parse(readFileSync(file, 'utf8'))
+    const saved: unknown = JSON.parse(String(files.readFileSync(file)))
     const announced = z.array(z.object({ alert: alertSchema, at: z.number() }))
     return z.object({ queue: z.array(alertSchema), announced }).parse(saved)
   } catch (error) {

@@ -1,5 +1,4 @@
-import { rm } from 'node:fs/promises'
-import type { Level } from 'level'
+import type { Files } from '../../../std/files.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { addFrame, emptyFrame, type Frame } from './core/frame.ts'
 import { floorTo, tiers, type Grid } from './core/tiers.ts'
@@ -9,16 +8,18 @@ import { floorTo, tiers, type Grid } from './core/tiers.ts'
  * agree after a crash. History is expendable: a failing disk never stops the node, and a corrupt database is discarded.
  */
 export class HistoryStore {
+  readonly #disk: HistoryDisk
   readonly #folder: string
   readonly #log: Log
   readonly #unsaved: Frame[] = []
-  #database: Database | null = null
+  #database: FrameDatabase | null = null
   #queue: Promise<unknown> = Promise.resolve()
   #prunedAt = -Infinity
   #isFailing = false
   #isClosed = false
 
-  constructor(folder: string, log: Log) {
+  constructor(disk: HistoryDisk, folder: string, log: Log) {
+    this.#disk = disk
     this.#folder = folder
     this.#log = log
   }
@@ -56,7 +57,7 @@ export class HistoryStore {
     }
   }
 
-  async #save(database: Database): Promise<void> {
+  async #save(database: FrameDatabase): Promise<void> {
     const frames = [...this.#unsaved]
     const sums = new Map<string, Frame>()
     for (const { stepMs } of tiers) {
@@ -68,7 +69,7 @@ export class HistoryStore {
         sums.set(key, sum)
       }
     }
-    const before: (Frame | undefined)[] = await database.getMany([...sums.keys()])
+    const before = await database.getMany([...sums.keys()])
     const writes = Array.from(sums, ([key, value], index) => {
       addFrame(value, before[index] ?? emptyFrame(value.time))
       return { type: 'put' as const, key, value }
@@ -79,14 +80,14 @@ export class HistoryStore {
     await this.#prune(database, frames.at(-1)?.time ?? 0)
   }
 
-  async #prune(database: Database, now: number): Promise<void> {
+  async #prune(database: FrameDatabase, now: number): Promise<void> {
     if (Math.abs(now - this.#prunedAt) < pruneEveryMs) return
     this.#prunedAt = now
     for (const { stepMs, keepMs } of tiers)
       await database.clear({ gte: keyOf(stepMs, 0), lt: keyOf(stepMs, floorTo(now - keepMs, stepMs)) })
   }
 
-  async #use(work: (database: Database) => Promise<void>): Promise<void> {
+  async #use(work: (database: FrameDatabase) => Promise<void>): Promise<void> {
     try {
       if (!this.#isClosed) await work(await this.#open())
     } catch (error) {
@@ -94,12 +95,8 @@ export class HistoryStore {
     }
   }
 
-  async #open(): Promise<Database> {
-    if (this.#database !== null) return this.#database
-    const { Level } = await import('level')
-    this.#database = new Level(this.#folder, { valueEncoding: 'json', cacheSize: 2 ** 18, writeBufferSize: 2 ** 19 })
-    await this.#database.open()
-    return this.#database
+  async #open(): Promise<FrameDatabase> {
+    return (this.#database ??= await this.#disk.openHistory(this.#folder))
   }
 
   /** LevelDB refuses all writes after a failed one until it is reopened. */
@@ -109,7 +106,7 @@ export class HistoryStore {
     this.#isFailing = true
     await this.#database?.close().catch(() => undefined)
     this.#database = null
-    if (discarded) await rm(this.#folder, { recursive: true, force: true }).catch(() => undefined)
+    if (discarded) await this.#disk.files.rm(this.#folder, { recursive: true, force: true }).catch(() => undefined)
   }
 
   /** A read that overlapped a flush could see a frame twice or not at all. */
@@ -120,7 +117,20 @@ export class HistoryStore {
   }
 }
 
-type Database = Level<string, Frame>
+type Range = { readonly gte: string; readonly lt: string }
+
+/** The part of LevelDB that the store uses. */
+export type FrameDatabase = {
+  values(range: Range): AsyncIterable<Frame>
+  getMany(keys: string[]): Promise<(Frame | undefined)[]>
+  batch(writes: { type: 'put'; key: string; value: Frame }[]): Promise<void>
+  clear(range: Range): Promise<void>
+  close(): Promise<void>
+}
+
+export type OpenHistory = (folder: string) => Promise<FrameDatabase>
+
+type HistoryDisk = { readonly files: Files; readonly openHistory: OpenHistory }
 
 /** The live tier's length, so that live charts work without a disk. */
 const unsavedMax = 480

@@ -1,23 +1,24 @@
-import { mkdir, open, readdir, readFile, rm, truncate, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
-import { syncFolder } from '../../../cluster/storage/sync-folder.ts'
+import { syncFolder, type Files } from '../../../std/files.ts'
 import type { Link } from './core/chain.ts'
 import { LossMarker } from './loss-marker.ts'
 
 /** The files of one audit log. A file is identified by the link that precedes its first record. */
 export class AuditFiles {
   readonly unwritten: LossMarker
+  readonly #files: Files
   readonly #folder: string
 
-  constructor(folder: string) {
+  constructor(files: Files, folder: string) {
+    this.#files = files
     this.#folder = folder
-    this.unwritten = new LossMarker(`${folder}.unwritten`)
+    this.unwritten = new LossMarker(files, `${folder}.unwritten`)
   }
 
   /** Oldest first. */
   async list(): Promise<Link[]> {
-    const names = (await readdir(this.#folder).catch(ignoreMissing)) ?? []
+    const names = (await this.#files.readdir(this.#folder).catch(ignoreMissing)) ?? []
     return names.sort().flatMap((name) => {
       const [, first, hash] = /^(\d{15})-([0-9a-f]{64})\.jsonl$/.exec(name) ?? []
       return hash === undefined ? [] : [{ seq: Number(first) - 1, hash }]
@@ -26,15 +27,15 @@ export class AuditFiles {
 
   /** Appends durably, or not at all. Returns the new size. The file is opened each time in case it was replaced. */
   async append(file: Link, text: string): Promise<number> {
-    await mkdir(this.#folder, { recursive: true, mode: 0o700 })
-    const handle = await open(this.#path(file), 'a', 0o600)
+    await this.#files.mkdir(this.#folder, { recursive: true, mode: 0o700 })
+    const handle = await this.#files.open(this.#path(file), 'a', 0o600)
     try {
-      const { size } = await handle.stat()
+      const size = Number((await handle.stat({ bigint: true })).size)
       const bytes = Buffer.from(text)
       try {
-        await handle.appendFile(bytes)
+        await handle.writeFile(bytes)
         await handle.datasync()
-        if (size === 0) await syncFolder(this.#folder)
+        if (size === 0) await syncFolder(this.#files, this.#folder)
       } catch (error) {
         await handle.truncate(size)
         throw error
@@ -47,20 +48,22 @@ export class AuditFiles {
 
   /** Throws if an append to `file`, or to a new file, would fail now. Leaves nothing behind. */
   async probe(file: Link | undefined): Promise<void> {
-    await mkdir(this.#folder, { recursive: true, mode: 0o700 })
+    await this.#files.mkdir(this.#folder, { recursive: true, mode: 0o700 })
     const scratch = join(this.#folder, '.probe')
     try {
-      await writeFile(scratch, '\n', { mode: 0o600 })
+      await this.#files.writeFile(scratch, '\n', { mode: 0o600 })
     } finally {
-      await rm(scratch, { force: true })
+      await this.#files.rm(scratch, { force: true })
     }
-    if (file !== undefined) await (await open(this.#path(file), 'r+').catch(ignoreMissing))?.close()
+    if (file !== undefined) await (await this.#files.open(this.#path(file), 'r+').catch(ignoreMissing))?.close()
   }
 
   /** Yields complete lines in batches, and lets other work run in between. */
   async *lines(files: readonly Link[], order: 'oldest-first' | 'newest-first'): AsyncGenerator<string[]> {
     for (const file of order === 'oldest-first' ? files : files.toReversed()) {
-      const lines = ((await readFile(this.#path(file), 'utf8').catch(ignoreMissing)) ?? '').split('\n').slice(0, -1)
+      const lines = String((await this.#files.readFile(this.#path(file)).catch(ignoreMissing)) ?? '')
+        .split('\n')
+        .slice(0, -1)
       if (order === 'newest-first') lines.reverse()
       for (let at = 0; at < lines.length; at += batchLines) yield await setImmediate(lines.slice(at, at + batchLines))
     }
@@ -68,14 +71,14 @@ export class AuditFiles {
 
   /** Removes the partial line that a crash may have left. Returns the size. */
   async trimPartialLine(file: Link): Promise<number> {
-    const bytes = await readFile(this.#path(file))
+    const bytes = await this.#files.readFile(this.#path(file))
     const size = bytes.lastIndexOf('\n') + 1
-    if (size < bytes.length) await truncate(this.#path(file), size)
+    if (size < bytes.length) await this.#files.truncate(this.#path(file), size)
     return size
   }
 
   remove(file: Link): Promise<void> {
-    return rm(this.#path(file), { force: true })
+    return this.#files.rm(this.#path(file), { force: true })
   }
 
   #path({ seq, hash }: Link): string {

@@ -2,6 +2,7 @@ import { readServerCertificate, type ServerCertificate } from '../../../config/c
 import type { Config } from '../../../config/schema.ts'
 import { assert } from '../../../std/assert.ts'
 import type { Clock } from '../../../std/clock.ts'
+import type { Files } from '../../../std/files.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import { watchFile } from '../../cluster/reload/watch-file.ts'
@@ -40,7 +41,7 @@ export class CertificateWatcher {
   #watch(files: Config['tls']): void {
     this.stop()
     this.#watching = new LightSignal()
-    const options = { clock: this.#options.clock, signal: this.#watching }
+    const options = { ...this.#options, signal: this.#watching }
     for (const file of new Set([files.certFile, files.keyFile]))
       if (file !== null) void watchFile(file, () => this.#reload(files), options)
   }
@@ -73,6 +74,7 @@ export class CertificateWatcher {
 export type CertificateWatcherOptions = {
   readonly apply: (certificate: ServerCertificate) => void
   readonly publish: (event: string, data: Readonly<Record<string, unknown>>) => void
+  readonly files: Files
   readonly clock: Clock
   readonly log: Log
 }

@@ -1,35 +1,36 @@
-import { open, readFile, rename, rm } from 'node:fs/promises'
 import path from 'node:path'
 import { z } from 'zod'
-import { syncFolder } from '../../../cluster/storage/sync-folder.ts'
 import type { Secrets } from '../../../model/handshake.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { ClusterSecret, secretList } from '../../../net/identity/secret.ts'
+import { syncFolder, type Files } from '../../../std/files.ts'
 
 export const secretsFileName = 'secrets.json'
 
 /** The cluster secrets of this node. A rotation stores them in the data directory, so that an outdated configuration still starts. */
 export class HeldSecrets {
+  readonly #files: Files
   readonly #file: string
   readonly #listeners: (() => void)[] = []
   #stored: Stored
   #hasUnusedCopy: boolean
 
-  private constructor(file: string, stored: Stored, hasUnusedCopy: boolean) {
+  private constructor(files: Files, file: string, stored: Stored, hasUnusedCopy: boolean) {
+    this.#files = files
     this.#file = file
     this.#stored = stored
     this.#hasUnusedCopy = hasUnusedCopy
   }
 
   /** A configured secret that this node has never held wins: that is how a node that missed a rotation gets the new one. */
-  static async load(dataDir: string, configured: string): Promise<HeldSecrets> {
+  static async load(files: Files, dataDir: string, configured: string): Promise<HeldSecrets> {
     const file = path.join(dataDir, secretsFileName)
-    const stored = await readStored(file)
+    const stored = await readStored(files, file)
     const isKnown = stored?.knownIds.includes(idOf(configured)) === true
     // A crash during a write leaves a secret in the temporary file.
-    await rm(`${file}.new`, { force: true })
-    if (isKnown) return new HeldSecrets(file, stored, false)
-    return new HeldSecrets(file, { secret: configured, knownIds: stored?.knownIds ?? [] }, stored !== null)
+    await files.rm(`${file}.new`, { force: true })
+    if (isKnown) return new HeldSecrets(files, file, stored, false)
+    return new HeldSecrets(files, file, { secret: configured, knownIds: stored?.knownIds ?? [] }, stored !== null)
   }
 
   /**
@@ -60,7 +61,7 @@ export class HeldSecrets {
     }
     const knownIds = [...new Set([...this.#stored.knownIds, ...this.ids, ...secretList(secrets).map(idOf)])]
     const stored = { ...secrets, knownIds }
-    await writeStored(this.#file, stored)
+    await writeStored(this.#files, this.#file, stored)
     this.#stored = stored
     this.#hasUnusedCopy = false
     for (const listener of this.#listeners) listener()
@@ -68,13 +69,13 @@ export class HeldSecrets {
 
   /** Deletes the stored copy if the configuration has caught up, so that the data directory alone decrypts nothing. */
   async discardCopyOf(configured: string): Promise<void> {
-    const stored = await readStored(this.#file)
+    const stored = await readStored(this.#files, this.#file)
     if (stored?.secret === configured && stored.nextSecret === undefined) await this.#deleteFile()
   }
 
   async #deleteFile(): Promise<void> {
-    await rm(this.#file, { force: true })
-    await syncFolder(path.dirname(this.#file))
+    await this.#files.rm(this.#file, { force: true })
+    await syncFolder(this.#files, path.dirname(this.#file))
     this.#hasUnusedCopy = false
   }
 }
@@ -87,9 +88,9 @@ export function idOf(secret: string): string {
 const storedSchema = z.object({ secret: z.string(), nextSecret: z.string().optional(), knownIds: z.array(z.string()) })
 type Stored = z.output<typeof storedSchema>
 
-async function readStored(file: string): Promise<Stored | null> {
+async function readStored(files: Files, file: string): Promise<Stored | null> {
   try {
-    return storedSchema.parse(JSON.parse(await readFile(file, 'utf8')))
+    return storedSchema.parse(JSON.parse(String(await files.readFile(file))))
   } catch (error) {
     const { code = 'corrupted' } = error as NodeJS.ErrnoException
     if (code === 'ENOENT') return null
@@ -101,14 +102,14 @@ async function readStored(file: string): Promise<Stored | null> {
   }
 }
 
-async function writeStored(file: string, stored: Stored): Promise<void> {
-  const handle = await open(`${file}.new`, 'w', 0o600)
+async function writeStored(files: Files, file: string, stored: Stored): Promise<void> {
+  const handle = await files.open(`${file}.new`, 'w', 0o600)
   try {
     await handle.writeFile(`${JSON.stringify(stored)}\n`)
     await handle.sync()
   } finally {
     await handle.close()
   }
-  await rename(`${file}.new`, file)
-  await syncFolder(path.dirname(file))
+  await files.rename(`${file}.new`, file)
+  await syncFolder(files, path.dirname(file))
 }

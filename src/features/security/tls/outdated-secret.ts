@@ -1,7 +1,7 @@
-import { readFile } from 'node:fs/promises'
 import type { NodeId } from '../../../model/ids.ts'
 import { secretList } from '../../../net/identity/secret.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
+import type { Files } from '../../../std/files.ts'
 import { idOf, type HeldSecrets } from './held-secrets.ts'
 
 /**
@@ -20,9 +20,9 @@ export class OutdatedSecret {
 
   /** Never rejects. */
   async check(): Promise<void> {
-    const { configured, secrets, gossip, clock } = this.#options
+    const { configured, secrets, gossip, files, clock } = this.#options
     const { secret, secretFile } = configured
-    const text = secretFile === null ? secret : await readFile(secretFile, 'utf8').catch(() => secret)
+    const text = secretFile === null ? secret : await files.readFile(secretFile).then(String, () => secret)
     if (this.#isStopped) return
     const isOutdated = !secretList(secrets.texts).includes(text.trim())
     gossip.setState(outdatedKey, isOutdated ? idOf(secrets.texts.secret) : '')
@@ -40,6 +40,7 @@ type Options = {
   readonly configured: { readonly secret: string; readonly secretFile: string | null }
   readonly secrets: Pick<HeldSecrets, 'texts' | 'onChange'>
   readonly gossip: { setState(key: string, value: string): void }
+  readonly files: Files
   readonly clock: Clock
 }
 

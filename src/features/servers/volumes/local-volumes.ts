@@ -1,5 +1,4 @@
 /** The volumes of the servers that run on this node. Their code is loaded when the first one is needed. */
-import { readdirSync } from 'node:fs'
 import path from 'node:path'
 import type { AttachedVolume, VolumeProvider } from '../../../mcp/upstream/stdio/volume-link.ts'
 import { levelOf } from '../../../model/feature-level.ts'
@@ -8,6 +7,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { VolumeSettings } from '../../../model/volume.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { deferred } from '../../../std/deferred.ts'
+import type { Files } from '../../../std/files.ts'
 import type { placementState } from '../placement/state.ts'
 import { awaitHandOver, serveHandOver, type HandOverParts } from './hand-over.ts'
 import { mayBeCommitted, volumeOfGroup } from './state.ts'
@@ -15,6 +15,7 @@ import type { Volume, VolumeOptions } from './volume.ts'
 
 export type LocalVolumesOptions = Pick<VolumeOptions, 'node' | 'state' | 'blobs' | 'clock' | 'random' | 'log'> &
   HandOverParts & {
+    readonly disk: { readonly files: Files }
     readonly dataDir: string
     readonly placement: ModuleHandle<typeof placementState>
     readonly restart: (server: ServerName) => void
@@ -53,7 +54,7 @@ export class LocalVolumes implements VolumeProvider {
 
   /** From now on, deletes the directories of servers that are not placed here. Call it once the stored state is loaded, and no process of an earlier run is left. */
   start(): void {
-    for (const folder of foldersIn(this.#root)) {
+    for (const folder of foldersIn(this.#options.disk.files, this.#root)) {
       const name = serverOfFolder(folder)
       if (!isServerName(name)) continue
       this.#present.add(name)
@@ -151,9 +152,9 @@ export function registerVolumeBlobs(
   })
 }
 
-function foldersIn(root: string): string[] {
+function foldersIn(files: Files, root: string): string[] {
   try {
-    return readdirSync(root)
+    return files.readdirSync(root)
   } catch {
     return []
   }

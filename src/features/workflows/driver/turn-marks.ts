@@ -1,6 +1,6 @@
 /** Empty files that name the runs whose turn did not end well. They tell a restarted node whether it died within a turn. */
-import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
+import type { Files } from '../../../std/files.ts'
 
 export type TurnMarks = {
   add(run: string): void
@@ -10,7 +10,7 @@ export type TurnMarks = {
 }
 
 /** They are not synced: a run can end a process, but not its machine. Without a usable disk, every run is cleared of blame. */
-export function turnMarkFiles(dataDir: string): TurnMarks {
+export function turnMarkFiles(files: Files, dataDir: string): TurnMarks {
   const directory = path.join(dataDir, 'turns')
   function attempt<Value>(work: () => Value): Value | undefined {
     try {
@@ -22,11 +22,11 @@ export function turnMarkFiles(dataDir: string): TurnMarks {
   return {
     add: (run) =>
       attempt(() => {
-        mkdirSync(directory, { recursive: true })
-        writeFileSync(path.join(directory, run), '')
+        files.mkdirSync(directory, { recursive: true })
+        files.writeFileSync(path.join(directory, run), '')
       }),
-    delete: (run) => attempt(() => rmSync(path.join(directory, run))),
-    has: (run) => existsSync(path.join(directory, run)),
-    keys: () => attempt(() => readdirSync(directory)) ?? [],
+    delete: (run) => attempt(() => files.rmSync(path.join(directory, run))),
+    has: (run) => files.existsSync(path.join(directory, run)),
+    keys: () => attempt(() => files.readdirSync(directory)) ?? [],
   }
 }

@@ -1,13 +1,12 @@
 /** The directories of attempts on this node. A running server may put a link in place of anything, so none is followed. */
 import { randomUUID } from 'node:crypto'
-import fs, { type BigIntStats } from 'node:fs'
-import { mkdir, open, readdir, type FileHandle } from 'node:fs/promises'
 import path from 'node:path'
 import { partBytes } from '../../../blobs/files.ts'
 import type { Parts } from '../../../blobs/keys.ts'
 import type { Caller } from '../../../model/caller.ts'
 import { stepsDirectory } from '../../../model/step-directory.ts'
-import { emptyNoFollow, noFollowReadFlags, openDirectoryNoFollow, removeNoFollow } from '../../../std/no-follow.ts'
+import type { Files, OpenFile } from '../../../std/files.ts'
+import { noFollowReadFlags } from '../../../std/no-follow.ts'
 import { fileLimits, quotedName } from './core/names.ts'
 
 /** A file that cannot be stored. `code` becomes the step's error code. */
@@ -24,12 +23,14 @@ export class FileError extends Error {
 type AccountOf = (server: string, caller: Caller | undefined) => string | null
 
 export class StepDirectories {
+  readonly #files: Files
   readonly #dataDir: string
   readonly #accountOf: AccountOf
   readonly #leftoversRemoved: Promise<void>
 
   /** Deletes what an earlier process left behind. */
-  constructor(dataDir: string, accountOf: AccountOf = () => null) {
+  constructor(files: Files, dataDir: string, accountOf: AccountOf = () => null) {
+    this.#files = files
     this.#accountOf = accountOf
     this.#dataDir = path.resolve(dataDir)
     this.#leftoversRemoved = this.#removeLeftovers()
@@ -38,29 +39,31 @@ export class StepDirectories {
   async create(server: string, caller?: Caller): Promise<StepDirectory> {
     await this.#leftoversRemoved
     const directory = path.join(stepsDirectory(this.#dataDir, server, this.#accountOf(server, caller)), randomUUID())
-    await mkdir(directory, { recursive: true, mode: 0o700 })
-    return new StepDirectory(directory)
+    await this.#files.mkdir(directory, { recursive: true, mode: 0o700 })
+    return new StepDirectory(this.#files, directory)
   }
 
   /** A server's own directory stays, because a sandbox may have bound it already. */
   async #removeLeftovers(): Promise<void> {
     const root = stepsDirectory(this.#dataDir, '')
-    for (const server of await readdir(root).catch(() => []))
-      await emptyNoFollow(Buffer.from(root + server)).catch(() => undefined)
+    for (const server of await this.#files.readdir(root).catch(() => []))
+      await this.#files.emptyNoFollow(root + server).catch(() => undefined)
   }
 }
 
 /** Names must have passed `fileNameProblem`. */
 export class StepDirectory {
   readonly path: string
+  readonly #files: Files
 
-  constructor(directory: string) {
+  constructor(files: Files, directory: string) {
+    this.#files = files
     this.path = directory
   }
 
   async write(name: string, parts: Parts): Promise<void> {
     // An exclusive create fails on a link.
-    const handle = await this.#within((directory) => open(`${directory}/${name}`, 'wx', 0o600))
+    const handle = await this.#within((directory) => this.#files.open(`${directory}/${name}`, 'wx', 0o600))
     try {
       for await (const part of parts) await handle.writeFile(part)
     } finally {
@@ -69,7 +72,7 @@ export class StepDirectory {
   }
 
   names(): Promise<string[]> {
-    return this.#within((directory) => readdir(directory)).then(
+    return this.#within((directory) => this.#files.readdir(directory)).then(
       (names) => names.sort(),
       () => [],
     )
@@ -78,9 +81,9 @@ export class StepDirectory {
   /** Yields parts that are each valid until the next. Throws FileError. */
   async *read(name: string): AsyncGenerator<Uint8Array> {
     const subject = `the output file ${quotedName(name)}`
-    let handle: FileHandle | undefined
+    let handle: OpenFile | undefined
     try {
-      handle = await this.#within((directory) => open(`${directory}/${name}`, noFollowReadFlags))
+      handle = await this.#within((directory) => this.#files.open(`${directory}/${name}`, noFollowReadFlags))
       const before = await handle.stat({ bigint: true })
       if (!before.isFile())
         throw new FileError('file-unreadable', `${subject} is not a regular file; pack a directory into an archive`)
@@ -112,17 +115,12 @@ export class StepDirectory {
   }
 
   remove(): Promise<void> {
-    return removeNoFollow(Buffer.from(this.path))
+    return this.#files.removeNoFollow(this.path)
   }
 
-  async #within<Result>(act: (directory: string) => Promise<Result>): Promise<Result> {
-    const directory = openDirectoryNoFollow(this.path)
-    try {
-      return await act(directory.path)
-    } finally {
-      fs.closeSync(directory.descriptor)
-    }
+  #within<Result>(act: (directory: string) => Promise<Result>): Promise<Result> {
+    return this.#files.withinNoFollow(this.path, act)
   }
 }
 
-const stampOf = ({ size, mtimeNs }: BigIntStats): string => `${size}:${mtimeNs}`
+const stampOf = ({ size, mtimeNs }: { size: bigint; mtimeNs: bigint }): string => `${size}:${mtimeNs}`

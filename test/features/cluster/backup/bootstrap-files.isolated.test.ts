@@ -20,6 +20,7 @@ import { LevelLogStore } from '../../../../src/cluster/storage/level-log-store.t
 import { SnapshotFileStore } from '../../../../src/cluster/storage/snapshot-file-store.ts'
 import type { ClusterId, NodeId } from '../../../../src/model/ids.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
+import { realFiles } from '../../../../src/std/files.ts'
 import { savedSnapshot } from '../../../fixtures/saved-snapshot.ts'
 
 /** This many renames succeed. Every later one fails, as if the process had died there. */
@@ -162,9 +163,13 @@ describe('a bootstrapped data directory', () => {
   it('keeps the credentials of a token join, bound to the new cluster', async () => {
     const joined = { clusterId: 'c1' as ClusterId, clusterName: 'prod', secret: 's'.repeat(40), peers: ['a:1'] }
     const addresses = { listen: { raft: '10.0.0.1:6272' }, advertise: { raft: null } }
-    await writeMembership(dataDir(), { node: 'n1' as NodeId, joined, addresses })
+    await writeMembership(realFiles, dataDir(), { node: 'n1' as NodeId, joined, addresses })
     await bootstrapCluster({ ...founding(), aside: 'before-recover' })
-    expect(await readMembership(dataDir())).toEqual({ node: 'n1', joined: { ...joined, clusterId }, addresses })
+    expect(await readMembership(realFiles, dataDir())).toEqual({
+      node: 'n1',
+      joined: { ...joined, clusterId },
+      addresses,
+    })
     expect(await readdir(path.join(dataDir(), 'before-recover'))).toEqual([])
   })
 })
@@ -194,7 +199,7 @@ describe('an interrupted bootstrap', () => {
       renames.left = Infinity
       if (!(ended instanceof OperatingError)) break
       expect(ended.code).toBe('storage-failed')
-      const isStarted = await refuseUnfinished(dataDir()).then(
+      const isStarted = await refuseUnfinished(realFiles, dataDir()).then(
         () => true,
         () => false,
       )
@@ -207,7 +212,7 @@ describe('an interrupted bootstrap', () => {
       expect([await oldIn(dataDir()), await oldIn(aside)]).toEqual(finished === null ? [old, []] : [[], old])
       const now = finished === null ? null : (await start()).stored
       expect([now?.promise?.clusterId ?? null, now?.damage ?? null]).toEqual([finished?.clusterId ?? null, null])
-      await refuseUnfinished(dataDir())
+      await refuseUnfinished(realFiles, dataDir())
       expect(await finishBootstrap(dataDir())).toBe(null)
       seen[finished === null ? 'untouched' : 'completed'] += 1
     }
@@ -224,15 +229,15 @@ describe('an interrupted bootstrap', () => {
     })
     unwritable.ending = '\0'
     expect(await finishBootstrap(dataDir())).toBe(null)
-    await refuseUnfinished(dataDir())
+    await refuseUnfinished(realFiles, dataDir())
     expect(await oldIn(dataDir())).toEqual(old)
   })
 
   it('during staging blocks startup, changes nothing, and can be started again', async () => {
     await mkdir(path.join(dataDir(), 'founding', 'new', 'raft'), { recursive: true })
-    await expect(refuseUnfinished(dataDir())).rejects.toMatchObject({ code: 'storage-failed' })
+    await expect(refuseUnfinished(realFiles, dataDir())).rejects.toMatchObject({ code: 'storage-failed' })
     expect(await finishBootstrap(dataDir())).toBe(null)
     await bootstrapCluster(founding())
-    await refuseUnfinished(dataDir())
+    await refuseUnfinished(realFiles, dataDir())
   })
 })

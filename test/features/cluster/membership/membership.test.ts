@@ -17,6 +17,7 @@ import type { ClusterId, NodeId } from '../../../../src/model/ids.ts'
 import type { JoinGrant } from '../../../../src/model/join.ts'
 import { describeError, OperatingError } from '../../../../src/model/operating-error.ts'
 import { decodeJoinBody, encodeJoinAnswer, encodeJoinGrant } from '../../../../src/net/wire/join-codec.ts'
+import { realFiles } from '../../../../src/std/files.ts'
 import { recordingLog } from '../../../net/transport/rig.ts'
 import { postJoin } from '../../../../src/net/peers/join-post.ts'
 
@@ -63,6 +64,7 @@ function settle(config: Config, isNameGiven = false): Promise<Config> {
     version: '1.0.0',
     signal: new AbortController().signal,
     waiting: () => undefined,
+    files: realFiles,
     clock: realClock,
     postJoin,
     random: new Random(1),
@@ -162,7 +164,7 @@ describe('a node with a join token', () => {
   it('uses the same id on every attempt, also after a restart before admission', async () => {
     const { address, asked } = await clusterNode({ loses: true })
     const file = await tokenFile(makeJoinToken(secret, clusterId).text)
-    await writeMembership(dataDir(), { node: 'node-before' as NodeId, joined: null })
+    await writeMembership(realFiles, dataDir(), { node: 'node-before' as NodeId, joined: null })
     await settle(configured({ cluster: { join: address, tokenFile: file } }))
     expect(asked).toEqual(['node-before', 'node-before'])
     expect(lines.filter(({ event }) => event === 'join-waits')).toHaveLength(1)
@@ -174,7 +176,7 @@ describe('a node with a join token', () => {
     )
     const { address, asked } = await clusterNode()
     expect(await refusal(configured({ cluster: { join: address, tokenFile: file } }))).toContain('token-refused')
-    expect(await readMembership(dataDir())).toEqual({ node: asked[0], joined: null })
+    expect(await readMembership(realFiles, dataDir())).toEqual({ node: asked[0], joined: null })
     expect(await refusal(configured({ cluster: { join: address, tokenFile: file }, node: { id: 'n9' } }))).toContain(
       `it belongs to node ${asked[0]}, but the configuration says n9`,
     )
@@ -191,7 +193,7 @@ describe('a node with a join token', () => {
     const settled = await Promise.allSettled([settle(config), settle(config), settle(config)])
     const ids = settled.flatMap((each) => (each.status === 'fulfilled' ? [each.value.node.id] : []))
     const refusals = settled.flatMap((each): unknown[] => (each.status === 'rejected' ? [each.reason] : []))
-    expect([...new Set(ids)]).toEqual([(await readMembership(dataDir()))?.node])
+    expect([...new Set(ids)]).toEqual([(await readMembership(realFiles, dataDir()))?.node])
     for (const error of refusals) expect(error).toMatchObject({ code: 'locked' })
     expect(await readdir(dataDir())).toEqual(['cluster.json'])
   })
@@ -243,7 +245,7 @@ describe('a node with a join token', () => {
 })
 
 describe('a node that has joined', () => {
-  beforeEach(() => writeMembership(dataDir(), { node: 'n4' as NodeId, joined: grant }))
+  beforeEach(() => writeMembership(realFiles, dataDir(), { node: 'n4' as NodeId, joined: grant }))
 
   it('refuses another name, another id, and the token of another cluster', async () => {
     expect(await refusal(configured({ cluster: { name: 'test' } }), true)).toBe(

@@ -8,6 +8,7 @@ import { addToShare, emptyShare, mergeShares } from '../../../../src/features/ob
 import { gridOf, tiers, timesOf } from '../../../../src/features/observability/history/core/tiers.ts'
 import { HistoryStore } from '../../../../src/features/observability/history/store.ts'
 import { parseTime } from '../../../../src/features/observability/history/times.ts'
+import { realDisk } from '../../../../src/node/disk.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'
 
 const hour = 3_600_000
@@ -28,7 +29,7 @@ function newFolder() {
 }
 
 function openStore(folder) {
-  const store = new HistoryStore(folder, silentLog)
+  const store = new HistoryStore(realDisk, folder, silentLog)
   onTestFinished(() => store.close())
   return store
 }

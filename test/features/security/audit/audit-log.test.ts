@@ -9,6 +9,7 @@ import { AuditRecorder } from '../../../../src/features/security/audit/recorder.
 import { search } from '../../../../src/features/security/audit/search.ts'
 import { auditState } from '../../../../src/features/security/audit/state.ts'
 import { realClock } from '../../../../src/std/clock.ts'
+import { realFiles } from '../../../../src/std/files.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'
 import { Random } from '../../../../src/std/random.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
@@ -21,7 +22,7 @@ function setup(settings = {}) {
   const dir = mkdtempSync(join(tmpdir(), 'quorate-audit-'))
   onTestFinished(() => rmSync(dir, { recursive: true }))
   const folder = join(dir, 'audit')
-  const files = new AuditFiles(folder)
+  const files = new AuditFiles(realFiles, folder)
   const state = memoryState(auditState).handle
   const config = () => ({ fileBytesMax: 2 ** 20, filesMax: 3, checkpointIntervalMs: 1000, ...settings })
   const start = () => new AuditLog({ node: 'n1', files, state, config, clock, random: new Random(1), log: silentLog })

@@ -9,6 +9,7 @@ import { loadConfigObject } from '../../../../src/config/load.ts'
 import { canRetire } from '../../../../src/features/security/tls/core/completion.ts'
 import { HeldSecrets } from '../../../../src/features/security/tls/held-secrets.ts'
 import { initialFiles } from '../../../../src/features/security/tls/initial-files.ts'
+import { realFiles } from '../../../../src/std/files.ts'
 
 const dir = mkdtempSync(path.join(tmpdir(), 'quorate-tls-'))
 afterAll(() => rmSync(dir, { recursive: true }))
@@ -64,8 +65,8 @@ describe('certificate files', () => {
 
 it('prefers the stored secret to every earlier one, but not to an unknown one', async () => {
   const [a, b, c, d] = ['a', 'b', 'c', 'd'].map((letter) => letter.repeat(32))
-  const startWith = async (secret) => (await HeldSecrets.load(dir, secret)).texts
-  const held = await HeldSecrets.load(dir, a)
+  const startWith = async (secret) => (await HeldSecrets.load(realFiles, dir, secret)).texts
+  const held = await HeldSecrets.load(realFiles, dir, a)
   await held.replace({ secret: a, nextSecret: b })
   await held.discardCopyOf(a)
   for (const each of [a, b]) expect(await startWith(each)).toEqual({ secret: a, nextSecret: b })
@@ -79,9 +80,9 @@ it('prefers the stored secret to every earlier one, but not to an unknown one', 
 it('deletes a retired secret once the configured one that replaces it is confirmed', async () => {
   const dataDir = mkdtempSync(path.join(dir, 'missed-'))
   const [first, retired, current] = ['a', 'b', 'c'].map((letter) => letter.repeat(32))
-  await (await HeldSecrets.load(dataDir, first)).replace({ secret: retired })
+  await (await HeldSecrets.load(realFiles, dataDir, first)).replace({ secret: retired })
   writeFileSync(path.join(dataDir, 'secrets.json.new'), retired)
-  const held = await HeldSecrets.load(dataDir, current)
+  const held = await HeldSecrets.load(realFiles, dataDir, current)
   await held.discardCopyOf(current)
   expect(readdirSync(dataDir)).toEqual(['secrets.json'])
   await held.replace({ secret: current })

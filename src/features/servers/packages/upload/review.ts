@@ -1,8 +1,8 @@
 /** Finds what would keep an uploaded server from working, or expose a secret. The findings are warnings, because each is a guess. */
 import { readFile } from 'node:fs/promises'
 import path from 'node:path'
+import { readRange, realFiles } from '../../../../std/files.ts'
 import { isObject } from '../../../../std/is-object.ts'
-import { readRange } from '../../../../std/read-range.ts'
 import { quotedPath } from '../../volumes/core/image.ts'
 import type { PackageTree } from '../core/tree.ts'
 
@@ -86,7 +86,7 @@ const symbolsBytes = 2 ** 20
 
 /** What a binary was built for, if that is not the machine. Null for any other file. */
 async function foreignTarget(file: string, machine: Machine): Promise<string | null> {
-  const head = Buffer.from(await readRange(file, 0, symbolsBytes).catch(() => new Uint8Array()))
+  const head = Buffer.from(await readRange(realFiles, file, 0, symbolsBytes).catch(() => new Uint8Array()))
   const target = head.length < 64 ? null : targetOf(head)
   if (target === null) return null
   const [platform, arch = machine.arch] = target
