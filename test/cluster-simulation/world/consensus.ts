@@ -1,0 +1,46 @@
+/** Consensus in the node's own thread. Messages cross in both directions after a turn of the event loop, as between threads. */
+import type { ConsensusEvents, ConsensusOptions } from '../../../src/cluster/consensus/consensus.ts'
+import { startConsensus } from '../../../src/cluster/consensus/start.ts'
+import { transportDefaults } from '../../../src/net/transport/websocket-transport.ts'
+import { raftLanes } from '../../../src/net/wire/limits.ts'
+import { MemoryLogStore } from '../../doubles/memory-log-store.ts'
+import { MemorySnapshotStore } from '../../doubles/memory-snapshot-store.ts'
+import type { Machine } from './machine.ts'
+import type { SeededRandom } from './time.ts'
+import { SimulatedTransport } from './transport.ts'
+
+const commands = 'propose read transfer learnPeer applied saveSnapshot markForDeletion requireLevel setFounders'.split(' ')
+
+export function consensusOn(machine: Machine, random: SeededRandom) {
+  const { process, network } = machine
+  const { clock } = process
+  const afterIo = (run: () => unknown): void => void setImmediate(() => process.deliver(run))
+  return async (options: ConsensusOptions, events: ConsensusEvents) => {
+    let isForwarding = true
+    const across = (target, names: string[]) =>
+      Object.fromEntries(names.map((name) => [name, (...args) => afterIo(() => isForwarding && target[name](...args))]))
+    const store = new MemoryLogStore(machine.log)
+    const write = store.write.bind(store)
+    // A write takes time, so that a kill can come before it is durable.
+    store.write = (batch) => process.sleep(random.between(1, machine.syncMsMax)).then(() => write(batch))
+    const { listen, heartbeatMs, electionTimeoutMs: livenessMs } = options
+    const links = { ...transportDefaults, listen, lanes: raftLanes, heartbeatMs, livenessMs, clock, random }
+    const started = await startConsensus(options, across(events, Object.keys(events)) as ConsensusEvents, {
+      store,
+      snapshots: new MemorySnapshotStore(machine.snapshots),
+      makeTransport: (link) => new SimulatedTransport(network, machine, { ...links, ...link } as never),
+      clock,
+      afterIo,
+      seed: random.uint32(),
+      boot: random.uuid(),
+      newClusterId: random.uuid() as never,
+      freeBytes: () => Promise.resolve(2 ** 40),
+    })
+    await new Promise<void>(afterIo)
+    const stop = (): Promise<void> => {
+      isForwarding = false
+      return started.consensus.stop()
+    }
+    return { ...started, consensus: { ...across(started.consensus, commands), stop } }
+  }
+}

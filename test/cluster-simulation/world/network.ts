@@ -1,0 +1,55 @@
+/** The wires between the simulated machines. A cut is silent, as a real one is: only a timeout reveals it. */
+import type { NodeProcess } from './node-process.ts'
+import type { Time } from './time.ts'
+
+export type Host = { readonly id: string; readonly isPowered: boolean; readonly process: NodeProcess | null }
+
+export class Network {
+  readonly time: Time
+  readonly latencyMs: number
+  readonly hosts = new Map<string, Host>()
+  /** Transports and HTTP servers, by `HOST:PORT`. */
+  readonly listeners = new Map()
+  /** Called after each cut, repair, freeze and loss of power. */
+  readonly watchers = new Set<() => void>()
+  readonly #cuts = new Map<string, number>()
+
+  constructor(time: Time, latencyMs: number) {
+    this.time = time
+    this.latencyMs = latencyMs
+  }
+
+  /** Cuts every wire between the two sides. Returns a function that repairs them. */
+  cut(side: readonly string[], other: readonly string[]): () => void {
+    const change = (by: number): void => {
+      for (const key of side.flatMap((a) => other.flatMap((b) => [`${a} ${b}`, `${b} ${a}`]))) {
+        const count = (this.#cuts.get(key) ?? 0) + by
+        if (count === 0) this.#cuts.delete(key)
+        else this.#cuts.set(key, count)
+      }
+      this.changed()
+    }
+    change(1)
+    return () => change(-1)
+  }
+
+  changed(): void {
+    for (const watcher of this.watchers) watcher()
+  }
+
+  /** Whether packets get through. The process at the other end may still be frozen or gone. */
+  isWired(from: Host, to: Host | undefined): boolean {
+    return from.isPowered && to?.isPowered === true && (this.#cuts.size === 0 || !this.#cuts.has(`${from.id} ${to.id}`))
+  }
+
+  hostAt(address: string): Host | undefined {
+    return this.hosts.get(address.slice(0, address.lastIndexOf(':')))
+  }
+
+  /** The listener at the address, `refused` if its host has none, or `silent`. */
+  reach(from: Host, address: string) {
+    const host = this.hostAt(address)
+    if (!this.isWired(from, host) || host.process?.state === 'frozen') return 'silent'
+    return this.listeners.get(address) ?? 'refused'
+  }
+}

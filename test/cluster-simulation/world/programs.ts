@@ -1,0 +1,53 @@
+/** The programs of a simulated machine. A command, or the host of a URL, names one of the cluster's scripts. */
+import type { Programs } from '../../../src/mcp/upstream/programs.ts'
+import { ChildRecords } from '../../../src/process/child/child-records.ts'
+import type { Machine } from './machine.ts'
+import { ScriptedProcess } from './scripted-server.ts'
+
+export function programsOf(machine: Machine): Programs {
+  const { process: node, children, scripts } = machine
+  const records = new ChildRecords(null)
+  // A program exits when its stdin closes.
+  node.onEnd(() => [...children].forEach((child) => child.exit(0)))
+
+  async function spawn(child: ScriptedProcess, events): Promise<void> {
+    const { options } = child
+    const outcome = { hasFailed: false }
+    if (options.locate) child.link = await options.locate(options, outcome)
+    await node.sleep(1)
+    if (!child.isAlive) return
+    const script = machine.scriptOf(child.link)
+    if (script === undefined) return child.end(`cannot start: command not found: ${child.link.command}`)
+    const group = (child.pid = machine.nextPid())
+    records.add({ group, server: child.server, command: child.link.command })
+    children.add(child)
+    child.onExit(() => children.delete(child) && records.remove(group))
+    events.spawned?.(group)
+    child.run(script)
+  }
+
+  const source = (options, start) => ({
+    open(events) {
+      const child = new ScriptedProcess(machine, options, events)
+      start(child, events).catch((error) => child.end(`cannot start: ${error.message}`))
+      return child
+    },
+    close: () => Promise.resolve(),
+  })
+  const bubblewrap = { file: 'bwrap', isolation: [], canSizeTmpfs: true, canOpenLowPorts: true, limitations: [] }
+  return {
+    env: { MACHINE: machine.id },
+    stdio: (program) => source(program, spawn),
+    http: (server) => source(server, async (child) => child.run(scripts[new URL(server.link.url).hostname])),
+    foreseeFailure: (link) => (machine.scriptOf(link) === undefined ? `command not found: ${link.command}` : null),
+    records,
+    kill: (server) => [...children].forEach((child) => child.server === server && child.exit(137)),
+    memoryOf: (pid) => [...children].find((child) => child.pid === pid)?.memoryBytes ?? 0,
+    machineMemory: () => machine.memoryBytes,
+    probeSandbox: () => ({ bubblewrap, problem: null }),
+    confinement: () => Promise.resolve(() => undefined),
+    homeOf: ({ name, account = 'shared' }) => `${machine.dataDir}/homes/${name}/${account}`,
+    removeEndedHomes: () => Promise.resolve(),
+    launcherHome: () => ({}),
+  }
+}

@@ -1,0 +1,161 @@
+/** An MCP server as a script. It speaks JSON-RPC through a link, so the node's handshake, listings and health checks all run. */
+import type { Link, LinkEvents } from '../../../src/mcp/upstream/connection/link.ts'
+import { notSent } from '../../../src/mcp/upstream/connection/unanswered.ts'
+import type { Machine } from './machine.ts'
+import type { NodeProcess } from './node-process.ts'
+
+/** Runs when the process starts, or when a connection to the URL opens. It may take time, and may throw to fail the start. */
+export type Script = (process: ScriptedProcess) => Behavior | Promise<Behavior>
+
+export type Behavior = {
+  /** A tool returns text or a whole result. What it throws becomes a result with `isError`. */
+  tools: Record<string, (input, params) => unknown>
+  /** Further members of a tool's listing, by its name. */
+  listings?: Record<string, object>
+  /** Handlers of other methods. */
+  methods?: Record<string, (params) => unknown>
+  capabilities?: object
+  /** How long it takes to exit when it is asked to. */
+  stopMs?: number
+}
+
+export class ScriptedProcess implements Link {
+  readonly hasSession = false
+  readonly hasStreams = false
+  readonly machine: Machine
+  readonly server: string
+  /** The resolved `command`, `args` and `env`, or `url` and `headers`. */
+  link
+  readonly options
+  readonly node: NodeProcess
+  pid = 0
+  memoryBytes = 30 * 2 ** 20
+  isAlive = true
+  /** It reads nothing and answers nothing meanwhile. */
+  isHung = false
+  readonly #events: LinkEvents
+  readonly #onExit: (() => void)[] = []
+  readonly #unsent = new Map<number, string>()
+  readonly #abandoned = new Set<number>()
+  #behavior: Promise<Behavior> | null = null
+  #stopMs = 5
+  #lastWords = ''
+  #hasEnded = false
+
+  constructor(machine: Machine, options, events: LinkEvents) {
+    this.machine = machine
+    this.node = machine.process
+    this.server = options.server.name
+    this.link = options.link
+    this.options = options
+    this.#events = events
+  }
+
+  run(script: Script): void {
+    this.#behavior = (async () => script(this))().then(
+      (behavior) => ((this.#stopMs = behavior.stopMs ?? 5), behavior),
+      (error) => (this.exit(1, error.message), new Promise<never>(() => undefined)),
+    )
+    for (const [id, text] of this.#unsent) this.request(id, text)
+    this.#unsent.clear()
+  }
+
+  /** Never resolves if the process exits meanwhile. */
+  sleep(ms: number): Promise<void> {
+    return new Promise((resolve) => void this.machine.time.after(ms, () => this.isAlive && resolve()))
+  }
+
+  /** Sends a notification or a request to the node. */
+  send(message: object): void {
+    const text = JSON.stringify({ jsonrpc: '2.0', ...message })
+    if (this.isAlive) this.node.later(1, () => this.#hasEnded || this.#events.message(text, null))
+  }
+
+  onExit(listener: () => void): void {
+    if (this.isAlive) this.#onExit.push(listener)
+    else listener()
+  }
+
+  exit(code: number, lastWords = ''): void {
+    if (!this.isAlive) return
+    this.isAlive = false
+    this.#lastWords = this.options.mask?.(lastWords) ?? lastWords
+    for (const listener of this.#onExit) listener()
+    this.node.later(1, () => {
+      if (lastWords !== '') this.options.onStderr?.(lastWords)
+      if (this.link.kind === 'http') this.end(`is unreachable: ${lastWords}`)
+      else this.end(`exited with code ${code}`)
+    })
+  }
+
+  end(reason: string): void {
+    if (this.#hasEnded) return
+    this.#hasEnded = true
+    for (const id of this.#unsent.keys()) this.#events.failed(id, notSent(this.server, reason))
+    this.#unsent.clear()
+    this.#events.ended({ kind: 'dead', reason })
+  }
+
+  request(id: number, text: string): void {
+    if (this.#hasEnded) this.#events.failed(id, notSent(this.server, 'stopped before the call was sent'))
+    else if (this.#behavior === null) this.#unsent.set(id, text)
+    else void this.#behavior.then((behavior) => this.#serve(behavior, JSON.parse(text)))
+  }
+
+  async #serve(behavior: Behavior, { id, method, params }): Promise<void> {
+    if (!this.isAlive || this.isHung) return
+    const handler = behavior.methods?.[method] ?? standardMethods[method]
+    const answer =
+      handler === undefined
+        ? { error: { code: -32601, message: 'Method not found' } }
+        : { result: await handler(params, behavior) }
+    if (!this.#abandoned.delete(id)) this.send({ id, ...answer })
+  }
+
+  abandon(id: number): 'withdrawn' | 'sent' {
+    if (this.withdraw(id)) return 'withdrawn'
+    this.#abandoned.add(id)
+    return 'sent'
+  }
+
+  withdraw(id: number): boolean {
+    return this.#unsent.delete(id)
+  }
+
+  lastWords(): string {
+    return this.#lastWords
+  }
+
+  async close(): Promise<void> {
+    this.end('was stopped')
+    if (this.isAlive && this.#behavior !== null) await this.node.sleep(this.#stopMs)
+    this.exit(0)
+  }
+
+  async notify(): Promise<void> {}
+  async listen(): Promise<void> {}
+  answer(): void {}
+  setHeld(): void {}
+  release(): void {}
+  negotiated(): void {}
+}
+
+const standardMethods = {
+  initialize: (_, { capabilities = { tools: {} } }) => ({
+    protocolVersion: '2025-06-18',
+    capabilities,
+    serverInfo: { name: 'scripted', version: '1' },
+  }),
+  ping: () => ({}),
+  'tools/list': (_, { tools, listings }) => ({
+    tools: Object.keys(tools).map((name) => ({ name, inputSchema: { type: 'object' }, ...listings?.[name] })),
+  }),
+  async 'tools/call'(params, { tools }) {
+    try {
+      const result = await tools[params.name](params.arguments ?? {}, params)
+      return typeof result === 'string' ? { content: [{ type: 'text', text: result }] } : result
+    } catch (error) {
+      return { content: [{ type: 'text', text: error.message }], isError: true }
+    }
+  },
+}
