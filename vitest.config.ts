@@ -1,5 +1,6 @@
 import { availableParallelism } from 'node:os'
 import { defineConfig } from 'vitest/config'
+import { bundledCluster } from './scripts/lib/bundle-simulator.ts'
 import { bySuite } from './test/suite.ts'
 
 const soakFiles = bySuite(['**/*.soak.test.ts'], [])
@@ -8,7 +9,7 @@ const tags = [{ name: 'soak', description: 'A long test that only npm run test:s
 /** Tests of single modules. They share their worker's modules, so one that calls `vi.mock` is named `*.isolated.test.ts`. */
 const unitFiles = [
   'test',
-  'test/{std,model,config,expressions,state,blobs,operations,features,dashboard,simulation}/**',
+  'test/{std,model,config,expressions,state,blobs,operations,features,dashboard,simulation,cluster-simulation}/**',
   'test/cluster/{raft,autopilot,gossip}/**',
   'test/mcp/{protocol,routing,calls}/**',
   'test/net/{wire,identity}/**',
@@ -27,6 +28,7 @@ const mainFiles = [
 ].map((name) => `test/e2e/${name}.test.ts`)
 
 const processFiles = ['test/e2e/**/*.test.ts', 'test/demo/**/*.test.ts']
+const plugins = [bundledCluster()]
 const inProcess = { tags, setupFiles: ['test/setup.ts'], testTimeout: 60_000, hookTimeout: 60_000 }
 const onNodes = { tags, maxWorkers: 2, testTimeout: 180_000, hookTimeout: 180_000 }
 
@@ -37,6 +39,7 @@ export default defineConfig({
     coverage: { include: ['src/**/*.ts'], exclude: ['src/dashboard/**'], reporter: ['text-summary', 'html'] },
     projects: [
       {
+        plugins,
         test: {
           ...inProcess,
           name: 'unit',
@@ -48,6 +51,7 @@ export default defineConfig({
         },
       },
       {
+        plugins,
         test: {
           ...inProcess,
           name: 'core',

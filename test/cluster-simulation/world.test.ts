@@ -9,7 +9,9 @@ it('serves a tool from another node after its own is killed', () =>
     await cluster.serverWhen('echo', ({ isServing }) => isServing)
     const [{ machine }] = cluster.processesOf('echo')
     machine.kill()
-    await cluster.serverWhen('echo', ({ replicas }) => replicas.some((each) => each.isServing && each.node !== machine.id))
+    await cluster.serverWhen('echo', ({ replicas }) =>
+      replicas.some((each) => each.isServing && each.node !== machine.id),
+    )
     const { result } = await cluster.admin('POST /tools/echo__say/call', { arguments: { text: 'hello' } })
     expect(result.content).toEqual([{ type: 'text', text: 'hello' }])
   }))

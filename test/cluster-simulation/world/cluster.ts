@@ -66,7 +66,12 @@ export class Cluster {
     const { cluster, node, ...sections } = structuredClone(this.config)
     const machine = new Machine(this, id, {
       ...sections,
-      cluster: { name: 'simulated', join: ids.length === 1 ? [] : ids.map((each) => `${each}:6271`), ...belonging, ...cluster },
+      cluster: {
+        name: 'simulated',
+        join: ids.length === 1 ? [] : ids.map((each) => `${each}:6271`),
+        ...belonging,
+        ...cluster,
+      },
       node: { ...node, id, dataDir: `/dev/null/${id}` },
       listen: { http: `${id}:6270`, peer: `${id}:6271`, raft: `${id}:6272` },
     })
@@ -111,7 +116,12 @@ export class Cluster {
   }
 
   /** `route` is like `PUT /kv/name`, below `/v1`. A failed connection has the status 0 and an error like any other. */
-  async send(key: string | null, route: string, body?: unknown, { machine = this.next(), headers = {}, timeoutMs = 60_000 } = {}) {
+  async send(
+    key: string | null,
+    route: string,
+    body?: unknown,
+    { machine = this.next(), headers = {}, timeoutMs = 60_000 } = {},
+  ) {
     const [method, path] = route.split(' ')
     const all = { 'content-type': 'application/json', ...(key && { authorization: `Bearer ${key}` }), ...headers }
     const text = typeof body === 'string' || Buffer.isBuffer(body) ? body : JSON.stringify(body)
@@ -155,7 +165,9 @@ export class Cluster {
 
   /** The running processes of a stdio server on all machines. */
   processesOf(server: string) {
-    return [...this.network.hosts.values()].flatMap(({ children }: Machine) => [...children].filter((child) => child.server === server))
+    return [...this.network.hosts.values()].flatMap(({ children }: Machine) =>
+      [...children].filter((child) => child.server === server),
+    )
   }
 
   record(line: Omit<Line, 'at'>): void {

@@ -9,7 +9,9 @@ import type { Machine } from './machine.ts'
 import type { SeededRandom } from './time.ts'
 import { SimulatedTransport } from './transport.ts'
 
-const commands = 'propose read transfer learnPeer applied saveSnapshot markForDeletion requireLevel setFounders'.split(' ')
+const commands = 'propose read transfer learnPeer applied saveSnapshot markForDeletion requireLevel setFounders'.split(
+  ' ',
+)
 
 export function consensusOn(machine: Machine, random: SeededRandom) {
   const { process, network } = machine

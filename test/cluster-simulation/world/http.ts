@@ -122,7 +122,10 @@ function parse(bytes: Buffer): Response | null {
   const headEnd = bytes.indexOf('\r\n\r\n')
   if (headEnd < 0) return null
   const [statusLine, ...lines] = bytes.toString('latin1', 0, headEnd).split('\r\n')
-  const fields = lines.map((line) => [line.slice(0, line.indexOf(':')).toLowerCase(), line.slice(line.indexOf(':') + 2)])
+  const fields = lines.map((line) => [
+    line.slice(0, line.indexOf(':')).toLowerCase(),
+    line.slice(line.indexOf(':') + 2),
+  ])
   const headers = Object.fromEntries(fields)
   const rest = bytes.subarray(headEnd + 4)
   const body = headers['transfer-encoding'] === 'chunked' ? unchunked(rest) : rest
@@ -133,7 +136,7 @@ function parse(bytes: Buffer): Response | null {
 
 function unchunked(bytes: Buffer): Buffer | null {
   const chunks = []
-  for (let at = 0; ; ) {
+  for (let at = 0; ;) {
     const lineEnd = bytes.indexOf('\r\n', at)
     if (lineEnd < 0) return null
     const size = Number.parseInt(bytes.toString('latin1', at, lineEnd), 16)

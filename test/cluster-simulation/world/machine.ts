@@ -194,7 +194,10 @@ export class Machine {
     const { answer, answerMs } = listener.options.posts
     const from = formatAddress({ host: this.id, port: 1 })
     const answered = answer({ body: Buffer.from(body), from, isPlaintext: false, signal })
-    const { status, text } = await Promise.race([answered, process.sleep(answerMs).then(() => ({ status: 408, text: '' }))])
+    const { status, text } = await Promise.race([
+      answered,
+      process.sleep(answerMs).then(() => ({ status: 408, text: '' })),
+    ])
     await process.sleep(this.network.latencyMs)
     return { status, body: Buffer.from(text) }
   }

@@ -1,0 +1,46 @@
+/**
+ * Bundles the cluster simulator with the source that it runs. In one file, a feature that loads on first use is there at once, so
+ * that no real file read can fall between two virtual events. It also starts and runs several times faster.
+ */
+import { createHash } from 'node:crypto'
+import { mkdir, rename, writeFile } from 'node:fs/promises'
+import path from 'node:path'
+import { build } from 'esbuild'
+
+const root = path.resolve(import.meta.dirname, '../..')
+
+/** `entry` is below test/cluster-simulation. Returns the path of the bundle. */
+export async function bundleSimulator(entry: string): Promise<string> {
+  const name = createHash('sha256').update(`${root} ${entry}`).digest('hex').slice(0, 12)
+  const outfile = path.join(root, 'node_modules/.cache/simulator', `${name}.mjs`)
+  const { outputFiles } = await build({
+    absWorkingDir: root,
+    entryPoints: [path.join('test/cluster-simulation', entry)],
+    outfile,
+    write: false,
+    bundle: true,
+    format: 'esm',
+    platform: 'node',
+    target: 'node20.19',
+    external: ['level', 'classic-level', 'msgpackr', 'pino', 'ws', 'sql.js'],
+    alias: { 'jsonc-parser': 'jsonc-parser/lib/esm/main.js' },
+    define: { 'import.meta.dirname': JSON.stringify(path.join(root, 'dist/shared')) },
+    banner: { js: `import { createRequire } from 'node:module'; const require = createRequire(import.meta.url);` },
+    logLevel: 'warning',
+  })
+  // Another run may be reading the file.
+  await mkdir(path.dirname(outfile), { recursive: true })
+  await writeFile(`${outfile}.${process.pid}`, outputFiles[0]?.contents ?? '')
+  await rename(`${outfile}.${process.pid}`, outfile)
+  return outfile
+}
+
+/** A Vite plugin that gives tests the bundle in place of the simulated cluster's main file. */
+export function bundledCluster(): { name: string; enforce: 'pre'; resolveId(id: string): Promise<string> | null } {
+  let bundled: Promise<string> | undefined
+  return {
+    name: 'bundled-cluster',
+    enforce: 'pre',
+    resolveId: (id) => (id.endsWith('/world/cluster.ts') ? (bundled ??= bundleSimulator('world/cluster.ts')) : null),
+  }
+}
