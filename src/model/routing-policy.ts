@@ -1,4 +1,4 @@
-import type { Affinity, ConfiguredServer, ToolPolicy } from './configured-server.ts'
+import { spreadsUsers, type Affinity, type ConfiguredServer, type ToolPolicy } from './configured-server.ts'
 import { isPersonal } from './credential-references.ts'
 import type { ServerName } from './ids.ts'
 import type { PolicyLookup, ServerPolicy } from './server-policy.ts'
@@ -20,6 +20,8 @@ export type RoutingPolicy = Pick<
   readonly leaseMs: number
   /** `auto` remains only where it can apply: on a stdio server without its own `loadBalancing`. */
   readonly affinity: Affinity
+  /** A new user's process starts on a node that has room for it. */
+  readonly spreadsUsers: boolean
   readonly fallback: readonly ServerName[]
 }
 
@@ -46,6 +48,7 @@ export const defaultRoutingPolicy: RoutingPolicy = {
   isRescheduled: false,
   leaseMs: 0,
   affinity: 'none',
+  spreadsUsers: false,
   fallback: [],
   isolation: 'auto',
 }
@@ -66,6 +69,7 @@ export function routingPolicyOf(server: ServerPolicy | ConfiguredServer): Routin
     isRescheduled: server.placement.replicas !== null,
     leaseMs: server.placement.exclusive ? server.placement.leaseMs : 0,
     affinity: effectiveAffinity(server),
+    spreadsUsers: spreadsUsers(server),
     fallback: (server.fallback ?? []) as readonly ServerName[],
     isolation: server.isolation,
   }

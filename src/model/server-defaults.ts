@@ -1,6 +1,6 @@
 /**
- * The keys that the CLI and the dashboard write into a new server's entry. The API adds none, so an upgrade never changes what an
- * existing entry or program does. This file is part of the dashboard, and must stay small.
+ * The keys that a new server gets if its request asks for defaults, as the CLI, the dashboard and `register_server` do. They are
+ * written into the entry, so an upgrade never changes what an existing entry or program does. The dashboard imports this file.
  */
 import { isObject } from '../std/is-object.ts'
 import { levelNeededBy } from './key-levels.ts'
@@ -11,24 +11,70 @@ type Entry = Readonly<Record<string, unknown>>
 
 export type ClusterFacts = { readonly featureLevel: number; readonly authentication: boolean }
 
+/** The answer to whether a command remembers anything between calls. */
+export const stateAnswers = ['stateless', 'stateful', 'unknown'] as const
+export type StateAnswer = (typeof stateAnswers)[number]
+
 export function isCommand({ command, transport }: Entry): boolean {
   return (command ?? (isObject(transport) ? transport['command'] : null) ?? null) !== null
 }
 
-/** The keys to lay over a new entry. None overrides a choice that the entry makes. */
-export function defaultKeys(entry: Entry, { featureLevel, authentication }: ClusterFacts): Entry {
-  if (!isCommand(entry)) return {}
-  const placement = entry['placement'] ?? {}
-  // A volume and an exclusive placement both promise a single process.
-  const isSingle = !!entry['volume'] || (isObject(placement) && placement['exclusive'] === true)
-  const ifUnset = (key: string, value: unknown): Entry | false =>
-    entry[key] === undefined && isAllowed({ [key]: value }, featureLevel) && { [key]: value }
-  return {
-    // Copies of a stdio server do not share their state.
-    ...(isObject(placement) && placement['replicas'] === undefined && { placement: { ...placement, replicas: 1 } }),
-    ...(isPackagedByDefault(entry) && ifUnset('package', true)),
-    ...(authentication && !isSingle && ifUnset('isolation', 'principal')),
+/** Whether the answer would change the entry's defaults. A volume and an exclusive placement both promise a single process. */
+export function dependsOnAnswer(entry: Entry): boolean {
+  const { volume, placement, isolation } = entry
+  return isCommand(entry) && isolation === undefined && !volume && !(isObject(placement) && placement['exclusive'])
+}
+
+/** The keys to lay over a new entry, and a sentence on each choice. None overrides a choice that the entry makes. */
+export function newServerDefaults(
+  entry: Entry,
+  state: StateAnswer,
+  { featureLevel, authentication }: ClusterFacts,
+): { keys: Entry; notes: string[] } {
+  const keys: Record<string, unknown> = {}
+  const notes: string[] = []
+  if (!isCommand(entry)) return { keys, notes }
+  const offer = (key: string, value: unknown, note?: string): boolean => {
+    if (entry[key] !== undefined || !isAllowed({ [key]: value }, featureLevel)) return false
+    keys[key] = value
+    if (note !== undefined) notes.push(note)
+    return true
   }
+  if (isPackagedByDefault(entry)) offer('package', true)
+  if (dependsOnAnswer(entry)) {
+    const perPrincipal = 'gets one process for each principal'
+    if (state === 'stateless') offer('isolation', 'shared', 'keeps no state, so all principals share its process')
+    else if (state === 'stateful') offer('isolation', 'principal', perPrincipal)
+    else if (authentication && offer('isolation', 'principal', `${perPrincipal}; to share one, use --stateless`))
+      offer(
+        'lostState',
+        'notify',
+        'may keep state, so a result says when its process was replaced; to make that call fail, use --stateful',
+      )
+  }
+  const placement = entry['placement'] ?? {}
+  if (!isObject(placement) || placement['replicas'] !== undefined) return { keys, notes }
+  const spread = { ...placement, users: placement['users'] === undefined ? 'spread' : placement['users'] }
+  const spreads =
+    authentication &&
+    spread.users === 'spread' &&
+    (keys['isolation'] ?? entry['isolation']) === 'principal' &&
+    (placement['users'] !== undefined || maySpread(entry, placement)) &&
+    isAllowed({ placement: spread }, featureLevel)
+  // Copies of a stdio server do not share their state. The key also takes effect if the users stop being spread.
+  keys['placement'] = { ...(spreads ? spread : placement), replicas: 1 }
+  notes.push(
+    spreads
+      ? "spreads its users' processes over all eligible nodes; to keep them on N nodes, use --replicas N"
+      : 'gets one replica; for more, use --replicas N or --replicas all',
+  )
+  return { keys, notes }
+}
+
+/** A path of the host may differ between nodes, and a reservation would be made on each of them. */
+function maySpread({ sandbox }: Entry, { exclusive, resources }: Entry): boolean {
+  const named = isObject(sandbox) ? [sandbox['read'], sandbox['write'], resources] : [resources]
+  return !exclusive && named.every((each) => Object.keys(each ?? {}).length === 0)
 }
 
 /** `package: false` only declines the default. It is not sent, because an older node knows no such key. */

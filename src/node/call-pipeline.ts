@@ -5,6 +5,8 @@
  * routes each attempt to this node or to one other node, where the attempt passes `executing`. A request is authenticated
  * before it gets here (api/http/authentication.ts).
  */
+import { processesState } from '../features/servers/processes/state.ts'
+import { keepUsersWithFiles } from '../features/servers/routing/users-with-files.ts'
 import { countCalls, drainOperations } from '../features/cluster/drain/stages.ts'
 import type { KeyedCalls } from '../features/clients/idempotency/keyed-calls.ts'
 import { traceAttempts, traceCalls, traceOperations } from '../features/observability/tracing/call-spans.ts'
@@ -136,6 +138,7 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     traceAttempts(parts),
     // A server cannot tell principals apart, so the node hides each principal's tasks from the others.
     checkTaskOwnership(),
+    keepUsersWithFiles(parts.node, servers.policyOf, parts.cluster.module(processesState)),
   ]
   // The connection to the server follows.
   servers.executeAfter(executing)

@@ -1,3 +1,4 @@
+import { processesState } from '../features/servers/processes/state.ts'
 import type { HttpListener } from '../api/http/http-listener.ts'
 import { CopiesMissing } from '../blobs/copies.ts'
 import { stateValueBytesMax } from '../cluster/gossip/limits.ts'
@@ -108,6 +109,11 @@ export function wireDrainRequests(
       placement,
       clock: parts.clock,
       nodes: () => observedNodes(parts),
+      usersWithState: (server, node) =>
+        cluster
+          .module(processesState)
+          .tables.records.entries({ prefix: `${server}/` })
+          .filter(([, record]) => record.node === node).length,
       dataWarning: (server, node) => dataWarning(dataWarningParts(parts), server, node),
     }),
   })

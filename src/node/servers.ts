@@ -175,6 +175,7 @@ function serveOperations(
     dataWarning: (server, node) => dataWarning(dataWarningParts(parts), server, node),
     progressOf: (node, job) => peers.rpc.request(node, readProgress, { job }, { timeoutMs: 1000 }).catch(() => null),
     isShared: (server) => parts.servers.processes.isShared(server),
+    hasAuthentication: () => parts.access.isEnabled,
     catchUp: () => ignoreRefusal(sessions.catchUp()),
     diagnostics: new Diagnostics({ generation, rpc: peers.rpc, reachable, registry, upstreams, reloader }),
     clock,
@@ -184,12 +185,14 @@ function serveOperations(
     dataDir: parts.config.node.dataDir,
     definition: (server) => parts.servers.upstreams.definition(server),
     processes: () => parts.servers.upstreams.processes(),
+    wasInCall: (server, time) => parts.servers.measurements.wasInCall(server, time),
   })
   handleServers(operations, queries, (request) => parts.access.allows(request, 'operate'))
   handleServerChanges(operations, {
     changes: new RegistryChanges(registry, views.replicas, parts.trust),
     queries,
     views,
+    hasAuthentication: () => parts.access.isEnabled,
     clock,
   })
   operations.register(serverHeadroom, () => headroomView(registry, nodes(), placements.entries()))

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest'
 import { parseServerEntry } from '../../src/config/server-entry.ts'
 import { levelNeededBy } from '../../src/model/key-levels.ts'
 import { isPinned, readLauncherCommand } from '../../src/model/launcher-command.ts'
-import { defaultKeys } from '../../src/model/server-defaults.ts'
+import { newServerDefaults } from '../../src/model/server-defaults.ts'
 
 const entryOf = (line: string) => ({ command: line.split(' ')[0], args: line.split(' ').slice(1) })
 const read = (line: string) => readLauncherCommand(entryOf(line).command, entryOf(line).args)
@@ -38,7 +38,9 @@ it.each([
   ['uvx --env-file=.env p', 'the option --env-file of uvx'],
 ])('refuses %s as a package, and does not make it one by default', (line, message) => {
   expect(() => parseServerEntry('s', { ...entryOf(line), package: true })).toThrow(message)
-  expect(defaultKeys(entryOf(line), { featureLevel: 4, authentication: false })).not.toHaveProperty('package')
+  expect(
+    newServerDefaults(entryOf(line), 'unknown', { featureLevel: 4, authentication: false }).keys,
+  ).not.toHaveProperty('package')
 })
 
 it.each([
@@ -56,7 +58,7 @@ it.each([
 
 it('writes the key only at level 4, and not for code on the disk', () => {
   const written = (entry: object, featureLevel = 4) =>
-    defaultKeys(entry, { featureLevel, authentication: false })['package']
+    newServerDefaults(entry, 'unknown', { featureLevel, authentication: false }).keys['package']
   const npx = entryOf('npx -y p')
   expect([written(npx), written(npx, 3), written({ ...npx, cwd: '/srv' }), written(entryOf('npx /srv/p'))]).toEqual([
     true,

@@ -1,27 +1,48 @@
 import { expect, it } from 'vitest'
-import { defaultKeys } from '../../src/model/server-defaults.ts'
+import { newServerDefaults } from '../../src/model/server-defaults.ts'
+
+const keysOf = (entry, state = 'unknown', facts = {}) =>
+  newServerDefaults(entry, state, { featureLevel: 5, authentication: true, ...facts }).keys
+const command = { command: 'c' }
+const one = { placement: { replicas: 1 } }
+const spread = { placement: { replicas: 1, users: 'spread' } }
 
 it.each([
-  [{ command: 'c' }, { replicas: 1 }],
-  [{ transport: { command: 'c' } }, { replicas: 1 }],
-  [
-    { command: 'c', placement: { spread: 'zone' } },
-    { replicas: 1, spread: 'zone' },
-  ],
-  [{ command: 'c', placement: { replicas: null } }, undefined],
-  [{ url: 'u' }, undefined],
-])('gives a command one replica unless asked otherwise: %j', (entry, placement) => {
-  expect(defaultKeys(entry, { featureLevel: 4, authentication: false })).toEqual({ placement })
+  ['stateless', { isolation: 'shared', ...one }],
+  ['stateful', { isolation: 'principal', ...spread }],
+  ['unknown', { isolation: 'principal', lostState: 'notify', ...spread }],
+])('lets the answer %s decide', (state, keys) => {
+  expect(keysOf(command, state)).toEqual(keys)
+  expect(keysOf({ transport: command }, state)).toEqual(keys)
+  expect(keysOf({ url: 'u' }, state)).toEqual({})
 })
 
 it.each([
-  [{ command: 'c' }, 4, { isolation: 'principal' }],
-  [{ command: 'c' }, 3, {}],
-  [{ command: 'c', volume: true }, 4, {}],
-  [{ command: 'c', placement: { exclusive: true } }, 4, {}],
-  [{ command: 'c', isolation: 'shared' }, 4, {}],
-  [{ url: 'u' }, 4, {}],
-])('isolates the principals of %j at feature level %i: %j', (entry, featureLevel, keys) => {
-  const { isolation } = defaultKeys(entry, { featureLevel, authentication: true })
-  expect({ isolation }).toEqual(keys)
+  [command, { featureLevel: 4 }, { isolation: 'principal', ...one }],
+  [command, { featureLevel: 3 }, one],
+  [command, { authentication: false }, one],
+  [{ ...command, volume: true }, {}, one],
+  [{ ...command, placement: { exclusive: true } }, {}, { placement: { exclusive: true, replicas: 1 } }],
+])('keeps the released defaults for %j with %j', (entry, facts, keys) => {
+  expect(keysOf(entry, 'unknown', facts)).toEqual(keys)
+})
+
+it.each([
+  [{ isolation: 'shared' }, one],
+  [{ isolation: 'principal' }, spread],
+  [{ lostState: 'fail', placement: { replicas: 2 } }, { isolation: 'principal' }],
+  [{ lostState: 'fail', placement: { replicas: null } }, { isolation: 'principal' }],
+  [{ isolation: 'principal', placement: { users: 'replicas' } }, { placement: { users: 'replicas', replicas: 1 } }],
+])('overrides no choice of %j', (entry, keys) => {
+  expect(keysOf({ ...command, ...entry })).toEqual(keys)
+})
+
+it.each([
+  [{ sandbox: { read: ['/srv'] } }, undefined],
+  [{ sandbox: { write: ['/srv'] } }, undefined],
+  [{ placement: { resources: { gpu: 1 } } }, undefined],
+  [{ sandbox: { read: [], allowHosts: ['example.org'] } }, 'spread'],
+  [{ sandbox: { read: ['/srv'] }, placement: { users: 'spread' } }, 'spread'],
+])('spreads users only where every node is alike: %j', (entry, users) => {
+  expect(keysOf({ ...command, ...entry }).placement.users).toBe(users)
 })

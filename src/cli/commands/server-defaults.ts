@@ -1,30 +1,101 @@
-/** The keys that `server add` and `server update` write by themselves. */
+/** What `server add` and `server update` ask the user, and the keys that they write by themselves. */
+import { createInterface } from 'node:readline'
+import { ReadStream } from 'node:tty'
 import type { ApiClient } from '../../api/client/client.ts'
 import { clusterStatus } from '../../features/observability/status/operations.ts'
 import { authWhoami } from '../../features/security/access/operations.ts'
-import { serverShow } from '../../features/servers/management/operations.ts'
-import { defaultKeys, isCommand } from '../../model/server-defaults.ts'
-import { warn, type Terminal } from '../printers/terminal.ts'
+import { serverAdd, serverShow } from '../../features/servers/management/operations.ts'
+import { levelOf } from '../../model/feature-level.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import {
+  dependsOnAnswer,
+  isCommand,
+  newServerDefaults,
+  withoutOptOut,
+  type StateAnswer,
+} from '../../model/server-defaults.ts'
+import type { View } from '../../operations/operation.ts'
+import { isObject } from '../../std/is-object.ts'
+import { unlessInterrupted, warn, type Terminal } from '../printers/terminal.ts'
+import type { EntryOptions } from './server-entry.ts'
 
 type Entry = Readonly<Record<string, unknown>>
+type Invocation = {
+  readonly client: ApiClient
+  readonly terminal: Terminal
+  readonly name: string
+  readonly options: Pick<EntryOptions, 'stateless' | 'stateful'> & { readonly json?: boolean }
+}
 
-export async function defaultsFor(client: ApiClient, entry: Entry): Promise<Entry> {
-  if (!isCommand(entry)) return {}
+/** The node chooses the defaults. An older one cannot, so for it they are chosen here by the same rules. */
+export async function addWithDefaults(invocation: Invocation, entry: Entry): Promise<View<typeof serverAdd.output>> {
+  const { client, terminal, name, options } = invocation
+  const flagged = answerOf(options)
+  if (flagged !== null && !isCommand(entry))
+    throw new OperatingError('bad-request', `--${flagged} is for a command; for a URL, use --set isolation=...`)
+  if (!isCommand(entry)) return client.call(serverAdd, withoutOptOut({ ...entry, name }))
+  if (flagged !== null && entry['isolation'] !== undefined)
+    throw new OperatingError('bad-request', `--${flagged} chooses the isolation, which the entry sets too; keep one`)
   const { authentication, operations } = await client.call(authWhoami, {})
   // A role that may not read the level learns from the refusal of an older cluster.
   const mayRead = !authentication || operations.includes(clusterStatus.name)
   const { featureLevel } = mayRead ? await client.call(clusterStatus, {}) : { featureLevel: Infinity }
-  return defaultKeys(entry, { featureLevel, authentication })
+  const asks = authentication && dependsOnAnswer(entry) && options.json !== true
+  const state = flagged ?? (asks ? await ask(terminal, name) : 'unknown')
+  if (featureLevel >= levelOf.userProcesses) return client.call(serverAdd, { ...entry, name, state })
+  const { keys, notes } = newServerDefaults(entry, state, { featureLevel, authentication })
+  const added = await client.call(serverAdd, withoutOptOut({ ...entry, ...keys, name }))
+  return { ...added, defaults: notes.map((note) => `server ${name} ${note}`) }
+}
+
+function answerOf({ stateless, stateful }: Invocation['options']): StateAnswer | null {
+  return stateless ? 'stateless' : stateful ? 'stateful' : null
+}
+
+/** Asks only on a terminal. */
+async function ask(terminal: Terminal, name: string): Promise<StateAnswer> {
+  if (terminal.stderr.isTTY !== true || terminal.stdout.isTTY !== true) return 'unknown'
+  const { stdin } = terminal
+  if (!(stdin instanceof ReadStream) || stdin.readableEnded) return 'unknown'
+  const lines = createInterface({ input: stdin, terminal: false })
+  const typed = lines[Symbol.asyncIterator]()
+  try {
+    for (;;) {
+      terminal.stderr.write(
+        `Does ${name} remember anything between calls, such as notes or an open page? [y/n, Enter if unsure] `,
+      )
+      const line = await unlessInterrupted(terminal, typed.next())
+      const word = line.done ? '' : line.value.trim().toLowerCase()
+      if (word === '') return 'unknown'
+      if (word === 'y' || word === 'yes') return 'stateful'
+      if (word === 'n' || word === 'no') return 'stateless'
+    }
+  } finally {
+    lines.close()
+  }
+}
+
+/** The patch with what `--stateless`, `--stateful` and `--replicas` mean for keys that `server add` wrote. */
+export function withAnswer({ options }: Invocation, patch: Entry): Entry {
+  const answer = answerOf(options)
+  const { placement } = patch
+  return {
+    ...(answer !== null && { isolation: answer === 'stateless' ? 'shared' : 'principal', lostState: null }),
+    ...patch,
+    // Spread users would override the number.
+    ...(isObject(placement) &&
+      typeof placement['replicas'] === 'number' && { placement: { users: null, ...placement } }),
+  }
 }
 
 /** A volume has one process, so giving a server one removes the isolation that `server add` wrote. */
 export async function isolationWithVolume(
-  { client, terminal, name }: { readonly client: ApiClient; readonly terminal: Terminal; readonly name: string },
+  { client, terminal, name }: Invocation,
   patch: Entry,
-): Promise<{ isolation?: null }> {
+): Promise<{ isolation?: null; lostState?: null }> {
   if (!patch['volume'] || patch['isolation'] !== undefined) return {}
   const { definition } = await client.call(serverShow, { name })
   if (definition?.['isolation'] !== 'principal') return {}
   warn(terminal, `with a volume, all principals share one process of server ${name} and its files`)
-  return { isolation: null }
+  return { isolation: null, lostState: null }
 }

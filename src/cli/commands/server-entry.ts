@@ -1,5 +1,5 @@
 /** Builds an `mcpServers` entry, or a patch of one, from the arguments of `server add` and `server update`. */
-import type { Command } from 'commander'
+import { Option, type Command } from 'commander'
 import { OperatingError } from '../../model/operating-error.ts'
 import { isObject } from '../../std/is-object.ts'
 import { wholeNumberOption } from '../command.ts'
@@ -16,7 +16,8 @@ export type EntryOptions = Readonly<
   >
 > &
   PackageOptions &
-  SandboxOptions & { readonly exclusive?: boolean; readonly volume?: boolean }
+  SandboxOptions &
+  Readonly<Partial<Record<'exclusive' | 'volume' | 'stateless' | 'stateful', boolean>>>
 
 type Entry = Record<string, unknown>
 
@@ -29,7 +30,11 @@ export function takesEntry(command: Command): Command {
     .option('--input <name=value>', 'value that a server.json asks for (repeatable)', collect)
     .option('-e, --env <name=value>', 'environment variable of the command (repeatable)', collect)
     .option('-H, --header <name:value>', 'header to send to the URL (repeatable)', collect)
-    .option('--replicas <n|all>', 'nodes that run the server (default for add: 1 for a command, all for a URL)')
+    .option('--stateless', 'the command remembers nothing between calls, so all users share its process')
+    .addOption(
+      new Option('--stateful', 'the command remembers things, so each user gets a process').conflicts('stateless'),
+    )
+    .option('--replicas <n|all>', 'nodes that run the server (default for add: 1 for a shared process, else all)')
     .option('--where <label=value>', 'label that a node must have (repeatable)', collect)
     .option('--spread <label>', 'node label to spread the replicas over')
     .option('--exclusive', 'stop a replica before starting its replacement')
@@ -63,7 +68,7 @@ export async function entryFrom(
   for (const [path, value] of sandboxKeysOf(given, entry['sandbox'])) set(path, value)
   for (const [path, value] of packageKeysOf(given, entry['package'])) set(path, value)
   for (const [key, value] of pairs('--set', given.set, /=/)) set(key.split('.'), parse(`--set ${key}`, value, 'yaml'))
-  if (Object.keys(entry).length === 0 && given.upload === undefined)
+  if (Object.keys(entry).length === 0 && (given.upload ?? given.stateless ?? given.stateful) === undefined)
     throw new OperatingError(
       'bad-request',
       `give a URL, a command after --, --file or other options; ${given.url === undefined ? 'see --help' : "--url names the Quorate node, and the server's URL follows its name"}`,

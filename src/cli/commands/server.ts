@@ -6,7 +6,6 @@ import { serverHeadroom } from '../../features/servers/placement/operations.ts'
 import {
   serves,
   isSettled,
-  serverAdd,
   serverRemove,
   serverRestart,
   serverUpdate,
@@ -20,7 +19,6 @@ import {
 } from '../../features/servers/management/operations.ts'
 import type { LogLine } from '../../features/servers/management/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { withoutOptOut } from '../../model/server-defaults.ts'
 import { pause } from '../../std/pause.ts'
 import {
   onward,
@@ -31,7 +29,7 @@ import {
   type NodeOptions,
 } from '../command.ts'
 import { printJson, printJsonText } from '../printers/printers.ts'
-import { defaultsFor, isolationWithVolume } from './server-defaults.ts'
+import { addWithDefaults, isolationWithVolume, withAnswer } from './server-defaults.ts'
 import { entryFrom, takesEntry, type EntryOptions } from './server-entry.ts'
 import {
   printHeadroom,
@@ -101,7 +99,20 @@ export type Verb = (usage: string, description: string, work: (invocation: Invoc
 type Options = NodeOptions &
   Readonly<
     Partial<
-      Record<'wait' | 'matrix' | 'follow' | 'all' | 'browser' | 'paste' | 'dryRun' | 'force' | 'rolling', boolean> &
+      Record<
+        | 'wait'
+        | 'matrix'
+        | 'follow'
+        | 'all'
+        | 'browser'
+        | 'paste'
+        | 'dryRun'
+        | 'force'
+        | 'rolling'
+        | 'stateless'
+        | 'stateful',
+        boolean
+      > &
         Record<'node' | 'limit' | 'port' | 'redirectUri', string>
     >
   >
@@ -138,24 +149,21 @@ async function headroom({ terminal, client, options }: Invocation): Promise<void
 }
 
 async function add(invocation: Invocation): Promise<void> {
-  const { terminal, client, name } = invocation
+  const { terminal } = invocation
   const input = await withVolumeKey(invocation, await inputOf(invocation, 'add'), 'add')
-  const defaults = await defaultsFor(client, input)
-  const added = await client.call(serverAdd, withoutOptOut({ ...input, ...defaults, name }))
-  if ('isolation' in defaults)
-    say(terminal, `server ${name} gets one process for each principal; to share one, use --set isolation=shared`)
-  if ('placement' in defaults)
-    say(terminal, `server ${name} gets one replica; for more, use --replicas N or --replicas all`)
+  // An older node's answer has no `defaults`.
+  const { defaults = [], ...added } = await addWithDefaults(invocation, input)
+  for (const note of defaults) say(terminal, note)
   await awaitStart(invocation, 'registered', added)
 }
 
 async function update(invocation: Invocation): Promise<void> {
   const { terminal, client, options, name } = invocation
   const { dryRun, force } = options
-  const input = await withVolumeKey(invocation, await inputOf(invocation, 'update'), 'update')
+  const input = withAnswer(invocation, await withVolumeKey(invocation, await inputOf(invocation, 'update'), 'update'))
   const isolation = await isolationWithVolume(invocation, input)
   const unpackaged = await packageWithCommand(invocation, input)
-  const changed = await client.call(serverUpdate, { ...isolation, ...input, ...unpackaged, dryRun, force })
+  const changed = await client.call(serverUpdate, { ...isolation, ...input, ...unpackaged, name, dryRun, force })
   // An older node's answer has no `rolloutId`.
   const { plan, rolloutId = null, version } = changed
   if (plan === undefined && rolloutId === null) return awaitStart(invocation, 'updated', changed)
@@ -213,7 +221,7 @@ function report({ terminal, options, name }: Invocation, state: string, body: un
 async function awaitStart(
   invocation: Invocation,
   state: string,
-  changed: View<typeof serverAdd.output>,
+  changed: View<typeof serverShow.output>,
   rolloutId: number | null = null,
 ): Promise<void> {
   const { terminal, client, options, name } = invocation

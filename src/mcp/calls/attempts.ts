@@ -1,5 +1,5 @@
 import type { NodeId } from '../../model/ids.ts'
-import type { OperatingError } from '../../model/operating-error.ts'
+import { OperatingError } from '../../model/operating-error.ts'
 import type { Replica } from '../../model/replica.ts'
 import { defaultRoutingPolicy, type Amounts, type RoutingPolicy } from '../../model/routing-policy.ts'
 import type { Random } from '../../std/random.ts'
@@ -74,14 +74,23 @@ export class Attempts implements RouteRequest {
     )
   }
 
+  /** A user without a process looks for free memory on the other nodes before it takes that of another user. */
+  skipsEvictionOn(node: NodeId): boolean {
+    const { policy, only, route, full } = this
+    if (!policy.spreadsUsers || only !== null || this.failed.includes(node)) return false
+    return route.replicaCount > 1 && full.length < slotProbesMax && !full.includes(node)
+  }
+
   /** Records a failed attempt and says whether another may follow. */
-  recordFailure(node: NodeId, failure: Failure): boolean {
-    const { code, details } = failure.error
-    if (details?.['limit'] === 'slots') {
+  recordFailure(node: NodeId, given: Failure): boolean {
+    const { code, details } = given.error
+    const lacksRoom = this.policy.spreadsUsers && details?.['limit'] === 'processes'
+    if (details?.['limit'] === 'slots' || (lacksRoom && this.skipsEvictionOn(node))) {
       this.full.push(node)
       return true
     }
     this.failed.push(node)
+    const failure = lacksRoom ? noRoom(given, this.failed) : given
     this.#latest = failure
     // Once the call may have run, a later refusal must not claim that it did not.
     if (this.failure?.kind !== 'unknown' || failure.kind === 'unknown') this.failure = failure
@@ -152,6 +161,16 @@ export type Failure = Extract<Outcome, { error: OperatingError }>
 
 export function isFailure(outcome: Outcome): outcome is Failure {
   return outcome.kind === 'not-sent' || outcome.kind === 'rejected' || outcome.kind === 'unknown'
+}
+
+function noRoom({ error }: Failure, nodes: readonly NodeId[]): Failure {
+  const tried = [...new Set(nodes)].sort().join(', ')
+  const message = `no node has room for another user's process (tried ${tried}): ${error.message}; it would help to add a node, to raise node.processMemory, or to share one process with --stateless if the server keeps no state`
+  const { retryAfterMs = 1000, details } = error
+  return {
+    kind: 'rejected',
+    error: new OperatingError('overloaded', message, { retry: 'after', retryAfterMs, ...(details && { details }) }),
+  }
 }
 
 const slotProbesMax = 8

@@ -51,6 +51,8 @@ export type Call = {
   readonly isUnresumable?: true
   /** Set by dispatch: refuse instead of queueing, because another replica may have a free slot. */
   readonly skipsQueue?: true
+  /** Set by dispatch: refuse a new process instead of evicting another, because another node may have room. */
+  readonly skipsEviction?: true
   /** Set if the client is stateless (MCP 2026-07-28). `params` do not contain the envelope. */
   readonly client?: ClientEnvelope
   /** A stateless client's `Mcp-Param-*` headers. */

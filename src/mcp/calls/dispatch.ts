@@ -202,6 +202,7 @@ export class Dispatch implements Calls {
         const whole = withContinuation(call, affinity)
         let sent = isFirst || leftMs === Infinity ? whole : { ...whole, timeoutMs: Math.max(1, Math.ceil(leftMs)) }
         if (attempts.skipsQueueOn(node)) sent = { ...sent, skipsQueue: true }
+        if (attempts.skipsEvictionOn(node)) sent = { ...sent, skipsEviction: true }
         if (failed.length > 0) this.#counters.retries += 1
         delivery.node = node
         const outcome = await this.#attempt(target, sent, caller, attempts)

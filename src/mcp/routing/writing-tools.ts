@@ -1,4 +1,4 @@
-import type { ToolPolicy } from '../../model/configured-server.ts'
+import type { ConfiguredServer, ToolPolicy } from '../../model/configured-server.ts'
 import type { Offer } from '../../model/offer.ts'
 import type { Replica } from '../../model/replica.ts'
 import { jsonScalarAt } from '../../std/json-text.ts'
@@ -23,4 +23,12 @@ function withoutReadOnlyHint(offer: Offer): readonly string[] {
     cache.set(offer, names)
   }
   return names
+}
+
+/** The same for a server's definition, whose tools are a plain object. */
+export function writingToolsOf(
+  { tools }: Pick<ConfiguredServer, 'tools'>,
+  replicas: Iterable<Pick<Replica, 'offer'>>,
+): string[] {
+  return writingTools(replicas, (tool) => (Object.hasOwn(tools, tool) ? tools[tool] : undefined))
 }

@@ -79,7 +79,7 @@ it('works as it is written', async () => {
   expect(shown.length).toBeGreaterThan(3)
   for (const [actual, documented] of shown) expect(actual).toContain(documented)
   expect(stdout).toMatch(/key:grace.*workflow\.run/)
-  expect(stderr).not.toMatch(/warning: (?!.*server (?:files|greeter))/)
+  expect(stderr).not.toMatch(/warning: /)
 
   const { url, headers } = JSON.parse(readFileSync(at('.cursor/mcp.json'), 'utf8')).mcpServers.quorate
   const client = new Client({ name: 'editor', version: '1' })

@@ -40,7 +40,7 @@ function cluster(
     dead?: string[]
     suspects?: string[]
     waited?: (ms: number) => void
-    performing?: (node: string) => Outcome | void
+    performing?: (node: string, call: Call) => Outcome | void
     policy?: Partial<RoutingPolicy>
     tools?: object[]
     statusOf?: (node: string) => Replica['status']
@@ -58,10 +58,11 @@ function cluster(
     const offer = { ...made.offer, tools: JSON.stringify(options.tools ?? []) }
     return { ...made, offer, status: options.statusOf?.(node) ?? 'ready' }
   }
-  const perform = (node: string, { origin }: Call): Promise<Outcome> => {
+  const perform = (node: string, given: Call): Promise<Outcome> => {
+    const { origin } = given
     tried.push(node)
     continued.push(origin?.isContinued)
-    const scripted = options.performing?.(node)
+    const scripted = options.performing?.(node, given)
     if (scripted?.kind !== undefined) return Promise.resolve(scripted)
     if (options.refuses?.includes(node) === true) return Promise.resolve(refused)
     if (options.leaves?.includes(node) === true) return Promise.resolve({ kind: 'left' })
@@ -423,5 +424,60 @@ describe('a call to a starting server', () => {
     await call(null, given)
     expect(outcomes).toMatchObject([{ kind: 'not-sent', error: { code: 'server-unavailable' } }])
     expect(Math.abs(elapsedMs() - expectedMs)).toBeLessThanOrEqual(200)
+  })
+})
+
+describe('spread users', () => {
+  const error = new OperatingError('overloaded', 'its memory is in use', { details: { limit: 'processes' } })
+  const by = (user) => ({ context: { principal: { id: user, roles: [] } } })
+
+  /** Three nodes with room for two processes each. Unless `isBusy`, a full node may evict its oldest. */
+  function threeNodes({ isBusy = false } = {}) {
+    const running = { n1: [], n2: [], n3: [] }
+    const evicted = []
+    const made = cluster('session', {
+      on: Object.keys(running),
+      policy: { spreadsUsers: true, affinity: 'principal', isolation: 'principal' },
+      performing(node, { context, skipsEviction }) {
+        const [here, user] = [running[node], context.principal.id]
+        if (here.includes(user)) return done
+        if (here.length === 2 && (isBusy || skipsEviction)) return { kind: 'rejected', error }
+        if (here.push(user) > 2) evicted.push(here.shift())
+        return done
+      },
+    })
+    const callAs = async (users) => {
+      for (const user of users) await made.call(null, by(user))
+    }
+    return { ...made, running, evicted, callAs }
+  }
+
+  it('fill every node before anyone is evicted, and stay with their processes', async () => {
+    const { call, callAs, running, evicted, outcomes } = threeNodes()
+    await callAs('abcdef')
+    expect(evicted).toEqual([])
+    for (const [node, users] of Object.entries(running))
+      for (const user of users) expect(await call(null, by(user))).toEqual([node])
+    await callAs('g')
+    expect(evicted).toHaveLength(1)
+    expect(outcomes).toEqual(Array(13).fill(done))
+  })
+
+  it('move to a node with room once their own process is gone', async () => {
+    const { call, callAs, running, evicted, pins } = threeNodes()
+    await callAs('abcdefg')
+    const [user] = evicted
+    const other = Object.keys(running).find((node) => node !== pins.get(`by ${user}`))
+    running[other].pop()
+    await call(null, by(user))
+    expect([pins.get(`by ${user}`), evicted]).toEqual([other, [user]])
+  })
+
+  it('are told what would help if no node has room', async () => {
+    const { callAs, outcomes, pins } = threeNodes({ isBusy: true })
+    await callAs('abcdefg')
+    expect(outcomes.at(-1)).toMatchObject({ kind: 'rejected', error: { code: 'overloaded', retry: 'after' } })
+    expect(outcomes.at(-1).error.message).toMatch(/tried n1, n2, n3.*add a node.*node\.processMemory/)
+    expect(pins.has('by g')).toBe(false)
   })
 })

@@ -23,7 +23,7 @@ async function after(calls: readonly (readonly [string, Outcome['kind'], number]
     nowMs += next[1]
     return Promise.resolve(outcomes[next[0]])
   }
-  const measured = new CallMeasurements({ monotonic: () => nowMs })
+  const measured = new CallMeasurements({ monotonic: () => nowMs, now: () => nowMs + 5000 })
   for (const [name, kind, tookMs] of calls) {
     next = [kind, tookMs]
     const server = name as ServerName
@@ -66,6 +66,16 @@ describe('call measurements', () => {
       expect((await after([['files', kind, 10]])).take().size).toBe(0)
     },
   )
+
+  it('tell whether a server was running a tool at a wall time', async () => {
+    const measured = await after([
+      ['files', 'result', 100],
+      ['sql', 'result', 1000],
+      ['files', 'result', 100],
+    ])
+    const times = [4900, 5050, 5600, 6150, 6300]
+    expect(times.filter((time) => measured.wasInCall('files', time))).toEqual([5050, 6150])
+  })
 
   it('are reset when taken', async () => {
     const measured = await after([['files', 'result', 10]])

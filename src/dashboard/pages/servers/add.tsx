@@ -1,10 +1,9 @@
 /** The dialog that registers a server. */
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { defaultKeys, withoutOptOut } from '../../../model/server-defaults.ts'
+import type { StateAnswer } from '../../../model/server-defaults.ts'
 import { call } from '../../client/api.ts'
 import { link, rememberPage } from '../../client/router.ts'
-import { identity } from '../../client/session.ts'
 import { Dialog, DialogButton, Field, Segments, toast, type FormValues } from '../../components/forms.tsx'
 import { parseEntry } from '../../core/server-entry.ts'
 import { ServerFields, UploadNotices, useServerForm } from './form.tsx'
@@ -20,15 +19,13 @@ export function AddServer(): VNode {
 function AddDialog(): VNode {
   const [kind, setKind] = useState('HTTP')
   const form = useServerForm({}, kind === 'stdio')
-  const submit = async ({ name = '', json }: FormValues): Promise<'stay' | undefined> => {
+  const asks = kind === 'JSON' || (kind === 'stdio' && !form.fields.volume && !form.fields.isolation)
+  const submit = async ({ name = '', json, state }: FormValues): Promise<'stay' | undefined> => {
     const isOnPage = rememberPage()
-    const { entry, featureLevel, isWarned } =
-      json === undefined
-        ? await form.read()
-        : { entry: parseEntry('The entry', json), ...(await call('cluster.status', {})), isWarned: false }
+    const { entry, isWarned } =
+      json === undefined ? await form.read() : { entry: parseEntry('The entry', json), isWarned: false }
     if (isWarned) return 'stay'
-    const defaults = defaultKeys(entry, { featureLevel, authentication: identity.value?.authentication === true })
-    const added = await call('server.add', withoutOptOut({ ...entry, ...defaults, name: name.trim() }))
+    const added = await call('server.add', { ...entry, name: name.trim(), state: (state ?? 'unknown') as StateAnswer })
     toast.value = 'Server added'
     if (isOnPage()) location.assign(link('servers', added.name))
     return undefined
@@ -47,12 +44,24 @@ function AddDialog(): VNode {
       {kind === 'JSON' ? (
         <Field
           label="Entry"
-          hint="One mcpServers entry, with any of its keys. A command gets one replica unless it sets placement.replicas."
+          hint="One mcpServers entry, with any of its keys. A command gets the same defaults as in quorate server add."
         >
           <textarea name="json" rows={10} required />
         </Field>
       ) : (
         <ServerFields form={form} isNew />
+      )}
+      {asks && (
+        <Field
+          label="Does the command remember anything between calls?"
+          hint="Notes or an open page are examples. Data in a database or behind an API is not."
+        >
+          <select name="state">
+            <option value="unknown">Not sure: keep users apart, and tell them when their process was replaced</option>
+            <option value="stateless">No: all users share one process</option>
+            <option value="stateful">Yes: one process for each user, whose next call fails if it was replaced</option>
+          </select>
+        </Field>
       )}
       <UploadNotices form={form} />
     </Dialog>

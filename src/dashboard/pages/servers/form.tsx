@@ -85,7 +85,7 @@ export function ServerFields({ form, isNew }: { form: ServerForm; isNew: boolean
     applies(name, fields, isCommand) ? <EntryField key={name} form={form} name={name} {...control} /> : null
   const replicas = field('placement.replicas', {
     label: 'Replicas',
-    placeholder: isCommand && isNew ? '1' : 'all',
+    placeholder: isCommand && isNew ? 'default' : 'all',
     hint: `A number, or "all" for every eligible node.${isCommand ? ' Replicas do not share their state.' : ''}`,
   })
   const isolation = field('isolation', {

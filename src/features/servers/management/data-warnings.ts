@@ -1,7 +1,7 @@
 /** Warns of data that would not follow a server to another node. `server show` and the plan of a drain say the same. */
 import { homedir } from 'node:os'
 import path from 'node:path'
-import { writingTools } from '../../../mcp/routing/writing-tools.ts'
+import { writingToolsOf } from '../../../mcp/routing/writing-tools.ts'
 import { homeOf } from '../../../process/sandbox/homes.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { levelOf } from '../../../model/feature-level.ts'
@@ -44,9 +44,7 @@ export async function dataWarning(parts: DataWarningParts, server: ServerName, n
     return `${where}; ${policy.volume ? remedy : `give it a volume and ${remedy}`}`
   }
   if (!policy.volume || isVolumeUsed || seen.defaults === null) return null
-  const own = replicas().get(server)?.values() ?? []
-  if (writingTools(own, (tool) => (Object.hasOwn(policy.tools, tool) ? policy.tools[tool] : undefined)).length === 0)
-    return null
+  if (writingToolsOf(policy, replicas().get(server)?.values() ?? []).length === 0) return null
   return `its volume is empty and its entry does not refer to it, so files that it writes to ${seen.defaults} stay on ${node} when it moves; ${remedy}`
 }
 
@@ -56,10 +54,11 @@ export type LocalFileParts = {
   readonly definition: (server: ServerName) => ConfiguredServer | undefined
   /** The server of each process that this node has started. */
   readonly processes: () => ReadonlyMap<number, string>
+  readonly wasInCall: (server: ServerName, time: number) => boolean
 }
 
 /** Answers other nodes' questions about the files of this node's servers. */
-export function serveStrayFiles({ rpc, dataDir, definition, processes }: LocalFileParts): void {
+export function serveStrayFiles({ rpc, dataDir, definition, processes, wasInCall }: LocalFileParts): void {
   rpc.handle(readFiles, async ({ server: name, isVolumeUsed }) => {
     const { link, sandbox, trustDomain, volume: settings } = definition(name) ?? {}
     if (link?.kind !== 'stdio') return { files: [], defaults: null }
@@ -71,6 +70,7 @@ export function serveStrayFiles({ rpc, dataDir, definition, processes }: LocalFi
       home: own,
       sandbox: sandbox ?? null,
       pids,
+      wasInCall: (time) => wasInCall(name, time),
       dataDir,
       ignoresOldFiles: isVolumeUsed,
       volume: settings ? link.env[volumeVariable] : undefined,

@@ -1,3 +1,4 @@
+import { spreadsUsers } from '../../../model/configured-server.ts'
 import pLimit from 'p-limit'
 import { isPersonal } from '../../../model/credential-references.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
@@ -40,10 +41,12 @@ export class ServerDrains {
     const written = await this.#dataWarnings(node, effects)
     const plan: Record<keyof DrainPlan, DrainPlan['moves'][number][]> = { moves: [], unavailable: [], losesData: [] }
     for (const { server, kind, reason } of effects) {
-      if (kind === 'moves') plan.moves.push({ server, reason: reason + this.#caveatOfMove(server) })
+      if (kind === 'moves') plan.moves.push({ server, reason: reason + this.#caveatOfMove(server, node) })
+      if (kind === 'shrinks' && this.#spreadsUsers(server))
+        plan.moves.push({ server, reason: `its users move to its other nodes${this.#caveatOfMove(server, node)}` })
       if (kind === 'stops') plan.unavailable.push({ server, reason })
       if (kind === 'blocks') plan.unavailable.push({ server, reason: `${reason}; only a forced drain would finish` })
-      const loss = written.get(server) ?? (kind === 'stops' ? null : this.#lossWithoutVolume(server, node))
+      const loss = written.get(server) ?? (kind === 'stops' ? null : this.#lossOfUsers(server, node))
       if (loss !== null) plan.losesData.push({ server, reason: loss })
     }
     return plan
@@ -72,17 +75,37 @@ export class ServerDrains {
     return new Map(await pLimit(searchesMax).map(effects, warningOf))
   }
 
-  #caveatOfMove(server: string): string {
-    if (!isPersonal(this.#parts.registry.entries.get(server)?.policy)) return ''
-    return "; it starts only with a user's account, so the drain cannot verify that it works there"
+  #spreadsUsers(server: string): boolean {
+    const policy = this.#parts.registry.entries.get(server)?.policy
+    return policy !== undefined && spreadsUsers(policy)
   }
 
-  #lossWithoutVolume(server: string, node: string): string | null {
-    const { registry, replicas } = this.#parts
+  /** What cannot be known is no warning, but the plan mentions it. */
+  #caveatOfMove(server: string, node: string): string {
+    const { registry, replicas, usersWithState } = this.#parts
     const entry = registry.entries.get(server)
-    if (entry === undefined || entry.policy.volume || !holdsState(entry, replicas().get(server)?.values() ?? []))
-      return null
-    return `it has tools that may write and no volume, so what it keeps in memory or in files on ${node} does not follow it`
+    if (entry === undefined) return ''
+    const { policy } = entry
+    const mayKeepState =
+      policy.lostState === 'notify'
+        ? usersWithState(server, node) > 0
+        : policy.isolation === 'auto' && !policy.volume && holdsState(entry, replicas().get(server)?.values() ?? [])
+    return [
+      isPersonal(policy)
+        ? "; it starts only with a user's account, so the drain cannot verify that it works there"
+        : '',
+      mayKeepState ? '; if it keeps anything in memory, that does not follow it' : '',
+    ].join('')
+  }
+
+  /** The entry says that the server keeps state for each user, and users have written to their processes on the node. */
+  #lossOfUsers(server: string, node: string): string | null {
+    const policy = this.#parts.registry.entries.get(server)?.policy
+    const isStateful =
+      policy?.transport === 'stdio' && policy.isolation === 'principal' && policy.lostState !== 'notify'
+    const count = isStateful ? this.#parts.usersWithState(server, node) : 0
+    if (count === 0) return null
+    return `it keeps state for each user, and that of ${count} ${count === 1 ? 'user' : 'users'} on ${node} does not follow it; if it keeps none, update it with --stateless`
   }
 
   #input(): DrainInput {
@@ -110,6 +133,8 @@ const searchesMax = 16
 export type ServerDrainParts = Pick<ServerViewParts, 'registry' | 'replicas' | 'nodes'> & {
   readonly placement: ModuleHandle<typeof placementState>
   readonly clock: Pick<Clock, 'monotonic'>
+  /** How many users have called a tool that may write on their own process on the node. */
+  readonly usersWithState: (server: string, node: string) => number
   /** A sentence on the files that the server keeps on the node outside a volume, if there is evidence of any. */
   readonly dataWarning: (server: ServerName, node: NodeId) => Promise<string | null>
 }

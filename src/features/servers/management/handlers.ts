@@ -1,3 +1,4 @@
+import { newServerDefaults } from '../../../model/server-defaults.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
 import type { OperationContext, View } from '../../../operations/operation.ts'
@@ -32,7 +33,7 @@ export function handleServers(
 /** Handles the operations that change the registry. */
 export function handleServerChanges(
   operations: OperationRegistry,
-  { changes, queries, views, clock }: ChangeParts,
+  { changes, queries, views, hasAuthentication, clock }: ChangeParts,
 ): void {
   const until = async (isDone: () => boolean, limitMs: number, { signal }: OperationContext): Promise<void> => {
     const deadline = clock.monotonic() + limitMs
@@ -42,11 +43,14 @@ export function handleServerChanges(
     until(() => (queries.view(name)?.replicas.length ?? 0) === 0, withdrawWaitMs, context)
   const hasSettled = (view: ServerView | undefined): boolean => view === undefined || isSettled(view)
 
-  operations.register(serverAdd, async ({ name, ...entry }, context) => {
-    const warnings = await changes.add(name, entry, context)
+  operations.register(serverAdd, async ({ name, state, ...entry }, context) => {
+    const answer = state ?? (context.via === 'mcp' ? 'unknown' : undefined)
+    const facts = { featureLevel: views.registry.state.featureLevel, authentication: hasAuthentication() }
+    const { keys = {}, notes = [] } = answer === undefined ? {} : newServerDefaults(entry, answer, facts)
+    const warnings = await changes.add(name, { ...entry, ...keys }, context)
     // An agent's next step is to call the new tools.
     if (context.via === 'mcp') await until(() => hasSettled(queries.view(name)), startWaitMs, context)
-    return show(queries, name, warnings)
+    return { ...(await show(queries, name, warnings)), defaults: notes.map((note) => `server ${name} ${note}`) }
   })
   operations.register(serverUpdate, async ({ name, dryRun, ...patch }, context) => {
     if (dryRun === true) {
@@ -92,6 +96,7 @@ type ChangeParts = {
   readonly changes: RegistryChanges
   readonly queries: ServerQueries
   readonly views: ServerViewParts
+  readonly hasAuthentication: () => boolean
   readonly clock: Clock
 }
 

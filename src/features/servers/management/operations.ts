@@ -1,4 +1,5 @@
 /** Operations on the MCP servers behind the cluster. */
+import { stateAnswers } from '../../../model/server-defaults.ts'
 import { z } from 'zod'
 import { phases } from '../../../model/replica.ts'
 import { integerBetween, nodeId, timestamp } from '../../../operations/fields.ts'
@@ -140,8 +141,16 @@ export const serverAdd = defineOperation({
     package: z.unknown().meta({ description: 'true installs what npx or uvx names once, for all nodes.' }).optional(),
     placement: entryKey('object', 'For example {"replicas": 2, "where": {"pool": "gpu"}, "spread": "zone"}.'),
     disabled,
+    state: z
+      .enum(stateAnswers)
+      .optional()
+      .describe(
+        'Whether a command remembers anything between calls. With it, the node adds the defaults of a new server to the entry. A tool call always gets them.',
+      ),
   }),
-  output: changedServer,
+  output: changedServer.extend({
+    defaults: z.array(z.string()).describe('What the node has chosen for the entry, and how to choose otherwise.'),
+  }),
   status: 201,
   permission: 'operate',
   mutates: true,

@@ -79,7 +79,10 @@ export class ServerQueries {
             ...unknownFallbacks(entry, registry.entries),
             ...limitedSandboxes(entry, published, registry),
             ...refusedProgram(published, registry.remedyFor),
-            ...sharedProcess(entry, this.#parts.isShared(name)),
+            ...sharedProcess(entry, published, {
+              isShared: this.#parts.isShared(name),
+              hasAuthentication: this.#parts.hasAuthentication(),
+            }),
           ]
     const [record, settings] = [this.#parts.volumes.get(name), entry?.policy.volume]
     const rollout = withReplacements(entry, replacements)
@@ -168,6 +171,7 @@ export type QueryParts = ServerViewParts &
     readonly dataWarning: (server: ServerName, node: NodeId) => Promise<string | null>
     /** Whether a second principal has used the server's shared process. */
     readonly isShared: (server: string) => boolean
+    readonly hasAuthentication: () => boolean
     /** Never rejects. */
     readonly catchUp: () => Promise<unknown>
     readonly clock: Clock

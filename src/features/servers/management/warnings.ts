@@ -1,5 +1,6 @@
+import { spreadsUsers } from '../../../model/configured-server.ts'
 import path from 'node:path'
-import { writingTools } from '../../../mcp/routing/writing-tools.ts'
+import { writingToolsOf } from '../../../mcp/routing/writing-tools.ts'
 import { realPath } from '../../../process/sandbox/real-path.ts'
 import { singleFileWarning } from '../../../model/sandbox.ts'
 import type { Replica } from '../../../model/replica.ts'
@@ -13,6 +14,7 @@ export function serverWarnings(entry: RegistryEntry, replicas: readonly Replica[
     disagreeingReplicas(entry, replicas),
     exitInSandbox(entry, replicas),
     singleFile(entry),
+    ignoredReplicas(entry),
     unmetCapabilities(entry, replicas),
   ].filter((warning) => warning !== null)
 }
@@ -20,6 +22,11 @@ export function serverWarnings(entry: RegistryEntry, replicas: readonly Replica[
 export function unknownFallbacks({ policy }: RegistryEntry, servers: ReadonlyMap<string, unknown>): string[] {
   const unknown = policy.fallback?.filter((name) => !servers.has(name)) ?? []
   return unknown.map((name) => `its fallback ${name} is not a server of the cluster; add it, or correct the name`)
+}
+
+function ignoredReplicas({ policy }: RegistryEntry): string | null {
+  if (!spreadsUsers(policy) || (policy.placement.replicas ?? 1) === 1) return null
+  return 'placement.replicas has no effect, because placement.users: spread runs it on every eligible node; remove one of the two keys'
 }
 
 /** The filters keep a server from offering more than it declares. This reports that it offers less. */
@@ -77,14 +84,21 @@ export function limitedSandboxes(
 }
 
 /** `isShared`: a second principal has used the server's shared process. An explicit `shared` says that this is intended. */
-export function sharedProcess({ policy, placement, source }: RegistryEntry, isShared: boolean): string[] {
-  if (!isShared || policy.transport !== 'stdio' || policy.isolation !== 'auto' || placement.exclusive) return []
+export function sharedProcess(
+  { policy, placement, source }: RegistryEntry,
+  replicas: readonly Replica[],
+  { isShared, hasAuthentication }: { readonly isShared: boolean; readonly hasAuthentication: boolean },
+): string[] {
+  if (policy.transport !== 'stdio' || policy.isolation !== 'auto' || placement.exclusive) return []
+  const mayKeepState = replicas.every(({ offer }) => offer === null) || writingToolsOf(policy, replicas).length > 0
+  if (!isShared && !(hasAuthentication && mayKeepState)) return []
+  const who = isShared ? 'several principals have used one shared process' : 'all principals share one process'
   const remedy =
     source === 'api'
       ? `run "quorate server update ${policy.name} --set isolation=principal"`
       : 'set isolation: principal'
   return [
-    `several principals have used one shared process, so each can see what the server keeps for the others; to keep them apart, ${remedy}, or set isolation to shared if they should share it`,
+    `${who}, so each can see what the server keeps for the others; to keep them apart, ${remedy}, or set isolation to shared if they should share it`,
   ]
 }
 
@@ -95,8 +109,8 @@ function disagreeingReplicas(
   replicas: readonly Replica[],
 ): string | null {
   const count = Math.min(placement.replicas ?? Infinity, replicas.length)
-  if (policy.transport !== 'stdio' || count < 2) return null
-  const tools = writingTools(replicas, (tool) => (Object.hasOwn(policy.tools, tool) ? policy.tools[tool] : undefined))
+  if (policy.transport !== 'stdio' || count < 2 || spreadsUsers(policy)) return null
+  const tools = writingToolsOf(policy, replicas)
   if (tools.length === 0) return null
   const named = tools.slice(0, toolsNamedMax).join(', ') + (tools.length > toolsNamedMax ? ', ...' : '')
   const remedy =

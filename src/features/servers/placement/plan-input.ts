@@ -1,5 +1,5 @@
 import { effectiveAffinity } from '../../../model/routing-policy.ts'
-import { writingTools } from '../../../mcp/routing/writing-tools.ts'
+import { writingToolsOf } from '../../../mcp/routing/writing-tools.ts'
 import type { Member } from '../../../model/member.ts'
 import { acceptsCalls, type Replica } from '../../../model/replica.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
@@ -75,9 +75,7 @@ export function holdsState(
 ): boolean {
   if (policy.transport !== 'stdio' || (placement.replicas !== 1 && effectiveAffinity(policy) !== 'principal'))
     return false
-  return (
-    writingTools(replicas, (tool) => (Object.hasOwn(policy.tools, tool) ? policy.tools[tool] : undefined)).length > 0
-  )
+  return writingToolsOf(policy, replicas).length > 0
 }
 
 const unwanted = { replicas: 0, spread: null, leaseMs: 0, resources: {}, toolResources: [], exclusion: () => null }

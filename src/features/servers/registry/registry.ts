@@ -1,7 +1,7 @@
 import type { Config } from '../../../config/schema.ts'
 import { resolveServer } from '../../../config/servers.ts'
 import type { LinkSource } from '../../../mcp/upstream/connection/link.ts'
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import { spreadsUsers, type ConfiguredServer } from '../../../model/configured-server.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { supportedFeatureLevel } from '../../../model/feature-level.ts'
 import { levelNeededBy } from '../../../model/key-levels.ts'
@@ -205,11 +205,11 @@ export class Registry implements RegistrationContext {
     // All nodes must agree on placement even while their files differ: the newest variant decides, an exclusive one first.
     const agreed = (tables.declared.get(name) ?? [])
       .filter(({ declaration }) => !(override ?? declaration.disabled))
-      .map(({ declaration }) => declaration.policy.placement)
+      .map(({ declaration }) => placementOf(declaration.policy))
     const hasVolume = variants.some(
       ({ declaration }) => declaration.policy.volume && !(override ?? declaration.disabled),
     )
-    const exclusive = [policy.placement, ...agreed].findLast((placement) => placement.exclusive)
+    const exclusive = [placementOf(policy), ...agreed].findLast((placement) => placement.exclusive)
     const standing = this.#standingOf(policy)
     let resolved: Runnable | OperatingError | undefined
     return {
@@ -220,7 +220,7 @@ export class Registry implements RegistrationContext {
       version: null,
       rollout: tables.rollouts.get(name),
       policy,
-      placement: withReplicas(exclusive ?? agreed.at(-1) ?? policy.placement),
+      placement: exclusive ?? agreed.at(-1) ?? placementOf(policy),
       disabled: override ?? disabled,
       restartedAt: tables.restarts.get(name) ?? 0,
       exclusion: ({ id, labels }) => {
@@ -262,7 +262,7 @@ export class Registry implements RegistrationContext {
         circuitBreaker: { ...defaults.circuitBreaker, ...overrides.circuitBreaker },
         retry: { ...defaults.retry, ...overrides.retry },
       },
-      placement: withReplicas(policy.placement),
+      placement: placementOf(policy),
       disabled: tables.disabled.get(name) ?? false,
       restartedAt: tables.restarts.get(name) ?? 0,
       exclusion: ({ id, labels }) => {
@@ -366,6 +366,9 @@ function labelMismatch({ placement: { where } }: ServerPolicy, labels: Labels): 
   return null
 }
 
-function withReplicas(placement: ServerPolicy['placement']): ServerPolicy['placement'] {
+/** A user's process runs under a replica, so a server whose users are spread has one on every eligible node. */
+function placementOf(policy: ServerPolicy): ServerPolicy['placement'] {
+  const { placement } = policy
+  if (spreadsUsers(policy)) return { ...placement, replicas: null }
   return placement.exclusive ? { ...placement, replicas: placement.replicas ?? 1 } : placement
 }

@@ -3,7 +3,8 @@
  *
  * A sandboxed server can write only to its home and to `sandbox.write`, and the home is its own, so whatever lies there is
  * evidence. Other servers share their directories with the machine. For those, the evidence comes from Linux's /proc: files that
- * a process has open for writing, and files beside its script or in its working directory that changed after it started. The
+ * a process has open for writing, and files beside its script or in its working directory that changed after it started. Others
+ * write to such directories too, so a file there counts only if it last changed while the server ran a tool. The
  * node's own home is never searched. Caches and logs do not count, no link is followed, and a search reads a bounded number of
  * directory entries.
  */
@@ -21,6 +22,8 @@ export type StraySubject = {
   readonly sandbox: Pick<SandboxSettings, 'write'> | null
   /** The processes that the node has started for the server. */
   readonly pids: readonly number[]
+  /** Whether the server was running a tool at that wall time. */
+  readonly wasInCall: (time: number) => boolean
   /** Holds the volumes and the homes of sandboxes. */
   readonly dataDir: string
   /** The volume has data, so the files of earlier processes may have been superseded. */
@@ -32,7 +35,7 @@ export type StraySubject = {
 /** Up to three paths. The homes of callers appear as a pattern, because their file names are private. */
 export async function findStrayFiles(subject: StraySubject): Promise<string[]> {
   const dataDir = await realpath(subject.dataDir)
-  const search = new Search(dataDir)
+  const search = new Search(dataDir, subject.wasInCall)
   const startedAt = Math.min(...subject.pids.map(startTimeOf))
   if (subject.sandbox === null) {
     const unstored = subject.volume === undefined ? [] : await readdir(subject.volume).catch(() => [])
@@ -54,9 +57,11 @@ export async function findStrayFiles(subject: StraySubject): Promise<string[]> {
 class Search {
   readonly found = new Set<string>()
   readonly #dataDir: string
+  readonly #wasInCall: StraySubject['wasInCall']
   #entriesLeft = entriesMax
 
-  constructor(dataDir: string) {
+  constructor(dataDir: string, wasInCall: StraySubject['wasInCall']) {
+    this.#wasInCall = wasInCall
     this.#dataDir = dataDir
   }
 
@@ -96,7 +101,7 @@ class Search {
       const script = await realpath(path.resolve(cwd, word)).catch(() => '')
       const isScript = code.test(script)
       const installedAt = isScript ? await installTimeOf(script) : undefined
-      if (installedAt !== undefined) await this.shared(codeDirectoryOf(script), installedAt)
+      if (installedAt !== undefined) await this.#top(codeDirectoryOf(script), { since: installedAt })
       // Others write to these directories too, and only this process is known to have written at all. A volume explains that.
       if (hasVolumeData) continue
       for (const directory of isScript && installedAt === undefined ? [codeDirectoryOf(script), cwd] : [cwd])
@@ -105,11 +110,15 @@ class Search {
   }
 
   /** A directory that is not the server's alone. */
-  async shared(directory: string, since: number): Promise<void> {
+  shared(directory: string, since: number): Promise<void> {
+    return this.#top(directory, { since, isShared: true })
+  }
+
+  async #top(directory: string, evidence: Evidence): Promise<void> {
     if (isWithin(directory, this.#dataDir)) return
     const skips = (file: string): boolean =>
       file === this.#dataDir || path.basename(file).startsWith('.') || isCode(file)
-    await this.#walk(directory, { since, depth: 2, skips })
+    await this.#walk(directory, { ...evidence, depth: 2, skips })
   }
 
   async #openFiles(pid: number): Promise<void> {
@@ -118,7 +127,7 @@ class Search {
       if (Number(name) <= 2 || (flags & accessMode) === 0) continue
       const file = await readlink(`/proc/${pid}/fd/${name}`).catch(() => '')
       const isData = path.isAbsolute(file) && !isWithin(file, this.#dataDir) && !file.includes('/.cache/')
-      if (isData && !disposable.test(path.basename(file))) await this.#consider(file, 0, undefined)
+      if (isData && !disposable.test(path.basename(file))) await this.#consider(file, { since: 0 })
     }
   }
 
@@ -126,15 +135,15 @@ class Search {
     for (const entry of await this.#entriesOf(directory)) {
       const file = path.join(directory, entry.name)
       if (disposable.test(entry.name) || walk.skips(file)) continue
-      if (entry.isFile()) await this.#consider(file, walk.since, walk.label)
+      if (entry.isFile()) await this.#consider(file, walk)
       else if (entry.isDirectory() && walk.depth > 1) await this.#walk(file, { ...walk, depth: walk.depth - 1 })
     }
   }
 
-  async #consider(file: string, since: number, label: string | undefined): Promise<void> {
+  async #consider(file: string, { since, label, isShared }: Evidence): Promise<void> {
     const stats = this.found.size < foundMax ? await lstat(file).catch(() => null) : null
-    if (stats?.isFile() === true && stats.size > 0 && stats.mtimeMs > since)
-      this.found.add(label ?? file.slice(0, pathLengthMax))
+    if (stats?.isFile() !== true || stats.size === 0 || stats.mtimeMs <= since) return
+    if (isShared !== true || this.#wasInCall(stats.mtimeMs)) this.found.add(label ?? file.slice(0, pathLengthMax))
   }
 
   async #entriesOf(directory: string): Promise<Dirent[]> {
@@ -150,14 +159,16 @@ class Search {
   }
 }
 
-type Walk = {
+type Evidence = {
   /** Only files that were modified after this wall time count. */
   readonly since: number
-  readonly depth: number
+  /** Others may have written the file. */
+  readonly isShared?: true
   /** Reported in place of a file's path. */
   readonly label?: string | undefined
-  readonly skips: (file: string) => boolean
 }
+
+type Walk = Evidence & { readonly depth: number; readonly skips: (file: string) => boolean }
 
 const foundMax = 3
 const entriesMax = 2000

@@ -21,6 +21,7 @@ function tree(files: Record<string, number>) {
     name: 's',
     sandbox: { write: [] },
     pids: [],
+    wasInCall: () => true,
     dataDir: path.join(root, 'data'),
     ignoresOldFiles: false,
   }
@@ -68,6 +69,11 @@ it.runIf(process.platform === 'linux')('finds what a process without a sandbox h
   onTestFinished(() => void child.kill())
   await once(child.stdout, 'data')
   expect(await find({ sandbox: null, pids: [child.pid] })).toEqual(['code/a.json', 'cwd/b.json', 'far/c.db'])
+  // Somebody else may have written to a shared directory while the server was idle.
+  expect(await find({ sandbox: null, pids: [child.pid], wasInCall: () => false })).toEqual(['far/c.db'])
+  const writable = { sandbox: { write: [path.join(root, 'cwd')] }, pids: [child.pid] }
+  expect(await find(writable)).toEqual(['cwd/b.json'])
+  expect(await find({ ...writable, wasInCall: () => false })).toEqual([])
   // Files in the volume explain that the process has written, so the shared directories prove nothing.
   expect(await find({ sandbox: null, pids: [child.pid], volume: path.join(root, 'data') })).toEqual(['far/c.db'])
 })
