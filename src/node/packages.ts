@@ -44,15 +44,24 @@ export function wirePackages(parts: PackageParts): void {
   peers.rpc.handle(readFilesBesideCode, async ({ server }) => (await load()).machine.filesBesideCode(server))
   revocations.onRevoked(async (hasEnded) => (await loading)?.machine.removeCopiesOf(hasEnded))
   const { dataDir } = config.node
-  handleUploads(operations, { state, blobs, registry, dataDir, reserveBytes: config.consensus.reserveBytes, clock })
+  handleUploads(operations, {
+    state,
+    blobs,
+    registry,
+    disk: parts.disk,
+    dataDir,
+    reserveBytes: config.consensus.reserveBytes,
+    clock,
+  })
 }
 
 async function start(parts: PackageParts): Promise<Loaded> {
-  const [{ LocalMachine }, { PackageAgent }, { RegistryChanges }, { volumeDirectory }] = await Promise.all([
+  const [{ LocalMachine }, { PackageAgent }, { RegistryChanges }, { volumeDirectory }, disk] = await Promise.all([
     import('../features/servers/packages/machine.ts'),
     import('../features/servers/packages/agent.ts'),
     import('../features/servers/registry/changes.ts'),
     import('../features/servers/volumes/local-volumes.ts'),
+    parts.disk.packages(),
   ])
   const { node, generation, config, blobs, cluster, consensus, peers, isLeader, stops, clock, random, log } = parts
   const { registry, upstreams, replicas, sandboxHost, connections } = parts.servers
@@ -62,6 +71,7 @@ async function start(parts: PackageParts): Promise<Loaded> {
     ...common,
     records: connections.programs.records,
     limits: connections.limits,
+    disk,
     dataDir,
     blobs,
     sandboxHost,

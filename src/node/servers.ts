@@ -182,6 +182,7 @@ function serveOperations(
   })
   serveStrayFiles({
     rpc: peers.rpc,
+    disk: parts.disk,
     dataDir: parts.config.node.dataDir,
     definition: (server) => parts.servers.upstreams.definition(server),
     processes: () => parts.servers.upstreams.processes(),

@@ -5,6 +5,7 @@
 import fs from 'node:fs'
 import { link, mkdir, open, readdir, readFile, rename, rm, stat, truncate, writeFile } from 'node:fs/promises'
 import { emptyNoFollow, openDirectoryNoFollow, removeNoFollow } from './no-follow.ts'
+import { readProc } from './process-tree.ts'
 
 export type Files = {
   /** A number stands for the flags of `noFollowReadFlags`. */
@@ -25,6 +26,10 @@ export type Files = {
   readdirSync(folder: string): string[]
   mkdirSync(folder: string, options: { readonly recursive: true }): unknown
   rmSync(file: string): void
+  /** Writes over the start of a file, which is created for its owner alone if it is missing. */
+  overwriteSync(file: string, text: string, isSynced: boolean): void
+  /** Changes when the machine restarts, and unsynced writes may have been lost. Empty if it is unknown. */
+  bootId(): string
 
   /** These are for directories in which a server may put a link in place of anything. `act` gets a path that cannot be redirected. */
   withinNoFollow<Result>(directory: string, act: (directory: string) => Promise<Result>): Promise<Result>
@@ -61,6 +66,16 @@ export const realFiles: Files = {
   readdirSync: fs.readdirSync,
   mkdirSync: fs.mkdirSync,
   rmSync: fs.rmSync,
+  overwriteSync(file, text, isSynced) {
+    const descriptor = fs.openSync(file, fs.constants.O_WRONLY | fs.constants.O_CREAT, 0o600)
+    try {
+      fs.writeFileSync(descriptor, text)
+      if (isSynced) fs.fsyncSync(descriptor)
+    } finally {
+      fs.closeSync(descriptor)
+    }
+  },
+  bootId: () => readProc('sys/kernel/random/boot_id').trim(),
   async withinNoFollow(at, act) {
     const directory = openDirectoryNoFollow(at)
     try {

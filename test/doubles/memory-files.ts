@@ -187,6 +187,7 @@ export function memoryFiles(system: MemoryFileSystem, { now, later }: Access): F
     })
   }
   return {
+    bootId: () => `boot-${system.boots}`,
     ...through(later, {
       open,
       readFile,
@@ -212,6 +213,10 @@ export function memoryFiles(system: MemoryFileSystem, { now, later }: Access): F
       readdirSync: readdir,
       mkdirSync: mkdir,
       rmSync: rm,
+      overwriteSync(file, text, isSynced) {
+        const inode = system.write(system.open(file, 'a', 0o600), text)
+        if (isSynced) system.sync(inode)
+      },
     }),
   }
 }

@@ -1,4 +1,4 @@
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { syncFolder, type Files } from '../../../std/files.ts'
 import type { Link } from './core/chain.ts'
@@ -35,7 +35,8 @@ export class AuditFiles {
       try {
         await handle.writeFile(bytes)
         await handle.datasync()
-        if (size === 0) await syncFolder(this.#files, this.#folder)
+        // The folder may be as new as the file.
+        if (size === 0) for (const each of [this.#folder, dirname(this.#folder)]) await syncFolder(this.#files, each)
       } catch (error) {
         await handle.truncate(size)
         throw error

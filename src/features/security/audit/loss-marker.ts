@@ -1,4 +1,5 @@
-import type { Files } from '../../../std/files.ts'
+import { dirname } from 'node:path'
+import { syncFolder, withFile, type Files } from '../../../std/files.ts'
 
 /**
  * Counts the records that exist only in memory while the log cannot be written. The file lies outside the audit folder.
@@ -31,13 +32,11 @@ export class LossMarker {
     this.#saved = Number.NaN
     if (count === 0) await this.#files.rm(this.#file, { force: true })
     else {
-      const handle = await this.#files.open(this.#file, 'w', 0o600)
-      try {
+      await withFile(this.#files.open(this.#file, 'w', 0o600), async (handle) => {
         await handle.writeFile(`${count}\n`)
         await handle.datasync()
-      } finally {
-        await handle.close()
-      }
+      })
+      await syncFolder(this.#files, dirname(this.#file))
     }
     this.#saved = count
   }

@@ -13,6 +13,7 @@ import { asNull } from './diagnostics.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { ReplicaIndex } from '../../../model/replica-table.ts'
 import type { VolumeRecord } from '../volumes/state.ts'
+import type { findStrayFiles } from '../volumes/stray-files.ts'
 
 export type DataWarningParts = {
   readonly rpc: Rpc
@@ -50,6 +51,7 @@ export async function dataWarning(parts: DataWarningParts, server: ServerName, n
 
 export type LocalFileParts = {
   readonly rpc: Rpc
+  readonly disk: { readonly findStrayFiles: typeof findStrayFiles }
   readonly dataDir: string
   readonly definition: (server: ServerName) => ConfiguredServer | undefined
   /** The server of each process that this node has started. */
@@ -58,14 +60,13 @@ export type LocalFileParts = {
 }
 
 /** Answers other nodes' questions about the files of this node's servers. */
-export function serveStrayFiles({ rpc, dataDir, definition, processes, wasInCall }: LocalFileParts): void {
+export function serveStrayFiles({ rpc, disk, dataDir, definition, processes, wasInCall }: LocalFileParts): void {
   rpc.handle(readFiles, async ({ server: name, isVolumeUsed }) => {
     const { link, sandbox, trustDomain, volume: settings } = definition(name) ?? {}
     if (link?.kind !== 'stdio') return { files: [], defaults: null }
-    const { findStrayFiles } = await import('../volumes/stray-files.ts')
     const pids = [...processes()].flatMap(([pid, server]) => (server === name ? [pid] : []))
     const own = sandbox ? path.basename(homeOf(dataDir, { name, ...(trustDomain && { trustDomain }) })) : undefined
-    const files = await findStrayFiles({
+    const files = await disk.findStrayFiles({
       name,
       home: own,
       sandbox: sandbox ?? null,

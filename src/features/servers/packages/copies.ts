@@ -16,7 +16,7 @@ import type { Clock } from '../../../std/clock.ts'
 import { removeNoFollow } from '../../../std/no-follow.ts'
 import { readProc } from '../../../std/process-tree.ts'
 import { unpackArchive } from './archive.ts'
-import { ownFilesOf, type OwnFiles } from './own-files.ts'
+import { ownFilesOf, writtenFiles, type OwnFiles } from './own-files.ts'
 import { moveMissing } from './repair.ts'
 
 export type Archive = StoredBlob & { readonly own: string | null }
@@ -36,17 +36,23 @@ export type CopyNotes = {
   readonly isInVolume?: boolean
 }
 
+export type CopyPorts = {
+  readonly blobs: Pick<BlobStore, 'stream'>
+  readonly clock: Clock
+  readonly signal: AbortSignal
+}
+
 /** By then, the kernel has written a new file to disk. */
 const flushMs = 60_000
 
 export class Copies {
   readonly root: string
-  readonly #ports: { readonly blobs: Pick<BlobStore, 'stream'>; readonly clock: Clock; readonly signal: AbortSignal }
+  readonly #ports: CopyPorts
   readonly #making = new Map<string, Promise<void>>()
   readonly #boot = readProc('sys/kernel/random/boot_id')
 
   /** Discards what an earlier run has left unfinished. */
-  constructor(dataDir: string, ports: { blobs: Pick<BlobStore, 'stream'>; clock: Clock; signal: AbortSignal }) {
+  constructor(dataDir: string, ports: CopyPorts) {
     this.root = path.join(fs.realpathSync(dataDir), 'packages')
     this.#ports = ports
     const leftovers = namesIn(path.join(this.root, '.tmp')).map((name) => path.join(this.root, '.tmp', name))
@@ -68,6 +74,20 @@ export class Copies {
           : [{ directory: path.join(this.root, folder, name), server, packageId, launch, account }]
       })
     })
+  }
+
+  has(directory: string): boolean {
+    return fs.existsSync(directory)
+  }
+
+  createdAt(directory: string): number {
+    return fs.statSync(directory).birthtimeMs
+  }
+
+  /** Some of the files that a process has written beside its code, and that no volume holds. */
+  writtenFiles(directory: string, countMax: number): string[] {
+    const { own, isInVolume } = notesOf(directory)
+    return own === null || isInVolume ? [] : writtenFiles(directory, own, countMax)
   }
 
   scratch(): string {

@@ -12,12 +12,14 @@ import { describeError, OperatingError } from '../../../model/operating-error.ts
 import { volumeReference, volumeVariable } from '../../../model/volume.ts'
 import { assert } from '../../../std/assert.ts'
 import { sha256Hex } from '../../../std/hash.ts'
-import { notesOf, writeNotes, type Archive, type Copies } from './copies.ts'
+import { notesOf, writeNotes, type Archive } from './copies.ts'
 import { carryOver, fitsVolume, linkToVolume, placeInVolume, putInVolume, unstoredPaths } from './own-files.ts'
 import type { Runtime } from './runtime.ts'
 import type { Build } from '../registry/state/packages.ts'
+import type { PackageDisk } from './package-disk.ts'
 
 type Link = ChildOptions['link']
+type Copies = ReturnType<PackageDisk['openCopies']>
 
 /** An upload has only an archive. */
 export type Runnable = {

@@ -1,7 +1,5 @@
 /** This node's side of packages: its installers, its copies, and the start of a server from them. */
-import fs from 'node:fs'
 import type { BlobStore } from '../../../blobs/store.ts'
-import { findOnPath } from '../../../process/sandbox/support.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { isPersonal } from '../../../model/credential-references.ts'
 import type { ServerName } from '../../../model/ids.ts'
@@ -14,17 +12,18 @@ import type { Log } from '../../../std/log/log.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { Machine } from './agent.ts'
-import { Copies, notesOf, type Copy } from './copies.ts'
+import type { Copy } from './copies.ts'
 import type { InstallOrder } from './install/install.ts'
 import type { ProcessPorts } from './install/workspace.ts'
-import { launchOf, prepareLaunch, spareOf, type LaunchPorts, type Runnable } from './launch.ts'
-import { writtenFiles } from './own-files.ts'
-import { anyKind, buildFor, runtimeOf } from './runtime.ts'
+import { launchOf, spareOf, type LaunchPorts, type Runnable } from './launch.ts'
+import { anyKind, buildFor } from './runtime.ts'
 import { uploadKey, type Holding, type Outcome, type packagesState } from '../registry/state/packages.ts'
+import type { PackageDisk } from './package-disk.ts'
 import { referencesIn, type Want } from './wants.ts'
 
 export type MachinePorts = ProcessPorts &
   Omit<LaunchPorts, 'copies'> & {
+    readonly disk: PackageDisk
     readonly dataDir: string
     readonly blobs: BlobStore
     readonly state: ModuleHandle<typeof packagesState>
@@ -38,7 +37,7 @@ const sweepMs = 2000
 
 export class LocalMachine implements Machine, PackageProvider {
   readonly #ports: MachinePorts
-  readonly #copies: Copies
+  readonly #copies: LaunchPorts['copies']
   readonly #stopping = new AbortController()
   /** The launch that each definition was started with. */
   readonly #launches = new WeakMap<ConfiguredServer, string>()
@@ -47,7 +46,7 @@ export class LocalMachine implements Machine, PackageProvider {
 
   constructor(ports: MachinePorts) {
     this.#ports = ports
-    this.#copies = new Copies(ports.dataDir, { ...ports, signal: this.#stopping.signal })
+    this.#copies = ports.disk.openCopies(ports.dataDir, { ...ports, signal: this.#stopping.signal })
   }
 
   stop(): void {
@@ -59,12 +58,12 @@ export class LocalMachine implements Machine, PackageProvider {
     const command = link.kind === 'stdio' ? readLauncherCommand(link.command, link.args) : ''
     if (link.kind !== 'stdio' || typeof command === 'string') return false
     const installer = link.command.replace(/[^/]*$/, command.installer)
-    return findOnPath(installer, link.env['PATH'] ?? process.env['PATH'] ?? '', '/') !== null
+    return this.#ports.disk.hasProgram(installer, link.env['PATH'])
   }
 
   async install(order: Omit<InstallOrder, 'scratch'>): Promise<Outcome> {
     try {
-      const { install } = await import('./install/install.ts')
+      const { install } = this.#ports.disk
       const log = this.#ports.log.child(order.server instanceof OperatingError ? {} : { server: order.server.name })
       return await install({ ...order, scratch: this.#copies.scratch() }, { ...this.#ports, log: quieter(log) })
     } catch (error) {
@@ -84,7 +83,7 @@ export class LocalMachine implements Machine, PackageProvider {
       const launch = server && launchOf(server, found.runnable)
       const own = launch && this.#copies.at({ server: version.name, packageId: id, launch, account: undefined })
       const spare = (): Promise<void> => this.#copies.ensure(spareOf(this.#copies, version.name, id, archive), archive)
-      if (!own || !fs.existsSync(own)) await spare()
+      if (!own || !this.#copies.has(own)) await spare()
       else if (isPerPrincipal(version.policy)) await spare().catch(() => undefined)
       return { kind, isReady: true, problem: null }
     } catch (error) {
@@ -111,7 +110,7 @@ export class LocalMachine implements Machine, PackageProvider {
       }
       change.cancel()
       this.#launches.set(server, launchOf(server, runnable))
-      return prepareLaunch(server, runnable, { ...this.#ports, copies: this.#copies })
+      return this.#ports.disk.prepareLaunch(server, runnable, { ...this.#ports, copies: this.#copies })
     }
   }
 
@@ -121,8 +120,7 @@ export class LocalMachine implements Machine, PackageProvider {
     const launch = server && this.#launches.get(server)
     const copies = this.#copies.all().filter((copy) => copy.server === name && copy.launch === launch)
     const files = copies.slice(0, 16).flatMap(({ directory, account }) => {
-      const { own, isInVolume } = notesOf(directory)
-      const created = own === null || isInVolume ? [] : writtenFiles(directory, own, 3)
+      const created = this.#copies.writtenFiles(directory, 3)
       return account === undefined ? created : created.map(() => 'files of its principals')
     })
     return [...new Set(files)].slice(0, 3)
@@ -156,7 +154,7 @@ export class LocalMachine implements Machine, PackageProvider {
           launched.server.packageId === packageId && (this.#launches.get(launched.server) ?? launch) === launch,
       )
     const launches = new Map<string, Set<string>>()
-    const copies = this.#copies.all().map((copy) => ({ ...copy, at: fs.statSync(copy.directory).birthtimeMs }))
+    const copies = this.#copies.all().map((copy) => ({ ...copy, at: this.#copies.createdAt(copy.directory) }))
     for (const copy of copies.toSorted((a, b) => b.at - a.at)) {
       const { directory, server, packageId, launch } = copy
       const newer = launches.get(server) ?? new Set()
@@ -180,7 +178,7 @@ export class LocalMachine implements Machine, PackageProvider {
       return { kind: anyKind, runnable: { archive: { key: uploadKey(stored), bytes: upload.bytes, own: '' } } }
     const found = packages.get(stored)
     if (found === undefined) throw new OperatingError('not-found', 'its package is no longer stored')
-    const runtime = await runtimeOf(found, server)
+    const runtime = await this.#ports.disk.runtimeOf(found, server)
     const build = buildFor(found, runtime.kind)
     const isPython = found.python !== null
     return { kind: runtime.kind, runnable: build ? { archive: build, installed: { build, runtime, isPython } } : null }

@@ -4,10 +4,9 @@
  *
  * While a server runs, neither the note nor the files are synced. Both are then trusted only until the machine restarts.
  */
-import fs from 'node:fs'
 import path from 'node:path'
 import type { VolumeSettings } from '../../../model/volume.ts'
-import { readProc } from '../../../std/process-tree.ts'
+import type { Files } from '../../../std/files.ts'
 
 export type Note = {
   readonly id: number
@@ -21,21 +20,22 @@ export type Notes = Pick<NoteFile, keyof NoteFile>
 
 type Stored = Note & { readonly bootId: string; readonly isSynced: boolean }
 
-const { O_WRONLY, O_CREAT } = fs.constants
-
 export class NoteFile {
+  readonly #files: Files
   readonly #file: string
-  readonly #bootId = readProc('sys/kernel/random/boot_id').trim()
+  readonly #bootId: string
   /** A synced note would outlive a power cut, so the write that replaces it must be synced too. */
   #mayBeSynced = true
 
-  constructor(directory: string) {
+  constructor(files: Files, directory: string) {
+    this.#files = files
+    this.#bootId = files.bootId()
     this.#file = path.join(path.dirname(directory), `.${path.basename(directory)}.note`)
   }
 
   read(): Note | null {
     try {
-      const note = JSON.parse(fs.readFileSync(this.#file, 'utf8').split('\n')[0] ?? '') as Stored | null
+      const note = JSON.parse(String(this.#files.readFileSync(this.#file)).split('\n')[0] ?? '') as Stored | null
       return note !== null && (note.isSynced || (note.bootId !== '' && note.bootId === this.#bootId)) ? note : null
     } catch {
       return null
@@ -47,14 +47,8 @@ export class NoteFile {
     const stored: Stored | null = note && { ...note, bootId: this.#bootId, isSynced }
     try {
       // One write in place is all that a call pays. Only the first line counts.
-      const descriptor = fs.openSync(this.#file, O_WRONLY | O_CREAT, 0o600)
-      try {
-        fs.writeFileSync(descriptor, `${JSON.stringify(stored)}\n`)
-        if (isSynced || this.#mayBeSynced) fs.fsyncSync(descriptor)
-        this.#mayBeSynced = isSynced
-      } finally {
-        fs.closeSync(descriptor)
-      }
+      this.#files.overwriteSync(this.#file, `${JSON.stringify(stored)}\n`, isSynced || this.#mayBeSynced)
+      this.#mayBeSynced = isSynced
     } catch {
       this.remove()
     }
@@ -62,7 +56,7 @@ export class NoteFile {
 
   remove(): void {
     try {
-      fs.unlinkSync(this.#file)
+      this.#files.rmSync(this.#file)
     } catch {
       // It is missing, or the disk takes no changes, and then the directory takes none either.
     }

@@ -196,7 +196,7 @@ export class VolumeDirectory {
     const limit = pLimit(4)
     const entries = ((await this.scan({ isExcluded })) ?? []).filter(({ kind }) => kind !== 'link')
     await Promise.all(entries.map((entry) => limit(() => flush(this.#openFile(entry.path), entry.path))))
-    for (const directory of [this.#root, path.dirname(this.#root)])
+    for (const directory of [this.#root, path.dirname(this.#root), path.resolve(this.#root, '../..')])
       await flush(openDirectory(directory, '.')?.descriptor ?? null, '.')
   }
 

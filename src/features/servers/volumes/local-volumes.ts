@@ -11,11 +11,12 @@ import type { Files } from '../../../std/files.ts'
 import type { placementState } from '../placement/state.ts'
 import { awaitHandOver, serveHandOver, type HandOverParts } from './hand-over.ts'
 import { mayBeCommitted, volumeOfGroup } from './state.ts'
+import type { VolumeDisk } from './volume-disk.ts'
 import type { Volume, VolumeOptions } from './volume.ts'
 
 export type LocalVolumesOptions = Pick<VolumeOptions, 'node' | 'state' | 'blobs' | 'clock' | 'random' | 'log'> &
   HandOverParts & {
-    readonly disk: { readonly files: Files }
+    readonly disk: { readonly files: Files; readonly volumes: () => Promise<VolumeDisk> }
     readonly dataDir: string
     readonly placement: ModuleHandle<typeof placementState>
     readonly restart: (server: ServerName) => void
@@ -90,17 +91,18 @@ export class LocalVolumes implements VolumeProvider {
   }
 
   async #load(name: ServerName): Promise<Volume> {
-    const [{ Volume }, { VolumeDirectory }, { NoteFile }] = await Promise.all([
+    const { disk, restart, log, state } = this.#options
+    const [{ Volume }, { directoryAt, processesOf }, { NoteFile }] = await Promise.all([
       import('./volume.ts'),
-      import('./directory.ts'),
+      disk.volumes(),
       import('./copy-note.ts'),
     ])
-    const { restart, log, state } = this.#options
     return new Volume({
       ...this.#options,
       name,
-      directory: new VolumeDirectory(this.directoryOf(name)),
-      notes: new NoteFile(this.directoryOf(name)),
+      directory: directoryAt(this.directoryOf(name)),
+      processesOf,
+      notes: new NoteFile(disk.files, this.directoryOf(name)),
       awaitHandOver: (from) =>
         state.featureLevel < levelOf.volumeHandOver
           ? Promise.resolve()

@@ -17,13 +17,14 @@ import { acrossElection } from '../../../state/across-election.ts'
 import { deferred, type Deferred } from '../../../std/deferred.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
-import { ServerProcesses } from './server-processes.ts'
+import type { Processes } from './server-processes.ts'
 import { isLocal, reasonOf, Session, slowCallMs, type Claim, type SessionOptions } from './session.ts'
 import type { VolumeRecord } from './state.ts'
 import { Fenced, isCurrent, WorkingCopy } from './working-copy.ts'
 import { WriteGate } from './write-gate.ts'
 
 export type VolumeOptions = SessionOptions & {
+  readonly processesOf: (pid: number) => Processes
   /** The placement epoch of this node's replica; null if the server is not placed here. */
   readonly epoch: () => number | null
   /** Lets the node that used the volume last store what it still holds. Never rejects. */
@@ -68,7 +69,7 @@ export class Volume {
       this.#session = session
       void session.detached.promise.then(released.resolve)
       return {
-        processStarted: (pid) => void (session.isRunning && session.copy.follow(new ServerProcesses(pid))),
+        processStarted: (pid) => void (session.isRunning && session.copy.follow(this.#options.processesOf(pid))),
         callSent: (tool) => (this.#isWriting(tool) ? session.callSent() : null),
         processEnded: () => session.end(),
         detach: () => this.#detach(session),

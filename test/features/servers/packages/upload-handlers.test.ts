@@ -2,6 +2,7 @@ import { PassThrough, Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { expect, it } from 'vitest'
 import { handleUploads } from '../../../../src/features/servers/packages/upload/handlers.ts'
+import { realDisk } from '../../../../src/node/disk.ts'
 import { realClock as clock } from '../../../../src/std/clock.ts'
 import { directoryWith, tarOf } from './archives.ts'
 
@@ -21,6 +22,7 @@ function nodeWith({ allowCommands = true, failing = '' } = {}) {
     state: { requireLevel: step('level'), propose: step('commit') } as never,
     blobs: { write, replicate: step('replicate'), pin: () => () => undefined },
     registry: { config: { registry: { allowCommands } } as never },
+    disk: realDisk,
     dataDir: directoryWith(),
     reserveBytes: 0,
     clock,

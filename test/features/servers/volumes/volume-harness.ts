@@ -9,7 +9,9 @@ import { NoteFile } from '../../../../src/features/servers/volumes/copy-note.ts'
 import { VolumeDirectory } from '../../../../src/features/servers/volumes/directory.ts'
 import { volumesState } from '../../../../src/features/servers/volumes/state.ts'
 import { exportVolume, importVolume } from '../../../../src/features/servers/volumes/transfers.ts'
+import { realVolumeDisk } from '../../../../src/features/servers/volumes/volume-disk.ts'
 import { Volume } from '../../../../src/features/servers/volumes/volume.ts'
+import { realFiles } from '../../../../src/std/files.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'
 import { Random } from '../../../../src/std/random.ts'
 import { LightSignal } from '../../../../src/std/signal.ts'
@@ -72,8 +74,18 @@ export function setUp() {
       },
     }
     const placement = { epoch: () => server.epoch, restart, awaitHandOver: async () => undefined }
-    const notes = new NoteFile(dir)
-    server.volume = new Volume({ ...ports, ...placement, name: 's', node, directory, notes, state, blobs })
+    const notes = new NoteFile(realFiles, dir)
+    server.volume = new Volume({
+      ...ports,
+      ...placement,
+      ...realVolumeDisk,
+      name: 's',
+      node,
+      directory,
+      notes,
+      state,
+      blobs,
+    })
     return server
   }
 

@@ -1,6 +1,5 @@
 /** Admits uploads, and commits each one after a majority of the voters has stored it. */
 import { randomUUID } from 'node:crypto'
-import { rm } from 'node:fs/promises'
 import path from 'node:path'
 import type { BlobStore } from '../../../../blobs/store.ts'
 import { levelOf } from '../../../../model/feature-level.ts'
@@ -8,13 +7,16 @@ import { OperatingError } from '../../../../model/operating-error.ts'
 import type { OperationRegistry } from '../../../../operations/registry.ts'
 import type { ModuleHandle } from '../../../../state/module-handle.ts'
 import type { Clock } from '../../../../std/clock.ts'
+import type { Files } from '../../../../std/files.ts'
 import type { RegistrationContext } from '../../registry/registration.ts'
 import { uploadPrefix, type packagesState } from '../../registry/state/packages.ts'
 import { serverUpload } from './operations.ts'
+import type { receiveUpload } from './receive.ts'
 
 type UploadParts = {
   readonly state: ModuleHandle<typeof packagesState>
   readonly blobs: Pick<BlobStore, 'write' | 'replicate' | 'pin'>
+  readonly disk: { readonly files: Files; readonly receiveUpload: typeof receiveUpload }
   readonly dataDir: string
   /** Free disk space that an upload must leave. */
   readonly reserveBytes: number
@@ -25,7 +27,9 @@ type UploadParts = {
 const concurrentMax = 4
 
 export function handleUploads(operations: OperationRegistry, parts: UploadParts): void {
-  const { state, blobs, registry, clock, reserveBytes } = parts
+  const { state, blobs, registry, disk, clock, reserveBytes } = parts
+  const remove = (at: string): Promise<void> =>
+    disk.files.rm(at, { recursive: true, force: true }).catch(() => undefined)
   const folder = path.join(parts.dataDir, 'uploading')
   /** Removes what an earlier process left behind. */
   let cleaned: Promise<void> | undefined
@@ -40,7 +44,6 @@ export function handleUploads(operations: OperationRegistry, parts: UploadParts)
       )
     }
     await state.requireLevel(levelOf.uploads, 'an upload', timeoutMs)
-    const { receiveUpload } = await import('./receive.ts')
     await (cleaned ??= remove(folder))
     if (running >= concurrentMax)
       throw new OperatingError('overloaded', `this node is receiving ${concurrentMax} uploads; try again`, {
@@ -51,7 +54,7 @@ export function handleUploads(operations: OperationRegistry, parts: UploadParts)
     let unpin: (() => void) | undefined
     try {
       const options = { workspace, programs: program, reserveBytes, clock, signal }
-      const { stored, files, warnings } = await receiveUpload(archive, options, (packed) =>
+      const { stored, files, warnings } = await disk.receiveUpload(archive, options, (packed) =>
         blobs.write(uploadPrefix, packed),
       )
       const upload = { digest: stored.key.slice(uploadPrefix.length), bytes: stored.bytes }
@@ -66,5 +69,3 @@ export function handleUploads(operations: OperationRegistry, parts: UploadParts)
     }
   })
 }
-
-const remove = (folder: string): Promise<void> => rm(folder, { recursive: true, force: true }).catch(() => undefined)

@@ -1,0 +1,23 @@
+/** What packages need of the machine: its installers, its runtimes, and the directories of unpacked copies. */
+import { findOnPath } from '../../../process/sandbox/support.ts'
+import { Copies, type CopyPorts } from './copies.ts'
+import type { InstallOrder, InstallPorts } from './install/install.ts'
+import { prepareLaunch } from './launch.ts'
+import { runtimeOf } from './runtime.ts'
+import type { Outcome } from '../registry/state/packages.ts'
+
+export type PackageDisk = {
+  readonly openCopies: (dataDir: string, ports: CopyPorts) => Pick<Copies, keyof Copies>
+  readonly hasProgram: (name: string, searchPath: string | undefined) => boolean
+  readonly runtimeOf: typeof runtimeOf
+  readonly install: (order: InstallOrder, ports: InstallPorts) => Promise<Outcome>
+  readonly prepareLaunch: typeof prepareLaunch
+}
+
+export const realPackageDisk: PackageDisk = {
+  openCopies: (dataDir, ports) => new Copies(dataDir, ports),
+  hasProgram: (name, searchPath) => findOnPath(name, searchPath ?? process.env['PATH'] ?? '', '/') !== null,
+  runtimeOf,
+  install: async (order, ports) => (await import('./install/install.ts')).install(order, ports),
+  prepareLaunch,
+}

@@ -1,0 +1,143 @@
+/**
+ * Installers, runtimes and unpacked copies on a file system in memory. An archive is a JSON object of file names and texts. Every
+ * installed package has one file, `release`, which holds its version.
+ */
+import path from 'node:path'
+import { hashOf } from '../../src/blobs/keys.ts'
+import { launchOf, spareOf } from '../../src/features/servers/packages/launch.ts'
+import type { PackageDisk } from '../../src/features/servers/packages/package-disk.ts'
+import { packagePrefix } from '../../src/features/servers/registry/state/packages.ts'
+import { isPersonal } from '../../src/model/credential-references.ts'
+import { folderOf, serverOfFolder } from '../../src/model/ids.ts'
+import { isPinned, readLauncherCommand } from '../../src/model/launcher-command.ts'
+import { OperatingError } from '../../src/model/operating-error.ts'
+import { pause } from '../../src/std/pause.ts'
+import type { Access, MemoryFileSystem } from './memory-files.ts'
+
+/** A package registry. A test changes its fields at any time. */
+export function memoryRegistry() {
+  return {
+    /** The newest version of every package. */
+    latest: '1' as string | number,
+    isUp: true,
+    installMs: 600,
+    /** A `VERSION` in here fails to install, and `VERSION/KIND` does so on one kind of machine. */
+    broken: new Set<string>(),
+    /** The request of each attempt to resolve a version. */
+    resolved: [] as string[],
+  }
+}
+
+export const archiveOf = (files: Record<string, string>): Buffer => Buffer.from(JSON.stringify(files))
+
+export async function receiveUpload(archive, _options, store) {
+  const files = Object.entries(await filesIn(archive)).toSorted(([a], [b]) => (a < b ? -1 : 1))
+  if (files.length === 0) throw new OperatingError('bad-request', 'the package has no files')
+  return { stored: await store([archiveOf(Object.fromEntries(files))]), files: files.length, warnings: [] }
+}
+
+export function memoryPackages(system: MemoryFileSystem, access: Access, { registry, kind }): PackageDisk {
+  return {
+    openCopies: (dataDir, ports) => memoryCopies(system, access, `${dataDir}/packages`, ports),
+    hasProgram: () => true,
+    runtimeOf: async () => ({ kind, program: '/usr/bin/node' }),
+
+    async install({ id, server, builds, basis, signal, onProgress }, { blobs, clock }) {
+      if (server instanceof OperatingError) throw server
+      const command = readLauncherCommand(server.link.command, server.link.args)
+      const [name, asked] = command.specs[0].split(/(?<=.)@|==/)
+      const version = builds?.version ?? (isPinned(command) ? asked : String(registry.latest))
+      const lock = `${name}@${version}`
+      const failed = (error) => ({ kind: 'failed', error, output: [] })
+      const store = async (content) => {
+        const blob = await blobs.write(packagePrefix(id), content)
+        await blobs.replicate(blob)
+        return blob
+      }
+      if (builds === undefined) registry.resolved.push(id)
+      onProgress({ step: 'resolving', output: [] })
+      await pause(registry.installMs, { clock, signal })
+      if (signal.aborted) return failed('the install was stopped')
+      const down = 'the registry is down'
+      if (!registry.isUp) return basis ? { kind: 'kept', package: basis.id, note: down } : failed(down)
+      if (basis?.package.lock.key.endsWith(hashOf(lock))) return { kind: 'kept', package: basis.id }
+      if (registry.broken.has(version) || registry.broken.has(`${version}/${kind}`)) return failed(`${lock} is broken`)
+      const archive = await store([archiveOf({ release: version, kind })])
+      const build = { ...archive, program: name, own: null, directories: {} }
+      if (builds !== undefined) return { kind: 'built', build }
+      return {
+        kind: 'installed',
+        package: { name, version, python: null, lock: await store(lock), builds: { [kind]: build } },
+      }
+    },
+
+    /** The command stays as it was written, so that a scripted program can be chosen by it. */
+    async prepareLaunch(server, runnable, { copies, onCopied }) {
+      const [{ name, packageId }, { archive }] = [server, runnable]
+      const copyOf = async (account) => {
+        const directory = copies.at({ server: name, packageId, launch: launchOf(server, runnable), account })
+        if (copies.has(directory)) return directory
+        await copies.ensure(directory, archive, { spare: spareOf(copies, name, packageId, archive), finish() {} })
+        onCopied()
+        return directory
+      }
+      if (!isPersonal(server)) await copyOf(undefined)
+      return {
+        server,
+        locate: async ({ server: { account }, link }) => ({
+          ...link,
+          package: { directory: `${await copyOf(account)}/code`, programs: [] },
+        }),
+      }
+    },
+  }
+}
+
+/** No copy is synced, and one that a power cut may have torn is discarded. */
+function memoryCopies(system, { now, later }, root, { blobs }) {
+  const namesIn = (folder) => (system.find(folder) ? system.names(folder) : [])
+  const has = (directory) => system.find(directory) !== undefined
+  const all = () =>
+    namesIn(root).flatMap((folder) =>
+      namesIn(`${root}/${folder}`).map((name) => {
+        const [, packageId, launch, account] = /^([^.]+)\.([^@]+)(?:@(.+))?$/.exec(name)
+        return { directory: `${root}/${folder}/${name}`, server: serverOfFolder(folder), packageId, launch, account }
+      }),
+    )
+  for (const { directory } of all())
+    if (String(system.find(`${directory}/boot`)?.content) !== String(system.boots)) now(() => system.remove(directory))
+  return {
+    root,
+    all,
+    has,
+    at: ({ server, packageId, launch, account }) =>
+      `${root}/${folderOf(server)}/${packageId}.${launch}${account ? `@${account}` : ''}`,
+    createdAt: (directory) => system.get(directory).bornMs,
+    writtenFiles: () => [],
+    scratch: () => `${root}/.tmp`,
+    confirm() {},
+    async ensure(directory, archive, { spare } = {}) {
+      if (has(directory)) return
+      if (spare !== undefined && has(spare))
+        return now(() => (system.mkdir(path.dirname(directory)), system.rename(spare, directory)))
+      const files = await filesIn(blobs.stream(archive))
+      await later(() => {
+        if (has(directory)) return
+        try {
+          for (const [name, text] of Object.entries(files)) system.put(`${directory}/code/${name}`, text)
+          system.put(`${directory}/boot`, String(system.boots))
+        } catch (error) {
+          system.remove(directory)
+          throw error
+        }
+      })
+    },
+    remove: (directory) => later(() => system.remove(directory)),
+  }
+}
+
+async function filesIn(parts) {
+  const copies = []
+  for await (const part of parts) copies.push(Buffer.from(part))
+  return JSON.parse(Buffer.concat(copies).toString())
+}
