@@ -18,12 +18,16 @@ export type BlobSource = {
   mayBeCommitted(key: BlobKey): boolean
   /** How long a blob stays after its reference is deleted, for reads in progress. */
   readonly graceMs: number
+  /** If a group's blobs in that time exceed this size, the older ones leave at once. */
+  readonly graceBytesMax?: number
 }
 
 /** The referenced blobs that this node lacks. `fetching` leaves out those that no reachable node could supply. */
 export type MissingBlobs = { readonly count: number; readonly fetching: number }
 
 type Missing = { readonly since: number; isUnavailable: boolean; retryAt?: number }
+
+type Released = { dueAt: number; readonly withGroup: boolean; readonly bytesMax: number; bytes?: number }
 
 type UpkeepOptions = BlobStoreOptions & {
   readonly fetch: (blob: StoredBlob) => Promise<void>
@@ -32,6 +36,7 @@ type UpkeepOptions = BlobStoreOptions & {
 }
 
 const repairDelayMs = 500
+const trimDelayMs = 20
 const repairIntervalMs = 5000
 const repairConcurrency = 4
 /** How often a blob that no node has is asked for. */
@@ -52,7 +57,7 @@ export class BlobUpkeep {
   /** Referenced blobs that were found missing. */
   readonly #missing = new Map<BlobKey, Missing>()
   /** When each blob that lost its reference may be deleted. */
-  readonly #released = new Map<BlobKey, { readonly dueAt: number; readonly withGroup: boolean }>()
+  readonly #released = new Map<BlobKey, Released>()
   readonly #pins = new Set<{ readonly keys: ReadonlySet<BlobKey>; readonly groups: ReadonlySet<string> }>()
   /** The keys and groups that the last sweep found unused. */
   #suspects = new Set<string>()
@@ -137,8 +142,9 @@ export class BlobUpkeep {
   #release(key: BlobKey, source: BlobSource): void {
     const withGroup = !source.ownsGroup(groupOf(key))
     const delayMs = withGroup ? repairDelayMs : source.graceMs
-    this.#released.set(key, { dueAt: this.#options.clock.monotonic() + delayMs, withGroup })
-    this.#loops.removal.trigger(delayMs)
+    const { graceBytesMax: bytesMax = Infinity } = source
+    this.#released.set(key, { dueAt: this.#options.clock.monotonic() + delayMs, withGroup, bytesMax })
+    this.#loops.removal.trigger(bytesMax === Infinity ? delayMs : trimDelayMs)
   }
 
   /** Finds out what is missing before it fetches anything, so that the count is complete. */
@@ -175,8 +181,21 @@ export class BlobUpkeep {
     if (this.#missing.size > 0) this.#loops.report.trigger(overdueMs)
   }
 
+  /** Ends the grace of the older blobs of a group that has released too much. */
+  async #trimReleased(): Promise<void> {
+    const held = new Map<string, number>()
+    for (const [key, released] of [...this.#released].toReversed()) {
+      if (released.bytesMax === Infinity) continue
+      released.bytes ??= (await this.#options.files.sizeOf(key)) ?? 0
+      const bytes = (held.get(groupOf(key)) ?? 0) + released.bytes
+      held.set(groupOf(key), bytes)
+      if (bytes > released.bytesMax) released.dueAt = -Infinity
+    }
+  }
+
   async #removeReleased(): Promise<void> {
     const { files, clock } = this.#options
+    await this.#trimReleased()
     for (const [key, { dueAt, withGroup }] of this.#released) {
       const leftMs = dueAt - clock.monotonic()
       if (leftMs > 0) this.#loops.removal.trigger(Math.max(leftMs, repairDelayMs))

@@ -121,6 +121,17 @@ describe('the blob store', () => {
     await cluster.until(() => expect(stored().size).toBe(0))
   })
 
+  it('keeps only so many bytes of a group for their time of grace', async () => {
+    const cluster = blobCluster(['n1'])
+    const [{ store, fileOf }] = cluster.nodes
+    const source = withSource(cluster, { graceMs: 300_000, graceBytesMax: 25 })
+    const blobs = await Promise.all([...'abcd'].map((letter) => store.write('g/', letter.repeat(10))))
+    for (const blob of blobs) source.refer(blob)
+    store.pin([blobs[0].key])
+    for (const blob of blobs) source.release(blob)
+    await cluster.until(() => expect(blobs.map((blob) => existsSync(fileOf(blob)))).toEqual([true, false, true, true]))
+  })
+
   it('reads the folders of version 0.2.0', async () => {
     const [{ store, dataDir }] = blobCluster(['n1']).nodes
     for (const [folder, group, tag] of [
