@@ -23,17 +23,38 @@ export type Replica = {
 }
 
 /**
- * A sleeping replica accepts calls, so it is published as ready, with this reason: the record's format has no room for
- * another status. Sleep needs feature level 3, so no node mistakes the reason for a failed health check.
+ * Why a replica is not simply serving.
+ *
+ * - `sleeping`: it has no process, and accepts calls.
+ * - `unhealthy`: it accepts calls, and fails its health checks.
+ * - `fetching`, `starting`: see `Phase`.
+ * - `moved`: it has stopped, and the record only keeps the server's listings visible until its successor is ready.
+ * - `unreported`: the record is from an earlier run of its node.
+ * - `failed`: it could not start, or has exited.
  */
-export const sleepingReason = 'sleeping'
+export const causes = ['sleeping', 'unhealthy', 'fetching', 'starting', 'moved', 'unreported', 'failed'] as const
+export type Cause = (typeof causes)[number]
 
-export function isSleeping({ status, reason }: Pick<Replica, 'status' | 'reason'>): boolean {
-  return status === 'ready' && reason === sleepingReason
+/** A record's format is released, and has no field for a cause. These reasons stand for one, and only `causeOf` reads them. */
+export const reasonFor = {
+  sleeping: 'sleeping',
+  moved: 'stopped on this node; waiting for a lease or a replacement',
+  unreported: 'its node has restarted and has not reported it yet',
+  fetching: (server: string, what: string): string => `server ${server} is fetching ${what}`,
+} as const
+
+type Reported = Pick<Replica, 'status' | 'reason'> & { readonly server?: ServerName }
+
+/** Null for a healthy replica that serves. */
+export function causeOf({ server, status, reason }: Reported): Cause | null {
+  if (status === 'ready') return reason === '' ? null : reason === reasonFor.sleeping ? 'sleeping' : 'unhealthy'
+  if (status === 'starting') return reason.startsWith(reasonFor.fetching(server ?? '', '')) ? 'fetching' : 'starting'
+  return reason === reasonFor.moved ? 'moved' : reason === reasonFor.unreported ? 'unreported' : 'failed'
 }
 
-/** The reason of a record that only keeps a server's listings visible while the server moves. It is published as failed. */
-export const stoppedReason = 'stopped on this node; waiting for a lease or a replacement'
+export function isSleeping(replica: Reported): boolean {
+  return causeOf(replica) === 'sleeping'
+}
 
 /**
  * What is known of a replica's node. A `draining` node still accepts calls. A `closed` one does not: it is drained, or its
@@ -71,16 +92,11 @@ export function refusalOf({ status, reason }: Pick<Replica, 'status' | 'reason'>
 export const phases = ['fetching', 'starting', 'trial', 'serving', 'sleeping', 'stopping', 'failed'] as const
 export type Phase = (typeof phases)[number]
 
-/** The reason of a replica that is `fetching`. Its record says `starting`, because the format has no other status for it. */
-export function fetchingReason(server: ServerName, what: string): string {
-  return `server ${server} is fetching ${what}`
-}
-
 /** The phase as far as a record shows it. Only the replica's node knows of a trial, a stop or a restart that queues calls. */
-export function phaseOf(replica: Pick<Replica, 'server' | 'status' | 'reason'>): Phase {
-  if (replica.status === 'ready') return isSleeping(replica) ? 'sleeping' : 'serving'
-  const isFetching = replica.status === 'starting' && replica.reason.startsWith(fetchingReason(replica.server, ''))
-  return isFetching ? 'fetching' : replica.status
+export function phaseOf(replica: Reported): Phase {
+  const cause = causeOf(replica)
+  if (cause === null || cause === 'unhealthy') return 'serving'
+  return cause === 'moved' || cause === 'unreported' ? 'failed' : cause
 }
 
 /**

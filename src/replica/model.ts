@@ -1,7 +1,7 @@
 /** The states, events and effects of a replica's lifecycle. */
 import type { UpstreamLimits } from '../mcp/upstream/limits.ts'
 import type { ConnectionStatus } from '../mcp/upstream/server/connections.ts'
-import { sleepingReason, type Phase, type Replica } from '../model/replica.ts'
+import { reasonFor, type Phase, type Replica } from '../model/replica.ts'
 import type { Backoff } from '../std/backoff.ts'
 import type { Random } from '../std/random.ts'
 import type { ReplicaSpec } from './spec.ts'
@@ -117,7 +117,7 @@ export type LifecycleOptions = {
 export type ReplicaStatus = Pick<Replica, 'status' | 'reason' | 'offer' | 'isolation'>
 
 export function statusOf({ phase, reason, offer, isolation }: Instance): ReplicaStatus {
-  return { status: statuses[phase], reason: phase === 'sleeping' ? sleepingReason : reason, offer, isolation }
+  return { status: statuses[phase], reason: phase === 'sleeping' ? reasonFor.sleeping : reason, offer, isolation }
 }
 
 /** Whether the instance can answer a call, if need be after waking. */

@@ -12,7 +12,7 @@ import { describeStartFailure } from '../process/child/spawn-failure.ts'
 import type { ConnectionOwner, ConnectionProviders, Launch, Upstreams } from '../mcp/upstream/upstreams.ts'
 import type { NodeId, ServerName, SessionId } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
-import { acceptsCalls, fetchingReason, reasonForCallers, refusalOf } from '../model/replica.ts'
+import { acceptsCalls, reasonFor, reasonForCallers, refusalOf } from '../model/replica.ts'
 import { unreachable } from '../std/assert.ts'
 import type { Clock, Timer } from '../std/clock.ts'
 import { deferred, type Deferred } from '../std/deferred.ts'
@@ -235,7 +235,7 @@ export class Replica {
     const fetching = <Result>(what: string, work: Promise<Result>): Promise<Result> => {
       const onEnded = (): void =>
         this.#observe({ kind: 'step', instance, phase: 'starting', reason: `server ${name} is starting` })
-      this.#observe({ kind: 'step', instance, phase: 'fetching', reason: fetchingReason(name, what) })
+      this.#observe({ kind: 'step', instance, phase: 'fetching', reason: reasonFor.fetching(name, what) })
       work.then(onEnded, onEnded)
       return work
     }

@@ -58,10 +58,9 @@ export function differsBySecrets(a: ConfiguredServer, b: ConfiguredServer): bool
   return !sameValue(a.secrets, b.secrets) && runsAlike({ ...a, secrets: {} }, { ...b, secrets: {} })
 }
 
-/** Whether `next` adds a sandbox or changes its bounds. The old process must then not stay as a fallback. */
+/** Whether `next` adds a sandbox. The old process must then not stay as a fallback. */
 export function confinesMore(old: ConfiguredServer, next: ConfiguredServer): boolean {
-  const boundsOf = ({ link }: ConfiguredServer): unknown => (link.kind === 'stdio' ? link.sandboxBounds : undefined)
-  return Boolean(next.sandbox) && (!old.sandbox || !sameValue(boundsOf(old), boundsOf(next)))
+  return Boolean(next.sandbox) && !old.sandbox
 }
 
 /** A process enforces its own filters, so it keeps no sessions once those have changed. */

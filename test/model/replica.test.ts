@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest'
-import { acceptsCalls, refusalOf, sleepingReason } from '../../src/model/replica.ts'
+import { acceptsCalls, causeOf, phaseOf, reasonFor, refusalOf } from '../../src/model/replica.ts'
 
 describe('whether a replica accepts calls', () => {
   it.each([
     ['ready', '', 'serving', null],
-    ['ready', sleepingReason, 'serving', null],
+    ['ready', reasonFor.sleeping, 'serving', null],
     ['ready', 'its health check timed out', 'serving', null],
     ['ready', '', 'draining', null],
     ['ready', '', 'closed', 'its node is drained'],
@@ -15,4 +15,18 @@ describe('whether a replica accepts calls', () => {
     expect(refusalOf({ status, reason }, node)).toBe(refusal)
     expect(acceptsCalls({ status, reason }, node)).toBe(refusal === null)
   })
+})
+
+// Released nodes write these reasons, so they are spelled out.
+it.each([
+  ['ready', '', 'serving', null],
+  ['ready', 'sleeping', 'sleeping', 'sleeping'],
+  ['ready', 'its health check timed out', 'serving', 'unhealthy'],
+  ['starting', 'server s is fetching its volume', 'fetching', 'fetching'],
+  ['starting', 'server s is starting', 'starting', 'starting'],
+  ['failed', 'stopped on this node; waiting for a lease or a replacement', 'failed', 'moved'],
+  ['failed', 'sleeping', 'failed', 'failed'],
+])('reads the record %s (%s) as %s with the cause %s', (status, reason, phase, cause) => {
+  const record = { server: 's', status, reason }
+  expect([phaseOf(record), causeOf(record)]).toEqual([phase, cause])
 })

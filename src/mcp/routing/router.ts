@@ -2,7 +2,7 @@ import type { Affinity as AffinityMode, BalancingStrategy } from '../../model/co
 import type { NodeId, ServerName } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Amounts, RoutingPolicy } from '../../model/routing-policy.ts'
-import { acceptsCalls, refusalOf, type Replica } from '../../model/replica.ts'
+import { acceptsCalls, causeOf, refusalOf, type Replica } from '../../model/replica.ts'
 import type { Random } from '../../std/random.ts'
 import type { BreakerState } from './breaker.ts'
 import { breakerOpenError, noReplicaError, preferredNode, type Affinity } from './choose.ts'
@@ -113,7 +113,7 @@ export class ServerRoute {
     this.#options = options
     this.pool = new Pool({
       ready: () => this.#ready(),
-      isInRotation: ({ node, replica }) => replica.reason === '' && !options.view.isDraining(node),
+      isInRotation: ({ node, replica }) => causeOf(replica) === null && !options.view.isDraining(node),
       breakerChanged: ({ node }, state) => options.breakerChanged(server, node, state),
       random: options.random,
     })
@@ -168,7 +168,7 @@ export class ServerRoute {
           each.node === only && (request.isFollowUp === true || each.breaker.isProvoked || admitted.includes(each)),
       )
     const rankOf = ({ node, replica }: NodeTarget): number =>
-      (replica.reason !== '' && node !== affinity?.pin ? 4 : 0) +
+      (causeOf(replica) !== null && node !== affinity?.pin ? 4 : 0) +
       (failed.includes(node) && !(request.returnsToPin === true && node === affinity?.pin) ? 8 : 0) +
       (view.avoids(this.#server, node, affinity?.pin) ? 2 : 0) +
       (full.includes(node) ? 1 : 0) -

@@ -1,5 +1,5 @@
 import type { Member } from '../../model/member.ts'
-import { acceptsCalls, isSleeping, type NodeCondition, type Replica } from '../../model/replica.ts'
+import { acceptsCalls, causeOf, isSleeping, reasonFor, type NodeCondition, type Replica } from '../../model/replica.ts'
 import type { ReplicasByServer } from '../../model/replica-table.ts'
 import type { NodeId, ServerName } from '../../model/ids.ts'
 
@@ -82,8 +82,9 @@ export class View {
   /** Whether a node that accepts calls is starting a replica, or has restarted and is about to. */
   isStarting(server: ServerName): boolean {
     return this.replicasOf(server).some(
-      ({ node, status, reason }) =>
-        (status === 'starting' || reason === unreported.reason) && acceptsCalls(started, this.conditionOf(node)),
+      (replica) =>
+        (replica.status === 'starting' || causeOf(replica) === 'unreported') &&
+        acceptsCalls(started, this.conditionOf(replica.node)),
     )
   }
 
@@ -113,7 +114,7 @@ export class View {
 }
 
 const started = { status: 'ready', reason: '' } as const
-const unreported = { status: 'failed', reason: 'its node has restarted and has not reported it yet' } as const
+const unreported = { status: 'failed', reason: reasonFor.unreported } as const
 
 const none: readonly Replica[] = []
 

@@ -1,7 +1,7 @@
 /** Operations on the MCP servers behind the cluster. */
 import { stateAnswers } from '../../../model/server-defaults.ts'
 import { z } from 'zod'
-import { phases } from '../../../model/replica.ts'
+import { causes, phases } from '../../../model/replica.ts'
 import { integerBetween, nodeId, timestamp } from '../../../operations/fields.ts'
 import { eventStream } from '../../../operations/streams.ts'
 import { defineOperation } from '../../../operations/operation.ts'
@@ -21,6 +21,10 @@ const replica = z.object({
   transport: z.enum(['stdio', 'http']),
   status: z.enum(replicaStates).describe('A replica on an unreachable node counts as failed.'),
   phase: z.enum(phases).describe('Where the replica is in its life. A list of servers shows no trial.'),
+  cause: z
+    .enum([...causes, 'unreachable'])
+    .nullable()
+    .describe('Why it is not simply serving. Unlike `reason`, it is for programs.'),
   isServing: z.boolean().describe('Whether the replica would accept a call now.'),
   reason: z.string().describe('Why the replica is not ready, or does not serve.'),
   priority: z.number(),

@@ -1,7 +1,7 @@
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import type { Collision } from '../../../mcp/routing/public-lists.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
-import { isSleeping, phaseOf, stoppedReason, type Phase, type Replica } from '../../../model/replica.ts'
+import { causeOf, isSleeping, phaseOf, type Phase, type Replica } from '../../../model/replica.ts'
 import { isCounted, type Placement, type PlanNode } from '../placement/core/model.ts'
 import { explainExclusions } from '../placement/core/node-pool.ts'
 import { isRolloutHost } from '../registry/during-update.ts'
@@ -47,6 +47,7 @@ export function serverView(name: ServerName, parts: ServerViewParts): ServerView
       isServing,
       reason: isServing || reported.status === 'starting' ? reported.reason : reported.reason || reason,
       phase: parts.reachable(replica.node) ? shownPhase(replica, placement, movedFrom) : 'failed',
+      cause: parts.reachable(replica.node) ? causeOf(replica) : 'unreachable',
       health,
       breaker,
       placement: placementReason(replica.node, placement, entry),
@@ -58,12 +59,13 @@ export function serverView(name: ServerName, parts: ServerViewParts): ServerView
   const statuses = replicas.filter(({ node }) => !movedFrom.includes(node)).map(statusForServer)
   const status = statusOrder.find((each) => statuses.includes(each)) ?? 'pending'
   const isServing = replicas.some((replica) => replica.isServing)
+  const isFormer = (node: string): boolean => isUnassigned(node, placement, entry)
   const desired = entry?.rollout?.status === 'running' ? (entry.update?.next ?? entry) : entry
   return {
     name,
     status: entry?.disabled === true && status !== 'ready' ? 'disabled' : status,
     isServing,
-    problem: isServing ? null : entry?.disabled === true ? 'it is disabled' : problemOf(replicas, pending),
+    problem: isServing ? null : entry?.disabled === true ? 'it is disabled' : problemOf(replicas, pending, isFormer),
     replicas,
     tools: lists?.tools.entries.length ?? 0,
     resources: lists?.resources.entries.length ?? 0,
@@ -102,7 +104,6 @@ type ReplicaView = ServerView['replicas'][number]
 /** Per server; the log lists the rest. */
 const hiddenShownMax = 100
 const causesShownMax = 3
-const unassigned = 'no longer assigned to this node'
 const statusOrder = ['ready', 'sleeping', 'starting', 'failed'] as const
 const healthOrder = ['healthy', 'unknown', 'unhealthy', 'disconnected'] as const
 
@@ -123,7 +124,7 @@ function hiddenEntries(catalog: Catalog): ReadonlyMap<string, readonly Collision
 function replicaStatus(
   { node, transport, status, reason, priority }: Replica,
   parts: ServerViewParts,
-): Omit<ReplicaView, 'isServing' | 'phase' | 'health' | 'breaker' | 'placement'> {
+): Omit<ReplicaView, 'isServing' | 'phase' | 'cause' | 'health' | 'breaker' | 'placement'> {
   if (!parts.reachable(node))
     return {
       node,
@@ -142,10 +143,13 @@ function statusForServer({ status, health }: ReplicaView): ReplicaView['status']
 }
 
 /** A replica that has tried to run says more than one that has only been stopped, so it comes first. */
-function problemOf(replicas: readonly ReplicaView[], pending: ServerView['pending']): string {
+function problemOf(
+  replicas: readonly ReplicaView[],
+  pending: ServerView['pending'],
+  isFormer: (node: string) => boolean,
+): string {
   const nodesByReason = new Map<string, string[]>()
-  const isFormer = ({ placement }: ReplicaView): number => Number(placement === unassigned)
-  for (const { node, reason } of replicas.toSorted((a, b) => isFormer(a) - isFormer(b))) {
+  for (const { node, reason } of replicas.toSorted((a, b) => Number(isFormer(a.node)) - Number(isFormer(b.node)))) {
     const text = reason || 'it is starting'
     nodesByReason.set(text, [...(nodesByReason.get(text) ?? []), node])
   }
@@ -163,7 +167,7 @@ function formerNodes(
 ): string[] {
   const isAssigned = (node: NodeId): boolean =>
     placement?.assignments.some((each) => each.node === node && each.state !== 'stopping') ?? true
-  const former = replicas.filter(({ node, reason }) => reason === stoppedReason && !isAssigned(node))
+  const former = replicas.filter((replica) => causeOf(replica) === 'moved' && !isAssigned(replica.node))
   return pending?.blocked === false || former.length < replicas.length ? former.map(({ node }) => node) : []
 }
 
@@ -173,12 +177,16 @@ function shownPhase(replica: Replica, placement: Placement | undefined, movedFro
   return isStopping === true && replica.status !== 'ready' ? 'stopping' : phaseOf(replica)
 }
 
+function isUnassigned(node: string, placement: Placement | undefined, entry: RegistryEntry | undefined): boolean {
+  return placement?.assignments.every((each) => each.node !== node) === true && !(entry && isRolloutHost(entry, node))
+}
+
 function placementReason(node: string, placement: Placement | undefined, entry: RegistryEntry | undefined): string {
   const assignment = placement?.assignments.find((each) => each.node === node)
   if (assignment === undefined && entry !== undefined && isRolloutHost(entry, node))
     return `runs version ${entry.version}`
   if (placement === undefined) return 'runs on every eligible node'
-  if (assignment === undefined) return unassigned
+  if (assignment === undefined) return 'no longer assigned to this node'
   return assignment.state === 'stopping' ? `stopping: ${assignment.reason}` : assignment.reason
 }
 

@@ -1,19 +1,21 @@
+import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { NamedUnits } from '../../../mcp/calls/named-units.ts'
 import type { LookupFunction } from 'node:net'
 import { levelOf } from '../../../model/feature-level.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { stoppedReason } from '../../../model/replica.ts'
+import { reasonFor } from '../../../model/replica.ts'
 import { rolloutSettingsOf } from '../../../model/rollout-settings.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
 import { isReady, type Gate } from '../../../replica/model.ts'
-import { confinesMore, differsBySecrets, runsAlike, type ReplicaSpec } from '../../../replica/spec.ts'
+import { confinesMore, differsBySecrets, runsAlike, satisfies, type ReplicaSpec } from '../../../replica/spec.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { LoopPorts } from '../../../state/reconcile-loop.ts'
 import type { Registry, RegistryEntry, Runnable } from '../registry/registry.ts'
 import type { ReplicaIndex } from '../../../model/replica-table.ts'
 import type { Step, Turn } from '../registry/core/rollout.ts'
 import { isRolloutHost, turnOn } from '../registry/during-update.ts'
+import { boundsChange, withBoundsOf } from './core/bounds.ts'
 import type { Assignment } from './core/model.ts'
 import { killAfterLeaseMs, Leases } from './leases.ts'
 import type { Timer } from '../../../std/clock.ts'
@@ -126,7 +128,10 @@ export class Runner {
       current?.spec.epoch === epoch &&
       current.spec.server.packageId !== null &&
       current.spec.server.packageId !== standing.id &&
-      (update !== undefined || (current.offer !== null && !confinesMore(current.spec.server, server)))
+      (update !== undefined ||
+        (current.offer !== null &&
+          !confinesMore(current.spec.server, server) &&
+          boundsChange(current.spec.server, server) !== 'narrowed'))
     const idleMs = entry.policy.placement.idleMs ?? null
     if (isKept) replica?.command({ kind: 'run', spec: { ...current.spec, restartedAt }, gate: null, idleMs })
     else if (standing.failure !== null) this.#remove(name, entry, standing.failure)
@@ -167,7 +172,7 @@ export class Runner {
     const epoch = placement.exclusive ? (assignment?.epoch ?? 0) : 0
     const rolledAt = hasTurn && rollout?.kind === 'restart' ? rollout.id : 0
     const lookup = source === 'api' ? this.#options.guardedLookup : undefined
-    const spec = {
+    const spec = this.#withRunningBounds({
       server,
       links,
       lookup,
@@ -176,12 +181,15 @@ export class Runner {
       epoch,
       rolledAt,
       units: this.#options.units?.namedAmong(placement.resources),
-    }
+    })
     if (assignment?.state === 'leaving') this.#moved.add(name)
     else this.#moved.delete(name)
     const replica = this.#options.upstreams.of(name)
     const idleMs = entry.policy.placement.idleMs ?? null
-    replica.command({ kind: 'run', spec, gate: this.#gate(entry, spec, turn), idleMs })
+    const gate = this.#gate(entry, spec, turn)
+    // A failed trial would otherwise stand, and leave the old process running.
+    if (gate === null && this.#isOutOfBounds(spec) && replica.state.trial !== null) replica.command({ kind: 'hold' })
+    replica.command({ kind: 'run', spec, gate, idleMs })
     if (!hasTurn) return
     const { trial, current, draining } = replica.state
     // A failure after the trial ends a rollout that has replaced a working replica.
@@ -190,6 +198,20 @@ export class Runner {
       this.#reportStep(entry, 'failed', current.reason)
     else if (trial === null) this.#reportStep(entry, draining.length > 0 ? 'draining' : 'done')
     else if (trial.failure !== null) this.#reportStep(entry, 'failed', trial.failure)
+  }
+
+  /** A process that has started keeps its bounds if the node's new ones make no difference to it. */
+  #withRunningBounds(spec: ReplicaSpec): ReplicaSpec {
+    const current = this.#options.upstreams.get(spec.server.name)?.state.current
+    if (!current?.offer || !spec.server.sandbox || boundsChange(current.spec.server, spec.server) !== 'none')
+      return spec
+    const kept = { ...spec, server: withBoundsOf(current.spec.server, spec.server) }
+    return satisfies(current.spec, kept) ? kept : spec
+  }
+
+  #isOutOfBounds({ server }: ReplicaSpec): boolean {
+    const current = this.#options.upstreams.get(server.name)?.state.current
+    return !!current && boundsChange(current.spec.server, server) === 'narrowed'
   }
 
   /** What a replacement must prove before the running process is given up. */
@@ -203,7 +225,11 @@ export class Runner {
     if (!running || !isReady(running)) return null
     const { spec: current } = running
     if (current.epoch !== spec.epoch || spec.restartedAt > current.restartedAt) return null
+    // A process that exceeds the node's guards serves while its replacement starts, but is no fallback.
+    if (this.#isOutOfBounds(spec))
+      return spec.epoch > 0 || upstreams.get(name)?.state.trial?.failure ? null : { healthyMs: 0, rollout: null }
     if (source === 'file' || differsBySecrets(current.server, spec.server)) return { healthyMs, rollout: null }
+    if (spec.epoch === 0 && differsByNodeSettings(current.server, spec.server)) return { healthyMs: 0, rollout: null }
     // A rollback, or a node that missed the rollout: the version is already proven.
     return rollout === undefined || spec.epoch > 0 ? null : { healthyMs: 0, rollout: null }
   }
@@ -228,6 +254,7 @@ export class Runner {
   #withdraw(entry: RegistryEntry): void {
     const replica = this.#options.upstreams.get(entry.name)
     const limitMs = replica?.state.current ? this.#sessionsMs(entry, replica.state.current.spec) : 0
+    if (limitMs > 0 && this.#options.movesUsers?.(entry.name) === true) return
     if (limitMs > 0) replica?.command({ kind: 'retire', limitMs })
     if (limitMs === 0 || !replica?.state.current) this.#remove(entry.name, entry, null)
   }
@@ -237,7 +264,7 @@ export class Runner {
     if (entry.disabled || entry.placement.replicas === null) return null
     // The last record keeps the server's tools listed while it moves.
     if (!this.#options.replicas().get(entry.name)?.get(this.#options.node)?.offer) return null
-    return this.#isServedElsewhere(entry.name) ? null : stoppedReason
+    return this.#isServedElsewhere(entry.name) ? null : reasonFor.moved
   }
 
   /** `refusal` says why the definition cannot run here although it should. */
@@ -298,11 +325,19 @@ export type RunnerOptions = LoopPorts & {
   readonly isMember: () => boolean
   /** False once this node is stopping, or its drain has run out of time. */
   readonly awaitsSessions: () => boolean
+  /** Hands the active users of a replica that is no longer wanted to other nodes. True until that is over. */
+  readonly movesUsers?: (server: ServerName) => boolean
   /** Servers may have been replaced or withdrawn. */
   readonly changed: () => void
 }
 
 const reasonLengthMax = 500
+
+/** Whether a reload may explain the difference: a registered server inherits these from the node's file. */
+function differsByNodeSettings(running: ConfiguredServer, wanted: ConfiguredServer): boolean {
+  const { healthCheck, loadBalancing, circuitBreaker } = running
+  return runsAlike(running, { ...withBoundsOf(running, wanted), healthCheck, loadBalancing, circuitBreaker })
+}
 
 /** Whether an update changes only settings that need no new process. */
 function keepsProcess({ update }: RegistryEntry, { server }: ReplicaSpec): boolean {

@@ -24,15 +24,20 @@ export class PrincipalPins implements Pins<string> {
   }
 
   pin(principal: string, server: ServerName, node: NodeId): void {
+    void this.move(principal, server, node)
+  }
+
+  /** Resolves once the pin is committed or given up. */
+  move(principal: string, server: ServerName, node: NodeId): Promise<unknown> | undefined {
     const { state, clock, log } = this.#options
     const { pins } = state.tables
     const key = keyOf(principal, server)
-    if (!state.isEnabled || this.#uncommitted.has(key) || this.#uncommitted.size >= uncommittedMax) return
+    if (!state.isEnabled || this.#uncommitted.has(key) || this.#uncommitted.size >= uncommittedMax) return undefined
     const current = pins.get(key)
-    if (current === undefined && pins.size >= principalPinsMax) return
-    if (current?.node === node && current.until - clock.now() > principalPinTtlMs - renewAfterMs) return
+    if (current === undefined && pins.size >= principalPinsMax) return undefined
+    if (current?.node === node && current.until - clock.now() > principalPinTtlMs - renewAfterMs) return undefined
     this.#uncommitted.set(key, node)
-    void state
+    return state
       .propose('pin', { key, node, from: current?.node ?? null })
       .catch((error: unknown) => log.debug('principal-pin-lost', { server, node, error }))
       .finally(() => this.#uncommitted.delete(key))

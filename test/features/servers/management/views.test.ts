@@ -3,7 +3,7 @@ import { buildCatalog } from '../../../../src/mcp/routing/catalog.ts'
 import type { Command } from '../../../../src/features/cluster-state/command.ts'
 import { ClusterState } from '../../../../src/features/cluster-state/state.ts'
 import type { NodeId, ServerName } from '../../../../src/model/ids.ts'
-import { stoppedReason } from '../../../../src/model/replica.ts'
+import { reasonFor } from '../../../../src/model/replica.ts'
 import type { Offer } from '../../../../src/model/offer.ts'
 import { member, offer, replica } from '../../../mcp/routing/replicas.ts'
 import { serverViews } from '../../../../src/features/servers/management/views.ts'
@@ -69,7 +69,7 @@ describe('the view of a server', () => {
     ['its node has lost the lease', { n1: 'active' }, null, null, 'failed', 'failed'],
   ])('has the right status while %s', (_, states, pending, successor, status, phase) => {
     const records = [
-      replica({ server: 'a', node: 'n1', status: 'failed', reason: stoppedReason }),
+      replica({ server: 'a', node: 'n1', status: 'failed', reason: reasonFor.moved }),
       ...(successor ? [replica({ server: 'a', node: 'n2', status: successor })] : []),
     ]
     const assignments = Object.entries(states).map(([node, state]) => ({ node, state, reason: '' }))

@@ -137,7 +137,7 @@ class Drain {
     if (this.#pool.best(server, search) !== undefined) return waiting(progress)
     if (!isNeeded && !hasFailedElsewhere) return null
     if (!isReady) return waiting(`waiting for it to start again on ${this.#node}`)
-    if (hasFailedElsewhere) return stuck(own.reason.replace(/^(?:kept|returned): /, ''))
+    if (hasFailedElsewhere) return stuck(own.reason)
     if (starting.length > 0) return waiting(progress)
     return stuck(successors.length > 0 ? this.whyNoReplica(server) : this.#pool.explain(server, search))
   }

@@ -51,7 +51,13 @@ export function previewer(
   }
 }
 
-const draining = 'draining'
+/** Why a replica should leave its node. An assignment's `reason` is for people, and no decision reads it. */
+type Trouble = 'draining' | 'failing'
+const troubleTexts = { draining: 'draining', failing: 'repeated start failures' } as const
+
+type Loss = { readonly node: string; readonly cause: string }
+const replacing = ({ node, cause }: Loss): string => `replaces ${node} (${cause})`
+
 const didNotStart = 'its replacement did not start'
 const concurrentMovesMax = 8
 /** How long a node is avoided after the server failed to start there. */
@@ -66,7 +72,7 @@ class Draft {
   readonly #assignments: Map<string, Assignment>
   readonly #failures: Placement['failures']
   /** Why replicas were given up in this pass; each explains one replacement. */
-  readonly #causes: string[] = []
+  readonly #losses: Loss[] = []
 
   constructor(server: PlanServer, before: Placement, { input, pool }: { input: PlanInput; pool: NodePool }) {
     this.#server = server
@@ -115,7 +121,7 @@ class Draft {
     if (current.state === 'stopping') {
       if (!this.#input.hasLeaseEnded(server.name, current)) return
       this.#assignments.delete(current.node)
-      this.#causes.push(`replaces ${current.node} (${current.reason})`)
+      this.#losses.push({ node: current.node, cause: current.reason })
       return
     }
     if (server.replicas === 0) return this.#revoke(current, 'no longer needed')
@@ -143,32 +149,33 @@ class Draft {
       if (fresh === undefined && this.#returnToFormerHost()) continue
       const node = fresh ?? this.#pool.best(this.#server, anywhere)
       if (node === undefined) return { count, reason: this.#pool.explain(this.#server, anywhere) }
-      this.#assign(node, this.#causes.shift())
+      const loss = this.#losses.shift()
+      this.#assign(node, loss && replacing(loss))
     }
     return null
   }
 
   /** Moves a replica off a draining node, or off one where it does not start, if another node can take it. */
   #evacuate(assignment: Assignment): void {
-    const cause = this.#trouble(assignment)
-    if (cause === null) {
+    const trouble = this.#trouble(assignment)
+    if (trouble === null) {
       if (assignment.state === 'stranded') this.#put({ ...assignment, state: 'active', reason: 'kept in place' })
       return
     }
+    const cause = troubleTexts[trouble]
     const target = this.#pool.best(this.#server, this.#search(assignment))
     if (target === undefined) {
-      const failure = this.#failureText(assignment, cause)
-      const isLost = cause !== draining || !this.#isHolding(assignment.node)
+      const failure = this.#failureText(assignment, trouble)
+      const isLost = trouble !== 'draining' || !this.#isHolding(assignment.node)
       if ((isLost || !this.#isReady(assignment)) && this.#cancelMove(failure)) return this.#revoke(assignment, cause)
       if (isLost && this.#formerHost() !== undefined) return this.#revoke(assignment, failure)
-      // The failed replacement is gone by now, and this text is all that is left of its last words.
-      if (cause === draining && this.#failures.length > 0 && assignment.reason.includes(didNotStart))
-        return this.#put({ ...assignment, state: 'stranded' })
+      // The failed replacement is gone by now, and the reason is all that is left of its last words.
+      if (trouble === 'draining' && this.#failures.length > 0 && assignment.state === 'stranded') return
       return this.#put({ ...assignment, state: 'stranded', reason: `${cause}, but no other node can take it` })
     }
     if (assignment.leaseMs > 0) return this.#revoke(assignment, cause)
     this.#put({ ...assignment, state: 'leaving', reason: `${cause}; serves until ${target.id} is ready` })
-    this.#assign(target, `replaces ${assignment.node} (${cause})`)
+    this.#assign(target, replacing({ node: assignment.node, cause }))
   }
 
   /** Keeps as many leaving replicas as there are replacements that are not ready yet, and those that have sessions. */
@@ -189,25 +196,19 @@ class Draft {
 
   #cancelMove(failure = didNotStart): boolean {
     const leaving = this.#all().find(({ state }) => state === 'leaving')
-    if (leaving !== undefined) this.#put({ ...leaving, state: 'active', reason: `kept: ${failure}` })
-    return leaving !== undefined
+    if (leaving === undefined) return false
+    this.#put({ ...leaving, state: this.#trouble(leaving) === 'draining' ? 'stranded' : 'active', reason: failure })
+    return true
   }
 
   /** A server that had to stop first goes back to its draining node if it starts on no other. */
   #returnToFormerHost(): boolean {
     const node = this.#formerHost()
     if (node === undefined) return false
-    const cause = this.#causes.shift() ?? ''
-    const failure = cause.includes(didNotStart)
-      ? cause.slice(cause.indexOf(didNotStart), -1)
-      : 'no other node can take it'
-    this.#put({
-      node: node.id,
-      state: 'stranded',
-      epoch: 0,
-      leaseMs: this.#server.leaseMs,
-      reason: `returned: ${failure}`,
-    })
+    const loss = this.#losses.shift()
+    const reason =
+      loss !== undefined && this.#hasFailed(loss.node) ? loss.cause : 'returned, because no other node can take it'
+    this.#put({ node: node.id, state: 'stranded', epoch: 0, leaseMs: this.#server.leaseMs, reason })
     return true
   }
 
@@ -241,9 +242,10 @@ class Draft {
     return node?.status === 'draining' && node.isClosed !== true
   }
 
-  #failureText({ node }: Assignment, cause: string): string {
-    const problem = cause === draining ? 'that node is draining too' : this.#input.problemOf?.(this.#server.name, node)
-    return `${didNotStart} on ${node}: ${problem || cause}`
+  #failureText({ node }: Assignment, trouble: Trouble): string {
+    const problem =
+      trouble === 'draining' ? 'that node is draining too' : this.#input.problemOf?.(this.#server.name, node)
+    return `${didNotStart} on ${node}: ${problem || troubleTexts[trouble]}`
   }
 
   #assign(node: PlanNode, cause: string | undefined): void {
@@ -259,12 +261,12 @@ class Draft {
   #revoke(assignment: Assignment, cause: string): void {
     if (assignment.leaseMs > 0) return this.#put({ ...assignment, state: 'stopping', reason: cause })
     this.#assignments.delete(assignment.node)
-    this.#causes.push(`replaces ${assignment.node} (${cause})`)
+    this.#losses.push({ node: assignment.node, cause })
   }
 
-  #trouble(assignment: Assignment): string | null {
-    if (this.#pool.node(assignment.node)?.status === 'draining') return draining
-    return this.#hasFailed(assignment.node) && !this.#isReady(assignment) ? 'repeated start failures' : null
+  #trouble(assignment: Assignment): Trouble | null {
+    if (this.#pool.node(assignment.node)?.status === 'draining') return 'draining'
+    return this.#hasFailed(assignment.node) && !this.#isReady(assignment) ? 'failing' : null
   }
 
   /** The counted replica that is missed least. There must be one. */
