@@ -111,6 +111,7 @@ export function startWorkflowEngine(
     traffic,
     isLeader,
     clock,
+    random: parts.random,
     log,
   }
   const services: WorkflowServices = startServices(options, access, wireInspector(parts))

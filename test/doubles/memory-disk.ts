@@ -16,10 +16,16 @@ export type MemoryDiskOptions = {
   /** Where packages come from. The machines of a cluster share one. */
   readonly registry?: ReturnType<typeof memoryRegistry>
   /** Machines of different kinds need different builds of a package. */
-  readonly kind?: string
+  readonly kind?: () => string
 }
 
-export function memoryDisk({ dataDir, now, delay, registry = memoryRegistry(), kind = 'x64' }: MemoryDiskOptions) {
+export function memoryDisk({
+  dataDir,
+  now,
+  delay,
+  registry = memoryRegistry(),
+  kind = () => 'x64',
+}: MemoryDiskOptions) {
   const system = new MemoryFileSystem(now)
   const frozen = new Set<number>()
   let run = null

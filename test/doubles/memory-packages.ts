@@ -36,17 +36,18 @@ export async function receiveUpload(archive, _options, store) {
   return { stored: await store([archiveOf(Object.fromEntries(files))]), files: files.length, warnings: [] }
 }
 
-export function memoryPackages(system: MemoryFileSystem, access: Access, { registry, kind }): PackageDisk {
+export function memoryPackages(system: MemoryFileSystem, access: Access, { registry, kind: kindOf }): PackageDisk {
   return {
     openCopies: (dataDir, ports) => memoryCopies(system, access, `${dataDir}/packages`, ports),
     hasProgram: () => true,
-    runtimeOf: async () => ({ kind, program: '/usr/bin/node' }),
+    runtimeOf: async () => ({ kind: kindOf(), program: '/usr/bin/node' }),
 
     async install({ id, server, builds, basis, signal, onProgress }, { blobs, clock }) {
       if (server instanceof OperatingError) throw server
       const command = readLauncherCommand(server.link.command, server.link.args)
       const [name, asked] = command.specs[0].split(/(?<=.)@|==/)
       const version = builds?.version ?? (isPinned(command) ? asked : String(registry.latest))
+      const kind = kindOf()
       const lock = `${name}@${version}`
       const failed = (error) => ({ kind: 'failed', error, output: [] })
       const store = async (content) => {

@@ -10,11 +10,14 @@
  * ```
  */
 import { describeError } from '../../../src/model/operating-error.ts'
+import { memoryRegistry } from '../../doubles/memory-packages.ts'
 import { request, type Request } from './http.ts'
 import { Machine } from './machine.ts'
 import { Network } from './network.ts'
 import type { Script } from './scripted-server.ts'
 import { SeededRandom, Time } from './time.ts'
+
+export { archiveOf } from '../../doubles/memory-packages.ts'
 
 export const adminKey = 'key-of-the-admin-0123456789'
 export const clusterSecret = 'the secret of a simulated cluster, and of no other'
@@ -34,6 +37,8 @@ export class Cluster {
   readonly random: SeededRandom
   readonly network: Network
   readonly scripts: Record<string, Script>
+  /** Where the nodes install packages from. */
+  readonly registry = memoryRegistry()
   /** The machines whose nodes belong to the cluster, running or not. */
   readonly machines: Machine[] = []
   /** The logs of all nodes, and what the test has recorded. */

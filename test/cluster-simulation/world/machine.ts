@@ -1,6 +1,7 @@
 /** One machine of the simulated cluster. Its disk and clock outlive the runs of its node, which `start` makes with `startNode`. */
 import { loadConfigObject } from '../../../src/config/load.ts'
 import { formatAddress } from '../../../src/model/addresses.ts'
+import { readLauncherCommand } from '../../../src/model/launcher-command.ts'
 import { describeError } from '../../../src/model/operating-error.ts'
 import { startNode, type NodePorts, type RunningNode } from '../../../src/node/node.ts'
 import { memoryDisk } from '../../doubles/memory-disk.ts'
@@ -42,6 +43,10 @@ export class Machine {
   isPowered = true
   clockOffsetMs = 0
   syncMsMax = 3
+  /** How long an operation on a file may take. */
+  fileMsMax = 0
+  /** Machines of different kinds need different builds of a package. */
+  kind = 'x64'
   memoryBytes = 16 * 2 ** 30
   readonly #cluster: Cluster
   readonly #random: SeededRandom
@@ -56,7 +61,13 @@ export class Machine {
     this.dataDir = `/dev/null/${id}`
     this.address = `${id}:6270`
     this.config = config
-    this.disk = memoryDisk({ dataDir: this.dataDir, now: () => this.time.wall + this.clockOffsetMs })
+    this.disk = memoryDisk({
+      dataDir: this.dataDir,
+      now: () => this.time.wall + this.clockOffsetMs,
+      registry: cluster.registry,
+      kind: () => this.kind,
+      delay: () => (this.fileMsMax > 0 ? this.process.sleep(this.#random.between(1, this.fileMsMax)) : undefined),
+    })
     this.wipe()
     this.network.hosts.set(id, this)
   }
@@ -140,8 +151,10 @@ export class Machine {
     this.snapshots = new MemorySnapshots()
   }
 
-  scriptOf({ command }): Script | undefined {
-    return this.scripts[command]
+  /** A launcher such as npx runs the script that has the name of its package. */
+  scriptOf({ command, args }): Script | undefined {
+    const launched = readLauncherCommand(command, args)
+    return this.scripts[typeof launched === 'string' ? command : launched.specs[0].split(/(?<=.)@|==/)[0]]
   }
 
   nextPid(): number {

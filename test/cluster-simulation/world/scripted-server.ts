@@ -17,6 +17,8 @@ export type Behavior = {
   capabilities?: object
   /** How long it takes to exit when it is asked to. */
   stopMs?: number
+  /** Runs just before it exits, if it was asked to. */
+  onStop?: () => void
 }
 
 export class ScriptedProcess implements Link {
@@ -28,6 +30,10 @@ export class ScriptedProcess implements Link {
   link
   readonly options
   readonly node: NodeProcess
+  /** The version of its package, or the content of the file `release` in its upload. Null without a package. */
+  packageRelease: string | null = null
+  /** The files of its volume: `read`, `write`, `remove` and `names`. Null without a volume. */
+  files = null
   pid = 0
   memoryBytes = 30 * 2 ** 20
   isAlive = true
@@ -38,7 +44,7 @@ export class ScriptedProcess implements Link {
   readonly #unsent = new Map<number, string>()
   readonly #abandoned = new Set<number>()
   #behavior: Promise<Behavior> | null = null
-  #stopMs = 5
+  #stop: Pick<Behavior, 'stopMs' | 'onStop'> = {}
   #lastWords = ''
   #hasEnded = false
 
@@ -52,17 +58,23 @@ export class ScriptedProcess implements Link {
   }
 
   run(script: Script): void {
+    if (this.link.kind !== 'http')
+      ({ release: this.packageRelease, volume: this.files } = this.machine.disk.viewOf(this.link))
     this.#behavior = (async () => script(this))().then(
-      (behavior) => ((this.#stopMs = behavior.stopMs ?? 5), behavior),
+      (behavior) => (this.#stop = behavior),
       (error) => (this.exit(1, error.message), new Promise<never>(() => undefined)),
     )
     for (const [id, text] of this.#unsent) this.request(id, text)
     this.#unsent.clear()
   }
 
-  /** Never resolves if the process exits meanwhile. */
+  /** Never resolves if the process exits meanwhile. It lasts longer while a checkpoint of its volume has frozen the process. */
   sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => void this.machine.time.after(ms, () => this.isAlive && resolve()))
+    const { time, disk } = this.machine
+    return new Promise((resolve) => {
+      const wake = () => this.isAlive && (disk.isFrozen(this.pid) ? time.after(1, wake) : resolve())
+      time.after(ms, wake)
+    })
   }
 
   /** Sends a notification or a request to the node. */
@@ -128,7 +140,8 @@ export class ScriptedProcess implements Link {
 
   async close(): Promise<void> {
     this.end('was stopped')
-    if (this.isAlive && this.#behavior !== null) await this.node.sleep(this.#stopMs)
+    if (this.isAlive && this.#behavior !== null) await this.node.sleep(this.#stop.stopMs ?? 5)
+    if (this.isAlive) this.#stop.onStop?.()
     this.exit(0)
   }
 

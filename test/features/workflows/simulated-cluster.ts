@@ -274,6 +274,7 @@ export class SimulatedCluster {
       }),
       rpc: { request: (id, { name }, input) => this.#request(process, this.node(id), name, input) },
       // A killed process still finishes its synchronous work here, but no longer changes its disk.
+      random: this.random,
       turnMarks: {
         add: (run) => node.process === process && node.turnMarks.add(run),
         delete: (run) => node.process === process && node.turnMarks.delete(run),

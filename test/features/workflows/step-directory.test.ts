@@ -12,7 +12,7 @@ beforeEach(async () => {
   outside = path.join(dataDir, 'outside')
   fs.mkdirSync(outside)
   fs.writeFileSync(`${outside}/secret`, 'secret')
-  directory = await new StepDirectories(realFiles, dataDir).create('server')
+  directory = await new StepDirectories(realFiles, dataDir).create('first', 'server')
   return () => fs.rmSync(dataDir, { recursive: true })
 })
 
@@ -61,6 +61,6 @@ it('refuses an output that is missing, a directory, too large or still being wri
 
 it('deletes the directories of an earlier process', async () => {
   await directory.write('a', [])
-  const next = await new StepDirectories(realFiles, dataDir).create('server')
+  const next = await new StepDirectories(realFiles, dataDir).create('next', 'server')
   expect(fs.readdirSync(path.dirname(next.path))).toEqual([path.basename(next.path)])
 })

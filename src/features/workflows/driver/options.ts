@@ -6,6 +6,7 @@ import type { Rpc } from '../../../net/peers/rpc.ts'
 import type { Sealer } from '../../../state/sealer.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { Log } from '../../../std/log/log.ts'
+import type { Random } from '../../../std/random.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { AttemptOutcome, EnginePorts, StepCall } from '../core/ports.ts'
 import type { StepDirectories } from '../files/directory.ts'
@@ -54,6 +55,7 @@ export type RuntimeOptions = {
   /** Called on the owner. */
   readonly committed: (spec: RunSpec, update: RunUpdate) => void
   readonly clock: Clock
+  readonly random: Random
   readonly log: Log
 }
 

@@ -1,5 +1,4 @@
 /** The directories of attempts on this node. A running server may put a link in place of anything, so none is followed. */
-import { randomUUID } from 'node:crypto'
 import path from 'node:path'
 import { partBytes } from '../../../blobs/files.ts'
 import type { Parts } from '../../../blobs/keys.ts'
@@ -36,9 +35,9 @@ export class StepDirectories {
     this.#leftoversRemoved = this.#removeLeftovers()
   }
 
-  async create(server: string, caller?: Caller): Promise<StepDirectory> {
+  async create(id: string, server: string, caller?: Caller): Promise<StepDirectory> {
     await this.#leftoversRemoved
-    const directory = path.join(stepsDirectory(this.#dataDir, server, this.#accountOf(server, caller)), randomUUID())
+    const directory = path.join(stepsDirectory(this.#dataDir, server, this.#accountOf(server, caller)), id)
     await this.#files.mkdir(directory, { recursive: true, mode: 0o700 })
     return new StepDirectory(this.#files, directory)
   }

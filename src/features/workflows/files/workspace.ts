@@ -1,5 +1,4 @@
 /** The files of one attempt on its executing node: a directory, a URL or both. The polls of a step share one workspace. */
-import { randomUUID } from 'node:crypto'
 import { groupOf, type Parts, type StoredBlob } from '../../../blobs/keys.ts'
 import type { Caller } from '../../../model/caller.ts'
 import type { NodeId } from '../../../model/ids.ts'
@@ -24,7 +23,7 @@ export type WorkspaceSetup = FileRequest & {
 const replicationRetryMs = 1000
 
 export class Workspace {
-  readonly id = randomUUID()
+  readonly id: string
   readonly #options: RuntimeOptions
   readonly #setup: WorkspaceSetup
   readonly #prefix: string
@@ -38,6 +37,7 @@ export class Workspace {
   #isCollecting = false
 
   constructor(options: RuntimeOptions, setup: WorkspaceSetup) {
+    this.id = options.random.uuid()
     this.#options = options
     this.#setup = setup
     this.#prefix = filePrefix(setup.run, setup.task)
@@ -143,7 +143,7 @@ export class Workspace {
       this.#inputs.set(name, blob)
     }
     if (needsUrl) this.#url = await stepUrl(this.#options, this.id)
-    if (needsDirectory) this.#directory = await stepDirectories.create(this.#setup.server, this.#setup.caller)
+    if (needsDirectory) this.#directory = await stepDirectories.create(this.id, this.#setup.server, this.#setup.caller)
     for (const [name, blob] of this.#inputs)
       await (this.#directory?.write(name, this.#whileOpen(blobs.stream(blob))) ?? blobs.fetch(blob))
   }
