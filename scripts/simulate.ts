@@ -5,6 +5,7 @@
  *   simulate --seed 17               runs one seed and prints its trace
  *   simulate --plan file.json        runs a printed plan
  *   simulate --shrink 17             minimizes the plan of a failing seed, and prints it
+ *   simulate --cluster ...           runs whole nodes with servers and users; --lines all prints every call
  *   simulate --joins ...             uses plans in which nodes join and autopilot chooses the voters
  *   simulate --json                  ends with a line of JSON
  *   simulate --report                also reports the speed and statistics of the runs
@@ -19,6 +20,7 @@ import type { Plan } from '../test/simulation/plan.ts'
 import { shrink } from '../test/simulation/shrink.ts'
 import { simulate } from '../test/simulation/simulation.ts'
 import type { Outcome } from '../test/simulation/simulation.ts'
+import { bundleSimulator } from './lib/bundle-simulator.ts'
 
 const { values } = parseArgs({
   options: {
@@ -30,6 +32,7 @@ const { values } = parseArgs({
     report: { type: 'boolean', default: false },
     lines: { type: 'string', default: '150' },
     'keep-going': { type: 'boolean', default: false },
+    cluster: { type: 'boolean', default: false },
     joins: { type: 'boolean', default: false },
     json: { type: 'boolean', default: false },
   },
@@ -113,6 +116,7 @@ function describe(seed: number, outcome: Outcome): string {
 }
 
 async function main(): Promise<boolean> {
+  if (values.cluster) return (await import(await bundleSimulator('main.ts'))).main(values)
   if (values.shrink !== undefined) return printShrunk(Number(values.shrink))
   if (values.plan !== undefined) return replay(JSON.parse(readFileSync(values.plan, 'utf8')) as Plan)
   if (values.seed !== undefined) return replay(drawPlan(Number(values.seed)))

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { connect } from './callers.ts'
 import { events } from './events.ts'
-import { isLossNotice, leaks, lostWrites, wrongEffects } from './promises.ts'
+import { isLossNotice, leaks, lostWrites, wrongEffects } from '../../cluster-simulation/checks/promises.ts'
 import { stateOf } from './scenario.ts'
 import { staffKeys, World } from './world.ts'
 

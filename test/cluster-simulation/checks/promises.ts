@@ -1,6 +1,6 @@
 /**
  * Three of the four promises, as functions of what the callers saw. A call has the `person` and `client` that made it, its
- * `tool` and `word`, its `text` or `error`, and the ticks of one counter at which it `began` and `ended`.
+ * `tool` and `word`, its `text` or `error`, and the times at which it `began` and `ended`.
  */
 
 /** The caller has not been told that the call had no effect. */
@@ -13,14 +13,17 @@ const openCodes = new Set([
   'tool-error',
 ])
 
-export const isLossNotice = ({ error }) => /lost (?:\S+ ){1,3}state/.test(error?.message ?? '')
+export const isLossNotice = ({ error, isNotice }) =>
+  isNotice === true || /lost (?:\S+ ){1,3}state/.test(error?.message ?? '')
 
 /** An acknowledged effect happened once, and a refused one never. */
 export function wrongEffects(calls, effects: string[]): string[] {
+  const counts = new Map<string, number>()
+  for (const effect of effects) counts.set(effect, (counts.get(effect) ?? 0) + 1)
   return calls
     .filter(({ tool }) => tool === 'put')
     .flatMap(({ word, error }) => {
-      const count = effects.filter((effect) => effect === word).length
+      const count = counts.get(word) ?? 0
       const allowed = error === undefined ? [1] : openCodes.has(error.code) ? [0, 1] : [0]
       return allowed.includes(count)
         ? []
@@ -31,19 +34,23 @@ export function wrongEffects(calls, effects: string[]): string[] {
 /** A client reads its own writes, or is told that they are gone. */
 export function lostWrites(calls): string[] {
   // Each workflow run is a new client, so only a durable write is its own.
-  const isPromised = ({ kind, state }) => state === 'durable' || (state !== 'shared' && kind !== 'workflow')
+  const isPromised = ({ kind, state }) =>
+    state === 'durable' || (state !== 'shared' && kind !== 'workflow' && kind !== 'one-off')
   const reads = calls.filter(({ tool, error, client }) => tool === 'get' && !error && isPromised(client))
+  const byPerson = new Map()
+  for (const call of calls) byPerson.set(call.client.person, [...(byPerson.get(call.client.person) ?? []), call])
   return reads.flatMap(({ client, text, began }) => {
+    const [own, words] = [byPerson.get(client.person), new Set(text.split(' '))]
     // One notice covers all clients of a principal's process. A client that stopped waiting may have missed it.
-    const notices = calls.filter(
+    const notices = own.filter(
       (call) =>
         (isLossNotice(call) || call.error?.code === 'abandoned') &&
         client.state !== 'durable' &&
-        (client.state === 'principal' ? call.client.person === client.person : call.client === client),
+        (client.state === 'principal' || call.client === client),
     )
-    return calls
+    return own
       .filter((call) => call.client === client && call.tool === 'put' && !call.error && call.ended < began)
-      .filter((write) => !text.split(' ').includes(write.word) && !notices.some(({ ended }) => ended > write.began))
+      .filter((write) => !words.has(write.word) && !notices.some(({ ended }) => ended > write.began))
       .slice(0, 1)
       .map(({ word }) => `a ${client.kind} client with ${client.state} state lost ${word} and was not told`)
   })

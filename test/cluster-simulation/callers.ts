@@ -1,0 +1,98 @@
+/** The ways in which a user calls a server. Each gives `{ text }` or `{ error }`, and `isNotice` if it tells of lost state. */
+import { definitionOf, type Stage } from './stage.ts'
+
+/** A client stops waiting after this long. */
+const patienceMs = 20_000
+
+export function connect(stage: Stage, { person, server, kind, index }) {
+  const { cluster } = stage
+  const path = stage.mcpPath(server)
+  const paramsOf = (tool, input) => ({ name: path === '/mcp' ? `${server}__${tool}` : tool, arguments: input })
+  let session: string | undefined
+  let requests = 0
+
+  async function post(method: string, params: object, extra: object) {
+    const headers = {
+      authorization: `Bearer ${person.tokens[path]}`,
+      'content-type': 'application/json',
+      accept: 'application/json, text/event-stream',
+      ...extra,
+    }
+    const body = JSON.stringify({ jsonrpc: '2.0', id: (requests += 1), method, params })
+    try {
+      const response = await cluster.fetch(
+        path,
+        { method: 'POST', headers, body, timeoutMs: patienceMs },
+        stage.entrance(),
+      )
+      const last = response.text.startsWith('{') ? response.text : response.text.match(/(?<=^data: )\{.*$/gm)?.at(-1)
+      const message = JSON.parse(last ?? '{}')
+      if (message.result === undefined && message.error === undefined) throw new Error('the stream has ended early')
+      return { ...response, ...message }
+    } catch ({ code = 'connection-lost', message }) {
+      return { error: { code, message } }
+    }
+  }
+
+  async function inSession(tool, input, capabilities) {
+    if (session === undefined) {
+      const clientInfo = { name: kind, version: '1' }
+      const answer = await post('initialize', { protocolVersion: '2025-11-25', capabilities, clientInfo }, {})
+      if (answer.error) return outcomeOf(answer)
+      session = answer.headers['mcp-session-id']
+    }
+    const answer = await post('tools/call', paramsOf(tool, input), { 'mcp-session-id': session })
+    if (answer.status !== 404) return outcomeOf(answer)
+    session = undefined
+    return { ...outcomeOf(answer), isNotice: true }
+  }
+
+  async function stateless(tool, input) {
+    const params = paramsOf(tool, input)
+    // Requests of one principal with the same client info are one client, with one state.
+    const _meta = {
+      'io.modelcontextprotocol/protocolVersion': '2026-07-28',
+      'io.modelcontextprotocol/clientCapabilities': {},
+      'io.modelcontextprotocol/clientInfo': { name: `caller-${index}`, version: '1' },
+    }
+    const headers = { 'mcp-protocol-version': '2026-07-28', 'mcp-method': 'tools/call', 'mcp-name': params.name }
+    return outcomeOf(await post('tools/call', { ...params, _meta }, headers))
+  }
+
+  async function run(route: string, request: object) {
+    const { body } = await stage.send(person.key, route, request)
+    if (body.id === undefined) return outcomeOf(body)
+    const ended = async () => {
+      await cluster.time.sleep(100)
+      const { body: shown } = await stage.send(person.key, `GET /runs/${body.id}`)
+      return Boolean(shown.finishedAt) && shown
+    }
+    const shown = await cluster.time.until(ended, patienceMs, 300)
+    if (shown === undefined) return { error: { code: 'abandoned', message: `run ${body.id} has not ended` } }
+    return shown.error ? outcomeOf(shown) : { text: shown.outputs.text }
+  }
+
+  return {
+    session: (tool, input) => inSession(tool, input, {}),
+    editor: (tool, input) => inSession(tool, input, { roots: {}, elicitation: {} }),
+    stateless,
+    async http(tool, input, idempotencyKey) {
+      const request = { arguments: input, idempotencyKey }
+      return outcomeOf(
+        (await stage.send(person.key, `POST /tools/${server}__${tool}/call`, request, { timeoutMs: patienceMs })).body,
+      )
+    },
+    workflow: (tool, input) => run(`POST /workflows/${server}-${tool}/runs`, { inputs: { arguments: input } }),
+    'one-off': (tool, input) =>
+      run('POST /runs', { definition: definitionOf(server, tool), inputs: { arguments: input } }),
+  }[kind]
+}
+
+function outcomeOf({ result, error }) {
+  // Over MCP, `retry` has the outcome and `code` the cause.
+  const code = error?.data?.retry === 'outcome-unknown' ? 'outcome-unknown' : (error?.data?.code ?? error?.code)
+  if (error) return { error: { code, message: error.message ?? String(error) } }
+  const isNotice = result._meta?.['quorate/stateLost'] === true
+  const text = result.content.map((block) => block.text).join(' ')
+  return result.isError ? { error: { code: 'tool-error', message: text }, isNotice } : { text, isNotice }
+}

@@ -1,0 +1,48 @@
+/** A planned change makes no call wait for a start, and fails none but for one notice of lost state. */
+import { slowStartMs } from '../scripts.ts'
+import type { Stage } from '../stage.ts'
+import { isLossNotice } from './promises.ts'
+
+/** The changes that replace a process. A new member may get a replica from another. */
+const replacements = ['update', 'bad-update', 'reload', 'drain', 'members']
+
+/** Judges the calls so far. No fault has happened yet. */
+export function checkPlanned(stage: Stage): void {
+  for (const client of new Set(stage.calls.map((call) => call.client))) {
+    const server = stage.server(client.server)
+    if (server.start === 'one-machine') continue
+    const calls = client.calls.filter(({ ended }) => ended < (client.person.revokedAt ?? Infinity))
+    for (const [index, call] of calls.entries()) {
+      const problem = failureOf(stage, call, calls[index - 1]) ?? waitOf(stage, call, calls[index - 1])
+      if (problem === null) continue
+      const who = `a ${client.kind} client with ${client.state} state`
+      stage.cluster.violate(
+        'planned',
+        `${problem}: ${who} called ${server.name}__${call.tool} at ${call.began / 1000} s`,
+      )
+      break
+    }
+  }
+}
+
+function failureOf({ troubles, plan }: Stage, call, previous): string | null {
+  if (isLossNotice(call)) {
+    const mayHaveSlept = plan.servers.some(({ name, sleep }) => name === call.client.server && sleep)
+    const since = (previous?.began ?? 0) - 30_000
+    return mayHaveSlept || troubles.between(since, call.ended, replacements) ? null : 'state was lost without a change'
+  }
+  if (call.error === undefined || (call.isRisky && call.error.code === 'denied')) return null
+  // A held call goes on without its node, which tells the caller to collect the outcome from another.
+  if (call.error.code === 'approval-pending' && troubles.between(call.began, call.ended, ['drain', 'members']))
+    return null
+  return `a call failed with ${call.error.code} (${call.error.message})`
+}
+
+/** An exclusive server must stop before it starts, and a first call or a waking one starts a process. */
+function waitOf(stage: Stage, call, previous): string | null {
+  const { exclusive, volume, sleep, start } = stage.server(call.client.server)
+  const isActive = previous !== undefined && call.began - previous.ended < (sleep ? 4000 : 30_000)
+  if (exclusive || volume || start !== 'slow' || !isActive) return null
+  const ms = call.ended - call.began
+  return ms >= slowStartMs ? `a call waited ${ms} ms for a start` : null
+}

@@ -1,0 +1,92 @@
+/** A server that claims to serve answers, and one that does not says why. No warning or alert is false. */
+import type { Stage } from '../stage.ts'
+import { outages } from '../troubles.ts'
+import { adminKey } from '../world/cluster.ts'
+import { isLossNotice } from './promises.ts'
+
+/** How long a status may lag behind the truth. It covers a failure detection, an election and the evaluation of alerts. */
+const lagMs = 20_000
+
+/** Asks the nodes in turn, until the returned function is called. */
+export function watchStatus(stage: Stage): () => Promise<void> {
+  const state = { isOver: false }
+  const lastExcuses = new Map<string, number>()
+  const watching = (async () => {
+    for (; !state.isOver; await stage.cluster.time.sleep(3000)) {
+      const options = { machine: stage.entrance(), timeoutMs: 1000 }
+      const { servers = [] } = (await stage.send(adminKey, 'GET /servers', undefined, options)).body
+      for (const view of servers) if (stage.server(view.name)) checkServer(stage, view, lastExcuses)
+      checkClaims(stage, (await stage.send(adminKey, 'GET /status', undefined, options)).body)
+    }
+  })()
+  return () => ((state.isOver = true), watching)
+}
+
+/** Whether the server, and not the caller's rights or a lost state, has failed the call. */
+export const isServerFailure = (call): boolean =>
+  call.error !== undefined &&
+  !isLossNotice(call) &&
+  call.client.person.revokedAt === undefined &&
+  !(call.isRisky && call.error.code === 'denied')
+
+function checkServer(stage: Stage, { name, isServing, problem }, lastExcuses: Map<string, number>): void {
+  const { cluster, troubles } = stage
+  const now = cluster.time.elapsed
+  if ((!isServing && problem) || troubles.within(0, [...outages, 'clock', 'idle'])) lastExcuses.set(name, now)
+  for (const { server, calls, kind } of stage.clients.filter(Boolean)) {
+    if (server !== name) continue
+    const streak = calls.slice(calls.findLastIndex((call) => !isServerFailure(call)) + 1)
+    const counted = streak.filter(({ began }) => began > (lastExcuses.get(name) ?? 0))
+    if (counted.length < 3 || counted.at(-1).began - counted[0].began < lagMs) continue
+    const claim = isServing ? 'claims to serve' : 'gives no reason'
+    cluster.violate(
+      'status',
+      `server ${name} ${claim}, but a ${kind} client gets ${JSON.stringify(counted.at(-1).error)}`,
+    )
+    lastExcuses.set(name, Infinity)
+  }
+}
+
+function checkClaims(stage: Stage, { node, alerts = [], warnings = [] }): void {
+  for (const alert of alerts)
+    if (!(alertGrounds[alert.rule]?.(stage, alert.subject, node) ?? false))
+      stage.cluster.violate('false-alert', `${node} shows the alert ${alert.rule}: ${alert.message}`)
+  for (const warning of warnings)
+    if (!warningGrounds.some(([pattern, holds]) => pattern.test(warning) && holds(stage)))
+      stage.cluster.violate('false-alert', `${node} warns: ${warning}`)
+}
+
+const recently = ({ troubles }: Stage, kinds: string[], node?: string): boolean => troubles.within(lagMs, kinds, node)
+const callsSince = ({ calls, cluster }: Stage, server: string, ms: number) =>
+  calls.filter(({ client, ended }) => server.startsWith(client.server) && ended > cluster.time.elapsed - ms)
+
+/** What must have been true for each alert. An alert that is not listed has no cause in these seeds. */
+const alertGrounds = {
+  no_quorum: (stage) => recently(stage, outages),
+  node_down: (stage, subject, observer) => recently(stage, outages, subject) || recently(stage, outages, observer),
+  data_at_risk: (stage) => recently(stage, [...outages, 'members']),
+  clock_skew: ({ troubles }) => troubles.within(60_000, ['clock']),
+  server_down: (stage, server) =>
+    recently(stage, [...outages, 'crash', 'bad-update']) ||
+    stage.server(server[0])?.start === 'one-machine' ||
+    callsSince(stage, server, 60_000).some(isServerFailure),
+  // The clients of a server see its calls, but nobody here sees those of the sagas.
+  high_latency: (stage, server) =>
+    stage.troubles.within(90_000, outages) ||
+    callsSince(stage, server, 90_000).some(({ began, ended }) => ended - began > 4000),
+  approval_pending: (stage) => stage.hasApprovals,
+  run_failed: (stage, workflow) =>
+    workflow === 'saga' || stage.troubles.within(Infinity, outages) || stage.calls.some((call) => call.error),
+  run_stuck: (stage) => stage.calls.some(({ error }) => error?.code === 'abandoned'),
+}
+
+const warningGrounds: [RegExp, (stage: Stage) => boolean][] = [
+  [/feature level/, ({ plan }) => plan.isHeld],
+  [
+    /even number of voters/,
+    ({ cluster, troubles }) => cluster.machines.length % 2 === 0 || troubles.within(60_000, [...outages, 'members']),
+  ],
+  [/clock/, ({ troubles }) => troubles.within(60_000, ['clock'])],
+  [/polic/, (stage) => recently(stage, [...outages, 'reload'])],
+  [/stored|cop(?:y|ies)|unreachable|not reachable|autopilot/, (stage) => recently(stage, [...outages, 'members'])],
+]

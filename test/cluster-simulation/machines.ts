@@ -1,0 +1,171 @@
+/** The events that befall machines: faults, drains and changes of the members. */
+import type { EventContext } from './events.ts'
+import type { Stage } from './stage.ts'
+import { adminKey } from './world/cluster.ts'
+import type { Machine } from './world/machine.ts'
+
+/** A settled member, preferably one that runs a server. */
+export function pickHost({ stage, random, meet }: EventContext): Machine {
+  const members = stage.cluster.machines.filter((machine) => !stage.inTransit.has(machine))
+  const serversOn = ({ parts }: Machine) => stage.plan.servers.filter(({ name }) => parts?.servers.upstreams.has(name))
+  const machine = random.pick(members.flatMap((each) => Array(1 + 3 * serversOn(each).length).fill(each)))
+  meet(serversOn(machine))
+  return machine
+}
+
+/** Counts the reasons for which something holds, and tells when the last has gone. */
+async function counted(counts: Map<Machine, number>, machine: Machine, work: () => Promise<unknown>): Promise<boolean> {
+  counts.set(machine, (counts.get(machine) ?? 0) + 1)
+  await work().finally(() => counts.set(machine, counts.get(machine) - 1))
+  return counts.get(machine) === 0
+}
+
+export async function takeDown(context: EventContext, which: 'one' | 'all', end: (machine: Machine) => unknown) {
+  const { stage, random, meet } = context
+  const { cluster, troubles } = stage
+  const targets = which === 'one' ? [pickHost(context)] : [...cluster.machines]
+  if (which === 'all') meet(stage.plan.servers)
+  const downMs = random.pick([100, 2000, 8000, 20_000])
+  const outage = async (machine: Machine): Promise<void> => {
+    const laterMs = random.below(3000)
+    const isLast = await counted(stage.down, machine, async () => {
+      await end(machine)
+      await cluster.time.sleep(downMs + laterMs)
+    })
+    if (isLast && cluster.machines.includes(machine) && !stage.inTransit.has(machine)) await machine.start()
+  }
+  await Promise.all(targets.map((machine) => troubles.during('down', [machine.id], () => outage(machine))))
+}
+
+/** Cuts off one node or a minority, or only the wire between two nodes. */
+export async function partition(context: EventContext) {
+  const { stage, random } = context
+  const { id } = pickHost(context)
+  const others = stage.cluster.machines.map((machine) => machine.id).filter((other) => other !== id)
+  const shape = random.below(3)
+  const side = shape === 0 && others.length > 3 ? [id, others.pop()] : [id]
+  const rest = shape === 1 ? [random.pick(others)] : others
+  const heal = stage.cluster.network.cut(side, rest)
+  await stage.troubles.during('cut', [...side, ...rest], () =>
+    stage.cluster.time.sleep(random.pick([800, 4000, 20_000])),
+  )
+  heal()
+}
+
+export async function freeze(context: EventContext) {
+  const machine = pickHost(context)
+  const { stage, random } = context
+  const thaw = machine.freeze()
+  await stage.troubles.during('freeze', [machine.id], () => stage.cluster.time.sleep(random.pick([800, 4000, 15_000])))
+  thaw()
+}
+
+/** Half of the jumps hit the leader, whose clock stamps the log. */
+export async function jumpClock(context: EventContext) {
+  const { stage, random, meet } = context
+  const leader = stage.cluster.machines.find(({ parts }) => parts?.isLeader())
+  const machine = (random.below(2) === 0 && leader) || pickHost(context)
+  const byMs = random.pick([3_600_000, 3_600_000, 720_000, -720_000, 5000])
+  meet(stage.plan.servers)
+  machine.clockOffsetMs += byMs
+  await stage.troubles.during('clock', [machine.id], () => stage.cluster.time.sleep(random.pick([3000, 15_000])))
+  machine.clockOffsetMs -= byMs
+}
+
+async function memberOf(stage: Stage, id: string) {
+  const { members } = (await stage.send(adminKey, 'GET /members')).body
+  return members === undefined ? undefined : (members.find((each) => each.id === id && each.raft !== 'none') ?? null)
+}
+
+const isStuck = (member): boolean => member?.drainWaitsFor?.some((each) => each.isStuck) === true
+
+/** One drain or change of the members at a time, as an operator would do them. */
+function inTurn(stage: Stage, work: () => Promise<void>): Promise<void> {
+  return (stage.maintenance = stage.maintenance.then(work))
+}
+
+export const drain = (context: EventContext) =>
+  inTurn(context.stage, async () => {
+    const { stage } = context
+    const machine = pickHost(context)
+    const { time } = stage.cluster
+    const isOver = async () => {
+      const member = await memberOf(stage, machine.id)
+      return member?.draining === 'drained' || isStuck(member)
+    }
+    const work = async () => {
+      await stage.insist(adminKey, `POST /nodes/${machine.id}/drain`, {})
+      await time.until(isOver, 120_000, 1000)
+      // Long enough to tell a false status from a late one, where the new node lacks a program.
+      await time.sleep(stage.plan.servers.some(({ start }) => start === 'one-machine') ? 25_000 : 2000)
+      await stage.insist(adminKey, `DELETE /nodes/${machine.id}/drain`)
+      await time.until(() => stage.cluster.isReady(machine), 60_000)
+    }
+    await stage.troubles.during('drain', [machine.id], () => counted(stage.away, machine, work))
+  })
+
+/** Joins with a new token until the node is ready. Another event may kill it meanwhile, or have moved its clock. */
+async function admit(stage: Stage, machine: Machine): Promise<void> {
+  const { cluster } = stage
+  stage.inTransit.add(machine)
+  const isIn = async () => {
+    if (!machine.isRunning && !stage.down.get(machine)) await cluster.join(machine).catch(() => undefined)
+    return cluster.isReady(machine)
+  }
+  await stage.troubles.during('members', [machine.id], () => cluster.waitFor(`${machine.id} to join`, isIn, 300_000))
+  stage.inTransit.delete(machine)
+}
+
+/** Two nodes, so that autopilot promotes them. */
+export const grow = ({ stage, meet }: EventContext) =>
+  inTurn(stage, async () => {
+    meet(stage.plan.servers)
+    for (let count = 0; count < 2 && stage.cluster.machines.length < 6; count += 1)
+      await admit(stage, stage.cluster.addMachine({}))
+  })
+
+/** A node leaves. Three remain, so that a later fault keeps the quorum. */
+export const shrink = (context: EventContext) =>
+  inTurn(context.stage, async () => {
+    const { stage } = context
+    const { cluster } = stage
+    if (cluster.machines.length === 3) await admit(stage, cluster.addMachine({}))
+    const machine = pickHost(context)
+    let member
+    const isOver = async () => {
+      if (!machine.isRunning && machine.ending === null && !stage.down.get(machine)) await machine.start()
+      member = await memberOf(stage, machine.id)
+      return member === null || isStuck(member)
+    }
+    stage.inTransit.add(machine)
+    await stage.troubles.during('members', [machine.id], async () => {
+      await stage.insist(adminKey, `POST /nodes/${machine.id}/leave`, {})
+      await cluster.waitFor(() => `${machine.id} to leave: ${JSON.stringify(member)}`, isOver, 300_000)
+      const isKept =
+        member !== null && (await stage.insist(adminKey, `DELETE /nodes/${machine.id}/drain`)).status === 200
+      if (isKept) return admit(stage, machine)
+      await cluster.time.until(() => !machine.isRunning, 30_000)
+      machine.kill()
+      cluster.machines.splice(cluster.machines.indexOf(machine), 1)
+    })
+  })
+
+/** The operator follows the manual: remove the node, and let it join again. */
+export const loseDisk = (context: EventContext) =>
+  inTurn(context.stage, async () => {
+    const { stage } = context
+    const machine = pickHost(context)
+    let answer
+    const isRemoved = async () => {
+      answer = await stage.send(adminKey, `DELETE /nodes/${machine.id}`)
+      return (await memberOf(stage, machine.id)) === null
+    }
+    stage.inTransit.add(machine)
+    await stage.troubles.during('down', [machine.id], async () => {
+      machine.cutPower()
+      machine.wipe()
+      await stage.cluster.time.sleep(3000)
+      await stage.cluster.waitFor(() => `the removal of ${machine.id}: ${answer.text}`, isRemoved, 300_000)
+      await admit(stage, machine)
+    })
+  })

@@ -1,0 +1,72 @@
+/** The command line of the cluster simulator. `scripts/simulate.ts --cluster` bundles and runs it, and lists its options. */
+import { readFileSync } from 'node:fs'
+import { coverageTable, uncovered } from './coverage.ts'
+import { drawPlan, type Plan } from './plan.ts'
+import { play } from './play.ts'
+import { shrink } from './shrink.ts'
+import { lineText } from './world/cluster.ts'
+
+export async function main(options): Promise<boolean> {
+  const planOf = (seed): Plan =>
+    options.plan ? JSON.parse(readFileSync(options.plan, 'utf8')) : drawPlan(Number(seed))
+  if (options.shrink !== undefined) return printShrunk(planOf(options.shrink))
+  if (options.seed !== undefined || options.plan !== undefined) return replay(planOf(options.seed), options)
+  return playMany(options)
+}
+
+const failuresOf = (seed: number, { violations }) =>
+  violations
+    .filter((each, index) => violations.findIndex(({ check }) => check === each.check) === index)
+    .map(({ check, detail, at }) => ({ seed, claim: check, detail, at }))
+
+const describe = ({ seed, claim, detail, at }): string => `seed ${seed}: ${claim} at ${at / 1000} s: ${detail}`
+
+async function replay(plan: Plan, { lines, json }): Promise<boolean> {
+  const outcome = await play(plan)
+  const failed = failuresOf(plan.seed, outcome)
+  const upTo = outcome.lines.filter(({ at }) => lines === 'all' || at <= (failed[0]?.at ?? Infinity))
+  const shown = lines === 'all' ? upTo : upTo.filter(({ level }) => level !== 'debug').slice(-Number(lines) || Infinity)
+  console.log([JSON.stringify(plan), ...shown.map(lineText), ...failed.map(describe)].join('\n'))
+  if (json) console.log(JSON.stringify({ played: 1, failed }))
+  console.log(`seed ${plan.seed}: ${failed.length === 0 ? 'clean' : 'FAILED'}, trace ${outcome.hash}`)
+  return failed.length === 0
+}
+
+async function playMany(options): Promise<boolean> {
+  const [from, count, startedAt] = [Number(options.from), Number(options.seeds), performance.now()]
+  const [totals, seedsByPair] = [new Map<string, number>(), new Map<string, number>()]
+  const add = (map, key, value): void => map.set(key, (map.get(key) ?? 0) + value)
+  const [failed, hashes] = [[], []]
+  for (let seed = from; seed < from + count && (failed.length === 0 || options['keep-going']); seed += 1) {
+    const outcome = await play(drawPlan(seed))
+    hashes.push(outcome.hash)
+    for (const [name, value] of Object.entries(outcome.counts)) add(totals, name, value)
+    for (const pair of outcome.pairs) add(seedsByPair, pair, 1)
+    for (const failure of failuresOf(seed, outcome)) console.log(describe((failed[failed.length] = failure)))
+  }
+  const played = hashes.length
+  const seconds = (performance.now() - startedAt) / 1000
+  console.log(`${played} seeds, ${new Set(failed.map(({ seed }) => seed)).size} failed, ${seconds.toFixed(1)} s`)
+  if (options.report) {
+    const missing = uncovered(new Set(seedsByPair.keys()))
+    console.log(
+      `a seed on average: ${[...totals].map(([name, value]) => `${(value / played).toFixed(1)} ${name}`).join(', ')}`,
+    )
+    console.log(`${coverageTable(seedsByPair)}\n${missing.length} pairs of an option and an event have not met`)
+  }
+  if (options.json) console.log(JSON.stringify({ played, failed, hashes, pairs: [...seedsByPair.keys()] }))
+  return failed.length === 0
+}
+
+async function printShrunk(plan: Plan): Promise<boolean> {
+  const [first] = failuresOf(plan.seed, await play(plan))
+  if (first === undefined) {
+    console.log(`seed ${plan.seed} breaks no promise`)
+    return true
+  }
+  const failureOf = async (each: Plan) =>
+    failuresOf(plan.seed, await play(each)).find(({ claim }) => claim === first.claim)
+  const shrunk = await shrink(plan, async (each) => (await failureOf(each)) !== undefined)
+  console.log(`${JSON.stringify(shrunk)}\n${describe(await failureOf(shrunk))}`)
+  return false
+}

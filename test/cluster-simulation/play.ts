@@ -1,0 +1,112 @@
+/**
+ * Plays one plan on a simulated cluster of real nodes. Users call throughout, while
+ *
+ * 1. planned changes overlap, which nobody should notice;
+ * 2. faults overlap with each other and with further changes, and the servers show their flaws;
+ * 3. the faults end, and everything must recover;
+ * 4. all nodes are stopped.
+ *
+ * No check knows which seed it judges. They are in `checks/`.
+ */
+import { createHash } from 'node:crypto'
+import { checkPlanned } from './checks/planned.ts'
+import { leaks, lostWrites, wrongEffects } from './checks/promises.ts'
+import { checkRecovery, checkRuns } from './checks/recovery.ts'
+import { watchStatus } from './checks/status.ts'
+import { pairsOf } from './coverage.ts'
+import { events } from './events.ts'
+import type { Plan } from './plan.ts'
+import { Stage } from './stage.ts'
+import { defineSagas, lookAround, startSaga, startUsers } from './users.ts'
+import { SeededRandom } from './world/time.ts'
+
+export async function play(plan: Plan) {
+  const stage = new Stage(plan)
+  const { cluster, calls } = stage
+  const onCrash = (error): void => void cluster.time.crashes.push(error?.stack ?? String(error))
+  process.on('uncaughtException', onCrash).on('unhandledRejection', onCrash)
+  // What follows a broken promise says little, and a cluster that does not recover takes long to show it.
+  const broken = () => cluster.time.until(() => cluster.violations.length + cluster.time.crashes.length, Infinity, 1000)
+  await cluster.time
+    .run(() => Promise.race([act(stage), broken()]), { isSealed: true })
+    .catch((error) => cluster.violate('stuck', error.stack))
+  for (const machine of cluster.machines) machine.kill()
+  await new Promise((resolve) => setImmediate(resolve))
+  process.off('uncaughtException', onCrash).off('unhandledRejection', onCrash)
+
+  for (const crash of cluster.time.crashes) cluster.violate('crash', crash)
+  for (const { level, event, fields } of cluster.lines)
+    if (
+      level === 'error' &&
+      /invariant|TypeError|internal error|ENOTDIR/i.test(JSON.stringify(fields)) &&
+      event !== 'violation'
+    )
+      cluster.violate('crash', `${event} ${JSON.stringify(fields)}`)
+  for (const detail of wrongEffects(calls, stage.effects)) cluster.violate('effects', detail)
+  for (const { name } of plan.servers)
+    for (const detail of lostWrites(calls.filter(({ client }) => client.server === name)))
+      cluster.violate('own-writes', `${name}: ${detail}`)
+  for (const detail of leaks(stage.sights)) cluster.violate('leak', detail)
+
+  const hash = createHash('sha256')
+  for (const { at, node, event } of cluster.lines) hash.update(`${at} ${node} ${event}\n`)
+  for (const { text, error } of calls) hash.update(`${text ?? error.code}\n`)
+  const counts = {
+    'simulated s': cluster.time.elapsed / 1000,
+    calls: calls.length,
+    'failed calls': calls.filter(({ error }) => error).length,
+  }
+  return {
+    violations: cluster.violations,
+    lines: cluster.lines,
+    pairs: [...stage.pairs],
+    counts,
+    hash: hash.digest('hex').slice(0, 16),
+  }
+}
+
+async function act(stage: Stage): Promise<void> {
+  const { cluster, plan } = stage
+  await stage.setUp()
+  const stopWatching = watchStatus(stage)
+  const stopUsers = startUsers(stage)
+  // Until every user has a process, and has written to it.
+  await cluster.time.until(
+    () => stage.clients.length > 0 && stage.clients.every(({ calls }) => calls.length > 0),
+    30_000,
+  )
+
+  await happen(stage, plan.planned)
+  await cluster.time.sleep(5000)
+  checkPlanned(stage)
+  await lookAround(stage)
+
+  if (plan.hasSagas) await defineSagas(stage)
+  stage.areFlawsOn = true
+  await happen(stage, plan.mixed)
+  stage.areFlawsOn = false
+  await checkRecovery(stage)
+  await lookAround(stage)
+  await stopUsers()
+  await checkRuns(stage)
+  await stopWatching()
+  await Promise.all(cluster.machines.map((machine) => machine.terminate()))
+}
+
+async function happen(stage: Stage, planned: Plan['planned']): Promise<void> {
+  const { cluster } = stage
+  const play = async ({ name, at, seed }): Promise<void> => {
+    const note = (event: string): void => cluster.record({ node: '', level: 'info', event, fields: { name } })
+    const meet = (servers): void =>
+      servers.forEach((server) => pairsOf(stage.plan, server, name).forEach((pair) => stage.pairs.add(pair)))
+    await cluster.time.sleep(at)
+    const random = new SeededRandom(seed)
+    // The event meets a saga at any of its steps.
+    if (stage.plan.hasSagas && stage.areFlawsOn)
+      await Promise.race([startSaga(stage), cluster.time.sleep(100)]).then(() => cluster.time.sleep(random.below(150)))
+    note('event-began')
+    await events[name]({ stage, random, meet })
+    note('event-ended')
+  }
+  await Promise.all(planned.map(play))
+}

@@ -1,0 +1,81 @@
+/** The programs behind the simulated cluster. They record their effects outside it, where the checks read them. */
+import type { Stage } from './stage.ts'
+import type { ScriptedProcess } from './world/scripted-server.ts'
+
+export const slowStartMs = 4000
+/** The registry's latest release, except while somebody asks for an update. */
+export const unwantedRelease = '0'
+
+/** `put` adds a word to a box, and `get` lists a box. Boxes are in the volume, at the HTTP server, or else in memory. */
+export function boxes(stage: Stage) {
+  const remote = new Map()
+  const installedOn = new Map()
+  return async (process: ScriptedProcess) => {
+    const { link, machine, files } = process
+    const name = process.server.replace('-spare', '')
+    const options = stage.server(name)
+    const random = stage.cluster.random.fork()
+    const given = link.kind === 'http' ? link.url : `${link.env.VERSION} ${link.args.join(' ')}`
+    const credential = link.headers?.['x-credential'] ?? link.env?.CREDENTIAL
+    if (given.includes('operator')) stage.sights.push({ mark: 'the operator', text: credential })
+    if (process.packageRelease === unwantedRelease)
+      stage.cluster.violate('effects', `${name} runs a release that nobody has asked for`)
+    if (given.includes('bad')) throw new Error('unknown version')
+    if (options.start === 'one-machine' && !installedOn.has(name)) installedOn.set(name, machine.id)
+    if ((installedOn.get(name) ?? machine.id) !== machine.id) throw new Error('this machine lacks the program')
+    if (options.exclusive || options.volume) requireAlone(stage, process)
+    await process.sleep(options.start === 'slow' ? slowStartMs : 100)
+
+    const memory = link.kind === 'http' ? remote : new Map()
+    const read = (box) => (files ? files.read(box) : memory.get(`${name}/${box}`)) ?? ''
+    const write = (box, text) => (files ? files.write(box, text) : memory.set(`${name}/${box}`, text))
+    const tool = (run) => async (input) => {
+      const isUnlucky = stage.areFlawsOn && random.below(40) === 0
+      if (options.flaw === 'slow-calls') await process.sleep(random.below(1200))
+      const text = `ok ${credential.split('secret-of-')[1] ?? ''} ${run(input)}`
+      if (isUnlucky && options.flaw === 'crashes') process.exit(1, 'out of memory')
+      if (isUnlucky && options.flaw === 'hangs') {
+        process.isHung = true
+        await process.sleep(12_000)
+        process.isHung = false
+      }
+      return text
+    }
+    const put = ({ box, word }) => {
+      stage.effects.push(word)
+      write(box, `${read(box)} ${word}`)
+      return word
+    }
+    return {
+      tools: { put: tool(put), get: tool(({ box }) => read(box)) },
+      listings: { get: { annotations: { readOnlyHint: true } } },
+      stopMs: options.flaw === 'slow-stop' ? 1500 : 5,
+    }
+  }
+}
+
+/** A frozen node cannot stop its server, so only the others count. */
+function requireAlone({ cluster, troubles }: Stage, process: ScriptedProcess): void {
+  const other = cluster
+    .processesOf(process.server)
+    .find((each) => each !== process && !troubles.within(5000, ['freeze'], each.machine.id))
+  if (other !== undefined)
+    cluster.violate(
+      'exclusive',
+      `${process.server} starts on ${process.machine.id} while it runs on ${other.machine.id}`,
+    )
+}
+
+/** The HTTP server of the sagas and the schedule. All its tools are idempotent. */
+export function ledger(stage: Stage) {
+  return () => ({
+    tools: {
+      book: ({ entry }) => (stage.bookings.add(entry), 'booked'),
+      cancel: ({ entry }) => (stage.bookings.delete(entry), 'cancelled'),
+      tick: () => ((stage.lastTickAt = stage.cluster.time.elapsed), 'ticked'),
+      fail() {
+        throw new Error('sold out')
+      },
+    },
+  })
+}

@@ -1,0 +1,216 @@
+/** One seed's cluster with its servers, staff and users, and the record of what happens to them. */
+import { supportedFeatureLevel } from '../../src/model/feature-level.ts'
+import type { Plan } from './plan.ts'
+import { boxes, ledger, unwantedRelease } from './scripts.ts'
+import { grantTo, publicUrl } from './sign-in.ts'
+import { outages, Troubles } from './troubles.ts'
+import { adminKey, archiveOf, Cluster } from './world/cluster.ts'
+import type { Machine } from './world/machine.ts'
+
+export const operatorKey = 'key-of-the-operator-0123456789'
+
+export class Stage {
+  readonly plan: Plan
+  readonly cluster: Cluster
+  readonly troubles: Troubles
+  /** The current person behind each name. A new key of an old name is a new person, with a mark of their own. */
+  readonly people = {}
+  readonly clients = []
+  readonly calls = []
+  /** The words that the servers have stored. */
+  readonly effects: string[] = []
+  /** What was shown to whom. */
+  readonly sights: { mark: string; text: string }[] = []
+  readonly bookings = new Set<string>()
+  /** The nodes that a load balancer would avoid. */
+  readonly away = new Map<Machine, number>()
+  /** How many events keep each node down. */
+  readonly down = new Map<Machine, number>()
+  /** The nodes that are joining or leaving. */
+  readonly inTransit = new Set<Machine>()
+  /** The pairs of an option and an event that have met. */
+  readonly pairs = new Set<string>()
+  /** By server: its policy, and the version in the nodes' files. */
+  readonly policies = new Map<string, string>()
+  readonly fileVersions = new Map<string, string>()
+  /** Resolves when the operator has finished the drains and changes of members so far. */
+  maintenance = Promise.resolve()
+  hasApprovals = false
+  lastTickAt = -Infinity
+  areFlawsOn = false
+  isIdle = false
+  #hired = 0
+  #digest = ''
+  #releases = 1
+  #installs = 0
+
+  constructor(plan: Plan) {
+    this.plan = plan
+    for (const { name, policy } of plan.servers) this.policies.set(name, policy)
+    const apiKeys = [
+      { name: 'admin', key: adminKey, roles: ['admin'] },
+      { name: 'operator', key: operatorKey, roles: ['operator'] },
+    ]
+    const config = {
+      cluster: plan.isHeld ? { featureLevelMax: supportedFeatureLevel - 1 } : {},
+      auth: { apiKeys, authorizationServer: true },
+      http: { publicUrl },
+      registry: { allowCommands: true },
+      node: { drainTimeoutMs: 4000, capacity: { gpu: Array.from({ length: 16 }, (_, index) => `gpu${index}`) } },
+      // Heartbeats are a large part of a seed's cost.
+      consensus: { snapshotEntries: 500, heartbeatMs: 200 },
+      ...this.fileSections(),
+    }
+    this.cluster = new Cluster({ seed: plan.seed, nodes: plan.nodes, config })
+    Object.assign(this.cluster.scripts, { boxes: boxes(this), 'ledger.test': ledger(this) })
+    this.cluster.scripts['boxes.test'] = this.cluster.scripts['boxes']
+    this.troubles = new Troubles(this.cluster.time)
+    const { onEnding } = Cluster.prototype
+    this.cluster.onEnding = (machine, why) =>
+      (this.inTransit.has(machine) && ['removed', 'clock-skew', 'token-refused'].includes(why.code)) ||
+      onEnding.call(this.cluster, machine, why)
+  }
+
+  server(name: string) {
+    return this.plan.servers.find((each) => each.name === name)
+  }
+
+  /** The parts of the nodes' files that events change. Each policy binds half of the writes. */
+  fileSections() {
+    const verdicts = { deny: { deny: 'Too risky' }, approval: { approval: {} } }
+    const policies = [...this.policies].flatMap(([name, kind]) =>
+      kind === 'none' ? [] : { name, tools: [`${name}__put`], when: 'arguments.isRisky', ...verdicts[kind] },
+    )
+    this.hasApprovals ||= policies.some((policy) => policy.approval)
+    const declared = this.plan.servers.filter(({ source }) => source === 'file')
+    return { policies, mcpServers: Object.fromEntries(declared.flatMap((server) => this.#entries(server))) }
+  }
+
+  async setUp(): Promise<void> {
+    const { cluster, plan } = this
+    await cluster.start()
+    await cluster.admin('PUT /credentials/token', { value: 'named-secret-~admin~' })
+    const headers = { 'content-type': 'application/octet-stream' }
+    this.#digest = (await cluster.admin('POST /packages', archiveOf({ release: '1' }), { headers })).digest
+    await cluster.admin('POST /servers', { name: 'ledger', url: 'http://ledger.test/mcp' })
+    for (const server of plan.servers) {
+      const { name, source } = server
+      if (source === 'api')
+        for (const [each, entry] of this.#entries(server))
+          await cluster.admin('POST /servers', { name: each, ...entry })
+      await cluster.admin(`PUT /groups/${name}`, {
+        tools: { put: { tool: `${name}__put` }, get: { tool: `${name}__get` } },
+      })
+      for (const tool of ['put', 'get']) await cluster.admin(`PUT /workflows/${name}-${tool}`, definitionOf(name, tool))
+    }
+    await Promise.all(plan.users.map((user) => this.hire(user)))
+    for (const [name] of plan.servers.flatMap((server) => this.#entries(server)))
+      await cluster.serverWhen(
+        name,
+        ({ isServing, problem }) => isServing || (name.endsWith('-spare') && /lacks/.test(problem)),
+      )
+    cluster.registry.latest = unwantedRelease
+  }
+
+  /** The registry has a new, good release while the work runs. */
+  async withNewRelease<Value>(work: () => Promise<Value>): Promise<Value> {
+    const { registry } = this.cluster
+    this.#installs += 1
+    registry.latest = this.#releases += 1
+    return work().finally(() => (this.#installs -= 1) === 0 && (registry.latest = unwantedRelease))
+  }
+
+  async hire({ name, signIn, clients }, { isSuccessor = false } = {}): Promise<void> {
+    const { cluster, plan } = this
+    const key = await cluster.waitFor(`a key for ${name}`, () => this.#newKey(name), 300_000)
+    const person = { name, key, mark: `~u${(this.#hired += 1)}~`, tokens: {}, isSuccessor }
+    const knows = async (machine) => (await cluster.send(key, 'GET /whoami', undefined, { machine })).status === 200
+    for (const machine of cluster.machines) await cluster.time.until(() => knows(machine), 2000)
+    if (plan.servers.some(({ credential }) => credential === 'personal'))
+      await this.insist(key, 'PUT /credentials/token?personal=true', { value: `secret-of-${person.mark}` })
+    for (const { server } of clients) {
+      const path = this.mcpPath(server)
+      person.tokens[path] ??=
+        signIn === 'grant' ? await cluster.waitFor('a grant', () => grantTo(this, key, path)) : key
+    }
+    this.people[name] = person
+  }
+
+  mcpPath(server: string): string {
+    return this.server(server).group ? `/mcp/group/${server}` : '/mcp'
+  }
+
+  /** The node that a load balancer would choose. */
+  entrance(): Machine {
+    const { cluster, away, inTransit } = this
+    const open = cluster.machines.filter((each) => each.node !== null && !away.get(each) && !inTransit.has(each))
+    return cluster.next(open.length > 0 ? open : cluster.machines)
+  }
+
+  send(key: string, route: string, body?: unknown, options = {}) {
+    return this.cluster.send(key, route, body, { machine: this.entrance(), timeoutMs: 10_000, ...options })
+  }
+
+  /** Repeats a request that is safe to repeat until a node gives a verdict, as a person would during an outage. */
+  insist(key: string, route: string, body?: unknown) {
+    let last
+    const isAnswered = async () =>
+      ![0, 401, 503, 504].includes((last = await this.send(key, route, body)).status) && last
+    return this.cluster.waitFor(() => `an answer to ${route}: ${last.text}`, isAnswered, 300_000)
+  }
+
+  /** A key whose answer was lost is of no use, so it is revoked. A node with a wrong clock gives a key a wrong life. */
+  async #newKey(name: string): Promise<string | undefined> {
+    const life = this.troubles.within(Infinity, [...outages, 'clock']) ? {} : { expiresInMs: 45 * 60_000 }
+    const { status, body } = await this.send(adminKey, 'POST /keys', { name, roles: ['client'], ...life })
+    if (status === 409) await this.send(adminKey, `DELETE /keys/${name}`)
+    return body.key
+  }
+
+  #entries(server) {
+    const { name, fallback } = server
+    const entry = entryOf(server, this.fileVersions.get(name) ?? '1', this.#digest)
+    const spare = [`${name}-spare`, { ...entry, placement: { replicas: 1 } }]
+    return fallback ? [spare, [name, { ...entry, fallback: [`${name}-spare`] }]] : [[name, entry]]
+  }
+}
+
+const programOf = (code: string, digest: string) =>
+  ({
+    path: { command: 'boxes' },
+    package: { command: 'npx', args: ['-y', 'boxes'], package: true },
+    upload: { command: 'boxes', package: { upload: digest } },
+  })[code]
+
+function entryOf(options, version: string, digest: string) {
+  const { transport, isolation, lostState, users, replicas, exclusive, volume, sandbox, sleep, credential, device } =
+    options
+  const token = { none: 'none', named: '${credential:token}', personal: '${personal:token}' }[credential]
+  const placement = {
+    ...(replicas !== 'all' && { replicas }),
+    ...(users === 'spread' && { users }),
+    ...(exclusive && { exclusive }),
+    ...((exclusive || volume) && { leaseMs: 4000 }),
+    ...(sleep && { idleMs: 5000 }),
+    ...(device && { resources: { gpu: 1 } }),
+  }
+  const common = { placement, rollout: { healthyMs: 1000, drainMs: 2000 }, timeoutMs: 15_000 }
+  if (transport === 'http')
+    return { ...common, url: `http://boxes.test/${version}`, headers: { 'x-credential': token } }
+  return {
+    ...common,
+    ...programOf(options.code, digest),
+    env: { VERSION: version, CREDENTIAL: token },
+    isolation,
+    ...(lostState === 'notify' && { lostState }),
+    volume: volume === 'home' ? { home: true } : volume,
+    sandbox,
+  }
+}
+
+/** A run looks into the box before it calls the tool, so that its steps must stay together. */
+export function definitionOf(server: string, tool: string) {
+  const look = { tool: `${server}__get`, arguments: '${{ inputs.arguments }}' }
+  const call = { tool: `${server}__${tool}`, arguments: '${{ inputs.arguments }}', dependsOn: ['look'] }
+  return { steps: { look, call }, outputs: { text: '${{ steps.call.output }}' } }
+}
