@@ -3,15 +3,18 @@
  * reported about them, and the CLI's sign-in file. Run it once per release, after adding the release's new kinds of state. It overwrites nothing.
  */
 import { execFileSync } from 'node:child_process'
-import { mkdir, readFile, readdir, writeFile } from 'node:fs/promises'
+import { mkdirSync, writeFileSync } from 'node:fs'
+import { mkdir, readFile, readdir, readlink, stat, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { signInFile } from '../test/fixtures/releases/sign-in-file.ts'
 import { frozenApi, frozenCliEnv, frozenConfig, startWebhook } from '../test/fixtures/releases/frozen-node.ts'
 import { writeLevel3 } from '../test/fixtures/releases/level-3.ts'
+import { writeLevel4 } from '../test/fixtures/releases/level-4.ts'
 import { waitFor } from '../test/wait.ts'
 import { inlineServer } from './lib/inline-server.ts'
 import { startLocalCluster } from './lib/local-cluster.ts'
+import { LocalRegistry } from './lib/local-registry.ts'
 import { repositoryRoot } from './lib/node-process.ts'
 import { lastRelease, releasedBuild } from './lib/released-build.ts'
 
@@ -33,12 +36,14 @@ const { cli } = await releasedBuild()
 const target = path.join(repositoryRoot, 'test/fixtures/releases', lastRelease.commit)
 await mkdir(target)
 const webhook = await startWebhook(503)
-const cluster = await startLocalCluster({ nodes: 1, cli, config: frozenConfig(webhook.url, lastRelease.featureLevel) })
+const registry = await LocalRegistry.start({})
+const env = { npm_config_registry: registry.url }
+const cluster = await startLocalCluster({ nodes: 1, cli, env, config: frozenConfig(webhook.url, lastRelease.featureLevel) })
 try {
   const node = cluster.node('n1')
   const api = frozenApi(node)
   const quorate = (...args: string[]): Buffer =>
-    execFileSync(process.execPath, [cli, ...args, '--url', node.url], { env: frozenCliEnv })
+    execFileSync(process.execPath, [cli, ...args], { env: { ...frozenCliEnv, QUORATE_URL: node.url } })
   const runUntil = (id: string, status: string) =>
     waitFor(status, async () => (await api(`GET /runs/${id}`)).status === status)
   const answers = async (routes: string[]): Promise<Record<string, unknown>> =>
@@ -60,6 +65,12 @@ try {
   ].map(({ id }) => id)
   await runUntil(waitingRun, 'waiting')
   const level3 = await writeLevel3(node)
+  const level4 = await writeLevel4(node, registry, (name, files) => {
+    const folder = path.join(cluster.dir, name)
+    mkdirSync(folder)
+    for (const [file, text] of Object.entries(files)) writeFileSync(path.join(folder, file), text)
+    quorate('server', 'add', name, '--upload', folder, '--', 'node', 'main.cjs')
+  })
   // The snapshot holds the state up to here, and the log holds the rest.
   for (let n = 0; n < 100; n += 1) await api(`PUT /kv/key/${n}`, { n, text: 'größe 😀' })
   await waitFor('a snapshot', async () => (await readFile(node.logFile, 'utf8')).includes('snapshot-saved'))
@@ -85,10 +96,18 @@ try {
   await node.kill('SIGTERM')
 
   const stored: Record<string, string> = {}
+  const directories: string[] = []
+  const links: Record<string, string> = {}
+  const stats: Record<string, object> = {}
   for (const entry of await readdir(node.dataDir, { recursive: true, withFileTypes: true })) {
     const file = path.join(entry.parentPath, entry.name)
-    if (entry.isFile() && !entry.name.startsWith('LOG'))
-      stored[path.relative(node.dataDir, file)] = await readFile(file, 'hex')
+    const name = path.relative(node.dataDir, file)
+    if (entry.isDirectory()) directories.push(name)
+    if (entry.isSymbolicLink()) links[name] = await readlink(file)
+    if (!entry.isFile() || entry.name.startsWith('LOG')) continue
+    stored[name] = await readFile(file, 'hex')
+    const { mode, mtimeMs } = await stat(file)
+    stats[name] = { mode, mtimeMs }
   }
   const reported = {
     time: Date.now(),
@@ -101,11 +120,13 @@ try {
     outputs,
     notification,
     level3,
+    level4,
   }
-  await writeFile(path.join(target, 'data-directory.json.gz'), gzipSync(JSON.stringify({ files: stored, ...reported })))
+  await writeFile(path.join(target, 'data-directory.json.gz'), gzipSync(JSON.stringify({ files: stored, directories, links, stats, ...reported })))
   await writeFile(path.join(target, 'logins.json'), await signInFile(cli))
   console.log(Object.keys(stored).join('\n'))
 } finally {
   webhook.close()
+  await registry.stop()
   await cluster.stop()
 }

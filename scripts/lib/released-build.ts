@@ -12,9 +12,10 @@ export const releases = [
   { commit: '04d2e67', version: '0.1.0', featureLevel: 1 },
   { commit: '312fc2c', version: '0.2.0', featureLevel: 2 },
   { commit: '8584ac9', version: '0.3.0', featureLevel: 3 },
+  { commit: 'b2ae39c3', version: '0.4.0', featureLevel: 4 },
 ] as const
 
-export const [firstRelease, secondRelease, lastRelease] = releases
+export const [firstRelease, secondRelease, thirdRelease, lastRelease] = releases
 
 /**
  * Builds a release from git with its own lock file, and keeps the result in node_modules/.cache, or in `RELEASED_BUILDS_DIR`

@@ -1,11 +1,12 @@
 import { randomUUID } from 'node:crypto'
 import { execFile } from 'node:child_process'
-import { cp, readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { cp, mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { request as httpRequest } from 'node:http'
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { inlineServer } from '../../../scripts/lib/inline-server.ts'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import type { LocalCluster, LocalNode } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
@@ -21,6 +22,7 @@ import { supportedFeatureLevel } from '../../../src/model/feature-level.ts'
 // A cluster started by each release is upgraded node by node while clients write keys and call a tool.
 let cluster: LocalCluster
 let releasedCli: string
+let uploads: string[]
 const deadlineMs = 120_000
 
 const logOf = (node: LocalNode) => readFile(node.logFile, 'utf8')
@@ -109,8 +111,25 @@ async function useLevel2(node: LocalNode) {
   }
 }
 
+/** Uploads a server's code through one node, and calls the server through all of them. */
+async function useLevel4(node: LocalNode, cli: string) {
+  const name = `upload-${randomUUID().slice(0, 8)}`
+  const folder = path.join(cluster.dir, name)
+  await mkdir(folder)
+  await writeFile(path.join(folder, 'main.cjs'), inlineServer({ name: `() => '${name}'` }).args[1])
+  const add = ['server', 'add', name, '--url', node.url, '--upload', folder, '--', process.execPath, 'main.cjs']
+  await promisify(execFile)(process.execPath, [cli, ...add])
+  uploads.push(name)
+  for (const each of cluster.nodes)
+    for (const server of uploads) {
+      const answer = async () => (await api(each, `POST /tools/${server}__name/call`, { arguments: {} })).body
+      await waitFor(server, async () => (await answer()).result?.content[0].text === server, deadlineMs)
+    }
+}
+
 describe.each(releases)('a cluster of $version', (release) => {
   beforeAll(async () => {
+    uploads = []
     releasedCli = (await releasedBuild(release)).cli
     cluster = await startLocalCluster({
       nodes: 3,
@@ -160,6 +179,7 @@ describe.each(releases)('a cluster of $version', (release) => {
         await replace(n1, builtCli)
         // Both builds apply commands of level 2 that either has proposed.
         if (release.featureLevel >= 2) for (const node of [n1, n2]) await useLevel2(node)
+        if (release.featureLevel >= 4) await useLevel4(n2, releasedCli).then(() => useLevel4(n1, builtCli))
         expect(await statusAt(n1)).toMatchObject({ featureLevel: release.featureLevel, nextSteps: ['upgrade n2, n3'] })
         await expect(quorate(n1, 'upgrade', 'finalize')).rejects.toThrow('upgrade n2, n3')
         // Both builds pass a digest check, and the new one writes snapshots that the release then has to read.
@@ -182,6 +202,7 @@ describe.each(releases)('a cluster of $version', (release) => {
         await replace(n1, builtCli, () => cp(n1.dataDir, `${n1.dataDir}-before`, { recursive: true }))
         await quorate(n2, 'upgrade', 'finalize')
         if (release.featureLevel >= 2) await useLevel2(n3)
+        if (release.featureLevel >= 4) await useLevel4(n3, builtCli)
         await progress()
       } finally {
         calls.isRunning = false

@@ -1,10 +1,11 @@
-import { execFileSync } from 'node:child_process'
+import { execFileSync, spawnSync } from 'node:child_process'
 import { rm, writeFile } from 'node:fs/promises'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { releasedBackup, unpackReleasedData } from '../../fixtures/releases/read.ts'
 import { getJson } from '../http-json.ts'
+import { oauthClient } from '../security/oauth-client.ts'
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
@@ -68,6 +69,32 @@ async function expectLevel3(node, { key, run, paid, pending, group }, { isRestor
   expect(await call(agent, 'store__pay', payment(2))).toMatch(/^paid 2 /)
 }
 
+const hasSandbox = spawnSync('bwrap', ['--unshare-all', '--ro-bind', '/', '/', 'true']).status === 0
+
+async function expectLevel4(node, { key, client_id, access_token, refresh_token, retired }, { isRestored }) {
+  const api = frozenApi(node)
+  // The package's registry no longer exists. A backup does not hold the home of a sandbox.
+  for (const name of ['packaged', 'housed', ...(hasSandbox && !isRestored ? ['boxed'] : [])])
+    expect(await served(api, `${name}__read`)).toBe(`written by ${name}`)
+  expect(await api('GET /servers/packaged')).toMatchObject({ package: { name: 'frozen-package', version: '1.2.3' } })
+  expect(await served(api, 'uploaded__read')).toBe('in the upload')
+
+  const client = oauthClient(() => [node])
+  const initialize = async (token) => {
+    const params = { protocolVersion: '2025-06-18', capabilities: {}, clientInfo: { name: 'test', version: '1' } }
+    const accept = 'application/json, text/event-stream'
+    const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json', accept }
+    const body = JSON.stringify({ jsonrpc: '2.0', id: 1, method: 'initialize', params })
+    return (await client.request('/mcp', { method: 'POST', headers, body })).status
+  }
+  const refresh = async (token) =>
+    (await client.post('/oauth/token', { grant_type: 'refresh_token', client_id, refresh_token: token })).body
+  expect(await initialize(access_token)).toBe(200)
+  expect(await initialize((await refresh(refresh_token)).access_token)).toBe(200)
+  expect(await refresh(retired)).toMatchObject({ error: 'invalid_grant' })
+  expect(await initialize((await client.connect({ key }, { client_id })).access_token)).toBe(200)
+}
+
 describe.each(releases.slice(1))('data of $version', ({ commit, featureLevel }) => {
   /** Starts a node on the release's data, a minute after it was written, so that nothing has expired. */
   async function open(prepare?) {
@@ -78,7 +105,9 @@ describe.each(releases.slice(1))('data of $version', ({ commit, featureLevel }) 
     onTestFinished(webhook.close)
     const shift = `const now = Date.now; Date.now = () => now() + ${frozen.time + 60_000 - Date.now()}`
     const nodeArgs = ['--import', `data:text/javascript,${encodeURIComponent(shift)}`]
-    const cluster = await startLocalCluster({ nodes: 1, config: frozenConfig(webhook.url, featureLevel), nodeArgs })
+    // No package may be installed again, and no attempt may leave this machine.
+    const env = { npm_config_registry: webhook.url }
+    const cluster = await startLocalCluster({ nodes: 1, config: frozenConfig(webhook.url, featureLevel), nodeArgs, env })
     onTestFinished(async () => void (await cluster.stop()))
     const node = cluster.node('n1')
     await node.kill('SIGKILL')
@@ -109,6 +138,7 @@ describe.each(releases.slice(1))('data of $version', ({ commit, featureLevel }) 
     })
     expect(finished).toMatchObject({ status: 'succeeded', outputs: frozen.outputs })
     if (featureLevel >= 3) await expectLevel3(node, frozen.level3, { isRestored })
+    if (featureLevel >= 4) await expectLevel4(node, frozen.level4, { isRestored })
   }
 
   it('opens as a data directory, with its answers, audit log, history, alerts and rotated secret', async () => {
@@ -138,8 +168,8 @@ describe.each(releases.slice(1))('data of $version', ({ commit, featureLevel }) 
   })
 })
 
-it('reads the sign-in file of 0.3.0', () => {
-  const file = path.join(path.dirname(releasedBackup('8584ac9')), 'logins.json')
+it.each(releases.slice(2))('reads the sign-in file of $version', ({ commit }) => {
+  const file = path.join(path.dirname(releasedBackup(commit)), 'logins.json')
   const [login] = JSON.parse(readFileSync(file, 'utf8')).logins
   expect(login.principal).toBe('jwt:ada')
   expect(new SavedLogins(file).find(login.urls[0])).toEqual(login)

@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
-import { releasedBuild, secondRelease } from '../../../scripts/lib/released-build.ts'
+import { releasedBuild, secondRelease, thirdRelease } from '../../../scripts/lib/released-build.ts'
 import { editConfig, fixture } from '../server-api.ts'
 import { send, sendUntil } from './principals.ts'
 
@@ -32,10 +32,10 @@ it('enforces policies on the upgraded node and warns during a rolling upgrade, a
   expect((await send(n1, '', 'GET /status')).text).not.toContain('policies bind only')
 }, 300_000)
 
-it('finds the held calls and keyed answers of the last release, during and after a rolling upgrade', async () => {
+it('finds the held calls and keyed answers of 0.3.0, during and after a rolling upgrade', async () => {
   const servers = { echo: fixture('echo') }
   const config = { policies }
-  const cluster = await startLocalCluster({ nodes: 3, servers, config, cli: (await releasedBuild()).cli })
+  const cluster = await startLocalCluster({ nodes: 3, servers, config, cli: (await releasedBuild(thirdRelease)).cli })
   onTestFinished(() => cluster.stop())
   const [n1, n2, n3] = cluster.nodes
   const heldId = async (node) => (await endsWith(node, 'held', 'approval-pending')).error.details.approval
