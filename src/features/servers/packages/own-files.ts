@@ -93,6 +93,12 @@ export async function putInVolume(
     await removeNoFollow(Buffer.from(link))
     if (kindOf(target) === 'directory') fs.symlinkSync(target, link)
   }
+  // The link names the data directory, which may have been moved since.
+  const link = path.join(copy, 'code', own.directory)
+  if (own.directory !== '' && fs.lstatSync(link, { throwIfNoEntry: false })?.isSymbolicLink() && fs.readlinkSync(link) !== main) {
+    fs.unlinkSync(link)
+    fs.symlinkSync(main, link)
+  }
   return { isFirst, conflicts }
 }
 
