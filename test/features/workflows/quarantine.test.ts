@@ -94,6 +94,45 @@ describe('a run that kills its owner', () => {
   })
 })
 
+describe('a power cut within a turn', () => {
+  const cutPower = (returning) => () => {
+    harm = null
+    for (const { id } of cluster.nodes) cluster.kill(id)
+    cluster.after(5000, () => returning().forEach(restart))
+  }
+  const all = () => ['n1', 'n2', 'n3']
+
+  it('does not quarantine a child that begins to compensate', async () => {
+    await cluster.apply({ name: 'child', steps: { a: { tool: 't', compensate: { tool: 'poison' } } } })
+    harm = cutPower(all)
+    const id = await cluster.start({
+      steps: { child: { workflow: 'child' }, b: { tool: 't', arguments: { fail: true }, dependsOn: ['child'] } },
+    })
+    await cluster.until(() => victims.length > 0)
+    expect(cluster.tables.runs.values().filter(({ probe }) => probe !== undefined)).toEqual([])
+    expect((await cluster.reach(id)).status).toBe('compensated')
+  })
+
+  it.each([
+    ['all nodes return', all],
+    ['one node stays away', () => [victims[0], victims[1]]],
+  ])('needs no person for a run that had already lost an owner, if %s', async (_, returning) => {
+    harm = (id) => (victims.length === 1 ? crash(id) : cutPower(returning)())
+    const id = await cluster.start(poisoned)
+    expect([(await cluster.reach(id)).status, victims.length]).toEqual(['succeeded', 2])
+  })
+
+  it('is no lasting excuse for runs that end all nodes between them', async () => {
+    harm = () => {
+      for (const { id } of cluster.nodes) crash(id)
+    }
+    const id = await cluster.start(poisoned)
+    await cluster.advance(300_000)
+    expect(runOf(id).quarantine).toBeDefined()
+    expect(victims.length).toBeLessThanOrEqual(5)
+  })
+})
+
 describe('a run that stalls its owner', () => {
   it('stays paused when the owner comes back', async () => {
     harm = (id) => {

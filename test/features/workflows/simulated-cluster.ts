@@ -24,6 +24,8 @@ const { sealer } = memoryState(workflowState)
 
 export class SimulatedCluster {
   now = Date.UTC(2030, 0, 1)
+  /** How far the wall clocks, and with them the time of new entries, are ahead. */
+  aheadMs = 0
   log = []
   /** What the servers saw. */
   effects = []
@@ -42,7 +44,7 @@ export class SimulatedCluster {
     id,
     generation: 0,
     disk: new Map(),
-    turnMarks: new Set(),
+    turnMarks: new Map(),
     isCut: false,
     isDraining: false,
     /** While the process is frozen: the timers and messages that it finds when it wakes. */
@@ -228,7 +230,7 @@ export class SimulatedCluster {
     return new Promise((resolve, reject) => {
       if (process.node.process !== process || process.node.isCut || !this.leader)
         throw new OperatingError('no-leader', 'no leader')
-      const [text, time] = [JSON.stringify(input), this.now]
+      const [text, time] = [JSON.stringify(input), this.now + this.aheadMs]
       if (Buffer.byteLength(text) > 2 ** 21) throw new OperatingError('too-large', 'command too large')
       const entry = Object.assign((replica) => name && replica.apply(name, JSON.parse(text), time), {
         command: name,
@@ -276,9 +278,9 @@ export class SimulatedCluster {
       // A killed process still finishes its synchronous work here, but no longer changes its disk.
       random: this.random,
       turnMarks: {
-        add: (run) => node.process === process && node.turnMarks.add(run),
+        set: (name, text) => node.process === process && node.turnMarks.set(name, text),
         delete: (run) => node.process === process && node.turnMarks.delete(run),
-        has: (run) => node.turnMarks.has(run),
+        get: (name) => node.turnMarks.get(name),
         keys: () => node.turnMarks.keys(),
       },
       sealer,
@@ -294,7 +296,7 @@ export class SimulatedCluster {
       newRunId: () => `run${String(++this.#lastRun).padStart(5, '0')}`,
       defer: (work) => process.after(0, work),
       committed: () => undefined,
-      clock: { now: () => this.now, monotonic: () => this.now, after: process.after },
+      clock: { now: () => this.now + this.aheadMs, monotonic: () => this.now, after: process.after },
       log: { ...silentLog, error: (_, { error }) => this.errors.push(error) },
     }
   }

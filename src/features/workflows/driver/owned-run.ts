@@ -75,9 +75,9 @@ export class OwnedRun {
   #hasReadClock = false
   #firstTurn: Turn | undefined
 
-  constructor(spec: RunSpec, epoch: number, services: RunServices) {
+  constructor(spec: RunSpec, { epoch, isTakenOver }: { epoch: number; isTakenOver: boolean }, services: RunServices) {
     this.epoch = epoch
-    this.#probationTurns = epoch > 1 && services.options.state.supports('probe') ? probationTurns : 0
+    this.#probationTurns = isTakenOver && services.options.state.supports('probe') ? probationTurns : 0
     this.#spec = spec
     this.#services = services
     this.#clock = new RunClock(services.options)

@@ -4,6 +4,7 @@ import { pause } from '../../../std/pause.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { hasAbandonedProbe, type ProbeCommand, type ProbeTarget } from '../state/probation.ts'
 import type { Run } from '../state/records.ts'
+import { Blame } from './blame.ts'
 import type { RuntimeOptions } from './options.ts'
 import type { TurnPacer } from './turn-pacer.ts'
 
@@ -20,6 +21,8 @@ export class Probation {
   readonly #options: RuntimeOptions
   readonly #pacer: TurnPacer
   readonly #stopped: Signal
+  readonly #blame: Blame
+  readonly #undecided = new Set<string>()
   #waiting: Waiting[] = []
   #ended: ProbeCommand['close'][number][] = []
   #round = 0
@@ -29,26 +32,25 @@ export class Probation {
     this.#pacer = pacer
     this.#options = options
     this.#stopped = stopped
-    const { turnMarks, state } = options
-    for (const id of turnMarks.keys()) if (state.tables.runs.get(id)?.progress.phase === 'done') turnMarks.delete(id)
+    this.#blame = new Blame(options)
   }
 
   /** Calls `turn` once the probe is committed. Undefined: the run has moved on, or is quarantined. */
   guard<Result>(target: ProbeTarget, turn: () => Result): Promise<Result | undefined> {
-    const { state, clock, turnMarks } = this.#options
+    const { state, clock } = this.#options
     const run = state.tables.runs.get(target.run)
     return new Promise((resolve, reject) => {
       const settle = (round: number | null): void => {
         if (round === null) return resolve(undefined)
         const startedAt = clock.monotonic()
-        turnMarks.add(target.run)
+        this.#blame.turnBegins(target.run)
         try {
           resolve(turn())
         } catch (error) {
           reject(error)
         }
         const isStalled = clock.monotonic() - startedAt >= stallMs
-        if (!isStalled) turnMarks.delete(target.run)
+        this.#blame.turnEnded(target.run, isStalled)
         this.#ended.push({ ...target, round, isStalled })
       }
       this.#waiting.push({ ...target, isSuspect: run !== undefined && hasAbandonedProbe(run), settle })
@@ -56,13 +58,24 @@ export class Probation {
     })
   }
 
-  /** Closes a probe that an earlier process of this node left open, unless that process ended within the turn. */
+  /** Closes a probe that an earlier process of this node left open, unless the run ended that process. */
   observe(id: string, { probe }: Run): void {
-    const { self, turnMarks } = this.#options
+    const { self } = this.#options
+    this.#undecided.delete(id)
     if (probe?.isOpen !== true || probe.node !== self.node || probe.generation >= self.generation) return
-    if (turnMarks.has(id)) return
+    const verdict = this.#blame.judge(id)
+    if (verdict === 'undecided') this.#undecided.add(id)
+    if (verdict !== 'innocent') return
     this.#ended.push({ run: id, epoch: probe.epoch, round: probe.round, isStalled: false })
     this.#schedule()
+  }
+
+  tick(): void {
+    for (const id of Array.from(this.#undecided)) {
+      const run = this.#options.state.tables.runs.get(id)
+      if (run === undefined) this.#undecided.delete(id)
+      else this.observe(id, run)
+    }
   }
 
   #schedule(): void {

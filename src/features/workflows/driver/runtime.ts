@@ -74,7 +74,7 @@ export class WorkflowRuntime implements RunServices {
     this.#unwatch = state.watch(({ keys, restored }) => {
       if (restored) this.executor.stateReplaced()
       this.executor.tasksChanged(keys.tasks)
-      for (const id of keys.runs) this.#runChanged(id)
+      for (const id of keys.runs) this.#runChanged(id, !restored && keys.unfinished.has(id))
       if (keys.unfinished.size > 0) this.#jobs.tick.runWithin(tickMs)
       if (keys.schedules.size > 0) this.#jobs.schedules.runWithin(0)
       if (keys.finished.size > 0) this.#jobs.retention.runWithin(tickMs)
@@ -111,7 +111,7 @@ export class WorkflowRuntime implements RunServices {
   #prepare(spec: RunSpec): RunUpdate | null {
     const isPlain = typeof spec.inputs === 'string' && !spec.isSealed && spec.concurrency === undefined
     if (!isPlain || !this.options.state.supports('startWithTurn')) return null
-    const owned = new OwnedRun(spec, 1, this)
+    const owned = new OwnedRun(spec, { epoch: 1, isTakenOver: false }, this)
     const update = owned.takeFirstTurn()
     if (update === null) owned.stop()
     else this.#prepared.set(spec.id, owned)
@@ -135,12 +135,13 @@ export class WorkflowRuntime implements RunServices {
       this.liveness.reset()
       return null
     }
-    for (const part of [this.liveness, this.attempts, this.executor]) part.tick()
+    for (const part of [this.liveness, this.attempts, this.executor, this.probation]) part.tick()
     if (this.options.isLeader()) this.#jobs.assignments.runWithin(0)
     return tickMs
   }
 
-  #runChanged(id: string): void {
+  /** `hasOpened`: the run has only just become unfinished. */
+  #runChanged(id: string, hasOpened = false): void {
     const run = this.tables.runs.get(id)
     this.watchers.changed(id)
     if (run !== undefined) this.#assignments.observe(run)
@@ -154,7 +155,10 @@ export class WorkflowRuntime implements RunServices {
     if (run !== undefined) this.#prepared.delete(id)
     if (!isMine) return
     const isPrepared = prepared !== undefined && run.epoch === 1 && run.sequence === 1
-    void this.#drive(id, isPrepared ? prepared : new OwnedRun(this.tables.specs.get(id) as RunSpec, run.epoch, this))
+    // A retry or a rollback also begins an epoch, but no owner was lost.
+    const isReopened = hasOpened && run.retriedAt === run.updatedAt
+    const tenure = { epoch: run.epoch, isTakenOver: run.epoch > 1 && !isReopened }
+    void this.#drive(id, isPrepared ? prepared : new OwnedRun(this.tables.specs.get(id) as RunSpec, tenure, this))
   }
 
   /** After an error, everything in memory is dropped and the run is loaded again from the replicated state. */

@@ -1,11 +1,11 @@
-/** Empty files that name the runs whose turn did not end well. They tell a restarted node whether it died within a turn. */
+/** Small files that tell a restarted node whether it died within a turn. See blame.ts. */
 import path from 'node:path'
 import type { Files } from '../../../std/files.ts'
 
 export type TurnMarks = {
-  add(run: string): void
-  delete(run: string): void
-  has(run: string): boolean
+  set(name: string, text: string): void
+  delete(name: string): void
+  get(name: string): string | undefined
   keys(): Iterable<string>
 }
 
@@ -20,13 +20,13 @@ export function turnMarkFiles(files: Files, dataDir: string): TurnMarks {
     }
   }
   return {
-    add: (run) =>
+    set: (name, text) =>
       attempt(() => {
         files.mkdirSync(directory, { recursive: true })
-        files.writeFileSync(path.join(directory, run), '')
+        files.writeFileSync(path.join(directory, name), text)
       }),
-    delete: (run) => attempt(() => files.rmSync(path.join(directory, run))),
-    has: (run) => files.existsSync(path.join(directory, run)),
+    delete: (name) => attempt(() => files.rmSync(path.join(directory, name))),
+    get: (name) => attempt(() => files.readFileSync(path.join(directory, name)).toString()),
     keys: () => attempt(() => files.readdirSync(directory)) ?? [],
   }
 }
