@@ -25,6 +25,8 @@ type Retry = {
 type Decision = Target & { readonly comment?: string | undefined; readonly data?: unknown }
 type Resolution = Target & { readonly outcome: 'succeeded' | 'failed' | 'retry'; readonly output?: unknown }
 
+const approvalWaitMs = 30_000
+
 export class RunControls {
   readonly #runtime: WorkflowRuntime
   readonly #runs: RunService
@@ -89,6 +91,7 @@ export class RunControls {
 
   async decide(kind: 'approve' | 'reject', decision: Decision, context: OperationContext): Promise<RunView> {
     const { id, comment = null } = decision
+    await this.#awaitApproval(decision, context)
     const { tasks, workflow } = this.#runs.snapshot(id)
     const waiting = [...tasks.keys()].filter(
       (key) =>
@@ -140,6 +143,32 @@ export class RunControls {
     await watchers.until(id, ({ controls }) => controls.length === 0, timedOut)
     timer.cancel()
     return this.#runs.show(id, { values: false })
+  }
+
+  /**
+   * A script decides right after it has started a run, so a decision waits for the run to reach its step. It does not wait
+   * once a matching step has begun: a repeated decision must not pass to the next approval, which nobody has seen.
+   */
+  async #awaitApproval({ id, step }: Target, { signal }: OperationContext): Promise<void> {
+    const { options, watchers } = this.#runtime
+    const { steps } = this.#runs.snapshot(id).workflow
+    const isMeant = (name: string): boolean =>
+      steps.get(name)?.action.kind === 'approval' && (step === undefined || parseTaskKey(step).step === name)
+    const isAhead = (): boolean => {
+      const { run, tasks } = this.#runs.snapshot(id)
+      if (run.progress.phase !== 'steps' || run.progress.status === 'paused') return false
+      return ![...tasks].some(([key, { status }]) => isMeant(parseTaskKey(key).step) && status !== 'pending' && status !== 'skipped')
+    }
+    if (![...steps.keys()].some(isMeant) || !isAhead()) return
+    const givenUp = new LightSignal()
+    const timer = options.clock.after(approvalWaitMs, () => givenUp.abort())
+    await watchers.until(id, () => !isAhead(), givenUp)
+    timer.cancel()
+    if (signal.aborted) throw new OperatingError('cancelled', `the decision on run ${id} was cancelled`)
+    if (isAhead())
+      throw conflict(
+        `run ${id} has no step ${step === undefined ? '' : `"${step}" `}that waits for approval, and reached none within ${approvalWaitMs} ms; try again when "run show" says that it waits`,
+      )
   }
 
   /** In a finished run these are the failed compensations, which an operator may have carried out by hand. */
