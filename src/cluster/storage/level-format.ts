@@ -134,7 +134,7 @@ export type ParsedTable = {
   /** The changes in the intact blocks. */
   readonly changes: () => Change[]
   /** The corrupt blocks, each with its key range (`after`, `upTo`]. A null `after` is the start of the table. */
-  readonly bad: readonly { readonly why: string; readonly after: Uint8Array | null; readonly upTo: Uint8Array }[]
+  readonly bad: readonly { readonly why: string; readonly after: Uint8Array | null; readonly upTo: Uint8Array; readonly handle: BlockHandle | undefined }[]
 }
 
 /** Parses a table file, or returns a sentence on why it is unreadable as a whole. */
@@ -143,10 +143,10 @@ export function parseTable(bytes: Uint8Array): ParsedTable | string {
   if (footerAt < 0 || magic.some((byte, at) => bytes[bytes.length - 8 + at] !== byte)) return 'its footer is invalid'
   const footer = new Reader(bytes, footerAt)
   const metaIndex = readBlock(bytes, footer.handle())
-  const index = readBlock(bytes, footer.handle())
+  const index = readBlock(bytes, footer.handle())?.()
   if (index === undefined) return 'the checksum of its index does not match'
   if (metaIndex === undefined) return 'the checksum of its meta index does not match'
-  const intact: Uint8Array[] = []
+  const intact: (() => Uint8Array)[] = []
   const bad: ParsedTable['bad'][number][] = []
   let after: Uint8Array | null = null
   for (const [separator, handleBytes] of blockRows(index)) {
@@ -154,11 +154,11 @@ export function parseTable(bytes: Uint8Array): ParsedTable | string {
     const handle = new Reader(handleBytes, 0).handle()
     const block = readBlock(bytes, handle)
     if (block === undefined)
-      bad.push({ why: `the checksum of its block at ${handle?.at ?? '?'} does not match`, after, upTo })
+      bad.push({ why: `the checksum of its block at ${handle?.at ?? '?'} does not match`, after, upTo, handle })
     else intact.push(block)
     after = upTo
   }
-  return { changes: () => intact.flatMap((block) => blockRows(block).map(changeOf)), bad }
+  return { changes: () => intact.flatMap((block) => blockRows(block()).map(changeOf)), bad }
 }
 
 function changeOf([key, value]: readonly [Uint8Array, Uint8Array]): Change {
@@ -168,12 +168,33 @@ function changeOf([key, value]: readonly [Uint8Array, Uint8Array]): Change {
 
 const magic = [0x57, 0xfb, 0x80, 0x8b, 0x24, 0x75, 0x47, 0xdb]
 
-/** A block is followed by a type byte (always 0, uncompressed) and its checksum. */
-function readBlock(bytes: Uint8Array, handle: BlockHandle | undefined): Uint8Array | undefined {
+/** A block is followed by a type byte (0: plain, 1: Snappy) and its checksum. Returns a function that gives its contents. */
+function readBlock(bytes: Uint8Array, handle: BlockHandle | undefined): (() => Uint8Array) | undefined {
   if (handle === undefined || handle.at + handle.size + 5 > bytes.length) return undefined
   const end = handle.at + handle.size
-  if (bytes[end] !== 0 || crc32c(bytes, handle.at, end + 1) !== unmask(uint32(bytes, end + 1))) return undefined
-  return bytes.subarray(handle.at, end)
+  if ((bytes[end] ?? 0) > 1 || crc32c(bytes, handle.at, end + 1) !== unmask(uint32(bytes, end + 1))) return undefined
+  const stored = bytes.subarray(handle.at, end)
+  return () => (bytes[end] === 0 ? stored : decompress(stored))
+}
+
+/** Snappy: the length, and then literals and copies of earlier output. The low two bits of a tag give the kind. */
+function decompress(stored: Uint8Array): Uint8Array {
+  const reader = new Reader(stored, 0)
+  const integer = (size: number): number => reader.take(size)?.reduceRight((sum, byte) => sum * 256 + byte, 0) ?? 0
+  // A copy of 64 bytes takes at least three.
+  const plain = new Uint8Array(Math.min(reader.varint() ?? 0, 22 * stored.length))
+  for (let at = 0; !reader.isAtEnd;) {
+    const tag = integer(1)
+    const [kind, rest] = [tag & 3, tag >> 2]
+    if (kind === 0) {
+      for (const byte of reader.take((rest < 60 ? rest : integer(rest - 59)) + 1) ?? []) plain[at++] = byte
+      continue
+    }
+    const end = at + (kind === 1 ? (rest & 7) + 4 : rest + 1)
+    const distance = kind === 1 ? (rest >> 3) * 256 + integer(1) : integer(kind === 2 ? 2 : 4)
+    for (; at < end; at += 1) plain[at] = plain[at - distance] ?? 0
+  }
+  return plain
 }
 
 /** Each key shares a prefix with the previous one. */
@@ -195,7 +216,7 @@ function blockRows(block: Uint8Array): [Uint8Array, Uint8Array][] {
   return rows
 }
 
-type BlockHandle = { readonly at: number; readonly size: number }
+export type BlockHandle = { readonly at: number; readonly size: number }
 
 /** A bounds-checked cursor. After a read past the end, it returns undefined and stays at the end. */
 class Reader {

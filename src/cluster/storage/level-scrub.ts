@@ -1,9 +1,11 @@
 import { statSync } from 'node:fs'
+import { open } from 'node:fs/promises'
 import path from 'node:path'
 import { fileNumber, namesIn, numbered, readIfExists, readManifest, tableName } from './level-files.ts'
 import { parseLog, parseTable } from './level-format.ts'
-import type { TableFile } from './level-format.ts'
+import type { BlockHandle, TableFile } from './level-format.ts'
 import type { FilesReport } from './records.ts'
+import { isMissing } from './slot-file.ts'
 
 /**
  * Scrubs the files of an open LevelDB in rounds: the manifest, each table, then the write-ahead logs. LevelDB would not
@@ -52,7 +54,8 @@ export class LevelScrub {
     if (bytes.length !== size) return this.#restart(`the table ${name} has ${bytes.length} bytes, ${size} were written`)
     const table = parseTable(bytes)
     if (typeof table === 'string') return this.#restart(`the table ${name} is damaged: ${table}`)
-    for (const { why, after, upTo } of table.bad) {
+    for (const { why, after, upTo, handle } of table.bad) {
+      if (handle !== undefined && handle.at + handle.size <= size) await emptyBlock(path.join(this.#folder, name), handle)
       const from = after ?? new Uint8Array()
       this.#found.push({ why: `the table ${name} is damaged: ${why}`, mend: 'rewrite', from, to: upTo })
     }
@@ -89,6 +92,19 @@ export class LevelScrub {
   #restart(why: string): FilesReport {
     this.#tables = null
     return { bytes: 0, isRoundDone: true, damage: { why, mend: 'restart' } }
+  }
+}
+
+/**
+ * LevelDB aborts the process when it compacts a block whose keys are out of order, and the repair compacts this one. A block ends
+ * with its number of restart points, and LevelDB reads one without any as empty. The checksum stays wrong, so a start still sees it.
+ */
+async function emptyBlock(table: string, { at, size }: BlockHandle): Promise<void> {
+  try {
+    const file = await open(table, 'r+')
+    await file.write(new Uint8Array(4), 0, 4, at + size - 4).finally(() => file.close())
+  } catch (error) {
+    if (!isMissing(error)) throw error
   }
 }
 
