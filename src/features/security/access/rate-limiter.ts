@@ -121,6 +121,7 @@ type LeaseRequest = { readonly subject: string; readonly limit: RateLimit; reado
 
 const leasePermits: RpcMethod<LeaseRequest, Permits> = { name: 'access.lease-permits' }
 const spareShare = 0.05
-const leaseTimeoutMs = 1000
+/** Counting locally admits requests beyond the limit, so a slow counter is waited for. A dead one loses its link sooner. */
+const leaseTimeoutMs = 10_000
 const minorityRetryMs = 5000
 const sweepSizeMin = 1024
