@@ -1,5 +1,7 @@
 import { registerUpgradeOperations } from '../features/cluster/upgrades/handlers.ts'
-import type { NodeParts, Parts } from './parts.ts'
+import { isHeldBelow } from '../features/cluster/upgrades/core/readiness.ts'
+import { supportedFeatureLevel } from '../model/feature-level.ts'
+import type { Parts } from './parts.ts'
 
 /** Wires the feature level: the leader's reconciliation, operations, the event and the metric. */
 export function startUpgrades({
@@ -23,9 +25,12 @@ export function startUpgrades({
   levels.onRaised((level) => events.publish('feature-level', { level }))
 }
 
-/** Shown by `quorate status`. */
-export function stateWarnings({ levels, sealer }: NodeParts['consensus']): string[] {
-  return [...levels.warnings(), ...(sealer.isLocked ? [sealer.lockedError().message] : [])]
+/** Whether a warning about what the cluster's feature level lacks would be true. A node that has just been created reads level 1. */
+export function isLevelSettled({ consensus, catchUp, peers }: Parts<'consensus' | 'catchUp' | 'peers'>): boolean {
+  const { levels, hadState } = consensus
+  if (levels.current >= supportedFeatureLevel) return true
+  const isLinking = (id: string): boolean => peers.isDialing() || consensus.status().reached.some((node) => node === id)
+  return (hadState || catchUp.isDone) && isHeldBelow(levels.nodes(), supportedFeatureLevel, isLinking)
 }
 
 const raiseTimeoutMs = 5000

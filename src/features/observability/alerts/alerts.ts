@@ -4,7 +4,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { Timer } from '../../../std/clock.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { testNotifications } from './formats.ts'
-import { AlertTracker, type Condition } from './core/tracker.ts'
+import { alertKey, AlertTracker, type Condition } from './core/tracker.ts'
 import { Notifier, type NotifierOptions } from './notifier.ts'
 import { alertList, alertSchema, alertTest, type Alert } from './operations.ts'
 import { postWebhook } from './webhook.ts'
@@ -33,6 +33,17 @@ export class Alerts {
 
   get firing(): Alert[] {
     return this.#tracker.open.filter(({ state }) => state === 'firing')
+  }
+
+  /** The firing alerts whose condition holds at this moment. The others only wait to be resolved, and would contradict a status. */
+  get current(): Alert[] {
+    const { firing } = this
+    if (firing.length === 0) return []
+    const holding = new Map(this.#options.observe(this.#tracker.open).map((each) => [alertKey(each), each.message]))
+    return firing.flatMap((alert) => {
+      const message = holding.get(alertKey(alert))
+      return message === undefined ? [] : [{ ...alert, message }]
+    })
   }
 
   get warnings(): string[] {

@@ -10,7 +10,7 @@ export function handleMonitoring(
   operations: OperationRegistry,
   { views, alerts, events, scrape }: MonitoringParts,
 ): void {
-  operations.register(clusterStatus, () => ({ ...views.status(), members: views.members(), alerts: alerts.firing }))
+  operations.register(clusterStatus, () => ({ ...views.status(), members: views.members(), alerts: alerts.current }))
   operations.register(nodeReady, () => views.readiness())
   operations.register(metricsScrape, scrape)
   operations.register(clusterEvents, () => {
@@ -25,7 +25,7 @@ export function handleMonitoring(
 
 export type MonitoringParts = {
   readonly views: Pick<NodeStatus, 'status' | 'members' | 'readiness'>
-  readonly alerts: Pick<Alerts, 'firing'>
+  readonly alerts: Pick<Alerts, 'current'>
   readonly events: Pick<ClusterEvents, 'open'>
   readonly scrape: () => Promise<string>
 }

@@ -50,7 +50,7 @@ export const clusterStatus = defineOperation({
   input: z.strictObject({}),
   output: status.extend({
     members: z.array(memberSchema),
-    alerts: z.array(alertSchema).describe('The firing alerts.'),
+    alerts: z.array(alertSchema).describe('The firing alerts whose condition still holds.'),
   }),
   permission: 'read',
   mutates: false,

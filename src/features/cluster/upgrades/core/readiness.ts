@@ -23,6 +23,17 @@ export function commonLevel(nodes: readonly NodeLevel[]): number {
   return Math.min(...nodes.map(({ supports, heldAt }) => Math.min(supports ?? 1, heldAt ?? Infinity)))
 }
 
+/**
+ * Whether the cluster stays below the level until somebody acts. Otherwise it is about to rise, as in a cluster that is forming.
+ * `isLinking` tells whether a link to an unreachable node may be about to open.
+ */
+export function isHeldBelow(nodes: readonly NodeLevel[], level: number, isLinking: (id: string) => boolean): boolean {
+  return nodes.some((node) => {
+    const state = upgradeStateOf(node, level)
+    return state === 'unreachable' ? !isLinking(node.id) : state !== 'ready'
+  })
+}
+
 /** What the operator has to do to reach the level. */
 export function nextSteps(nodes: readonly NodeLevel[], level: number): string[] {
   return Object.entries(remedies).flatMap(([state, remedy]) => {
