@@ -217,6 +217,11 @@ alerts:
       enabled: true # default: true
       forMs: 0 # default: 0; unit: ms
       ignore: [] # default: []
+    # A node's clock is more than 5 s from the cluster's time.
+    clock_skew:
+      enabled: true # default: true
+      forMs: 10000 # default: 10000; unit: ms
+      ignore: [] # default: []
     # The rollback of a run is incomplete, and nobody has retried, resolved, terminated or deleted the run.
     compensation_failed:
       enabled: true # default: true

@@ -80,6 +80,8 @@ export const levelOf = {
 
   /** `lostState`, `placement.users`, and what nodes tell each other about users' processes. */
   userProcesses: 5,
+  /** Consensus links carry readings of the system clock. */
+  clockReadings: 5,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

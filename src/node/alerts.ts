@@ -9,6 +9,7 @@ import {
   serversDown,
 } from '../features/observability/alerts/core/rules.ts'
 import type { ResourceObservation } from '../features/observability/alerts/core/rules.ts'
+import { clockSkews } from '../features/observability/alerts/core/clock-skew.ts'
 import { dataAtRisk } from '../features/observability/alerts/core/data-at-risk.ts'
 import { FailedRuns } from '../features/observability/alerts/core/failed-runs.ts'
 import { StuckRuns } from '../features/observability/alerts/core/stuck-runs.ts'
@@ -116,7 +117,7 @@ const senderKey = 'alerts.webhook'
 
 function membershipConditions(parts: Parts<'consensus' | 'cluster' | 'peers' | 'missingCopies'>): Condition[] {
   const { node, config, consensus, cluster, peers } = parts
-  const { raft } = consensus.status()
+  const { raft, time } = consensus.status()
   const voters = raft?.configuration.voters ?? []
   const reachable = (id: NodeId): boolean => id === node || peers.reachable(id)
   const drains = cluster.state.drains()
@@ -132,6 +133,7 @@ function membershipConditions(parts: Parts<'consensus' | 'cluster' | 'peers' | '
       node,
       memberIds(parts).map((id) => ({ id, isReachable: reachable(id), isDrained: drains.has(id) })),
     ),
+    ...clockSkews(time?.skews ?? []),
     ...dataAtRisk(parts.missingCopies.byNode().map((each) => ({ ...each, isDrained: drains.has(each.node) }))),
   ]
 }

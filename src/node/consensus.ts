@@ -254,5 +254,6 @@ const startingStatus: ConsensusStatus = {
   reached: [],
   quarantine: null,
   isDiskFull: false,
+  time: null,
   counters: { ...newCounters(), loopDelayMs: 0, oldestWriteMs: 0, syncP99Ms: 0, diskFreeBytes: null },
 }

@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto'
+import { agreedClock } from '../std/agreed-clock.ts'
 import { realClock } from '../std/clock.ts'
 import type { Clock } from '../std/clock.ts'
 import { Random } from '../std/random.ts'
@@ -108,9 +109,11 @@ export function realPorts(config: Config): NodePorts {
 async function startParts(
   configured: Config,
   options: NodeOptions,
-  { clock, random, log, load, network, disk, programs, startConsensus, stops }: NodePorts & { readonly stops: Stops },
+  { clock: systemClock, random, log, load, network, disk, programs, startConsensus, stops }: NodePorts & { readonly stops: Stops },
 ): Promise<RunningNode> {
   const { version, isNameGiven, stopAsked, onFatal } = options
+  let epochMs = (): number | null => null
+  const clock = agreedClock(systemClock, () => epochMs())
   const startedAt = clock.now()
   let isExpected: (error: OperatingError) => boolean = () => false
   let isStateLost = false
@@ -157,6 +160,7 @@ async function startParts(
     failed,
   })
   stops.add('consensus', () => consensus.stop())
+  epochMs = () => consensus.status().time?.epochMs ?? null
   const { startServices } = await import('./services.ts')
   const ownPrograms = await programs()
   failure.signal.throwIfAborted()

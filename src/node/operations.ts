@@ -14,9 +14,10 @@ import { auditWarnings } from '../features/security/audit/warnings.ts'
 import { SettingDifferences } from '../features/cluster/membership/setting-differences.ts'
 import { outdatedSecretWarnings } from '../features/security/tls/outdated-secret.ts'
 import type { NodeId } from '../model/ids.ts'
-import { stateWarnings } from './upgrades.ts'
+import { isLevelSettled } from './upgrades.ts'
 import { handleNodeMetrics } from '../features/observability/status/node-metrics.ts'
 import { unappliedFiles } from './reload.ts'
+import { clockSkews, logTimeWarnings } from '../features/observability/alerts/core/clock-skew.ts'
 import { startAlerts } from './alerts.ts'
 import { wireMetrics } from './metrics.ts'
 
@@ -57,7 +58,7 @@ export function wireOperations(
 ): void {
   const { operations, node, consensus, cluster, access, toolCalls, events, metrics, clock, log } = parts
   const alerts = startAlerts(parts)
-  const views = nodeStatus(parts, () => [...alerts.warnings, ...groupWarnings()])
+  const views = nodeStatus(parts, () => [...alerts.warnings, ...(isLevelSettled(parts) ? groupWarnings() : [])])
   const tokens = new OperatorTokens({
     cluster,
     get secret() {
@@ -119,11 +120,12 @@ function nodeStatus(
       ...(parts.scaling?.warnings ?? []),
       ...unappliedFiles(parts).map(({ message }) => message),
       ...outdatedSecretWarnings(members(), stateOf),
-      ...stateWarnings(consensus),
+      ...(consensus.sealer.isLocked ? [consensus.sealer.lockedError().message] : []),
+      ...clockSkews(consensus.status().time?.skews ?? []).map(({ message }) => message),
+      ...logTimeWarnings(parts.cluster.state.logTime - parts.clock.now()),
       ...featureWarnings(),
       ...auditWarnings(members(), stateOf),
-      ...parts.access.policies.warnings(),
-      ...parts.policies.warnings(),
+      ...(isLevelSettled(parts) ? [consensus.levels, parts.access.policies, parts.policies].flatMap((each) => each.warnings()) : []),
     ],
     reachable: (other) => peers.reachable(other),
     sandboxProblem: (other) => parts.servers.registry.sandboxProblemOf(other),

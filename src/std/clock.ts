@@ -5,6 +5,8 @@ export type Timer = { cancel(): void }
 export type Clock = {
   /** Wall time in ms since the Unix epoch. It may jump, so use it only for timestamps. */
   now(): number
+  /** The system clock, if `now` corrects it. */
+  systemNow?(): number
   /** Monotonic time in ms, for all durations and deadlines. */
   monotonic(): number
   /** Runs `fire` once after `ms`. */

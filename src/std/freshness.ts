@@ -18,16 +18,21 @@ export class Freshness {
 
   /** Infinity before the first confirmation. */
   get ageMs(): number {
-    return Math.max(this.#clock.monotonic() - this.#monotonic, this.#clock.now() - this.#wall)
+    return Math.max(this.#clock.monotonic() - this.#monotonic, this.#systemNow() - this.#wall)
   }
 
   /** Rejects if the read does, and then changes nothing. Confirmations must not overlap. */
   async confirm(read: () => Promise<unknown>): Promise<void> {
-    const [monotonic, wall] = [this.#clock.monotonic(), this.#clock.now()]
+    const [monotonic, wall] = [this.#clock.monotonic(), this.#systemNow()]
     await read()
     this.#monotonic = monotonic
     this.#wall = wall
   }
+
+  /** The cluster's time would hide a suspension until peers have confirmed it. */
+  #systemNow(): number {
+    return this.#clock.systemNow?.() ?? this.#clock.now()
+  }
 }
 
-type Clocks = Pick<Clock, 'now' | 'monotonic'>
+type Clocks = Pick<Clock, 'now' | 'systemNow' | 'monotonic'>

@@ -5,6 +5,7 @@ import type { Entry, Index } from '../raft/entry.ts'
 import type { ProposalContent, RefusalReason } from '../raft/messages.ts'
 import type { RaftStatus, SnapshotMeta } from '../raft/effects.ts'
 import type { Quarantine } from '../storage/log-store.ts'
+import type { ClusterTimeStatus } from './cluster-time.ts'
 import type { Secrets } from '../../model/handshake.ts'
 
 /**
@@ -118,6 +119,8 @@ export type ConsensusStatus = {
   readonly quarantine: QuarantineStatus | null
   /** Free disk space is down to the reserve. */
   readonly isDiskFull: boolean
+  /** Null while consensus is starting. */
+  readonly time: ClusterTimeStatus | null
   readonly counters: ConsensusCounters
 }
 

@@ -17,6 +17,7 @@ import * as limits from './limits.ts'
 import { LogWriter } from './log-writer.ts'
 import { PeerLinks } from './peer-links.ts'
 import type { ConsensusPorts } from './ports.ts'
+import { ClusterTime } from './cluster-time.ts'
 import { QuarantineReport } from './quarantine-report.ts'
 import { RaftDriver } from './raft-driver.ts'
 import type { Recovered } from './recovery.ts'
@@ -40,6 +41,7 @@ export class ConsensusLoop implements Consensus {
   readonly #links: PeerLinks
   readonly #writer: LogWriter
   readonly #ticker: Ticker
+  readonly #time: ClusterTime
   readonly #report: StatusReport
   readonly #bootstrap: BootstrapDriver
   readonly #handover: Handover
@@ -128,9 +130,21 @@ export class ConsensusLoop implements Consensus {
       gone: (peer) => this.#guard(() => this.#raft?.step({ kind: 'peer-gone', peer })),
       snapshotMessage: (from, message) => this.#guard(() => this.#receiveSnapshot(from, message)),
       bootstrapMessage: (from, message) => this.#guard(() => this.#bootstrap.step({ kind: 'message', from, message })),
+      clockReading: (from, systemNow) => this.#guard(() => this.#time.received(from, systemNow)),
       watermarks: (from, message) => this.#guard(() => this.#raft?.rollbacks.received(from, message)),
       denied: (peer, clusterId) => this.#guard(() => this.#denied(peer, clusterId)),
       fatal: (error) => (awaitsAdmission && error.code === 'wiped-node' ? undefined : this.#fail(error)),
+    })
+    this.#time = new ClusterTime({
+      self,
+      clock,
+      voters: () => this.#configuration()?.voters ?? null,
+      linked: () => this.#links.reached(),
+      send: (to, systemNow) => this.#links.sendClock(to, systemNow),
+      jumped: () => {
+        this.#raft?.step({ kind: 'time-corrected', now: this.#time.now() })
+        this.#report.changed()
+      },
     })
     this.#removals = new Removals({ disconnect: (peer) => this.#transport.disconnect(peer), log })
     const tickMs = options.heartbeatMs / limits.heartbeatTicks
@@ -213,6 +227,7 @@ export class ConsensusLoop implements Consensus {
     this.#report.changed()
     const { node, clusterId, promised } = peer
     this.#denials.admitted(node)
+    if (lane === 'ctl') this.#time.peerConnected(node)
     if (lane === 'ctl') this.#raft?.rollbacks.peerConnected(node)
     if (lane === 'ctl') this.#bootstrap.step({ kind: 'peer-opened', peer: node, clusterId, promised })
     if (lane === 'ctl') this.#raft?.step({ kind: 'peer-connected' })
@@ -249,7 +264,8 @@ export class ConsensusLoop implements Consensus {
   #tick(): void {
     this.#ticks += 1
     this.#writer.writeHints()
-    this.#raft?.step({ kind: 'tick', now: Math.max(0, Math.floor(this.#ports.clock.now())) })
+    this.#time.tick()
+    this.#raft?.step({ kind: 'tick', now: this.#time.now() })
     this.#raft?.snapshots.tick()
     this.#stalls.tick()
     if (this.#ticks % limits.bootstrapResendTicks === 0) this.#bootstrap.step({ kind: 'tick' })
@@ -367,6 +383,7 @@ export class ConsensusLoop implements Consensus {
       reached: this.#links.reached(),
       quarantine: this.#quarantine.status,
       isDiskFull: this.#disk.isFull,
+      time: this.#time.status,
       counters: {
         ...this.#counters,
         loopDelayMs: this.#ticker.takeLateMs(),

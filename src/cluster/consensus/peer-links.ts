@@ -13,6 +13,7 @@ import { raftLanes } from '../../net/wire/limits.ts'
 import { decodeMessage, decodeProposals, encodeMessage, encodeProposals } from './raft-codec.ts'
 import { decodeSnapshotMessage, encodeSnapshotMessage } from './snapshot-codec.ts'
 import type { SnapshotMessage } from './snapshot-codec.ts'
+import { decodeClockReading, encodeClockReading } from './cluster-time.ts'
 import type { ConsensusEvents } from './consensus.ts'
 import { learnedPeersMax, proposalFrameBytesMax } from './limits.ts'
 import type { MutableCounters } from './status-report.ts'
@@ -88,6 +89,11 @@ export class PeerLinks implements TransportEvents {
     if ((this.#peers.get(to)?.level ?? 1) >= levelOf.watermarks) this.#send(to, 'ctl', encodeWatermarks(message))
   }
 
+  /** Skips a peer that would reject the frame. */
+  sendClock(to: NodeId, systemNow: number): void {
+    if ((this.#peers.get(to)?.level ?? 1) >= levelOf.clockReadings) this.#send(to, 'ctl', encodeClockReading(systemNow))
+  }
+
   sendSnapshot(to: NodeId, message: SnapshotMessage): void {
     this.#send(to, 'bulk', encodeSnapshotMessage(message))
   }
@@ -147,6 +153,12 @@ export class PeerLinks implements TransportEvents {
       const message = decodeWatermarks(payload)
       if ('malformed' in message) this.#reject(peer, message.malformed)
       else this.#options.watermarks(peer, message)
+      return
+    }
+    if (type === frameTypes.clock) {
+      const reading = decodeClockReading(payload)
+      if (typeof reading === 'number') this.#options.clockReading(peer, reading)
+      else this.#reject(peer, reading.malformed)
       return
     }
     const envelope = { from: peer, to: this.#options.self }
@@ -228,6 +240,7 @@ export type PeerLinksOptions = {
   readonly closed: (peer: NodeId, lane: string) => void
   readonly message: (message: Message) => void
   readonly bootstrapMessage: (from: NodeId, message: BootstrapMessage) => void
+  readonly clockReading: (from: NodeId, systemNow: number) => void
   readonly watermarks: (from: NodeId, message: WatermarkMessage) => void
   /** A chunk's bytes are a view of its frame, which nothing else references. */
   readonly snapshotMessage: (from: NodeId, message: SnapshotMessage) => void

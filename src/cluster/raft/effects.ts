@@ -7,6 +7,8 @@ import type { Message, ProposalContent, RefusalReason } from './messages.ts'
 export type RaftEvent =
   /** `now` is this node's wall clock, in ms. */
   | { readonly kind: 'tick'; readonly now: number }
+  /** The time of the last tick was wrong. No time has passed. */
+  | { readonly kind: 'time-corrected'; readonly now: number }
   | { readonly kind: 'message'; readonly message: Message }
   | { readonly kind: 'propose'; readonly id: ProposalId; readonly content: ProposalContent }
   /** Time passed without ticks, as in a process pause. This revokes any lease. */

@@ -79,6 +79,9 @@ export class Raft {
   step(event: RaftEvent): void {
     const core = this.#core
     switch (event.kind) {
+      case 'time-corrected':
+        core.now = event.now
+        return
       case 'tick':
         this.#tick(event.now)
         return

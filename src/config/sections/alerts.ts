@@ -77,6 +77,7 @@ const rules = z.strictObject({
     .prefault({}),
   volume_failing: z.strictObject(commonKeys(0)).prefault({}),
   reload_failed: z.strictObject(commonKeys(0)).prefault({}),
+  clock_skew: z.strictObject(commonKeys(10_000)).prefault({}),
   approval_pending: z.strictObject(commonKeys(0)).prefault({}),
   compensation_failed: z.strictObject(commonKeys(0)).prefault({}),
   run_failed: z

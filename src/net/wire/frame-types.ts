@@ -30,6 +30,7 @@ export const frameTypes = {
   'recovery-response': 34,
   watermarks: 35,
   proposals: 36,
+  clock: 37,
 
   'snapshot-offer': 40,
   'snapshot-resume': 41,

@@ -17,6 +17,7 @@ const rule = z.enum([
   'run_failed',
   'data_at_risk',
   'reload_failed',
+  'clock_skew',
 ])
 
 export const alertSchema = z.object({

@@ -1,5 +1,6 @@
 /** On the leader: starts the runs of schedules that are due. */
 import { OperatingError } from '../../../model/operating-error.ts'
+import { clockToleranceMs } from '../../../std/agreed-clock.ts'
 import { latestFiring, nextFiring, scheduleOf } from '../definition/schedule.ts'
 import type { Schedule } from '../definition/schema.ts'
 import { limits } from '../limits.ts'
@@ -8,11 +9,13 @@ import type { RunServices } from './owned-run.ts'
 
 /** How often a firing that is still due is tried again. */
 const recheckMs = 1000
+/** Timers do not notice that the clock was corrected. */
+const sleepMaxMs = 10_000
 
 export class Schedules {
   readonly #services: RunServices
   /** Records are immutable, and applying a definition replaces its schedule's record. */
-  readonly #nextFirings = new WeakMap<ScheduleState, number>()
+  readonly #nextFirings = new WeakMap<ScheduleState, { readonly after: number; readonly at: number }>()
   readonly #reportedDeferrals = new WeakSet<ScheduleState>()
 
   constructor(services: RunServices) {
@@ -22,8 +25,18 @@ export class Schedules {
   /** Infinity: it is paused, or has no further firing. */
   nextAt(name: string, record: ScheduleState): number {
     if (record.isPaused) return Infinity
-    const at = this.#nextFirings.get(record) ?? nextFiring(this.#scheduleOf(name), record.firedUntil) ?? Infinity
-    this.#nextFirings.set(record, at)
+    const { options, tables } = this.#services
+    const now = options.clock.now()
+    const isPast = (time: number): boolean => time <= now + clockToleranceMs
+    const known = this.#nextFirings.get(record)
+    if (known !== undefined && isPast(known.after)) return known.at
+    // `firedUntil` follows log time, which stays ahead after the clocks were set back. The schedule then goes on from now.
+    const after = isPast(record.firedUntil) ? record.firedUntil : now
+    const schedule = this.#scheduleOf(name)
+    const next = nextFiring(schedule, after)
+    const hasFired = next !== null && next === tables.specs.get(record.lastRun ?? '')?.scheduledAt
+    const at = (hasFired ? nextFiring(schedule, next) : next) ?? Infinity
+    this.#nextFirings.set(record, { after, at })
     return at
   }
 
@@ -46,10 +59,12 @@ export class Schedules {
       if (at > now) return
       if (this.isDeferred(name, record)) return this.#reportDeferral(name, record)
       const latest = latestFiring(this.#scheduleOf(name), at, now)
-      await state.propose('fire', { name, at: latest, run: await this.#prepare(name, record, latest) })
+      const run = await this.#prepare(name, record, latest)
+      // The state accepts only a time after `firedUntil`. It still refuses a second proposal that is based on the same record.
+      await state.propose('fire', { name, at: Math.max(latest, record.firedUntil + 1), run })
     })
     await Promise.all(firings)
-    return earliest - clock.now()
+    return earliest === Infinity ? null : Math.min(earliest - clock.now(), sleepMaxMs)
   }
 
   #reportDeferral(workflow: string, record: ScheduleState): void {
