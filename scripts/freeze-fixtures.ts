@@ -38,7 +38,12 @@ await mkdir(target)
 const webhook = await startWebhook(503)
 const registry = await LocalRegistry.start({})
 const env = { npm_config_registry: registry.url }
-const cluster = await startLocalCluster({ nodes: 1, cli, env, config: frozenConfig(webhook.url, lastRelease.featureLevel) })
+const cluster = await startLocalCluster({
+  nodes: 1,
+  cli,
+  env,
+  config: frozenConfig(webhook.url, lastRelease.featureLevel),
+})
 try {
   const node = cluster.node('n1')
   const api = frozenApi(node)
@@ -122,7 +127,10 @@ try {
     level3,
     level4,
   }
-  await writeFile(path.join(target, 'data-directory.json.gz'), gzipSync(JSON.stringify({ files: stored, directories, links, stats, ...reported })))
+  await writeFile(
+    path.join(target, 'data-directory.json.gz'),
+    gzipSync(JSON.stringify({ files: stored, directories, links, stats, ...reported })),
+  )
   await writeFile(path.join(target, 'logins.json'), await signInFile(cli))
   console.log(Object.keys(stored).join('\n'))
 } finally {

@@ -3,7 +3,9 @@ import { readFileSync, readdirSync } from 'node:fs'
 import path from 'node:path'
 
 const [folder, status] = process.argv.slice(2)
-const files = readdirSync(folder).flatMap((name) => JSON.parse(readFileSync(path.join(folder, name), 'utf8')).testResults)
+const files = readdirSync(folder).flatMap(
+  (name) => JSON.parse(readFileSync(path.join(folder, name), 'utf8')).testResults,
+)
 const slowest = files
   .map(({ name, startTime, endTime }) => ({ name: path.relative('.', name), seconds: (endTime - startTime) / 1000 }))
   .sort((a, b) => b.seconds - a.seconds)

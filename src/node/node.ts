@@ -109,7 +109,17 @@ export function realPorts(config: Config): NodePorts {
 async function startParts(
   configured: Config,
   options: NodeOptions,
-  { clock: systemClock, random, log, load, network, disk, programs, startConsensus, stops }: NodePorts & { readonly stops: Stops },
+  {
+    clock: systemClock,
+    random,
+    log,
+    load,
+    network,
+    disk,
+    programs,
+    startConsensus,
+    stops,
+  }: NodePorts & { readonly stops: Stops },
 ): Promise<RunningNode> {
   const { version, isNameGiven, stopAsked, onFatal } = options
   let epochMs = (): number | null => null

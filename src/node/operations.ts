@@ -125,7 +125,9 @@ function nodeStatus(
       ...logTimeWarnings(parts.cluster.state.logTime - parts.clock.now()),
       ...featureWarnings(),
       ...auditWarnings(members(), stateOf),
-      ...(isLevelSettled(parts) ? [consensus.levels, parts.access.policies, parts.policies].flatMap((each) => each.warnings()) : []),
+      ...(isLevelSettled(parts)
+        ? [consensus.levels, parts.access.policies, parts.policies].flatMap((each) => each.warnings())
+        : []),
     ],
     reachable: (other) => peers.reachable(other),
     sandboxProblem: (other) => parts.servers.registry.sandboxProblemOf(other),

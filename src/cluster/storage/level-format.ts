@@ -134,7 +134,12 @@ export type ParsedTable = {
   /** The changes in the intact blocks. */
   readonly changes: () => Change[]
   /** The corrupt blocks, each with its key range (`after`, `upTo`]. A null `after` is the start of the table. */
-  readonly bad: readonly { readonly why: string; readonly after: Uint8Array | null; readonly upTo: Uint8Array; readonly handle: BlockHandle | undefined }[]
+  readonly bad: readonly {
+    readonly why: string
+    readonly after: Uint8Array | null
+    readonly upTo: Uint8Array
+    readonly handle: BlockHandle | undefined
+  }[]
 }
 
 /** Parses a table file, or returns a sentence on why it is unreadable as a whole. */

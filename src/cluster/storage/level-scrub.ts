@@ -55,7 +55,8 @@ export class LevelScrub {
     const table = parseTable(bytes)
     if (typeof table === 'string') return this.#restart(`the table ${name} is damaged: ${table}`)
     for (const { why, after, upTo, handle } of table.bad) {
-      if (handle !== undefined && handle.at + handle.size <= size) await emptyBlock(path.join(this.#folder, name), handle)
+      if (handle !== undefined && handle.at + handle.size <= size)
+        await emptyBlock(path.join(this.#folder, name), handle)
       const from = after ?? new Uint8Array()
       this.#found.push({ why: `the table ${name} is damaged: ${why}`, mend: 'rewrite', from, to: upTo })
     }

@@ -79,7 +79,7 @@ function operationsOver(scripted: Scripted, metrics: Metrics): OperationRegistry
   const listing = (name) => ({ entries: scripted[name]?.() ?? [] })
   const lists = ['tools', 'prompts', 'resources', 'resourceTemplates']
   handleMonitoring(operations, {
-    alerts: { firing: [] },
+    alerts: { current: [] },
     views: scripted,
     events: { open: scripted.events },
     scrape: () => metrics.scrape(),

@@ -22,7 +22,8 @@ function clusterOf(ahead: Record<string, number>) {
     for (const a of group) for (const b of group) if (a !== b) links.get(a).add(b) && times.get(a).peerConnected(b)
   }
   /** How wrong the time is that the main thread of each node reads. */
-  const errors = () => ids.map((id) => agreedClock(clockOf(id), () => times.get(id).status.epochMs).now() - start - elapsed)
+  const errors = () =>
+    ids.map((id) => agreedClock(clockOf(id), () => times.get(id).status.epochMs).now() - start - elapsed)
   /** Returns the largest error of any time that a node would have put in the log. */
   const run = (ms) => {
     let worst = 0

@@ -14,7 +14,10 @@ function newFolder() {
 
 /** Makes the first key of the folder's table sort after all others. */
 function disorder(folder) {
-  const file = path.join(folder, readdirSync(folder).find((name) => name.endsWith('.ldb')))
+  const file = path.join(
+    folder,
+    readdirSync(folder).find((name) => name.endsWith('.ldb')),
+  )
   const bytes = readFileSync(file)
   bytes.write('z', bytes.indexOf('key'))
   writeFileSync(file, bytes, { flag: 'r+' })

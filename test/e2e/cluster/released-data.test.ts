@@ -107,7 +107,12 @@ describe.each(releases.slice(1))('data of $version', ({ commit, featureLevel }) 
     const nodeArgs = ['--import', `data:text/javascript,${encodeURIComponent(shift)}`]
     // No package may be installed again, and no attempt may leave this machine.
     const env = { npm_config_registry: webhook.url }
-    const cluster = await startLocalCluster({ nodes: 1, config: frozenConfig(webhook.url, featureLevel), nodeArgs, env })
+    const cluster = await startLocalCluster({
+      nodes: 1,
+      config: frozenConfig(webhook.url, featureLevel),
+      nodeArgs,
+      env,
+    })
     onTestFinished(async () => void (await cluster.stop()))
     const node = cluster.node('n1')
     await node.kill('SIGKILL')

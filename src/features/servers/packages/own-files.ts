@@ -95,7 +95,11 @@ export async function putInVolume(
   }
   // The link names the data directory, which may have been moved since.
   const link = path.join(copy, 'code', own.directory)
-  if (own.directory !== '' && fs.lstatSync(link, { throwIfNoEntry: false })?.isSymbolicLink() && fs.readlinkSync(link) !== main) {
+  if (
+    own.directory !== '' &&
+    fs.lstatSync(link, { throwIfNoEntry: false })?.isSymbolicLink() &&
+    fs.readlinkSync(link) !== main
+  ) {
     fs.unlinkSync(link)
     fs.symlinkSync(main, link)
   }

@@ -30,7 +30,10 @@ export class Blame {
 
   turnBegins(run: string): void {
     const { turnMarks, members, self } = this.#options
-    turnMarks.set(inTurn(run), JSON.stringify(members().flatMap(({ node, generation }) => (node === self.node ? [] : [{ node, generation }]))))
+    turnMarks.set(
+      inTurn(run),
+      JSON.stringify(members().flatMap(({ node, generation }) => (node === self.node ? [] : [{ node, generation }]))),
+    )
   }
 
   turnEnded(run: string, isStalled: boolean): void {

@@ -157,7 +157,9 @@ export class RunControls {
     const isAhead = (): boolean => {
       const { run, tasks } = this.#runs.snapshot(id)
       if (run.progress.phase !== 'steps' || run.progress.status === 'paused') return false
-      return ![...tasks].some(([key, { status }]) => isMeant(parseTaskKey(key).step) && status !== 'pending' && status !== 'skipped')
+      return ![...tasks].some(
+        ([key, { status }]) => isMeant(parseTaskKey(key).step) && status !== 'pending' && status !== 'skipped',
+      )
     }
     if (![...steps.keys()].some(isMeant) || !isAhead()) return
     const givenUp = new LightSignal()
