@@ -37,6 +37,7 @@ export function startServers(
     | 'peers'
     | 'calls'
     | 'trust'
+    | 'programs'
     | 'access'
   >,
 ): void {
@@ -161,6 +162,7 @@ function serveOperations(
     | 'peers'
     | 'calls'
     | 'trust'
+    | 'programs'
     | 'access'
   >,
 ): void {
@@ -181,6 +183,7 @@ function serveOperations(
     clock,
   })
   serveStrayFiles({
+    homeOf: (server) => parts.programs.homeOf(server),
     rpc: peers.rpc,
     disk: parts.disk,
     dataDir: parts.config.node.dataDir,

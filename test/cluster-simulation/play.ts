@@ -70,11 +70,9 @@ async function act(stage: Stage): Promise<void> {
   await stage.setUp()
   const stopWatching = watchStatus(stage)
   const stopUsers = startUsers(stage)
+  const seats = plan.users.flatMap(({ clients }) => clients).length
   // Until every user has a process, and has written to it.
-  await cluster.time.until(
-    () => stage.clients.length > 0 && stage.clients.every(({ calls }) => calls.length > 0),
-    30_000,
-  )
+  await cluster.time.until(() => stage.clients.filter(({ calls }) => calls.length > 0).length === seats, 30_000)
 
   await happen(stage, plan.planned)
   await cluster.time.sleep(5000)

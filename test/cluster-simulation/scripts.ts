@@ -54,11 +54,14 @@ export function boxes(stage: Stage) {
   }
 }
 
-/** A frozen node cannot stop its server, so only the others count. */
+/** A frozen node cannot stop its server. One that is cut off may keep a volume's server, whose commits are fenced. */
 function requireAlone({ cluster, troubles }: Stage, process: ScriptedProcess): void {
   const other = cluster
     .processesOf(process.server)
-    .find((each) => each !== process && !troubles.within(5000, ['freeze'], each.machine.id))
+    .find(
+      (each) =>
+        each !== process && !troubles.within(5000, process.files ? ['freeze', 'cut'] : ['freeze'], each.machine.id),
+    )
   if (other !== undefined)
     cluster.violate(
       'exclusive',

@@ -56,7 +56,7 @@ export class Stage {
       auth: { apiKeys, authorizationServer: true },
       http: { publicUrl },
       registry: { allowCommands: true },
-      node: { drainTimeoutMs: 4000, capacity: { gpu: Array.from({ length: 16 }, (_, index) => `gpu${index}`) } },
+      node: { drainTimeoutMs: 8000, capacity: { gpu: Array.from({ length: 16 }, (_, index) => `gpu${index}`) } },
       // Heartbeats are a large part of a seed's cost.
       consensus: { snapshotEntries: 500, heartbeatMs: 200 },
       ...this.fileSections(),

@@ -87,6 +87,6 @@ const warningGrounds: [RegExp, (stage: Stage) => boolean][] = [
     ({ cluster, troubles }) => cluster.machines.length % 2 === 0 || troubles.within(60_000, [...outages, 'members']),
   ],
   [/clock/, ({ troubles }) => troubles.within(60_000, ['clock'])],
-  [/polic/, (stage) => recently(stage, [...outages, 'reload'])],
+  [/polic|differs between nodes/, (stage) => recently(stage, [...outages, 'reload'])],
   [/stored|cop(?:y|ies)|unreachable|not reachable|autopilot/, (stage) => recently(stage, [...outages, 'members'])],
 ]

@@ -2,7 +2,6 @@
 import { homedir } from 'node:os'
 import path from 'node:path'
 import { writingToolsOf } from '../../../mcp/routing/writing-tools.ts'
-import { homeOf } from '../../../process/sandbox/homes.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { levelOf } from '../../../model/feature-level.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
@@ -53,6 +52,7 @@ export type LocalFileParts = {
   readonly rpc: Rpc
   readonly disk: { readonly findStrayFiles: typeof findStrayFiles }
   readonly dataDir: string
+  readonly homeOf: (server: ConfiguredServer) => string
   readonly definition: (server: ServerName) => ConfiguredServer | undefined
   /** The server of each process that this node has started. */
   readonly processes: () => ReadonlyMap<number, string>
@@ -60,12 +60,14 @@ export type LocalFileParts = {
 }
 
 /** Answers other nodes' questions about the files of this node's servers. */
-export function serveStrayFiles({ rpc, disk, dataDir, definition, processes, wasInCall }: LocalFileParts): void {
+export function serveStrayFiles(parts: LocalFileParts): void {
+  const { rpc, disk, dataDir, homeOf, definition, processes, wasInCall } = parts
   rpc.handle(readFiles, async ({ server: name, isVolumeUsed }) => {
-    const { link, sandbox, trustDomain, volume: settings } = definition(name) ?? {}
-    if (link?.kind !== 'stdio') return { files: [], defaults: null }
-    const pids = [...processes()].flatMap(([pid, server]) => (server === name ? [pid] : []))
-    const own = sandbox ? path.basename(homeOf(dataDir, { name, ...(trustDomain && { trustDomain }) })) : undefined
+    const server = definition(name)
+    if (server?.link.kind !== 'stdio') return { files: [], defaults: null }
+    const { link, sandbox, volume: settings } = server
+    const pids = [...processes()].flatMap(([pid, owner]) => (owner === name ? [pid] : []))
+    const own = sandbox ? path.basename(homeOf(server)) : undefined
     const files = await disk.findStrayFiles({
       name,
       home: own,
