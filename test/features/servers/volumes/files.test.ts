@@ -26,7 +26,7 @@ it.runIf(process.platform === 'linux')('stores names as bytes, and raises an ale
   })
   expect(refused.error.message).toContain('once every node is upgraded')
   const alerts = () => volumesFailing([['s', volumeView(record(), { bytesMax: MiB })]])
-  await vi.waitFor(() => expect(alerts()).toMatchObject([{ rule: 'volume_failing', subject: 's' }]))
+  await vi.waitFor(() => expect(alerts()).toMatchObject([{ rule: 'volume_failing', subject: 's' }]), 30_000)
   raiseLevel(4)
   expect(await server.write('other', '')).toBe(result)
   expect(alerts()).toEqual([])

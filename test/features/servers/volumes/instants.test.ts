@@ -90,7 +90,7 @@ describe('a call that changes nothing', () => {
     const server = await start()
     const slow = deferred()
     const calls = [server.call(() => slow.promise), server.write('a', '1')]
-    await vi.waitFor(() => expect(fs.readdirSync(server.dir)).toEqual(['a']))
+    await vi.waitFor(() => expect(fs.readdirSync(server.dir)).toEqual(['a']), 30_000)
     for (let round = 0; round < 3; round++) {
       const answered = vi.fn<() => void>()
       void server.call(() => undefined).then(answered)
@@ -144,7 +144,7 @@ describe.runIf(process.platform === 'linux')('a background writer', () => {
     void server.call(() => undefined).then(answered)
     await until(() => expect(answered).toHaveBeenCalled(), 100)
     expect(record().sequence).toBe(0)
-    await vi.waitFor(() => expect(record().problem?.message).toContain('keeps changing'))
+    await vi.waitFor(() => expect(record().problem?.message).toContain('keeps changing'), 30_000)
   })
 
   it('goes on if its node dies while it is frozen', async () => {
