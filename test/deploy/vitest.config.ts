@@ -5,7 +5,8 @@ export default defineConfig({
   test: {
     include: ['test/deploy/**/*.test.ts'],
     exclude: bySuite(['**/*.soak.test.ts'], []),
-    fileParallelism: false, expect: { poll: { timeout: 30_000 } },
+    fileParallelism: false,
+    expect: { poll: { timeout: 30_000 } },
     testTimeout: 600_000,
     hookTimeout: 180_000,
   },

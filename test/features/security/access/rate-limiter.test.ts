@@ -4,7 +4,7 @@ import { RateLimiter } from '../../../../src/features/security/access/rate-limit
 function simulate(size) {
   const nodes = Array.from({ length: size }, (_, at) => `n${at}`)
   const handlers = new Map()
-  const world = { now: 0, leases: 0, linked: (_a, _b) => true, isLosing: false }
+  const world = { now: 0, leases: 0, linked: (_a, _b) => true, isLosing: false, leaseMs: 0 }
   const limiters = nodes.map(
     (node) =>
       new RateLimiter({
@@ -14,10 +14,10 @@ function simulate(size) {
         clock: { monotonic: () => world.now },
         rpc: {
           handle: (_, handler) => handlers.set(node, handler),
-          async request(to, _, input) {
+          async request(to, _, input, { timeoutMs }) {
             world.leases += 1
             await Promise.resolve()
-            if (world.isLosing) throw new Error('timeout')
+            if (world.isLosing || world.leaseMs > timeoutMs) throw new Error('timeout')
             return handlers.get(to)(input)
           },
         },
@@ -57,6 +57,12 @@ it('holds a simultaneous burst on all nodes to the limit, and says when to retry
   world.now += await limiters[0].take('key:ci', limit)
   expect(world.now).toBe(60_000)
   expect(await burst(limit, 1)).toBe(1)
+})
+
+it('holds a burst to the limit when the counting node is slow', async () => {
+  const { world, burst } = simulate(2)
+  world.leaseMs = 5000
+  expect(await burst(limit, 1000)).toBe(100)
 })
 
 it('gives a majority the limit and a minority its share', async () => {
