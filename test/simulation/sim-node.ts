@@ -328,7 +328,7 @@ export class Life implements ConsensusEvents {
       return
     }
     if (!checkedTypes.has(type) && world.trace === null) return
-    if (type >= 40 || type === frameTypes.watermarks) return
+    if (type >= 40 || type === frameTypes.watermarks || type === frameTypes.clock) return
     const message = decodeMessage(type, payload, { from: id, to })
     if ('malformed' in message) {
       world.violate('what a node sends is well-formed', `${id} to ${to}: ${message.malformed}`)

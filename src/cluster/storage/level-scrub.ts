@@ -103,7 +103,11 @@ export class LevelScrub {
 async function emptyBlock(table: string, { at, size }: BlockHandle): Promise<void> {
   try {
     const file = await open(table, 'r+')
-    await file.write(new Uint8Array(4), 0, 4, at + size - 4).finally(() => file.close())
+    try {
+      await file.write(new Uint8Array(4), 0, 4, at + size - 4)
+    } finally {
+      await file.close()
+    }
   } catch (error) {
     if (!isMissing(error)) throw error
   }

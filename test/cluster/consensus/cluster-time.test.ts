@@ -19,7 +19,11 @@ function clusterOf(ahead: Record<string, number>) {
     times.set(id, new ClusterTime({ self: id, clock: clockOf(id), voters: () => ids, linked, send, jumped() {} }))
   }
   const link = (...group) => {
-    for (const a of group) for (const b of group) if (a !== b) links.get(a).add(b) && times.get(a).peerConnected(b)
+    for (const a of group)
+      for (const b of group.filter((id) => id !== a)) {
+        links.get(a).add(b)
+        times.get(a).peerConnected(b)
+      }
   }
   /** How wrong the time is that the main thread of each node reads. */
   const errors = () =>

@@ -199,9 +199,11 @@ describe('a node whose files were corrupted while it was down', () => {
     await waitFor('a log that does not go back', () => (node.recorder.last?.raft?.firstIndex ?? 0) > 1)
     const written = [...leader.recorder.commands()]
     await cluster.stop(node)
-    for (const file of filesOf(cluster.dataDir(node.id), 'snapshot')) damageFile(file, { how: 'flip', seed: 900 })
+    // The node may have stopped before it deleted its previous snapshot.
+    const files = filesOf(cluster.dataDir(node.id), 'snapshot')
+    for (const file of files) damageFile(file, { how: 'flip', seed: 900 })
     const back = await cluster.start(node.id)
-    expect(linesOf(back, 'snapshot-set-aside')).toHaveLength(1)
+    expect(linesOf(back, 'snapshot-set-aside')).toHaveLength(files.length)
     await repaired(back)
     await waitFor('all of it', () => back.recorder.commands().length >= written.length)
     expect(back.recorder.last?.counters.snapshotsReceived).toBe(1)
