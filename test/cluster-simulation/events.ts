@@ -124,6 +124,7 @@ const faults = {
   terminate: (context: EventContext) => machines.takeDown(context, 'one', (machine) => machine.terminate()),
   'kill-all': (context: EventContext) => machines.takeDown(context, 'all', (machine) => machine.cutPower()),
   'stop-all': (context: EventContext) => machines.takeDown(context, 'all', (machine) => machine.terminate()),
+  cascade: machines.cascade,
   partition: machines.partition,
   freeze: machines.freeze,
   'lost-disk': machines.loseDisk,

@@ -37,6 +37,25 @@ export async function takeDown(context: EventContext, which: 'one' | 'all', end:
   await Promise.all(targets.map((machine) => troubles.during('down', [machine.id], () => outage(machine))))
 }
 
+/** A node dies. While the others take over, all die at the moment that one of them writes a file of some kind. */
+export async function cascade(context: EventContext) {
+  const { stage, random } = context
+  const { machines, time } = stage.cluster
+  const folder = random.pick(['turns', 'turns', 'turns', 'audit', 'blobs', 'volumes'])
+  const end = random.pick([(machine: Machine) => machine.kill(), (machine: Machine) => machine.cutPower()])
+  const outages = [takeDown(context, 'one', (machine) => machine.kill())]
+  const disarm = () => machines.forEach(({ disk }) => (disk.system.onWritten = null))
+  for (const { disk } of machines)
+    disk.system.onWritten = (file: string) => {
+      if (!file.includes(`/${folder}/`)) return
+      disarm()
+      outages.push(takeDown(context, 'all', end))
+    }
+  await time.sleep(5000)
+  disarm()
+  await Promise.all(outages)
+}
+
 /** Cuts off one node or a minority, or only the wire between two nodes. */
 export async function partition(context: EventContext) {
   const { stage, random } = context

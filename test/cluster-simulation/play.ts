@@ -17,7 +17,7 @@ import { pairsOf } from './coverage.ts'
 import { events } from './events.ts'
 import type { Plan } from './plan.ts'
 import { Stage } from './stage.ts'
-import { defineSagas, lookAround, startSaga, startUsers } from './users.ts'
+import { defineSagas, lookAround, startSagas, startUsers } from './users.ts'
 import { SeededRandom } from './world/time.ts'
 
 export async function play(plan: Plan) {
@@ -99,9 +99,12 @@ async function happen(stage: Stage, planned: Plan['planned']): Promise<void> {
       servers.forEach((server) => pairsOf(stage.plan, server, name).forEach((pair) => stage.pairs.add(pair)))
     await cluster.time.sleep(at)
     const random = new SeededRandom(seed)
-    // The event meets a saga at any of its steps.
+    // The event meets sagas at any of their steps.
     if (stage.plan.hasSagas && stage.areFlawsOn)
-      await Promise.race([startSaga(stage), cluster.time.sleep(100)]).then(() => cluster.time.sleep(random.below(150)))
+      {
+      void startSagas(stage)
+      await cluster.time.sleep(random.below(400))
+    }
     note('event-began')
     await events[name]({ stage, random, meet })
     note('event-ended')

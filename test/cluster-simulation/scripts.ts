@@ -71,10 +71,10 @@ function requireAlone({ cluster, troubles }: Stage, process: ScriptedProcess): v
 
 /** The HTTP server of the sagas and the schedule. All its tools are idempotent. */
 export function ledger(stage: Stage) {
-  return () => ({
+  return (process: ScriptedProcess) => ({
     tools: {
-      book: ({ entry }) => (stage.bookings.add(entry), 'booked'),
-      cancel: ({ entry }) => (stage.bookings.delete(entry), 'cancelled'),
+      book: ({ entry }) => (stage.bookings.add(entry), process.sleep(60).then(() => 'booked')),
+      cancel: ({ entry }) => (stage.bookings.delete(entry), process.sleep(60).then(() => 'cancelled')),
       tick: () => ((stage.lastTickAt = stage.cluster.time.elapsed), 'ticked'),
       fail() {
         throw new Error('sold out')

@@ -1,4 +1,4 @@
-/** The people who use the cluster throughout a seed: callers, an approver, and somebody who starts sagas. */
+/** The people who use the cluster throughout a seed: callers, an approver, and the sagas of a travel agency. */
 import { connect } from './callers.ts'
 import { stateOf } from './plan.ts'
 import type { Stage } from './stage.ts'
@@ -61,8 +61,9 @@ export async function approve(stage: Stage): Promise<void> {
   await Promise.all(approvals.map(({ id }) => stage.send(adminKey, `POST /approvals/${id}/approve`, {})))
 }
 
-export function startSaga(stage: Stage) {
-  return stage.send(adminKey, 'POST /workflows/saga/runs', { inputs: { id: stage.cluster.random.uuid() } })
+export function startSagas(stage: Stage) {
+  const start = () => stage.send(adminKey, 'POST /workflows/saga/runs', { inputs: { id: stage.cluster.random.uuid() } })
+  return Promise.all([start(), start()])
 }
 
 /** A saga books, lets a child workflow book, fails, and must undo both. A schedule ticks beside it. */

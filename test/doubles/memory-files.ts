@@ -11,6 +11,8 @@ const empty = Buffer.alloc(0)
 export class MemoryFileSystem {
   /** While set, every write to a file fails with ENOSPC. */
   isFull = false
+  /** Gets the path of each file that the node has just written to. */
+  onWritten: ((file: string) => void) | null = null
   boots = 0
   #now
   #changes = 0
@@ -154,7 +156,10 @@ export type Access = {
 
 export function memoryFiles(system: MemoryFileSystem, { now, later }: Access): Files {
   const readFile = (file) => Buffer.from(system.get(file, 'file').content)
-  const writeFile = (file, text, options) => void system.write(system.open(file, 'w', options?.mode), text)
+  const writeFile = (file, text, options) => {
+    system.write(system.open(file, 'w', options?.mode), text)
+    system.onWritten?.(file)
+  }
   const mkdir = (folder, { mode }) => void system.mkdir(folder, mode)
   const readdir = (folder) => system.names(folder)
   const rm = (at, { force, recursive } = {}) => {
@@ -173,6 +178,7 @@ export function memoryFiles(system: MemoryFileSystem, { now, later }: Access): F
       },
       writeFile(data) {
         system.write(inode, data, flags === 'a' ? inode.content.length : position)
+        system.onWritten?.(file)
         position += Buffer.byteLength(data)
       },
       stat: () => ({
