@@ -66,6 +66,7 @@ export function wireOperations(
     },
     clusterId: () => consensus.status().clusterId,
     now: () => clock.now(),
+    random: parts.random,
     log,
   })
   wireMetrics(parts, tokens)

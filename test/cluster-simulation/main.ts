@@ -39,7 +39,6 @@ async function playMany(options): Promise<boolean> {
   const [failed, hashes] = [[], []]
   for (let seed = from; seed < from + count && (failed.length === 0 || options['keep-going']); seed += 1) {
     const outcome = await play(drawPlan(seed))
-    if (process.env.CPU) console.log(seed, JSON.stringify(outcome.counts), (process.cpuUsage().user / 1e6).toFixed(1))
     hashes.push(outcome.hash)
     for (const [name, value] of Object.entries(outcome.counts)) add(totals, name, value)
     for (const pair of outcome.pairs) add(seedsByPair, pair, 1)

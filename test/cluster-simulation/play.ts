@@ -100,8 +100,7 @@ async function happen(stage: Stage, planned: Plan['planned']): Promise<void> {
     await cluster.time.sleep(at)
     const random = new SeededRandom(seed)
     // The event meets sagas at any of their steps.
-    if (stage.plan.hasSagas && stage.areFlawsOn)
-      {
+    if (stage.plan.hasSagas && stage.areFlawsOn) {
       void startSagas(stage)
       await cluster.time.sleep(random.below(400))
     }

@@ -119,6 +119,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
   })
   const registry = new Registry({
     node,
+    random,
     config,
     state: cluster.module(registryState),
     packages: cluster.module(packagesState),

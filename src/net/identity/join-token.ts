@@ -13,8 +13,9 @@ import type { ClusterSecret } from './secret.ts'
 export function makeJoinToken(
   secret: ClusterSecret,
   clusterId: ClusterId,
+  idBytes = randomBytes(8),
 ): { readonly id: string; readonly text: string } {
-  const id = randomBytes(8).toString('hex')
+  const id = idBytes.toString('hex')
   const key = Buffer.from(keyBytesOf(secret, { clusterId, id })).toString('base64url')
   return { id, text: `${format}.${clusterId}.${id}.${key}` }
 }

@@ -77,7 +77,8 @@ const alertGrounds = {
   approval_pending: (stage) => stage.hasApprovals,
   run_failed: (stage, workflow) =>
     workflow === 'saga' || stage.troubles.within(Infinity, outages) || stage.calls.some((call) => call.error),
-  run_stuck: (stage) => stage.troubles.within(Infinity, [...outages, 'crash']) || stage.plan.servers.some(({ flaw }) => flaw !== 'none'),
+  run_stuck: (stage) =>
+    stage.troubles.within(Infinity, [...outages, 'crash']) || stage.plan.servers.some(({ flaw }) => flaw !== 'none'),
 }
 
 const warningGrounds: [RegExp, (stage: Stage) => boolean][] = [
@@ -86,7 +87,12 @@ const warningGrounds: [RegExp, (stage: Stage) => boolean][] = [
     /even number of voters/,
     ({ cluster, troubles }) => cluster.machines.length % 2 === 0 || troubles.within(60_000, [...outages, 'members']),
   ],
-  [/its replacement did not start/, (stage) => stage.plan.servers.some(({ start }) => start === 'one-machine') || stage.troubles.within(60_000, [...outages, 'crash', 'bad-update'])],
+  [
+    /its replacement did not start/,
+    (stage) =>
+      stage.plan.servers.some(({ start }) => start === 'one-machine') ||
+      stage.troubles.within(60_000, [...outages, 'crash', 'bad-update']),
+  ],
   [/clock/, ({ troubles }) => troubles.within(60_000, ['clock'])],
   [/polic|differs between nodes/, (stage) => recently(stage, [...outages, 'reload'])],
   [/stored|cop(?:y|ies)|unreachable|not reachable|autopilot/, (stage) => recently(stage, [...outages, 'members'])],

@@ -8,6 +8,7 @@ import { MemorySnapshotStore } from '../../doubles/memory-snapshot-store.ts'
 import type { Machine } from './machine.ts'
 import type { SeededRandom } from './time.ts'
 import { SimulatedTransport } from './transport.ts'
+import { firstGenerationNow } from '../../../src/cluster/storage/level-log-store.ts'
 
 const commands = 'propose read transfer learnPeer applied saveSnapshot markForDeletion requireLevel setFounders'.split(
   ' ',
@@ -21,6 +22,7 @@ export function consensusOn(machine: Machine, random: SeededRandom) {
     let isForwarding = true
     const across = (target, names: string[]) =>
       Object.fromEntries(names.map((name) => [name, (...args) => afterIo(() => isForwarding && target[name](...args))]))
+    if (machine.log.nodeId === null) machine.log.generation = firstGenerationNow(clock) - 1
     const store = new MemoryLogStore(machine.log)
     const write = store.write.bind(store)
     // A write takes time, so that a kill can come before it is durable.

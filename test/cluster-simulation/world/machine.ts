@@ -147,7 +147,6 @@ export class Machine {
   wipe(): void {
     this.disk.wipe()
     this.log = new LogDisk()
-    this.log.generation = Math.floor((this.time.wall + this.clockOffsetMs) / 1000)
     this.snapshots = new MemorySnapshots()
   }
 

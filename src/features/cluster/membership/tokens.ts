@@ -7,6 +7,7 @@ import type { JoinToken } from './state/token-codec.ts'
 import type { ClusterId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Cluster } from '../../cluster-state/cluster.ts'
+import type { Random } from '../../../std/random.ts'
 
 /**
  * Creates, lists and revokes join tokens. A token is derived from the cluster secret, and its text appears only in the
@@ -29,7 +30,7 @@ export class OperatorTokens {
       const message = 'cannot create a join token: the cluster has not formed yet'
       throw new OperatingError('no-leader', message, { retry: 'after', retryAfterMs: 1000 })
     }
-    const { id, text } = makeJoinToken(secret, clusterId)
+    const { id, text } = makeJoinToken(secret, clusterId, this.#options.random.bytes(8))
     const createdAt = this.#now()
     const expiresAt = createdAt + lifetimeMs
     const token: JoinToken = { id, createdAt, expiresAt, usesMax, usedBy: [], isRevoked: false, note }
@@ -76,6 +77,7 @@ export type OperatorTokensOptions = {
   /** Null before this node belongs to a cluster. */
   readonly clusterId: () => ClusterId | null
   readonly now: () => number
+  readonly random: Random
   readonly log: Log
 }
 

@@ -35,7 +35,10 @@ export class RegistryChanges {
   async add(name: string, entry: Entry, { timeoutMs, idempotencyKey, request }: Write): Promise<readonly string[]> {
     checkInput(entry)
     const { warnings, disabled, server, written, ...prepared } = await this.#prepare(name, entry)
-    const facts = { resolvesAgain: true, newRequest: newRequest(idempotencyKey && `${name}/${idempotencyKey}`) }
+    const facts = {
+      resolvesAgain: true,
+      newRequest: newRequest(this.#registry, idempotencyKey && `${name}/${idempotencyKey}`),
+    }
     const isNamed = server.link.kind === 'stdio' && this.#registry.packages?.isEnabled === true
     const registration = {
       ...withReference(prepared.registration, await referenceFor(this.#registry, server, facts)),
@@ -86,7 +89,7 @@ export class RegistryChanges {
     await this.#registry.state.barrier(timeoutMs)
     const revision = await this.#patched(name, patch, { disabled, force, ifRevision })
     await this.#authority?.authorize(revision, request)
-    const facts = { resolvesAgain: false, newRequest: newRequest() }
+    const facts = { resolvesAgain: false, newRequest: newRequest(this.#registry) }
     const reference = await referenceFor(this.#registry, revision.server, facts)
     const caveats = isFloating(revision.server)
       ? ['a newer version of its package would also replace its processes']
@@ -217,7 +220,7 @@ export class RegistryChanges {
       return changed && { ...changed, warnings: [...changed.warnings, ...warnings] }
     }
     const isRefused = isFloating(server) && (await this.#authority?.mayReplaceCode(revision, write.request)) === false
-    const facts = { resolvesAgain: isFloating(server) && !isRefused, newRequest: newRequest() }
+    const facts = { resolvesAgain: isFloating(server) && !isRefused, newRequest: newRequest(this.#registry) }
     const reference = await referenceFor(registry, server, facts)
     // Even a forced update leaves the running version alone until its package is installed.
     const isForced = force && reference?.request === facts.newRequest && !isDisabled && this.#hasFallback(entry)

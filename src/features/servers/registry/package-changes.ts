@@ -1,5 +1,4 @@
 /** What adding, updating, restarting and rolling back a server do about its package. */
-import { randomBytes } from 'node:crypto'
 import { secretsInCommand } from '../../../mcp/upstream/mask.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { isPinned, readLauncherCommand } from '../../../model/launcher-command.ts'
@@ -10,8 +9,8 @@ import { historyOf } from './state/versions.ts'
 import { missingUpload, nextReference, type PackageReference } from './core/standing.ts'
 
 /** With a `seed`, a repeated request gets the same id. */
-export function newRequest(seed?: string | null): string {
-  return seed ? sha256Hex(seed).slice(0, 16) : randomBytes(8).toString('hex')
+export function newRequest({ random }: Pick<Registry, 'random'>, seed?: string | null): string {
+  return seed ? sha256Hex(seed).slice(0, 16) : random.bytes(8).toString('hex')
 }
 
 /** Whether the command names a tag or a range. */
@@ -51,10 +50,14 @@ export async function retryInstalls({ packages }: Registry, request: string): Pr
 }
 
 /** Has a node look for a newer package than the installed one. */
-export async function requestRefresh({ packages }: Registry, entry: RegistryEntry, by: string | null): Promise<void> {
+export async function requestRefresh(
+  { packages, random }: Registry,
+  entry: RegistryEntry,
+  by: string | null,
+): Promise<void> {
   const { name: server, revision, package: standing } = entry
   if (standing?.stored)
-    await packages?.propose('refresh', { server, id: newRequest(), of: standing.request, revision, by })
+    await packages?.propose('refresh', { server, id: newRequest({ random }), of: standing.request, revision, by })
 }
 
 /** Whether a server from a file may be given a secret. Only the nodes whose file defines it know its command. */

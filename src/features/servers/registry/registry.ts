@@ -18,6 +18,7 @@ import { checkEntry, guardsOf, openEntry, type RegistrationContext } from './reg
 import type { Declaration, Registration, registryState, Variant } from './state/registry.ts'
 import { versionKey, type Registered } from './state/versions.ts'
 import { trustDomainOf } from './trust-domain.ts'
+import type { Random } from '../../../std/random.ts'
 
 /**
  * Every server that this node knows: from its own file and program, from other nodes' declarations, and from the API. A
@@ -27,6 +28,7 @@ export class Registry implements RegistrationContext {
   readonly state: RegistryOptions['state']
   readonly packages: RegistryOptions['packages']
   readonly env: RegistryOptions['env']
+  readonly random: Random
   readonly sealer: RegistryOptions['sealer']
   readonly sandboxProblem: RegistryOptions['sandboxProblem']
   readonly sandboxLimitations: () => readonly string[]
@@ -46,6 +48,7 @@ export class Registry implements RegistrationContext {
     this.state = state
     this.packages = packages
     this.env = env
+    this.random = options.random
     this.sealer = sealer
     this.sandboxProblem = sandboxProblem
     this.sandboxLimitations = options.sandboxLimitations ?? (() => [])
@@ -323,6 +326,7 @@ function orError(open: () => Runnable): Runnable | OperatingError {
 
 export type RegistryOptions = Omit<RegistrationContext, 'config'> & {
   readonly node: NodeId
+  readonly random: Random
   readonly config: Config
   readonly state: ModuleHandle<typeof registryState>
   readonly packages?: ModuleHandle<typeof packagesState> | undefined

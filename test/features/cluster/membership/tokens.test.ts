@@ -8,6 +8,7 @@ import type { Command } from '../../../../src/features/cluster-state/command.ts'
 import { ClusterState } from '../../../../src/features/cluster-state/state.ts'
 import type { ClusterId, NodeId } from '../../../../src/model/ids.ts'
 import { joinTokensMax } from '../../../../src/model/join-token-limits.ts'
+import { Random } from '../../../../src/std/random.ts'
 
 const clusterId = '9f3c6a1e-2b7d-4c58-8e0f-1a2b3c4d5e6f' as ClusterId
 const secret = ClusterSecret.from('the secret of one cluster, and long enough')
@@ -25,6 +26,7 @@ function makeTokens({ formed = true, now = 1_000_000 } = {}) {
     return state.apply({ index: state.appliedIndex + 1, time: 1_000_000, command: decoded })
   }
   const tokens = new OperatorTokens({
+    random: new Random(1),
     cluster: { state, propose },
     secret,
     clusterId: () => (formed ? clusterId : null),

@@ -8,6 +8,7 @@ import { inProcessServer } from '../../../../src/features/servers/registry/in-pr
 import { Registry } from '../../../../src/features/servers/registry/registry.ts'
 import { registryState } from '../../../../src/features/servers/registry/state/registry.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
+import { Random } from '../../../../src/std/random.ts'
 
 /** Registries of several nodes over one state. None of them runs a server. */
 function cluster() {
@@ -15,6 +16,7 @@ function cluster() {
   async function join(node, mcpServers = {}) {
     const config = configSchema.parse({ mcpServers, registry: { allowCommands: true } })
     const registry = new Registry({
+      random: new Random(1),
       node,
       config,
       state: state.handle,

@@ -65,6 +65,7 @@ async function workToRegister(count: number, settings: object) {
     watch: (watcher) => watchers.add(watcher),
   }
   const registry = new Registry({
+    random: new Random(1),
     node,
     config: configSchema.parse({}),
     state: moduleHandle(registryState, host),

@@ -179,7 +179,16 @@ class SimulatedNode {
     const replicas = () => new Map(this.#replicas.size === 0 ? [] : [['s', new Map(this.#replicas)]])
     const log = { ...silentLog, error: (...entry) => entry[0] === 'upstream-resting' || cluster.errors.push(entry) }
     const packages = moduleHandle(packagesState, host)
-    const registry = new Registry({ node, config, state, packages, sealer, env: {}, sandboxProblem: () => null })
+    const registry = new Registry({
+      node,
+      random: new Random(1),
+      config,
+      state,
+      packages,
+      sealer,
+      env: {},
+      sandboxProblem: () => null,
+    })
     const ports = { node, registry, placement, replicas, clock, random, log }
     const publish = (record) => {
       this.record = record
