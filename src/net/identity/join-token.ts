@@ -13,7 +13,7 @@ import type { ClusterSecret } from './secret.ts'
 export function makeJoinToken(
   secret: ClusterSecret,
   clusterId: ClusterId,
-  idBytes = randomBytes(8),
+  idBytes: Buffer = randomBytes(8),
 ): { readonly id: string; readonly text: string } {
   const id = idBytes.toString('hex')
   const key = Buffer.from(keyBytesOf(secret, { clusterId, id })).toString('base64url')
