@@ -5,6 +5,7 @@ import {
   highLatency,
   nodesDown,
   noQuorum,
+  processesEvicted,
   resourcesExhausted,
   serversDown,
 } from '../features/observability/alerts/core/rules.ts'
@@ -22,6 +23,7 @@ import { volumesFailing, volumesFull } from '../features/observability/alerts/co
 import { volumesState } from '../features/servers/volumes/state.ts'
 import { volumeView } from '../features/servers/volumes/views.ts'
 import { workflowState } from '../features/workflows/state/module.ts'
+import { levelOf } from '../model/feature-level.ts'
 import type { NodeId } from '../model/ids.ts'
 import { memberIds } from './history.ts'
 import type { Parts } from './parts.ts'
@@ -85,6 +87,10 @@ export function startAlerts(
         ...highLatency(node, recorder.recentCalls(rules.high_latency.windowMs), rules.high_latency),
         ...resourcesExhausted(node, observeResources(parts, processes.total, limits), rules.resource_exhaustion),
       ]
+      const { pool } = parts.servers.upstreams
+      const evicted = processesEvicted(node, pool.evictions, clock.monotonic() - rules.processes_evicted.windowMs)
+      // An older node does not know the rule.
+      const told = cluster.state.featureLevel >= levelOf.userProcesses ? [...own, ...evicted] : own
       const others = memberIds(parts).filter((id) => id !== node && peers.reachable(id))
       const down = new Set(open.filter(({ rule }) => rule === 'server_down').map(({ subject }) => subject))
       return [
@@ -104,8 +110,9 @@ export function startAlerts(
           ...each,
         })),
         ...failedRuns.conditions(clock.now(), rules.run_failed),
-        ...shared.exchange(own, others, intervalMs),
+        ...shared.exchange(told, others, intervalMs),
         ...own,
+        ...evicted,
       ]
     },
   })

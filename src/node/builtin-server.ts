@@ -26,6 +26,7 @@ export function wireBuiltinServer(
 
   let server = new BuiltinServer('off', options)
   const suspended = new SuspendedCalls({
+    random: parts.random,
     node,
     respond: (question, response) =>
       requests.receive(

@@ -195,7 +195,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const network: NodeNetwork = { ...base, draining, servers, peers, ...startBlobs(base, peers) }
   const { calls, toolCalls, keyed, ownListings } = wireRouting(network)
   const audit = startAudit(network)
-  const processes = new ProcessUsage(() => upstreams.processes(), clock, base.load)
+  const processes = new ProcessUsage(base.programs, clock, base.load)
   const membership = wireMembership(network, calls, processes)
   const { publisher } = membership
   stops.add('upstreams', () => upstreams.stop())

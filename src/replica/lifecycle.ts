@@ -3,7 +3,7 @@
  * and returns the effects for the driver to perform. `wakeAt` says when it needs the next tick.
  *
  * A replica has instances, each with one phase. The `current` one takes the calls. During an update another may be on trial
- * beside it, and the one that it replaced may still finish its sessions or calls.
+ * beside it, and the one that it replaced may still finish its sessions or calls, or keep its users until their new processes run.
  *
  * Invariants:
  * - `published` is all that the node says about the replica, and the driver admits a call by it. While it accepts calls, the
@@ -20,7 +20,7 @@ import { Backoff } from '../std/backoff.ts'
 import { isReady, isStarting, statusOf } from './model.ts'
 import type { Command, Effect, Gate, Instance, Lease, LifecycleOptions } from './model.ts'
 import type { Observation, ReplicaStatus, Trial } from './model.ts'
-import { confinesMore, grantsAlike, runsAlike, satisfies, type ReplicaSpec } from './spec.ts'
+import { confinesMore, grantsAlike, keepsUsers, runsAlike, satisfies, type ReplicaSpec } from './spec.ts'
 
 export class Lifecycle {
   /** Those that have not stopped yet. */
@@ -170,6 +170,9 @@ export class Lifecycle {
     // A principal has one process, so its sessions cannot stay behind its other clients.
     const keepsSessions = previous.spec.server.isolation !== 'principal' && grantsAlike(previous.spec.server, server)
     this.#retire(previous, keepsSessions ? rolloutSettingsOf(server).drainMs : 0)
+    if (isReady(previous) && keepsUsers(previous.spec.server, server))
+      this.#effects.push({ kind: 'move-users', instance: previous })
+    else for (const old of this.draining) if (this.#options.usageOf(old).hasUsers) this.#stop(old, old.spec.server.timeoutMaxMs)
   }
 
   #remove(lease: Lease | null): void {
@@ -210,10 +213,9 @@ export class Lifecycle {
   }
 
   /** A server that locks its data cannot start while the old process runs. */
-  #adviceFor({ offer, reason, spec }: Instance): string {
+  #adviceFor({ phase, cause }: Instance): string {
     const isBeside = this.current?.isOpen === true && this.trial?.isInPlace === false
-    if (!isBeside || spec.server.link.kind !== 'stdio' || offer !== null || reason.includes('cannot be started'))
-      return ''
+    if (!isBeside || phase !== 'failed' || cause !== 'conflict') return ''
     return '; if the server allows only one process at a time, set placement.exclusive'
   }
 
@@ -260,6 +262,9 @@ export class Lifecycle {
   #advanceRetirement(instance: Instance): void {
     const { retirement } = instance
     if (retirement === null) return
+    const isMoving = this.#effects.some((effect) => effect.kind === 'move-users' && effect.instance === instance)
+    if (isMoving || (isReady(instance) && this.#options.usageOf(instance).hasUsers))
+      return void this.#isDue(this.#now + (isMoving ? 1 : sessionCheckMs))
     const hasSessions = this.#hasSessions(instance)
     if (hasSessions === true) retirement.lastSessionAt = this.#now
     const isOver = hasSessions === null || this.#now - retirement.lastSessionAt >= pinDelayMs
@@ -327,12 +332,12 @@ export class Lifecycle {
   }
 
   /** Schedules the restart. A stdio server that has used up its restarts waits until the oldest has left the window. */
-  #onLost(instance: Instance, { reason, isUnverified }: ConnectionStatus): void {
+  #onLost(instance: Instance, { reason, cause, isUnverified }: ConnectionStatus): void {
     const { restartsMax, restartsWindowMs, restartDelayMaxMs } = this.#options.limits
     if (instance === this.current && (instance.connectedAt === Infinity || instance.isUnverified))
       this.startFailures = (this.startFailures ?? 0) + 1
     this.#disconnect(instance, 'failed')
-    instance.reason = reason
+    Object.assign(instance, { reason, cause })
     instance.dueAt = this.#now + instance.backoff.next()
     if (instance.spec.server.link.kind !== 'stdio') return
     if (isUnverified)

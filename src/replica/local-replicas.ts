@@ -4,13 +4,15 @@
  */
 import type { Call, CallListener, ControlMessage, ControlSink, Outcome } from '../mcp/calls/call.ts'
 import { ListingFilter } from '../mcp/upstream/listings/listing-filter.ts'
-import type { Connections } from '../mcp/upstream/server/connections.ts'
+import type { ActiveUser, Connections } from '../mcp/upstream/server/connections.ts'
 import type { EndpointState } from '../mcp/upstream/server/endpoint-set.ts'
 import type { StderrLine } from '../process/child/stderr-tail.ts'
 import type { ConnectionProviders, Upstreams } from '../mcp/upstream/upstreams.ts'
 import type { ConfiguredServer } from '../model/configured-server.ts'
 import type { NodeId, ServerName, SessionId } from '../model/ids.ts'
 import type { Offer } from '../model/offer.ts'
+import type { OperatingError } from '../model/operating-error.ts'
+import type { Pool, ProcessFigures } from '../process/pool.ts'
 import { deferred } from '../std/deferred.ts'
 import type { KnownSecrets } from '../std/log/known-secrets.ts'
 import type { Signal } from '../std/signal.ts'
@@ -81,7 +83,9 @@ export class LocalReplicas {
 
   /** Drops the replica of a server that is no longer defined, unless it is still stopping. */
   forget(name: ServerName): void {
-    if (this.get(name)?.state.instances.size === 0) this.#replicas.delete(name)
+    if (this.get(name)?.state.instances.size !== 0) return
+    this.#replicas.delete(name)
+    this.pool.forget(name)
   }
 
   all(): Replica[] {
@@ -173,6 +177,30 @@ export class LocalReplicas {
     const traffic = this.#traffic(name)
     const masks = traffic.flatMap(({ connections }) => connections?.masksOf(principal) ?? [])
     return traffic.length === 0 ? null : masks.flatMap((mask) => mask.inMessages?.() ?? [])
+  }
+
+  /** The users who have a process here and a recent call. */
+  activeUsers(name: ServerName): readonly ActiveUser[] {
+    return this.get(name)?.activeUsers() ?? []
+  }
+
+  /** Starts a user's process in advance, in its turn and without evicting. Resolves with null once it is ready. */
+  async startFor(name: ServerName, user: ActiveUser): Promise<OperatingError | null> {
+    const replica = this.get(name)
+    return replica === undefined ? notHere(name).error : replica.startFor(user)
+  }
+
+  get pool(): Pool {
+    return this.#options.upstreams.pool
+  }
+
+  /** Whether a process with the home or the files of this principal or account runs, starts or exits here. */
+  hasProcessOf(name: ServerName, account: string): boolean {
+    return this.pool.hasSeat(name, account)
+  }
+
+  processFigures(name: ServerName): ProcessFigures {
+    return this.pool.figuresOf(name)
   }
 
   /** The server of each child process, by pid. */

@@ -7,7 +7,7 @@ import type { Random } from '../std/random.ts'
 import type { ReplicaSpec } from './spec.ts'
 
 /** One definition of the server on this node, from its first start until it has stopped. It outlives crashes and sleep. */
-export type Instance = Pick<ConnectionStatus, 'offer' | 'isolation'> & {
+export type Instance = Pick<ConnectionStatus, 'offer' | 'isolation' | 'cause'> & {
   /** As it was started. Later specs that it satisfies do not change it. */
   readonly launched: ReplicaSpec
   readonly backoff: Backoff
@@ -27,7 +27,7 @@ export type Instance = Pick<ConnectionStatus, 'offer' | 'isolation'> & {
   isUnverified: boolean
   /** The times of its recent restarts. */
   restarts: number[]
-  /** Set while it runs only for the sessions that are pinned to it. */
+  /** Set while it runs only for the sessions that are pinned to it, and for users who have not been switched yet. */
   retirement: { readonly endsAt: number; lastSessionAt: number } | null
 }
 
@@ -89,6 +89,8 @@ export type Effect =
   | { readonly kind: 'start' | 'check' | 'sleep' | 'stop' | 'kill'; readonly instance: Instance }
   /** The sessions that are still pinned to the instance move to the current one. */
   | { readonly kind: 'hand-over'; readonly instance: Instance }
+  /** The instance has been replaced, and its users move to the current one. */
+  | { readonly kind: 'move-users'; readonly instance: Instance }
   /** A replacement outside a rollout has failed, and the old definition keeps serving. */
   | { readonly kind: 'replacement-failed'; readonly reason: string }
   | {
@@ -103,6 +105,8 @@ export type Usage = {
   readonly isBusy: boolean
   /** Whether a session would lose state if it stopped. Null if no live session has used it. */
   readonly hasSessions: boolean | null
+  /** Whether it has been replaced, and still takes some user's calls. */
+  readonly hasUsers: boolean
   /** When it will have been unused for that long. */
   idleAt(idleMs: number): number
 }

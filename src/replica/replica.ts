@@ -6,6 +6,7 @@ import type { Call, CallListener, Outcome } from '../mcp/calls/call.ts'
 import { toolNameOf } from '../mcp/routing/demand.ts'
 import { isSubscribed } from '../mcp/upstream/connection/clients.ts'
 import type { EndpointState } from '../mcp/upstream/server/endpoint-set.ts'
+import type { ActiveUser } from '../mcp/upstream/server/connections.ts'
 import { timeOf } from '../mcp/upstream/server/call-time.ts'
 import { StderrTail } from '../process/child/stderr-tail.ts'
 import { describeStartFailure } from '../process/child/spawn-failure.ts'
@@ -22,6 +23,7 @@ import type { Random } from '../std/random.ts'
 import { sameValue } from '../std/same-value.ts'
 import { LightSignal, type Signal } from '../std/signal.ts'
 import { within } from '../std/within.ts'
+import { Handover } from './handover.ts'
 import { Lifecycle } from './lifecycle.ts'
 import { isReady, type Command, type Effect, type Instance, type Observation, type ReplicaStatus } from './model.ts'
 import { prepareLaunch, type StartProviders } from './start-steps.ts'
@@ -49,6 +51,7 @@ export class Replica {
   readonly stderr = new StderrTail()
   readonly #options: ReplicaOptions
   readonly #lifecycle: Lifecycle
+  readonly #handover: Handover
   readonly #traffic = new WeakMap<Instance, Traffic>()
   readonly #stopSignals = new WeakMap<Instance, LightSignal>()
   /** Effects can cause events, whose own effects queue up behind them. */
@@ -65,6 +68,16 @@ export class Replica {
     this.#options = options
     const { upstreams, random } = options
     this.#lifecycle = new Lifecycle({ usageOf: (each) => this.trafficOf(each), limits: upstreams.limits, random })
+    this.#handover = new Handover({
+      current: () => this.state.current,
+      usersOf: (instance) => this.trafficOf(instance).connections?.users,
+      moved: (from, sessions) => {
+        for (const session of sessions) this.trafficOf(from).sessions.delete(session)
+        for (const session of sessions) if (this.#isPinnedHere(session)) this.adopt(session)
+      },
+      clock: options.clock,
+      log: options.log.child({ server: name }),
+    })
   }
 
   get state(): Readonly<Omit<Lifecycle, 'handle'>> {
@@ -84,6 +97,26 @@ export class Replica {
   call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
     if (this.#direct !== null) return this.#direct.call(call, listener, cancelled)
     return this.#admit(call, listener, cancelled) ?? this.#queue(call, listener, cancelled)
+  }
+
+  /** The users who have a process here and a recent call, the most recent first for each instance. */
+  activeUsers(): ActiveUser[] {
+    const { current, draining } = this.state
+    const instances = current === null ? [] : [current, ...draining]
+    const users = instances.flatMap((instance) => this.trafficOf(instance).connections?.users?.active() ?? [])
+    // A user who has not been switched yet is at work on the old process.
+    return [...new Map(users.map((user) => [user.key, user])).values()]
+  }
+
+  /** Starts a user's process in advance, if there is free room. Resolves with null once it is ready. */
+  async startFor(user: ActiveUser): Promise<OperatingError | null> {
+    const { current } = this.state
+    if (current?.phase === 'sleeping') this.#observe({ kind: 'needed', instance: current })
+    while (current?.phase === 'sleeping' && current.isOpen) await this.#afterNextEvent()
+    const users = current !== null && isConnected(current) ? this.trafficOf(current).connections?.users : undefined
+    if (users !== undefined) return users.start(user, new LightSignal())
+    const message = `server ${this.name} cannot start a user's process on this node now`
+    return new OperatingError('server-unavailable', message, { retry: 'elsewhere' })
   }
 
   /** The instance that holds the session's state. */
@@ -107,6 +140,7 @@ export class Replica {
     traffic = new Traffic(instance, {
       clock: this.#options.clock,
       isPinnedHere: (session) => this.#isPinnedHere(session),
+      hasUsers: () => this.#handover.hasUsers(instance),
       maySleep: () => this.#lifecycle.idleMs !== null,
       onDrained: () => this.#observe({ kind: 'tick' }),
     })
@@ -143,17 +177,23 @@ export class Replica {
     }
   }
 
-  /** Only a pinned session stays on a replaced instance, and only for tools that the instance has. */
+  /** Only a user who has not been switched yet and a pinned session stay on a replaced instance, for the tools that it has. */
   #instanceFor(call: Call, current: Instance): Instance {
+    const isOnlyNew = (old: Instance): boolean => {
+      const tool = toolNameOf(call)
+      return tool !== null && !lists(old, tool) && lists(current, tool)
+    }
+    const old = this.#handover.holderOf(call)
+    if (old !== undefined && isConnected(old) && !isOnlyNew(old)) return old
+    if (old !== undefined) this.#handover.switchNow(call)
     if (call.origin === null) return current
     const holder = this.holderOf(call.origin.session) ?? current
     if (holder === current) return current
-    if (!call.origin.isContinued) {
+    if (!call.origin.isContinued || this.trafficOf(holder).connections?.users !== undefined) {
       this.trafficOf(holder).sessions.delete(call.origin.session)
       return current
     }
-    const tool = toolNameOf(call)
-    return tool !== null && !lists(holder, tool) && lists(current, tool) ? current : holder
+    return isOnlyNew(holder) ? current : holder
   }
 
   #observe(observation: Observation): void {
@@ -167,6 +207,7 @@ export class Replica {
   #handle(event: Command | Observation): boolean {
     const effects = this.#lifecycle.handle(event, this.#options.clock.monotonic())
     this.#effects.push(...effects)
+    this.#handover.prune()
     const { current, published, instances } = this.state
     const isDirect = current !== null && published !== null && acceptsCalls(published, 'serving')
     this.#direct = isDirect && instances.size === 1 && isConnected(current) ? this.trafficOf(current) : null
@@ -204,6 +245,8 @@ export class Replica {
         return void connections.stop().finally(() => this.#onStopped(instance))
       case 'kill':
         return this.#options.upstreams.kill(name)
+      case 'move-users':
+        return this.#handover.begin(instance)
       case 'hand-over':
         for (const session of sessions) if (this.#isPinnedHere(session)) this.adopt(session, this.state.current)
         return
@@ -303,7 +346,7 @@ export class Replica {
   }
 }
 
-export function notHere(server: ServerName): Outcome {
+export function notHere(server: ServerName): Outcome & { readonly error: OperatingError } {
   const message = `server ${server} does not run on this node`
   return { kind: 'not-sent', error: new OperatingError('not-here', message, { retry: 'elsewhere' }) }
 }

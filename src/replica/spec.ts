@@ -2,6 +2,7 @@
 import type { LookupFunction } from 'node:net'
 import type { LinkSource } from '../mcp/upstream/connection/link.ts'
 import type { ConfiguredServer } from '../model/configured-server.ts'
+import { isPersonal } from '../model/credential-references.ts'
 import type { Amounts } from '../model/routing-policy.ts'
 import { sameValue } from '../std/same-value.ts'
 
@@ -66,4 +67,12 @@ export function confinesMore(old: ConfiguredServer, next: ConfiguredServer): boo
 /** A process enforces its own filters, so it keeps no sessions once those have changed. */
 export function grantsAlike(a: ConfiguredServer, b: ConfiguredServer): boolean {
   return sameValue([a.allow, a.deny, a.pinning, a.sandbox], [b.allow, b.deny, b.pinning, b.sandbox])
+}
+
+/** Whether each user's old process may serve until the new one runs. A changed filter or a tighter sandbox applies at once. */
+export function keepsUsers(old: ConfiguredServer, next: ConfiguredServer): boolean {
+  const isPerUser = (server: ConfiguredServer): boolean =>
+    server.isolation === 'principal' || (server.isolation === 'shared' && isPersonal(server))
+  const filtersAlike = sameValue([old.allow, old.deny, old.pinning], [next.allow, next.deny, next.pinning])
+  return isPerUser(old) && isPerUser(next) && filtersAlike && !confinesMore(old, next)
 }

@@ -14,6 +14,7 @@ import type { Instance, Usage } from './model.ts'
 export type TrafficOptions = {
   readonly clock: Clock
   readonly isPinnedHere: (session: SessionId) => boolean
+  readonly hasUsers: () => boolean
   readonly maySleep: () => boolean
   /** The last call of a stopping instance has ended. */
   readonly onDrained: () => void
@@ -45,6 +46,10 @@ export class Traffic implements Usage {
   /** A call in flight may be about to pin its session. */
   get hasSessions(): boolean | null {
     return this.sessions.size === 0 ? null : this.isBusy || [...this.sessions].some(this.#options.isPinnedHere)
+  }
+
+  get hasUsers(): boolean {
+    return this.#options.hasUsers()
   }
 
   idleAt(idleMs: number): number {

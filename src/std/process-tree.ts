@@ -39,3 +39,22 @@ export function treeBytes(root: number): number {
   ])
   return sizes.reduce((total, [, kibibytes]) => total + Number(kibibytes) * 1024, 0)
 }
+
+/** Linux reports CPU time at 100 ticks a second, whatever the kernel's own rate. */
+const msPerTick = 10
+
+/** CPU time and resident memory. Launchers such as npx run the real server as a descendant. */
+export function treeUsage(root: number): { cpuMs: number; bytes: number } {
+  const total = { cpuMs: 0, bytes: 0 }
+  for (const pid of processTree(root)) {
+    const stat = readProc(`${pid}/stat`)
+    // utime, stime, cutime and cstime. The command name before them may contain spaces.
+    const ticks = stat
+      .slice(stat.lastIndexOf(')') + 2)
+      .split(' ')
+      .slice(11, 15)
+    for (const count of ticks) total.cpuMs += Number(count) * msPerTick
+    total.bytes += Number(/^VmRSS:\s*(\d+)/m.exec(readProc(`${pid}/status`))?.[1] ?? 0) * 1024
+  }
+  return total
+}

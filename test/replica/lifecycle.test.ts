@@ -131,7 +131,8 @@ describe('a trial', () => {
   })
 
   it.each([
-    ['bad', `${badExit}; if the server allows only one process at a time, set placement.exclusive`],
+    ['bad', badExit],
+    ['locked', 'server s exited with code 1: locked gave up; if the server allows only one process at a time, set placement.exclusive'],
     ['late', 'server s exited with code 1: late gave up'],
     ['sick', 'health check failed: status 500'],
   ])('of %s fails its rollout once, and is not tried again', async (command, failure) => {

@@ -1,6 +1,6 @@
 /**
  * Stands in for the connections of one node, in virtual time. A server's `command` says how its process behaves: `bad` never
- * starts, `bad-NODE` not on that node, `late` exits soon after its start, `slow` needs 15 s to start, `sick` fails its health
+ * starts, nor does `locked`, which finds its lock held, `bad-NODE` not on that node, `late` exits soon after its start, `slow` needs 15 s to start, `sick` fails its health
  * check, and `stubborn` ends only when it is killed.
  */
 import type { Outcome } from '../../src/mcp/calls/call.ts'
@@ -30,6 +30,7 @@ export class SimulatedProcesses {
   /** The session records. */
   readonly sessions = new Map<string, object>()
   readonly clients = { find: (id) => this.sessions.get(id) }
+  readonly pool = { forget() {} }
   readonly serverRequests = { sessionsEnded() {} }
   /** Sessions that were handed to a process, as `session>command`. */
   readonly adopted: string[] = []
@@ -58,7 +59,7 @@ export class SimulatedProcesses {
     let current: SimulatedProcess | null = null
     /** The process that is ending, and what waits for that. */
     let ending: { process: SimulatedProcess; waiting: (() => void)[] } | null = null
-    const report = (status, reason = '') => onStatus({ status, reason, offer: listed, isolation: 'shared' })
+    const report = (status, reason = '', cause = null) => onStatus({ status, reason, cause, offer: listed, isolation: 'shared' })
     const endCalls = () =>
       calls.forEach((settle) => settle({ kind: 'unknown', error: new OperatingError('outcome-unknown', 'exited') }))
     const afterExit = (next: () => void) => (ending === null ? next() : void ending.waiting.push(next))
@@ -72,7 +73,7 @@ export class SimulatedProcesses {
       }
       current = null
       isWanted = false
-      report('failed', `server ${name} exited with code 1: ${command} gave up`)
+      report('failed', `server ${name} exited with code 1: ${command} gave up`, command === 'locked' ? 'conflict' : null)
       endCalls()
     }
     const spawn = () => {
@@ -83,7 +84,7 @@ export class SimulatedProcesses {
       this.spawns += 1
       clock.after(command.startsWith('slow') ? slowStartMs : 1 + random.below(300), () => {
         if (current !== process) return
-        if (command === 'bad' || command === `bad-${this.#node}`) return process.exit()
+        if (command === 'bad' || command === 'locked' || command === `bad-${this.#node}`) return process.exit()
         if (command === 'late') clock.after(100, process.exit)
         process.isConnected = true
         listed = offer

@@ -76,6 +76,9 @@ const rules = z.strictObject({
     })
     .prefault({}),
   volume_failing: z.strictObject(commonKeys(0)).prefault({}),
+  processes_evicted: z
+    .strictObject({ ...commonKeys(0), windowMs: milliseconds(600_000, 'how long an eviction counts', 1000) })
+    .prefault({}),
   reload_failed: z.strictObject(commonKeys(0)).prefault({}),
   clock_skew: z.strictObject(commonKeys(10_000)).prefault({}),
   approval_pending: z.strictObject(commonKeys(0)).prefault({}),

@@ -63,6 +63,7 @@ function subjectLink({ rule, subject }: Alert): string {
     high_latency: link('servers', subject),
     resource_exhaustion: link('nodes', subject.split('/')[0]),
     approval_pending: link('approvals', subject),
+    processes_evicted: link('servers', subject),
     volume_full: link('servers', subject),
     volume_failing: link('servers', subject),
     compensation_failed: link('runs', subject),

@@ -139,7 +139,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
   const replicas = (): ReturnType<ReplicaIndex> => cluster.state.replicasByServer()
   const notificationQueues = new NotificationQueues({ epoch: generation, clock })
   const { programs } = options
-  const connections = new Upstreams({ node, generation, sessions, programs, log, clock, random, version })
+  const connections = new Upstreams({ node, generation, sessions, programs, processMemory: config.node.processMemory, log, clock, random, version })
   const upstreams: LocalReplicas = new LocalReplicas({
     node,
     upstreams: connections,
@@ -202,6 +202,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     node,
     respond: (id, answer) => connections.serverRequests.respond(id, answer),
     clock,
+    random,
     unattended: traffic,
   })
   const resumableCalls = new ResumableCalls({ node, upstreams: executor, clock, log, unattended: traffic })

@@ -50,6 +50,7 @@ export class ModernCalls {
       node: this.#name as NodeId,
       respond: (id, response) => this.#inputs.get(id)?.(response),
       unattended: { begin: nothing, end: nothing },
+      random: { uuid: randomUUID },
       clock: backgroundClock,
     })
     this.#execute = this.#suspended.suspendForInput((...call) => this.#run(...call))

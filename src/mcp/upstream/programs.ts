@@ -27,6 +27,8 @@ export type Programs = {
   kill(server: ServerName): void
   /** The memory of a process with its descendants. 0 if it is unknown. */
   memoryOf(pid: number): number
+  /** The CPU time and the resident memory of a process with its descendants, for the history. */
+  usageOf(pid: number): { readonly cpuMs: number; readonly bytes: number }
   /** The memory of the machine, or of the node's cgroup if that is less. */
   machineMemory(): number
   probeSandbox(): SandboxSupport

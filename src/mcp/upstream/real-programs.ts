@@ -7,7 +7,7 @@ import { StartQueue } from '../../process/child/start-queue.ts'
 import { homeOf, removeEndedHomes } from '../../process/sandbox/homes.ts'
 import { probeSandbox } from '../../process/sandbox/support.ts'
 import { assert } from '../../std/assert.ts'
-import { treeBytes } from '../../std/process-tree.ts'
+import { treeBytes, treeUsage } from '../../std/process-tree.ts'
 import { httpLinks } from './http/http-links.ts'
 import type { Programs } from './programs.ts'
 import { stdioLinks } from './stdio/stdio-link.ts'
@@ -24,6 +24,7 @@ export function realPrograms(dataDir: string | null): Programs {
     records,
     kill: (server) => records.groupsOf(server).forEach((group) => signalGroup(group, 'SIGKILL')),
     memoryOf: treeBytes,
+    usageOf: treeUsage,
     machineMemory: () => Math.min(totalmem(), process.constrainedMemory() || Infinity),
     probeSandbox: () => probeSandbox(),
     async confinement(settings, host) {

@@ -1,12 +1,13 @@
 /**
  * Connections to MCP servers. This module builds the connections of a prepared launch, and holds what those of all servers share:
- * the node's programs and the requests that servers have sent to clients. When a server starts,
+ * the node's programs, its pool and the requests that servers have sent to clients. When a server starts,
  * sleeps or stops is decided above it, by the server's replica.
  */
 import type { LookupFunction } from 'node:net'
 import { forwardedNames } from '../../model/caller-headers.ts'
 import { isPersonal } from '../../model/credential-references.ts'
 import type { NodeId, ServerName, SessionId } from '../../model/ids.ts'
+import { Pool } from '../../process/pool.ts'
 import { assert } from '../../std/assert.ts'
 import type { Clock } from '../../std/clock.ts'
 import { asJsonText } from '../../std/json-text.ts'
@@ -34,6 +35,8 @@ export type UpstreamsOptions = {
   readonly node: NodeId
   readonly generation: number
   readonly programs: Programs
+  /** `node.processMemory`, if it is written. */
+  readonly processMemory?: number | null
   readonly log: Log
   readonly clock: Clock
   readonly random: Random
@@ -68,6 +71,7 @@ export class Upstreams {
   readonly clients: Clients
   readonly serverRequests: ServerRequests
   readonly programs: Programs
+  readonly pool: Pool
   readonly #options: UpstreamsOptions
 
   constructor(options: UpstreamsOptions) {
@@ -76,6 +80,8 @@ export class Upstreams {
     this.#options = options
     this.programs = options.programs
     this.limits = limits
+    const { programs: machine, processMemory = null, log } = options
+    this.pool = new Pool({ processMemory, machine, retryAfterMs: limits.isolatedRetryAfterMs, clock, log })
     this.clients = new Clients(options.sessions)
     this.serverRequests = new ServerRequests({
       nextId: makeServerRequestIds(node, generation),
@@ -133,6 +139,7 @@ export class Upstreams {
       node,
       clients,
       serverRequests,
+      pool: this.pool,
       pins,
       notifyStream,
       processes,

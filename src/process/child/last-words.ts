@@ -75,3 +75,11 @@ function isQuotedSource(lines: readonly string[], index: number): boolean {
   const isCarets = (line = ''): boolean => /^\s*\^+\s*$/.test(line)
   return isCarets(lines[index + 1]) || (isCarets(lines[index + 2]) && /:\d+$/.test(lines[index] ?? ''))
 }
+
+/** Whether a process's last words show that another process holds its lock or its port. */
+export function showsConflict(lastWords: string): boolean {
+  return conflict.test(lastWords)
+}
+
+const conflict =
+  /EADDRINUSE|\bE?LOCKED\b|SQLITE_BUSY|already (?:in use|running)|another (?:instance|process)|(?:acquire|obtain|set|get|take)(?: \w+){0,2} lock\b|\block\b.* (?:held|exists)/i

@@ -34,6 +34,7 @@ export function programsOf(machine: Machine): Programs {
     },
     close: () => Promise.resolve(),
   })
+  const memoryOf = (pid) => [...children].find((child) => child.pid === pid)?.memoryBytes ?? 0
   const bubblewrap = { file: 'bwrap', isolation: [], canSizeTmpfs: true, canOpenLowPorts: true, limitations: [] }
   return {
     env: { MACHINE: machine.id },
@@ -42,7 +43,8 @@ export function programsOf(machine: Machine): Programs {
     foreseeFailure: (link) => (machine.scriptOf(link) === undefined ? `command not found: ${link.command}` : null),
     records,
     kill: (server) => [...children].forEach((child) => child.server === server && child.exit(137)),
-    memoryOf: (pid) => [...children].find((child) => child.pid === pid)?.memoryBytes ?? 0,
+    memoryOf,
+    usageOf: (pid) => ({ cpuMs: 0, bytes: memoryOf(pid) }),
     machineMemory: () => machine.memoryBytes,
     probeSandbox: () => ({ bubblewrap, problem: null }),
     confinement: () => Promise.resolve(() => undefined),

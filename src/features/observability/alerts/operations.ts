@@ -18,6 +18,7 @@ const rule = z.enum([
   'data_at_risk',
   'reload_failed',
   'clock_skew',
+  'processes_evicted',
 ])
 
 export const alertSchema = z.object({

@@ -1,12 +1,12 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { Clock } from '../../../std/clock.ts'
-import { processTree, readProc } from '../../../std/process-tree.ts'
+import type { Programs } from '../../../mcp/upstream/programs.ts'
 import type { Gauge } from './recorder.ts'
 import type { Load } from '../../../std/load.ts'
 
 /** The CPU and resident memory of the node's process and, on Linux, of each stdio server with its descendants. */
 export class ProcessUsage {
-  readonly #children: () => ReadonlyMap<number, string>
+  readonly #programs: Pick<Programs, 'records' | 'usageOf'>
   readonly #clock: Pick<Clock, 'monotonic'>
   readonly #load: Load
   #own: Usage = { cores: 0, bytes: 0 }
@@ -15,9 +15,8 @@ export class ProcessUsage {
   #childCpu = new Map<number, CpuReading>()
   #nextScanMs = 0
 
-  /** `children` gives the server of each child process, by pid. */
-  constructor(children: () => ReadonlyMap<number, string>, clock: Pick<Clock, 'monotonic'>, load: Load) {
-    this.#children = children
+  constructor(programs: Pick<Programs, 'records' | 'usageOf'>, clock: Pick<Clock, 'monotonic'>, load: Load) {
+    this.#programs = programs
     this.#clock = clock
     this.#load = load
     this.#ownCpu = { cpuMs: load.cpuMs(), atMs: clock.monotonic() }
@@ -44,8 +43,8 @@ export class ProcessUsage {
     this.#nextScanMs = Infinity
     const servers = new Map<string, Usage>()
     const readings = new Map<number, CpuReading>()
-    for (const [pid, server] of Array.from(this.#children())) {
-      const { cpuMs, bytes } = readTree(pid)
+    for (const [pid, server] of Array.from(this.#programs.records.running)) {
+      const { cpuMs, bytes } = this.#programs.usageOf(pid)
       if (bytes === 0) continue
       const cpu = { cpuMs, atMs: this.#clock.monotonic() }
       const cores = coresBetween(this.#childCpu.get(pid) ?? cpu, cpu)
@@ -63,26 +62,9 @@ export type Usage = { readonly cores: number; readonly bytes: number }
 type CpuReading = { readonly cpuMs: number; readonly atMs: number }
 
 const scanPauseMs = 9000
-/** Linux reports CPU time at 100 ticks a second, whatever the kernel's own rate. */
-const msPerTick = 10
 
 const sum = (left: Usage, right: Usage): Usage => ({ cores: left.cores + right.cores, bytes: left.bytes + right.bytes })
 
 const coresBetween = (before: CpuReading, after: CpuReading): number =>
   Math.max(0, after.cpuMs - before.cpuMs) / Math.max(1, after.atMs - before.atMs)
 
-/** Launchers such as npx run the real server as a descendant. */
-function readTree(root: number): { cpuMs: number; bytes: number } {
-  const total = { cpuMs: 0, bytes: 0 }
-  for (const pid of processTree(root)) {
-    const stat = readProc(`${pid}/stat`)
-    // utime, stime, cutime and cstime. The command name before them may contain spaces.
-    const ticks = stat
-      .slice(stat.lastIndexOf(')') + 2)
-      .split(' ')
-      .slice(11, 15)
-    for (const count of ticks) total.cpuMs += Number(count) * msPerTick
-    total.bytes += Number(/^VmRSS:\s*(\d+)/m.exec(readProc(`${pid}/status`))?.[1] ?? 0) * 1024
-  }
-  return total
-}

@@ -42,6 +42,19 @@ export function addMcpMetrics(metrics: Metrics, sources: McpSources): void {
     ['server'],
     () => Array.from(upstreams.statuses().keys(), (server) => [server, figures().own.get(server) ?? 0]),
   )
+  const { pool } = upstreams
+  metrics.gauge('quorate_process_memory_bytes', "Memory of users' processes on this node.", () => pool.usedBytes)
+  metrics.gauge('quorate_process_memory_budget_bytes', "This node's node.processMemory.", () => pool.budgetBytes)
+  metrics.counter(
+    'quorate_process_evictions_total',
+    "Users' processes that this node ended to make room, by the limit that was reached.",
+    ['server', 'limit'],
+    () =>
+      [...pool.evictions].flatMap(([server, { isolatedMax, processMemory }]): MetricRow[] => [
+        [server, 'isolatedMax', isolatedMax],
+        [server, 'processMemory', processMemory],
+      ]),
+  )
   metrics.gauge(
     'quorate_questions',
     "Server-initiated requests that wait for a client's response.",
@@ -98,7 +111,7 @@ export function addMcpMetrics(metrics: Metrics, sources: McpSources): void {
 
 type McpSources = {
   readonly sessions: ClientSessions
-  readonly upstreams: Pick<LocalReplicas, 'statuses' | 'figures'>
+  readonly upstreams: Pick<LocalReplicas, 'statuses' | 'figures' | 'pool'>
   readonly resumableCalls: Pick<ResumableCalls, 'counters'>
   readonly notificationQueues: Pick<NotificationQueues, 'counters'>
   readonly peers: { figures(): PeerFigures }

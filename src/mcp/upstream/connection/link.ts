@@ -85,6 +85,8 @@ export type LinkEnd = {
   readonly kind: 'dead' | 'session-lost' | 'unreachable'
   /** One clause, without secrets. */
   readonly reason: string
+  /** The HTTP statuses that caused it. */
+  readonly statuses?: readonly number[]
 }
 
 /** Opens links to one server. */

@@ -2,13 +2,15 @@
  * Tells a client that its own process was replaced, whatever replaced it.
  *
  * Every connection that a loop opens has a process id. A client's continuity remembers the id that the client last used. A call that
- * may depend on state, and finds another id, is not sent; it fails with the notice, and the next call runs. A session's continuity
- * is kept beside its connection, and starts as broken if the session has been on another. A caller has no record of its own, so
+ * may depend on state, and finds another id, is not sent; it fails with the notice, and the next call runs. With
+ * `lostState: notify` it runs instead, and its result carries the notice. A session's continuity is kept beside its connection, and starts as broken if the session has been on another. A caller has no record of its own, so
  * `ProcessRecords` keeps its continuity in the cluster.
  */
 import type { Revocations } from '../../../model/caller.ts'
+import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import { isGuardCall } from '../../../model/principal.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { jsonScalarAt } from '../../../std/json-text.ts'
+import { asJsonText, jsonElements, jsonKind, jsonMember, jsonScalarAt, replaceJson, sliceJson, toJsonText, withJsonMember, type JsonText } from '../../../std/json-text.ts'
 import { isOfTask } from '../../calls/affinity.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
 import { errorCodeOf } from '../../protocol/server-messages.ts'
@@ -17,6 +19,8 @@ import type { TaskOwners } from './task-owners.ts'
 import { unknownOutcome } from './unanswered.ts'
 
 export type Continuity = {
+  /** The call runs after a loss, and its result says so. */
+  readonly notifies?: boolean
   /** Whether the connection may hold state that a new one lacks. */
   appliesTo(connection: McpConnection): boolean
   /** Whether the client used another process last. */
@@ -94,6 +98,27 @@ export function sessionKeyOf(session: string): string {
 export function lostState(server: string): Outcome {
   const what = "lost this session's state when its process or node stopped"
   return withLoss(`server ${server} ${what}; this call was not sent, and the next call starts with fresh state`, false)
+}
+
+/** A workflow step, an approved call and a policy's check have nobody who would read a notice in their result. */
+export function forCall(continuity: Continuity | undefined, server: ConfiguredServer, call: Call): Continuity | undefined {
+  if (continuity === undefined || server.lostState !== 'notify') return continuity
+  const hasReader = call.context?.workflow === undefined && call.approval === undefined && !isGuardCall(call.context)
+  return hasReader ? { ...continuity, notifies: true } : continuity
+}
+
+/** Marks a result with the notice. Only a tool's content reaches the model, so any other result leaves the client untold. */
+export function withNotice(result: JsonText, { server, method }: Call): { result: JsonText; isTold: boolean } {
+  if (jsonKind(result) !== 'object') return { result, isTold: false }
+  const given = jsonMember(result, '_meta')
+  const meta = given && jsonKind(result, given.start) === 'object' ? sliceJson(result, given) : asJsonText('{}')
+  const marked = withJsonMember(result, '_meta', withJsonMember(meta, 'quorate/stateLost', toJsonText(true)))
+  const content = method === 'tools/call' ? jsonMember(marked, 'content') : undefined
+  if (content === undefined || jsonKind(marked, content.start) !== 'array') return { result: marked, isTold: false }
+  const text = `Note: server ${server} was restarted before this call. The call ran, but what the server remembered from your earlier calls may be gone.`
+  const comma = jsonElements(marked, content.start, 1).length > 0 ? ',' : ''
+  const end = { start: content.end - 1, end: content.end }
+  return { result: replaceJson(marked, end, `${comma}${toJsonText({ type: 'text', text })}]`), isTold: true }
 }
 
 /** The notice for a call that was in flight when the process ended. */

@@ -79,6 +79,14 @@ export type Audience = {
   disconnected(connection: McpConnection): void
 }
 
+/** `unauthenticated`: HTTP status 401. `refused`: 400 or 403, or an error in answer to `initialize`. */
+export type Refusal = 'unauthenticated' | 'refused'
+
+function refusalBy(statuses: readonly (number | undefined)[]): Refusal | null {
+  if (statuses.includes(400) || statuses.includes(403)) return 'refused'
+  return statuses.includes(401) ? 'unauthenticated' : null
+}
+
 const methodNotFound = -32_601
 const malformedShownMax = 200
 /** Bounds the cost of masking. A secret that this limit splits lies beyond the logged prefix. */
@@ -88,6 +96,10 @@ export class McpConnection {
   /** Holds this connection's pending server-initiated requests. */
   readonly requester: Requester
   readonly tasks: TaskOwners
+  /** Null unless the link has started a process. */
+  pid: number | null = null
+  /** Set if the server has refused the latest request that failed, or the link itself. */
+  refusal: Refusal | null = null
   readonly #options: ConnectionOptions
   readonly #link: Link
   readonly #requests: Requests
@@ -106,8 +118,11 @@ export class McpConnection {
     this.tasks = new TaskOwners(limits.taskOwnersMax)
     this.#link = options.openLink({
       message: (text, requestId) => this.#onText(text, requestId),
-      failed: (requestId, failure) =>
-        this.#requests.failed(requestId, maskFailure(failure, options.mask.inMessages?.())),
+      failed: (requestId, failure) => {
+        this.refusal = refusalBy('status' in failure ? [failure.status] : [])
+        this.#requests.failed(requestId, maskFailure(failure, options.mask.inMessages?.()))
+      },
+      spawned: (pid) => void (this.pid = pid),
       missed: () => options.audience.missed(),
       ended: (end) => this.#onEnded(end),
     })
@@ -256,7 +271,10 @@ export class McpConnection {
     const capabilities = roots ? withJsonMember(given, 'roots', toJsonText({ listChanged: true })) : given
     const params = `{"protocolVersion":${JSON.stringify(offered)},"capabilities":${capabilities},"clientInfo":${clientInfo}}`
     const answer = await this.#ask('initialize', asJsonText(params))
-    if (answer.kind === 'error') throw this.#refusal('initialize', answer.error)
+    if (answer.kind === 'error') {
+ this.refusal = 'refused'
+ throw this.#refusal('initialize', answer.error)
+ }
     if (Buffer.byteLength(answer.result) > limits.offerBytesMax) throw listingsTooLarge(server, limits)
     const result = parseObject(answer.result)
     const protocolVersion = result?.['protocolVersion']
@@ -341,6 +359,7 @@ export class McpConnection {
   #onEnded(end: LinkEnd): void {
     if (this.#end === null) {
       this.#end = end
+      this.refusal = refusalBy(end.statuses ?? [])
       this.#unwatchRoots?.()
       this.#options.ended(this, end)
     }

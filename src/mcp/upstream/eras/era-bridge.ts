@@ -117,6 +117,7 @@ export class EraBridge implements Upstreams {
       cancelled,
       serverRequests,
       clock,
+      random: this.#options.random,
       timeoutMs: call.timeoutMs ?? server.timeoutMaxMs,
       send: (round) => this.#sendModern(round, envelope, (modern) => perform(modern, listener, cancelled)),
     })
@@ -162,7 +163,7 @@ export class EraBridge implements Upstreams {
 
 export type BridgeOptions = Pick<
   ServerOptions,
-  'server' | 'node' | 'version' | 'clients' | 'serverRequests' | 'clock' | 'log' | 'roots' | 'notifyStream'
+  'server' | 'node' | 'version' | 'clients' | 'serverRequests' | 'clock' | 'random' | 'log' | 'roots' | 'notifyStream'
 > & {
   readonly links: EraLinks
   readonly isolation: () => Isolation

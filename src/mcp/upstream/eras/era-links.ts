@@ -96,6 +96,7 @@ class EraLink implements Link {
       message: (text, id) => this.#onMessage(text, id),
       failed: (id, failure) => this.#onFailed(id, failure),
       missed: () => events.missed(),
+      spawned: (pid) => events.spawned?.(pid),
     }
     this.#legacy = source.open({ ...common, ended: (end) => this.#onLegacyEnded(end) })
     const ended = (end: LinkEnd): void => void (this.#emulator && this.#events.ended(end))

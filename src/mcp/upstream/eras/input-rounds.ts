@@ -1,9 +1,9 @@
-import { randomUUID } from 'node:crypto'
 import type { SessionId } from '../../../model/ids.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { deferred } from '../../../std/deferred.ts'
 import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
 import { pause } from '../../../std/pause.ts'
+import type { Random } from '../../../std/random.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import type { Call, CallListener, Flow, Outcome } from '../../calls/call.ts'
@@ -33,6 +33,7 @@ export type InputRounds = {
   readonly cancelled: Signal
   readonly serverRequests: ServerRequests
   readonly clock: Clock
+  readonly random: Random
   /** For all rounds together. */
   readonly timeoutMs: number
   readonly send: (call: Call) => Promise<Outcome>
@@ -116,7 +117,7 @@ async function askClient(
   const deliver = (message: JsonText): void => listener.onEvent(message, unpacedFlow)
   for (const [index, [, input]] of requests.entries()) {
     let params = objectAt(input, 'params') ?? emptyObject
-    if (jsonScalarAt(params, 'mode') === 'url') params = patched(params, { elicitationId: toJsonText(randomUUID()) })
+    if (jsonScalarAt(params, 'mode') === 'url') params = patched(params, { elicitationId: toJsonText(rounds.random.uuid()) })
     const [request] = readServerMessages(requestText(index, String(jsonScalarAt(input, 'method')), params))
     if (request?.kind === 'request') serverRequests.ask(request, { requester, on: null, session, calls: [], deliver })
   }

@@ -145,6 +145,7 @@ export class PooledCalls {
     const owner = statelessKeyOf(server, context, client)
     const leases = new SessionLeases({
       clock,
+      random: this.#options.random,
       sizeMax: server.isolatedMax,
       growthMs: server.link.kind === 'stdio' ? processGrowthMs : 0,
       created: (session) => {

@@ -1,6 +1,6 @@
-import { randomUUID } from 'node:crypto'
 import type { SessionId } from '../../../model/ids.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
+import type { Random } from '../../../std/random.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { CallListener } from '../../calls/call.ts'
 
@@ -79,7 +79,7 @@ export class SessionLeases {
   }
 
   #create(): PooledSession {
-    const session = { id: randomUUID() as SessionId, holder: null }
+    const session = { id: this.#options.random.uuid() as SessionId, holder: null }
     this.#options.created(session)
     return session
   }
@@ -91,6 +91,7 @@ type LeaseOptions = {
   readonly sizeMax: number
   readonly growthMs: number
   readonly clock: Clock
+  readonly random: Random
   readonly created: (session: PooledSession) => void
 }
 

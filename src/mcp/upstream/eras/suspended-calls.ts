@@ -1,6 +1,6 @@
-import { randomUUID } from 'node:crypto'
 import type { NodeId, ServerRequestId } from '../../../model/ids.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
+import type { Random } from '../../../std/random.ts'
 import { asJsonText, jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
 import { LightSignal, type Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Flow, Outcome } from '../../calls/call.ts'
@@ -61,6 +61,7 @@ type SuspendedOptions = {
   /** Makes a drain wait for recently suspended calls. */
   readonly unattended: { begin(): void; end(): void }
   readonly clock: Clock
+  readonly random: Pick<Random, 'uuid'>
 }
 
 /** One request of the client. */
@@ -163,7 +164,7 @@ class OpenCall implements CallListener {
     if (this.#round === null || !this.#inputs?.size) return
     if (this.#registry.size >= suspendedMax)
       return this.#abort(invalid(`${suspendedMax} calls already wait for input on node ${this.#options.node}`))
-    const id = randomUUID()
+    const id = this.#options.random.uuid()
     this.#registry.set(id, this)
     this.#options.unattended.begin()
     this.#drainHold = this.#options.clock.after(drainHoldMs, () => this.#releaseDrain())

@@ -116,6 +116,6 @@ export class InferredLink implements Link {
 
 type Refusal = Exclude<LinkFailure, { kind: 'session-lost' }> & { readonly status: number }
 
-function neither({ status }: Refusal, { kind, reason }: LinkEnd): LinkEnd {
-  return { kind, reason: `refused Streamable HTTP with HTTP status ${status}, and ${reason}` }
+function neither({ status }: Refusal, { kind, reason, statuses = [] }: LinkEnd): LinkEnd {
+  return { kind, reason: `refused Streamable HTTP with HTTP status ${status}, and ${reason}`, statuses: [status, ...statuses] }
 }

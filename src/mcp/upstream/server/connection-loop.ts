@@ -1,16 +1,14 @@
 /**
- * One connection to a server through all its reconnects. Every connection of a replica is such a loop: the main one, a session's
- * and a caller's.
- *
- * The loop opens when its user asks, when a call finds it closed, or after the backoff if its user calls `reopenLater`. At most one
- * attempt is under way. A process starts only after the loop's previous one has exited, because a server may hold a lock. If an HTTP
- * server has lost the session, the calls that it refused are sent once more on a new one.
+ * The driver of one process or connection, whoever owns it. It feeds the lifecycle (`process/lifecycle.ts`), performs its effects on
+ * an MCP connection, and sends calls by its phase. If an HTTP server has lost the session, the calls that it refused are sent once
+ * more on a new one.
  */
-import { randomUUID } from 'node:crypto'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { withLastWords } from '../../../model/replica.ts'
-import { Backoff } from '../../../std/backoff.ts'
+import { showsConflict } from '../../../process/child/last-words.ts'
+import { Lifecycle, type Event, type Restart } from '../../../process/lifecycle.ts'
+import { unreachable } from '../../../std/assert.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { deferred, type Deferred } from '../../../std/deferred.ts'
 import type { JsonText } from '../../../std/json-text.ts'
@@ -19,10 +17,11 @@ import { pause } from '../../../std/pause.ts'
 import { within } from '../../../std/within.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
 import type { LinkEnd, LinkSource } from '../connection/link.ts'
-import { lostDuring, lostState, type Continuity } from '../connection/lost-state.ts'
+import { lostDuring, lostState, withNotice, type Continuity } from '../connection/lost-state.ts'
 import { McpConnection, type ConnectionOptions } from '../connection/mcp-connection.ts'
 import { notSent } from '../connection/unanswered.ts'
 import { callTime, timeOf } from './call-time.ts'
+import type { Cause } from './connections.ts'
 import { HealthMonitor, type MonitorOptions } from './health-monitor.ts'
 
 /** What all loops of one server have in common. */
@@ -37,6 +36,7 @@ export type LoopOptions = LoopSettings &
     readonly health: Pick<MonitorOptions, 'otherCalls' | 'changed'> | null
     /** The exits that a new process must wait for. */
     clearance(): readonly Promise<void>[]
+    readonly restart: () => Restart
     /** Whether another connection to the server is open on this node. */
     readonly hasSiblings: () => boolean
     /** Runs between the handshake and the first call. Resolves with a function to call once the connection accepts calls. */
@@ -49,10 +49,9 @@ export type Loss = {
   /** One masked sentence. */
   readonly reason: string
   readonly wasReady: boolean
-  /** The server lost the session of a working connection, so a new one may succeed at once. */
+  readonly cause: Cause | null
+  /** The server lost the session of a working connection, and the loop renews it by itself. */
   readonly isRenewable: boolean
-  /** How many losses preceded this one since the server was last healthy. */
-  readonly repeats: number
 }
 
 export type Sending = {
@@ -66,49 +65,46 @@ type Attempt = {
   readonly opened: Deferred<OperatingError | null>
   connection: McpConnection | null
   monitor: HealthMonitor | null
-  readyAt: number
+  isReady: boolean
   /** Whether a call has had a result, and so may have left state. */
   hasAnswered: boolean
   reason: string | null
+  cause: Cause | null
 }
 
 export class ConnectionLoop {
   /** The calls that use the connection or wait for it. */
   callers = 0
   readonly #options: LoopOptions
-  readonly #backoff: Backoff
+  readonly #lifecycle: Lifecycle
   /** Connections that accept no calls and have not closed yet. */
   readonly #closing = new Set<McpConnection>()
+  /** Set exactly while the lifecycle is active. */
   #attempt: Attempt | null = null
-  #ready: McpConnection | null = null
-  /** Monotonic time. */
-  #renewsAt = 0
   #process: string | null = null
-  #delayMs = 0
-  /** Until this monotonic time, calls get `said` and open nothing. */
-  #refusal: { readonly until: number; said: JsonText | undefined } | null = null
+  /** The server's own error for the last attempt, which calls get during the backoff. */
+  #said: JsonText | undefined
   #timer: Timer | null = null
-  #isStopped = false
 
   constructor(options: LoopOptions) {
-    const { restartDelayMinMs: minMs, restartDelayMaxMs: maxMs } = options.limits
+    const { server, restart, limits, random } = options
     this.#options = options
-    this.#backoff = new Backoff({ minMs, maxMs }, options.random)
+    this.#lifecycle = new Lifecycle({ transport: server.link.kind, restart, limits, random })
   }
 
   /** The connection that accepts calls, if there is one. */
   get connection(): McpConnection | null {
-    return this.#ready
+    return this.#lifecycle.phase === 'ready' ? (this.#attempt?.connection ?? null) : null
   }
 
   /** Whether it is open or opening. */
   get isActive(): boolean {
-    return this.#attempt !== null
+    return this.#lifecycle.isActive
   }
 
   /** Identifies the state of the current connection, or of the next one if there is none. */
   get process(): string {
-    return (this.#process ??= randomUUID())
+    return (this.#process ??= this.#options.random.uuid())
   }
 
   /** The exits of its earlier connections. */
@@ -118,37 +114,23 @@ export class ConnectionLoop {
 
   /** Resolves with null once the connection accepts calls, or else with the error. Ignores the backoff. */
   open(): Promise<OperatingError | null> {
-    if (this.#isStopped) return Promise.resolve(notSent(this.#options.server.name, 'is being stopped').error)
-    if (this.#attempt !== null) return this.#attempt.opened.promise
-    this.#cancelTimer()
-    const opened = deferred<OperatingError | null>()
-    const attempt = { opened, connection: null, monitor: null, readyAt: Infinity, hasAnswered: false, reason: null }
-    this.#attempt = attempt
-    const exits = this.#options.server.link.kind === 'stdio' ? [...this.exits, ...this.#options.clearance()] : []
-    if (exits.length === 0) void this.#run(attempt)
-    else void Promise.all(exits).then(() => this.#run(attempt))
-    return opened.promise
+    const attempt = this.#handle({ kind: 'open' })
+    return attempt?.opened.promise ?? Promise.resolve(notSent(this.#options.server.name, 'is being stopped').error)
   }
 
-  /** Opens again after the backoff of the last loss, if `isWanted` then. A process that keeps exiting is left to the next call. */
-  reopenLater(isWanted: () => boolean = () => true): void {
-    const { server, limits, clock, log, title } = this.#options
-    if (server.link.kind === 'stdio' && this.#backoff.attempt > limits.restartsMax)
-      return log.warn('upstream-given-up', { reason: `a ${title} was lost ${limits.restartsMax} times` })
-    this.#cancelTimer()
-    this.#timer = clock.after(this.#delayMs, () => void (isWanted() && this.open()))
+  /** Opens after the backoff of the last loss, unless it is no longer wanted then. */
+  reopenLater(): void {
+    this.#handle({ kind: 'reopen' })
   }
 
   /** Closes the connection until it is opened again. Calls in flight end with an unknown outcome. */
   close(): void {
-    this.#cancelTimer()
-    if (this.#attempt !== null) this.#end(this.#attempt, `server ${this.#options.server.name} was stopped`, 'dead')
+    this.#handle({ kind: 'close' })
   }
 
   /** Closes for good. Resolves when no process or socket is left. */
   async stop(): Promise<void> {
-    this.#isStopped = true
-    this.close()
+    this.#handle({ kind: 'stop' })
     await Promise.all([...this.#closing].map((connection) => connection.close()))
   }
 
@@ -159,25 +141,34 @@ export class ConnectionLoop {
     try {
       for (let tries = 1; tries <= 2; tries += 1) {
         // Calls that wait for the same new process were all made before the client could know of it.
-        const wasBroken = this.#ready === null && continuity?.isBroken(this.process) === true
-        const failure = this.#ready === null ? await this.#openFor(deadline, cancelled) : null
+        const wasBroken = this.connection === null && continuity?.isBroken(this.process) === true
+        const failure = this.connection === null ? await this.#openFor(deadline, cancelled) : null
         if (cancelled.aborted) return { kind: 'cancelled' }
-        const [attempt, connection] = [this.#attempt, this.#ready]
+        const [attempt, connection] = [this.#attempt, this.connection]
         if (attempt === null || connection === null)
           return failure ?? notSent(server.name, `lost its ${this.#options.title}`)
         const followed = continuity?.appliesTo(connection) === true ? continuity : undefined
-        if (followed !== undefined && (followed.follow(this.process) || wasBroken)) return lostState(server.name)
+        // A notice in a result is owed until one has carried it, so the client follows only then.
+        const owesNotice = followed?.notifies === true && (wasBroken || followed.isBroken(this.process))
+        if (followed !== undefined && !owesNotice && (followed.follow(this.process) || wasBroken))
+          return lostState(server.name)
         const time = callTime(call, server, deadline - clock.monotonic())
         const party = { origin: call.origin, method: call.method, params: call.params, listener }
         const outcome = await connection.call(call, time, party, cancelled)
         if (outcome.kind === 'session-lost') continue
-        if (outcome.kind === 'result') attempt.hasAnswered = true
+        if (outcome.kind === 'result') {
+          attempt.hasAnswered = true
+          if (!owesNotice) return outcome
+          const { result, isTold } = withNotice(outcome.result, call)
+          if (isTold && attempt === this.#attempt) followed.follow(this.process)
+          return { kind: 'result', result }
+        }
         if (outcome.kind === 'error') this.#options.audience.refused?.(call, outcome.error)
         if (outcome.kind !== 'unknown') return outcome
         attempt.monitor?.suspect()
-        if (followed === undefined || attempt === this.#attempt || this.#isStopped) return outcome
+        if (followed === undefined || attempt === this.#attempt || this.#lifecycle.phase === 'stopped') return outcome
         followed.follow(this.process)
-        return attempt.hasAnswered ? lostDuring(outcome.error) : outcome
+        return attempt.hasAnswered || owesNotice ? lostDuring(outcome.error) : outcome
       }
       return { ...notSent(server.name, 'lost two sessions in a row'), kind: 'rejected' }
     } finally {
@@ -187,26 +178,52 @@ export class ConnectionLoop {
 
   async #openFor(deadline: number, cancelled: Signal): Promise<Outcome | null> {
     const { clock, server, title } = this.#options
-    const waitMs = this.#attempt === null ? (this.#refusal?.until ?? 0) - clock.monotonic() : 0
-    if (waitMs > 0) {
-      const message = `server ${server.name} lost its ${title}; retry in ${Math.ceil(waitMs)} ms`
-      return { kind: 'not-sent', error: unavailable(message, this.#refusal?.said) }
+    const hold = this.#lifecycle.holdAt(clock.monotonic())
+    if (hold?.kind === 'refuse') {
+      const message = `server ${server.name} lost its ${title}; retry in ${Math.ceil(hold.ms)} ms`
+      return { kind: 'not-sent', error: unavailable(message, this.#said) }
     }
-    // A call waits for a scheduled renewal, or a server that loses every session would be initialized for each call.
-    const renewalMs = this.#timer === null ? 0 : this.#renewsAt - clock.monotonic()
-    if (renewalMs > 0) {
+    if (hold !== null) {
       const leftMs = deadline - clock.monotonic()
-      await pause(Math.min(renewalMs, leftMs), { clock, signal: cancelled })
-      if (cancelled.aborted || renewalMs >= leftMs) return notSent(server.name, 'is renewing its session')
+      await pause(Math.min(hold.ms, leftMs), { clock, signal: cancelled })
+      if (cancelled.aborted || hold.ms >= leftMs) return notSent(server.name, 'is renewing its session')
     }
     const failure = await within(this.open(), { clock, ms: deadline - clock.monotonic(), cancelled })
     if (failure === 'late') return notSent(server.name, `timed out opening a ${title}`)
     return failure && { kind: 'not-sent', error: failure }
   }
 
+  /** Returns the attempt that the event has found or begun. */
+  #handle(event: Event): Attempt | null {
+    const { server, clock, limits, log, title } = this.#options
+    const effect = this.#lifecycle.handle(event, clock.monotonic())
+    const { wakeAt } = this.#lifecycle
+    this.#timer?.cancel()
+    const tick = (): void => void this.#handle({ kind: 'tick' })
+    this.#timer = wakeAt === Infinity ? null : clock.after(Math.max(0, wakeAt - clock.monotonic()), tick)
+    const attempt = this.#attempt
+    if (effect === 'clear') return this.#begin()
+    if (effect === 'start') void (attempt && this.#run(attempt))
+    else if (effect === 'end') void (attempt && this.#end(attempt, `server ${server.name} was stopped`, 'dead'))
+    else if (effect === 'give-up') log.warn('upstream-given-up', { reason: `a ${title} was lost ${limits.restartsMax} times` })
+    else if (effect !== null) unreachable(effect)
+    return attempt
+  }
+
+  #begin(): Attempt {
+    const opened = deferred<OperatingError | null>()
+    const attempt = { opened, connection: null, monitor: null, isReady: false, hasAnswered: false, reason: null, cause: null }
+    this.#attempt = attempt
+    const cleared = (): void =>
+      attempt === this.#attempt ? void this.#handle({ kind: 'cleared' }) : opened.resolve(this.#failure(attempt))
+    const exits = this.#options.server.link.kind === 'stdio' ? [...this.exits, ...this.#options.clearance()] : []
+    if (exits.length === 0) cleared()
+    else void Promise.all(exits).then(cleared)
+    return attempt
+  }
+
   async #run(attempt: Attempt): Promise<void> {
-    const { server, links, health, clock } = this.#options
-    if (attempt !== this.#attempt) return attempt.opened.resolve(this.#failure(attempt))
+    const { server, links, health } = this.#options
     const connection = new McpConnection({
       ...this.#options,
       server: server.name,
@@ -221,65 +238,52 @@ export class ConnectionLoop {
       // If the link ended, its more specific reason came first.
       const said = error instanceof OperatingError ? error.said : undefined
       this.#lose(attempt, describeError(error), 'dead')
-      if (this.#refusal !== null) this.#refusal.said = said
+      this.#said = said
       return attempt.opened.resolve(this.#failure(attempt, said))
     }
     if (attempt !== this.#attempt) return attempt.opened.resolve(this.#failure(attempt))
-    this.#ready = connection
-    attempt.readyAt = clock.monotonic()
+    attempt.isReady = true
+    this.#handle({ kind: 'connected' })
     attempt.monitor = health && new HealthMonitor({ ...this.#options, ...health, connection })
     announce()
     attempt.opened.resolve(null)
   }
 
-  #failure({ reason }: Attempt, said?: JsonText): OperatingError {
-    const { server, title } = this.#options
-    const mayBeLocked = server.link.kind === 'stdio' && !this.#isStopped && this.#options.hasSiblings()
+  #failure({ reason, cause }: Attempt, said?: JsonText): OperatingError {
+    const { server, title, hasSiblings } = this.#options
     const advice =
-      mayBeLocked && !reason?.includes('cannot be started')
-        ? '; if it allows only one process at a time, set "isolation: shared"'
-        : ''
+      cause === 'conflict' && hasSiblings() ? '; if it allows only one process at a time, set "isolation: shared"' : ''
     return unavailable(`server ${server.name} failed to open a ${title} (${reason})${advice}`, said)
   }
 
-  #lose(attempt: Attempt, cause: string, kind: LinkEnd['kind']): void {
+  #lose(attempt: Attempt, why: string, kind: LinkEnd['kind']): void {
     if (attempt !== this.#attempt) return
-    const { server, limits, clock } = this.#options
-    const wasReady = this.#ready !== null
-    const reason = withLastWords(cause, attempt.connection?.lastWords ?? '', { hasServed: wasReady })
+    const { connection, isReady: wasReady } = attempt
+    const lastWords = connection?.lastWords ?? ''
+    const reason = withLastWords(why, lastWords, { hasServed: wasReady })
+    const cause = connection?.refusal ?? (!wasReady && showsConflict(lastWords) ? 'conflict' : null)
     const isRenewable = wasReady && kind === 'session-lost'
+    attempt.cause = cause
+    this.#said = undefined
+    this.#handle({ kind: 'lost', isRenewable })
     this.#end(attempt, reason, kind)
-    // A lost session uses the longer period, or a server that keeps losing sessions would be initialized in a loop.
-    const healthyMs = server.link.kind === 'http' && !isRenewable ? limits.httpHealthyAfterMs : limits.healthyAfterMs
-    if (clock.monotonic() - attempt.readyAt >= healthyMs) this.#backoff.reset()
-    const repeats = this.#backoff.attempt
-    this.#delayMs = this.#backoff.next()
-    this.#renewsAt = isRenewable && repeats > 0 ? clock.monotonic() + this.#delayMs : 0
-    // One call may have killed a working process, so the next call need not wait.
-    const isImmediate = isRenewable || (wasReady && repeats === 0)
-    this.#refusal = isImmediate ? null : { until: clock.monotonic() + this.#delayMs, said: undefined }
-    this.#options.lost({ reason, wasReady, isRenewable, repeats })
+    this.#options.lost({ reason, cause, wasReady, isRenewable })
+    // The first renewal of a session is due at once.
+    if (isRenewable) this.#handle({ kind: 'tick' })
   }
 
   #end(attempt: Attempt, reason: string, kind: LinkEnd['kind']): void {
-    const { connection } = attempt
-    const wasReady = this.#ready !== null
+    const { connection, isReady } = attempt
     attempt.reason = reason
     attempt.monitor?.stop()
     this.#attempt = null
-    this.#ready = null
-    if (wasReady) this.#process = null
+    if (isReady) this.#process = null
     if (connection === null) return
     this.#closing.add(connection)
     void connection.closed.then(() => this.#closing.delete(connection))
     // If the server is merely unreachable or has lost the session, calls in flight may still complete.
-    if (wasReady && kind !== 'dead') void connection.drained().then(() => connection.close())
+    if (isReady && kind !== 'dead') void connection.drained().then(() => connection.close())
     else void connection.close()
-  }
-
-  #cancelTimer(): void {
-    this.#timer?.cancel()
-    this.#timer = null
   }
 }
 

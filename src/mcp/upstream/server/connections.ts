@@ -5,9 +5,12 @@
 import type { SessionId } from '../../../model/ids.ts'
 import type { Isolation } from '../../../model/isolation.ts'
 import type { Offer } from '../../../model/offer.ts'
+import type { OperatingError } from '../../../model/operating-error.ts'
+import type { RequestContext } from '../../../model/principal.ts'
 import type { JsonText } from '../../../std/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
+import type { Refusal } from '../connection/mcp-connection.ts'
 import type { Mask } from '../mask.ts'
 import type { EndpointState } from './endpoint-set.ts'
 
@@ -40,7 +43,27 @@ export type Connections = {
   /** Why the server's lists are incomplete or out of date, masked. */
   readonly listProblems: readonly string[]
   readonly perSessionCount: number
+  /** Only if each user has a process or a connection. */
+  readonly users?: Users | undefined
 }
+
+/** The processes that belong to principals or accounts, by the key of the user's credential. */
+export type Users = {
+  keys(): readonly string[]
+  /** Those with a process and a recent call or a subscription, the most recent first. */
+  active(): readonly ActiveUser[]
+  isBusy(key: string): boolean
+  /** Starts the user's process in advance, in its turn and without evicting. Resolves with null once it is ready, and never rejects. */
+  start(user: ActiveUser, cancelled: Signal): Promise<OperatingError | null>
+  /** Ends the process once its calls have ended. Returns the sessions that have used it. */
+  end(key: string): readonly SessionId[]
+}
+
+/** Plain JSON. `context` holds only the principal of the user's last call. */
+export type ActiveUser = { readonly key: string; readonly context: RequestContext | undefined; readonly isBusy: boolean }
+
+/** What is known of why a start failed. `conflict`: the process said that another holds its lock or its port. */
+export type Cause = Refusal | 'conflict'
 
 /**
  * What the connections report through `onStatus`.
@@ -53,6 +76,8 @@ export type ConnectionStatus = {
   readonly status: 'starting' | 'ready' | 'failed'
   /** One masked sentence, with the server's last words if it had any. A ready server has one only while it is unhealthy. */
   readonly reason: string
+  /** Only with `failed`. Code reads this, and people read `reason`. */
+  readonly cause?: Cause | null
   /** The last listings, filtered. */
   readonly offer: Offer | null
   /** Which sessions share a connection. */

@@ -44,6 +44,11 @@ export class HeaderConnections implements Connections {
     return this.#current.perSessionCount
   }
 
+  /** A connection with forwarded headers cannot start in advance, because only a call brings them. */
+  get users(): Connections['users'] {
+    return this.#personal === null ? this.#shared.users : undefined
+  }
+
   open(): void {
     this.#shared.open()
   }
@@ -106,7 +111,7 @@ export class HeaderConnections implements Connections {
   }
 
   #onStatus(status: ConnectionStatus): void {
-    if (status.status === 'failed' && wantsHeaders(this.#options.server, status.reason)) {
+    if (status.status === 'failed' && wantsHeaders(this.#options.server, status)) {
       this.#refusal = status.reason
       if (this.#personal !== null) return
       this.#personal = new PersonalConnections({ ...this.#options, accounts: this.#accounts })
@@ -124,14 +129,12 @@ export class HeaderConnections implements Connections {
   }
 }
 
-/** If the node sent a credential of its own, a 401 is about that credential. The reason has the same words on every transport. */
-function wantsHeaders({ link, forwardHeaders }: ConfiguredServer, reason: string): boolean {
+/** If the node sent a credential of its own, a 401 is about that credential. */
+function wantsHeaders({ link, forwardHeaders }: ConfiguredServer, { cause }: ConnectionStatus): boolean {
   if (link.kind !== 'http') return false
   const hasHeader = Object.keys(link.headers).some((name) => name.toLowerCase() === 'authorization')
   const hasOwn = !forwardsAuthorization(forwardHeaders) && (hasHeader || !!link.oauth || !!basicAuthorization(link.url))
-  return (
-    /HTTP status 40[03]\b|answered initialize with error/.test(reason) || (!hasOwn && /HTTP status 401\b/.test(reason))
-  )
+  return cause === 'refused' || (cause === 'unauthenticated' && !hasOwn)
 }
 
 /** A caller's account is its credential together with the headers that it forwards. */

@@ -69,6 +69,7 @@ export class MainConnection {
       audience: this.sessions,
       health: { otherCalls: options.otherCalls, changed: (reason) => this.#report({ reason }) },
       clearance: () => [],
+      restart: () => (this.#isDispensable ? 'never' : options.reconnects === true ? 'always' : 'renewable'),
       prepare: (connection, initialize) => this.#prepare(connection, initialize),
       lost: (loss) => this.#lost(loss),
     })
@@ -80,6 +81,10 @@ export class MainConnection {
 
   get isActive(): boolean {
     return this.#loop.isActive && this.#verifying === null
+  }
+
+  get pid(): number | null {
+    return this.#loop.connection?.pid ?? null
   }
 
   get listProblems(): readonly string[] {
@@ -199,21 +204,21 @@ export class MainConnection {
       this.#isAside = false
       void this.sessions.attach(connection, initialize)
       const isolation = isolationOf(server, { initialize, hasSession: connection.hasSession })
-      this.#report({ status: 'ready', reason: '', offer, isolation })
+      this.#report({ status: 'ready', reason: '', cause: null, offer, isolation })
     }
   }
 
-  #lost(loss: Loss): void {
-    const { log, reconnects, hasSiblings } = this.#options
-    const { reason, isRenewable, repeats } = loss
+  #lost({ reason, cause, isRenewable }: Loss): void {
     this.#detach()
-    log.warn('upstream-ended', { reason })
-    if (this.#isAside && this.#verifying === null && hasSiblings()) return
+    this.#options.log.warn('upstream-ended', { reason })
+    if (this.#isDispensable) return
     this.#isAside = false
-    // The first renewal of a lost session is immediate. Repeated ones back off.
-    if (isRenewable && repeats === 0) return void this.#loop.open()
-    if (isRenewable || reconnects === true) this.#loop.reopenLater()
-    if (!isRenewable) this.#report({ status: 'failed', reason })
+    if (!isRenewable) this.#report({ status: 'failed', reason, cause })
+  }
+
+  /** While other processes serve, the failure of one that had stepped aside says nothing about the server. */
+  get #isDispensable(): boolean {
+    return this.#isAside && this.#verifying === null && this.#options.hasSiblings()
   }
 
   #disconnect(): void {

@@ -1,18 +1,18 @@
-/** One member of a server's pool: a connection loop, the sessions on it, and what they must be told when it is replaced. */
+/** One member of the node's pool: a connection loop, the sessions on it, and what they must be told when it is replaced. */
 import type { SessionId } from '../../../model/ids.ts'
 import type { Principal } from '../../../model/principal.ts'
+import type { Member, Stake } from '../../../process/seats.ts'
 import type { JsonText } from '../../../std/json-text.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
 import { notificationText } from '../../protocol/json-rpc.ts'
 import { isSubscribed } from '../connection/clients.ts'
 import type { LinkSource } from '../connection/link.ts'
-import { dependsOnState, sessionContinuity, type Continuity } from '../connection/lost-state.ts'
+import { dependsOnState, forCall, sessionContinuity, type Continuity } from '../connection/lost-state.ts'
 import type { ListKind } from '../listings/listings.ts'
 import type { Listed } from '../listings/session-listings.ts'
 import { ConnectionLoop, type LoopOptions, type LoopSettings, type Loss, type Sending } from './connection-loop.ts'
-import type { Member } from './connection-pool.ts'
 import { LikelyClient } from './likely-client.ts'
-import { callerKeyOf, type Owner } from './owners.ts'
+import { activeMs, callerKeyOf, type Owner } from './owners.ts'
 import type { ServerOptions } from './server-upstreams.ts'
 import { SharedSessions } from './shared-sessions.ts'
 import { SingleSession } from './single-session.ts'
@@ -22,6 +22,7 @@ export type OwnOptions = LoopSettings &
     /** The links of processes that have this sandbox home. */
     linksWith(home: string): LinkSource
     readonly keepsState: Continuity['appliesTo']
+    readonly mayWrite: (call: Call) => boolean
     /** Undefined if nobody has to be told when this owner's process is replaced. */
     continuityOf(owner: string, call: Call): Continuity | undefined
   }
@@ -34,9 +35,13 @@ export type OwnEvents = Pick<LoopOptions, 'clearance' | 'hasSiblings'> & {
 
 /** The connection of one session or one caller. It opens with a call, and after a loss also for a subscription. */
 export class OwnConnection implements Member {
-  readonly key: string
   readonly weight = 1
-  readonly owner: Owner
+  /** It changes once, when a spare gets its user. */
+  owner: Owner
+  /** False for a spare, and for a process that was started in advance, until its first call. */
+  wasCalled = false
+  /** That of its first call, or the one for whom it was started. */
+  principal: Principal | null | undefined
   readonly loop: ConnectionLoop
   /** Null if the connection belongs to one session. */
   readonly shared: SharedSessions | null
@@ -46,13 +51,12 @@ export class OwnConnection implements Member {
   readonly #audience: SharedSessions | SingleSession
   readonly #continuity: Continuity | undefined
   #initialize: JsonText | null = null
-  #principal: Principal | null | undefined
+  #isWritten = false
 
   /** `isContinued`: the session has used the server on an earlier connection. */
   constructor(owner: Owner, isContinued: boolean, options: OwnOptions, events: OwnEvents) {
     const { server, roots, log } = options
     const session = owner.kind === 'session' ? (owner.key as SessionId) : null
-    this.key = owner.key
     this.owner = owner
     this.#options = options
     const send = (call: Call, sending: Sending): Promise<Outcome> => this.loop.call(call, sending)
@@ -73,8 +77,9 @@ export class OwnConnection implements Member {
       identity: owner.identity,
       audience: this.#audience,
       links: owner.home === undefined || server.link.kind !== 'stdio' ? options.links : options.linksWith(owner.home),
-      roots: roots && { ...roots, list: () => roots.list(this.#principal) },
+      roots: roots && { ...roots, list: () => roots.list(this.principal) },
       log: log.child({ [session === null ? 'caller' : 'session']: owner.key.slice(0, keyShown) }),
+      restart: () => (this.hasSubscribers ? 'always' : 'never'),
       // A process can freeze by itself. An HTTP server is checked once, on its main connection.
       health: server.link.kind === 'stdio' ? {} : null,
       prepare: async (connection, initialize) => {
@@ -85,10 +90,21 @@ export class OwnConnection implements Member {
       },
       lost: (loss) => {
         this.#audience.detach()
-        if (this.hasSubscribers) this.loop.reopenLater(() => this.hasSubscribers)
         events.closed(loss)
       },
     })
+  }
+
+  get key(): string {
+    return this.owner.key
+  }
+
+  get isActive(): boolean {
+    return this.loop.isActive
+  }
+
+  get pid(): number | null {
+    return this.loop.connection?.pid ?? null
   }
 
   get hasSubscribers(): boolean {
@@ -97,12 +113,14 @@ export class OwnConnection implements Member {
 
   /** The key of the credential that it serves. A session's has none before its first call. */
   get credential(): string {
-    return this.owner.kind === 'session' ? callerKeyOf({ principal: this.#principal ?? null }) : this.key
+    return this.owner.kind === 'session' ? callerKeyOf({ principal: this.principal ?? null }) : this.key
   }
 
-  get evictionCost(): number {
-    if (this.hasSubscribers) return 2
-    return this.loop.isActive && this.owner.kind !== 'spare' ? 1 : 0
+  get stake(): Stake {
+    if (this.hasSubscribers) return 'subscriptions'
+    if (!this.isActive || this.owner.kind === 'spare') return 'nothing'
+    // A process that was started in advance is about to take over from one with state.
+    return this.#isWritten || !this.wasCalled ? 'state' : 'start'
   }
 
   /** Undefined unless the connection accepts calls. */
@@ -116,6 +134,7 @@ export class OwnConnection implements Member {
     const { idleMs, kind, key } = this.owner
     const client = kind === 'session' ? clients.find(key as SessionId) : undefined
     if (this.hasSubscribers || (client !== undefined && isSubscribed(client, server.name))) return idleMs
+    if (!this.wasCalled && kind === 'caller') return activeMs - unusedMs
     // An open client stream also counts as use, even without calls on this node. The session record reflects it.
     return Math.min(idleMs, Math.max(idleMs - unusedMs, client === undefined ? 0 : clients.leftMs(key as SessionId)))
   }
@@ -128,12 +147,14 @@ export class OwnConnection implements Member {
   }
 
   call(call: Call, { listener, cancelled }: Sending): Promise<Outcome> {
-    this.#actFor(call.context?.principal)
+    this.wasCalled = true
+    this.#isWritten ||= dependsOnState(call) && this.#options.mayWrite(call)
+    this.actFor(call.context?.principal)
     if (call.origin !== null) this.join(call.origin.session)
     // The record also says which process a subscriber needs after a restart. Subscribing must not use up its notice.
     const ofSubscriber = call.method === 'resources/subscribe' ? this.#continuityOf(call) : undefined
     if (ofSubscriber?.isBroken(this.loop.process) === false && this.shared) ofSubscriber.follow(this.loop.process)
-    const continuity = dependsOnState(call) ? this.#continuityOf(call) : undefined
+    const continuity = dependsOnState(call) ? forCall(this.#continuityOf(call), this.#options.server, call) : undefined
     return this.#audience.call(call, { listener, cancelled, continuity })
   }
 
@@ -154,9 +175,9 @@ export class OwnConnection implements Member {
   }
 
   /** Names the principal whose roots the server gets. A connection that a subscription opened has none yet. */
-  #actFor(principal: Principal | null | undefined): void {
-    const mustAskAgain = !this.#principal && principal && this.#options.roots !== undefined
-    this.#principal ??= principal
+  actFor(principal: Principal | null | undefined): void {
+    const mustAskAgain = !this.principal && principal && this.#options.roots !== undefined
+    this.principal ??= principal
     if (mustAskAgain) this.loop.connection?.notify(notificationText('notifications/roots/list_changed'))
   }
 }

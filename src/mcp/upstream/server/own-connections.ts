@@ -1,36 +1,49 @@
 /** Opens, finds and ends the connections that belong to single clients. */
 import type { SessionId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import type { Claim } from '../../../process/pool.ts'
+import { Seats } from '../../../process/seats.ts'
+import type { Signal } from '../../../std/signal.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { jsonMember, type JsonText } from '../../../std/json-text.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
+import { notSent } from '../connection/unanswered.ts'
 import { listAskedBy, listingsTooLarge, type ListKind } from '../listings/listings.ts'
 import { SessionListings, type SessionListingsOptions } from '../listings/session-listings.ts'
 import type { Sending } from './connection-loop.ts'
-import { ConnectionPool, type PoolOptions } from './connection-pool.ts'
+import type { ActiveUser, Users } from './connections.ts'
 import type { MainConnection } from './main-connection.ts'
 import { OwnConnection, type OwnOptions } from './own-connection.ts'
-import type { Owner } from './owners.ts'
+import { activeAmong, callerOwner, claimOf, keepsSpare, quotaOf, spareKey, spareOwner, type Owner } from './owners.ts'
+import type { ServerOptions } from './server-upstreams.ts'
 
 export type OwnConnectionsOptions = OwnOptions &
-  Pick<PoolOptions, 'hasRoom'> &
+  Pick<ServerOptions, 'pool' | 'quota' | 'version'> &
   Pick<SessionListingsOptions, 'offered' | 'allowed'> & {
     readonly main: Pick<MainConnection, 'isActive' | 'stepAside' | 'returnLater' | 'verify' | 'markStale'>
   }
 
 /** The connections of one server that belong to a session or a caller, and the lists that their sessions have seen on them. */
-export class OwnConnections {
+export class OwnConnections implements Users {
   readonly #options: OwnConnectionsOptions
-  readonly #pool: ConnectionPool<OwnConnection>
+  readonly #seats: Seats<OwnConnection>
   readonly #lists: SessionListings
   /** Subscribed sessions that wait for room. */
   readonly #adoptions = new Map<SessionId, Timer>()
   #unwatch: (() => void)[] | null = null
+  #isAddingSpare = false
   #isStopped = false
 
   constructor(options: OwnConnectionsOptions) {
     this.#options = options
-    this.#pool = new ConnectionPool({ ...options, onRemoved: () => options.main.returnLater() })
+    this.#seats = new Seats(options.pool, {
+      quota: options.quota ?? quotaOf(options.server),
+      isNested: options.quota !== undefined,
+      onRemoved: () => {
+        if (this.#seats.size === 1) this.end(spareKey)
+        options.main.returnLater()
+      },
+    })
     this.#lists = new SessionListings({
       ...options,
       server: options.server.name,
@@ -39,24 +52,24 @@ export class OwnConnections {
   }
 
   /** Those that are open or opening. */
-  get active(): OwnConnection[] {
-    return this.#pool.members.filter(({ loop }) => loop.isActive)
+  get open(): OwnConnection[] {
+    return this.#seats.members.filter(({ isActive }) => isActive)
   }
 
   /** Whether any has a process or a socket, or is about to. */
   get isInUse(): boolean {
-    return this.#pool.all.some(({ loop }) => loop.isActive || loop.exits.length > 0)
+    return this.#seats.all.some(({ loop }) => loop.isActive || loop.exits.length > 0)
   }
 
   get hasSubscribers(): boolean {
-    return this.#pool.members.some(({ hasSubscribers }) => hasSubscribers)
+    return this.#seats.members.some(({ hasSubscribers }) => hasSubscribers)
   }
 
   call(owner: Owner, call: Call, sending: Sending): Promise<Outcome> {
-    const own = this.#use(owner, call.origin?.isContinued === true)
+    const own = this.#use(owner, call.origin?.isContinued === true, claimOf(call))
     if (own instanceof OperatingError)
       return Promise.resolve({ kind: own.code === 'overloaded' ? 'rejected' : 'not-sent', error: own })
-    const perform = (): Promise<Outcome> => this.#pool.during(own, () => own.call(call, sending))
+    const perform = (): Promise<Outcome> => this.#seats.during(own, () => own.call(call, sending))
     const list = listAskedBy(call.method)
     if (list === undefined) return perform()
     const { limits, server } = this.#options
@@ -70,9 +83,44 @@ export class OwnConnections {
     return this.#lists.during({ session: call.origin.session, cancelled: sending.cancelled }, list, bounded)
   }
 
+  keys(): string[] {
+    return this.#seats.members.map(({ key }) => key)
+  }
+
+  active(): ActiveUser[] {
+    const users = this.open.filter(({ owner }) => owner.kind === 'caller')
+    return activeAmong(
+      users.map((own) => {
+        const idleMs = this.#seats.idleMsOf(own)
+        return { key: own.key, principal: own.principal, idleMs: own.hasSubscribers ? idleMs && 0 : idleMs }
+      }),
+    )
+  }
+
+  isBusy(key: string): boolean {
+    return this.#seats.isBusy(key)
+  }
+
+  start({ key, context }: ActiveUser, cancelled: Signal): Promise<OperatingError | null> {
+    const { server, version, pool } = this.#options
+    return pool.inAdvance(async () => {
+      if (cancelled.aborted) return notSent(server.name, 'no longer needs the process').error
+      const own = this.#use(callerOwner(server, key, version), true, 'free')
+      if (own instanceof OperatingError) return own
+      own.actFor(context?.principal)
+      return this.#openInAdvance(own)
+    })
+  }
+
+  end(key: string): SessionId[] {
+    const own = this.#seats.get(key)
+    if (own !== undefined) this.#seats.remove(own)
+    return [...(own?.sessions ?? [])]
+  }
+
   /** The filtered list of the owner's open connection. Null if there is none, or if the main connection lists the same. */
   async ownList(key: string, kind: ListKind): Promise<JsonText | null> {
-    const listed = this.#pool.get(key)?.listed
+    const listed = this.#seats.get(key)?.listed
     return listed === undefined ? null : this.#lists.differing(listed, kind)
   }
 
@@ -80,8 +128,8 @@ export class OwnConnections {
   adopt(owner: Owner, session: SessionId, retry: () => void): void {
     if (this.#isStopped) return
     const { clock, limits } = this.#options
-    const isKnown = this.#pool.get(owner.key) !== undefined
-    const own = this.#use(owner, true)
+    const isKnown = this.#seats.get(owner.key) !== undefined
+    const own = this.#use(owner, true, 'any')
     this.#cancelAdoption(session)
     if (own instanceof OperatingError)
       return void this.#adoptions.set(session, clock.after(limits.isolatedRetryAfterMs, retry))
@@ -92,7 +140,7 @@ export class OwnConnections {
 
   /** Another node now serves the session. Its own connection closes once its calls have ended. */
   release(session: SessionId): void {
-    for (const own of this.#pool.members) if (own.sessions.delete(session)) own.shared?.release(session)
+    for (const own of this.#seats.members) if (own.sessions.delete(session)) own.shared?.release(session)
     this.#forget(session, { now: false })
   }
 
@@ -101,7 +149,7 @@ export class OwnConnections {
   }
 
   sessionsEnded(ended: ReadonlySet<SessionId>): void {
-    for (const own of this.#pool.members) {
+    for (const own of this.#seats.members) {
       if (own.shared === null) continue
       const used = new Set([...own.sessions].filter((session) => ended.has(session) && own.sessions.delete(session)))
       if (used.size > 0) own.shared.sessionsEnded(used)
@@ -110,7 +158,7 @@ export class OwnConnections {
   }
 
   closeAll(): void {
-    for (const own of this.#pool.members) this.#pool.remove(own)
+    for (const own of this.#seats.members) this.#seats.remove(own)
   }
 
   stop(): Promise<void> {
@@ -118,19 +166,55 @@ export class OwnConnections {
     for (const unwatch of this.#unwatch ?? []) unwatch()
     for (const session of this.#adoptions.keys()) this.#cancelAdoption(session)
     this.#lists.stop()
-    return this.#pool.stop()
+    return this.#seats.stop()
   }
 
-  #use(owner: Owner, isContinued: boolean): OwnConnection | OperatingError {
-    return this.#pool.use(owner.key, () => {
+  /** A failure leaves no backoff behind for the first call. */
+  async #openInAdvance(own: OwnConnection): Promise<OperatingError | null> {
+    const failure = await this.#seats.during(own, () => own.loop.open())
+    if (failure !== null && !own.wasCalled && !own.hasSubscribers) this.#seats.remove(own)
+    return failure
+  }
+
+  /** Only beside a user's process, which shows that users come, and so that the spare never holds a lock that one needs. */
+  #addSpare(): void {
+    const { server, version, pool } = this.#options
+    if (!keepsSpare(server) || this.#isAddingSpare) return
+    this.#isAddingSpare = true
+    void pool.inAdvance(async () => {
+      this.#isAddingSpare = false
+      if (this.#seats.get(spareKey) !== undefined || !this.open.some(({ pid }) => pid !== null)) return
+      const spare = this.#use(spareOwner(server, version), false, 'free')
+      if (!(spare instanceof OperatingError)) await this.#openInAdvance(spare)
+    })
+  }
+
+  /** A user who has written before gets a new process, since the spare may have read that user's files too early. */
+  #takeSpare(owner: Owner): void {
+    const { processes, server } = this.#options
+    const spare = this.#seats.get(spareKey)
+    if (spare?.listed === undefined || owner.home === undefined || this.#seats.get(owner.key) !== undefined) return
+    if (processes?.has(server.name, owner.key) === true) return
+    this.#seats.reassign(spareKey, owner.key)
+    spare.owner = owner
+    this.#addSpare()
+  }
+
+  #use(owner: Owner, isContinued: boolean, claim: Claim): OwnConnection | OperatingError {
+    this.#takeSpare(owner)
+    return this.#seats.use(owner.key, claim, () => {
       const { main, clients } = this.#options
       this.#unwatch ??= this.#watchCallers()
       const own: OwnConnection = new OwnConnection(owner, isContinued, this.#options, {
-        clearance: () => [...main.stepAside(), ...this.#pool.clearance()],
-        hasSiblings: () => main.isActive || this.active.some((other) => other !== own),
-        opened: () => own.sessions.forEach((session) => this.#lists.recheck(session)),
+        clearance: () => [...main.stepAside(), ...this.#seats.clearance(own)],
+        hasSiblings: () => main.isActive || this.open.some((other) => other !== own),
+        opened: () => {
+          own.sessions.forEach((session) => this.#lists.recheck(session))
+          if (own.wasCalled) this.#addSpare()
+        },
         closed: ({ wasReady }) => {
-          const loops = this.#pool.all.map(({ loop }) => loop)
+          if (own.key === spareKey) this.end(spareKey)
+          const loops = this.#seats.all.map(({ loop }) => loop)
           if (!wasReady && !loops.some(({ isActive }) => isActive)) main.verify(loops.flatMap(({ exits }) => exits))
           main.returnLater()
         },
@@ -150,24 +234,25 @@ export class OwnConnections {
     if (processes === undefined) return []
     return [
       processes.onRevoked((hasEnded) => {
-        for (const own of this.#pool.members) if (hasEnded(own.credential)) this.#pool.remove(own, { now: true })
+        for (const own of this.#seats.members) if (hasEnded(own.credential)) this.#seats.remove(own, { now: true })
       }),
       processes.onMoved((name, key) => {
-        const own = name === server.name ? this.#pool.get(key) : undefined
-        if (own !== undefined) this.#pool.remove(own)
+        const own = name === server.name ? this.#seats.get(key) : undefined
+        // A process that was started in advance is the one that the user is about to move to.
+        if (own !== undefined && (own.wasCalled || own.sessions.size > 0)) this.#seats.remove(own)
       }),
     ]
   }
 
   #usedBy(session: SessionId): OwnConnection | undefined {
-    return this.#pool.get(session) ?? this.#pool.members.find(({ sessions }) => sessions.has(session))
+    return this.#seats.get(session) ?? this.#seats.members.find(({ sessions }) => sessions.has(session))
   }
 
   #forget(session: SessionId, when: { readonly now: boolean }): void {
     this.#cancelAdoption(session)
     this.#lists.forget(session)
-    const own = this.#pool.get(session)
-    if (own !== undefined) this.#pool.remove(own, when)
+    const own = this.#seats.get(session)
+    if (own !== undefined) this.#seats.remove(own, when)
   }
 
   #cancelAdoption(session: SessionId): void {

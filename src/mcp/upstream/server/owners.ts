@@ -10,15 +10,19 @@
  * Without authentication, `session` leaves the API and workflows on the main connection, since they are all one caller.
  */
 import { callerKeys } from '../../../model/caller.ts'
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import { spreadsUsers, type ConfiguredServer } from '../../../model/configured-server.ts'
+import { isPersonal } from '../../../model/credential-references.ts'
 import type { SessionId } from '../../../model/ids.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { Principal, RequestContext } from '../../../model/principal.ts'
+import type { Claim, Quota } from '../../../process/pool.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { toJsonText } from '../../../std/json-text.ts'
+import type { Call } from '../../calls/call.ts'
 import { appsClientCapabilities } from '../../protocol/apps.ts'
 import { emptyObject, patched, type ClientEnvelope } from '../../protocol/modern.ts'
 import type { PooledClient } from '../connection/clients.ts'
 import { nodeIdentity, type Identity } from '../connection/mcp-connection.ts'
+import type { ActiveUser } from './connections.ts'
 import type { ClientSession } from './upstream.ts'
 
 export type Owner = {
@@ -49,6 +53,38 @@ export function callerOwner({ isolation }: ConfiguredServer, key: string, versio
   const home = key === anonymous ? undefined : key
   return { key, kind: 'caller', identity: { ...node, capabilities: everyCapability }, idleMs: Infinity, home }
 }
+
+/** A process that waits for the next new user. Its links are a principal's, so that its stderr is private. */
+export function spareOwner(server: ConfiguredServer, version: string): Owner {
+  return { ...callerOwner(server, spareKey, version), kind: 'spare' }
+}
+
+export const spareKey = 'spare'
+
+/** A sandbox and a package bind a user's home or files to a process when it is spawned. */
+export function keepsSpare(server: ConfiguredServer): boolean {
+  return spreadsUsers(server) && server.link.kind === 'stdio' && !server.sandbox && !server.package && !isPersonal(server)
+}
+
+export function quotaOf(server: ConfiguredServer): Quota {
+  const { name, isolatedMax, link } = server
+  return { server: name, max: isolatedMax, isProgram: link.kind === 'stdio', isSpread: spreadsUsers(server) }
+}
+
+export function claimOf({ skipsEviction }: Call): Claim {
+  return skipsEviction ? 'free' : 'any'
+}
+
+/** `idleMs` is null for a user with a call in flight. */
+export function activeAmong(users: readonly { key: string; principal: Principal | null | undefined; idleMs: number | null }[]): ActiveUser[] {
+  return users
+    .filter(({ idleMs }) => (idleMs ?? 0) < activeMs)
+    .sort((a, b) => (a.idleMs ?? -1) - (b.idleMs ?? -1))
+    .map(({ key, principal, idleMs }) => ({ key, context: principal ? { principal } : undefined, isBusy: idleMs === null }))
+}
+
+/** A user counts as active for this long after a call. A process that was started in advance waits as long for its first. */
+export const activeMs = 600_000
 
 export function callerKeyOf(context: RequestContext | undefined): string {
   return callerKeys.process(context) ?? anonymous

@@ -1,19 +1,20 @@
 /**
  * A server that every caller reaches with credentials of its own. The node has no connection in its own name, so the server is ready
  * at once, with a placeholder for its listings. Each account gets a complete `ServerUpstreams` from the pool. It opens with the
- * account's first call, and closes when it is idle, when its credentials change, or when `isolatedMax` needs the room. No call ever
+ * account's first call, and closes when it is idle, when its credentials change, or when the pool needs the room. No call ever
  * uses another account's.
  *
  * The status therefore rests on indirect evidence. The server fails if its program is missing from the node. It is unhealthy while
  * the latest starts of several principals have failed and nobody is connected. One principal's failure may be its own wrong key.
  * It fails if `AccountFailures` blames it. Only a call can clear it, so the next `open` admits calls again and keeps the reason.
  */
-import { randomUUID } from 'node:crypto'
 import { callerKeys } from '../../../model/caller.ts'
 import type { SessionId } from '../../../model/ids.ts'
 import type { Offer } from '../../../model/offer.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isSessionOf } from '../../../model/session-owner.ts'
+import type { Claim, Quota } from '../../../process/pool.ts'
+import { Seats, type Member, type Stake } from '../../../process/seats.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { deferred } from '../../../std/deferred.ts'
 import { toJsonText } from '../../../std/json-text.ts'
@@ -22,16 +23,18 @@ import { within } from '../../../std/within.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
 import { toolNameOf } from '../../routing/demand.ts'
 import { connectTool, placeholderOffer } from '../../routing/personal-servers.ts'
+import { dependsOnState } from '../connection/lost-state.ts'
+import { notSent } from '../connection/unanswered.ts'
 import { ownListMethod, refreshListMethod } from '../listings/listings.ts'
 import type { Mask } from '../mask.ts'
 import { AccountFailures } from './account-failures.ts'
 import type { Account, Accounts, AccountUser, ConnectionCredentials } from './accounts.ts'
 import { timeOf } from './call-time.ts'
 import type { ConnectionOptions } from './connection-options.ts'
-import { ConnectionPool, type Member } from './connection-pool.ts'
-import type { Connections, ConnectionStatus } from './connections.ts'
+import type { ActiveUser, Connections, ConnectionStatus, Users } from './connections.ts'
 import { connectEndpoints, type EndpointSet } from './endpoint-set.ts'
-import type { ServerOptions, ServerUpstreams } from './server-upstreams.ts'
+import { activeAmong, claimOf, quotaOf } from './owners.ts'
+import { ServerUpstreams, type ServerOptions } from './server-upstreams.ts'
 
 export type PersonalOptions = Omit<ServerOptions, keyof ConnectionOptions> &
   Pick<ServerOptions, 'server'> & {
@@ -39,10 +42,11 @@ export type PersonalOptions = Omit<ServerOptions, keyof ConnectionOptions> &
     readonly connect: (credentials: ConnectionCredentials) => ConnectionOptions
   }
 
-export class PersonalConnections implements Connections {
+export class PersonalConnections implements Connections, Users {
   readonly #options: PersonalOptions
-  readonly #instance = randomUUID()
-  readonly #pool: ConnectionPool<AccountConnections>
+  readonly #instance: string
+  readonly #quota: Quota
+  readonly #seats: Seats<AccountConnections>
   /** Principals whose start has failed since the last one that succeeded. */
   readonly #unconnected = new Set<string>()
   readonly #failures: AccountFailures
@@ -56,7 +60,9 @@ export class PersonalConnections implements Connections {
 
   constructor(options: PersonalOptions) {
     this.#options = options
-    this.#pool = new ConnectionPool(options)
+    this.#instance = options.random.uuid()
+    this.#quota = quotaOf(options.server)
+    this.#seats = new Seats(options.pool, { quota: this.#quota })
     this.#failures = new AccountFailures(options)
   }
 
@@ -65,11 +71,53 @@ export class PersonalConnections implements Connections {
   }
 
   get perSessionCount(): number {
-    return this.#pool.members.reduce((sum, { weight }) => sum + weight, 0)
+    return this.#seats.members.reduce((sum, { upstream }) => sum + Math.max(1, upstream.perSessionCount), 0)
+  }
+
+  /** Under any other isolation, an account's sessions may have processes of their own, which stay with them. */
+  get users(): Users | undefined {
+    const { isolation } = this.#options.server
+    return isolation === 'shared' || isolation === 'principal' ? this : undefined
+  }
+
+  keys(): string[] {
+    return this.#seats.members.map(({ account }) => account.id)
+  }
+
+  active(): ActiveUser[] {
+    const connected = this.#seats.members.filter(({ offer }) => offer !== null)
+    return activeAmong(
+      connected.map((own) => ({ key: own.account.id, principal: own.account.principal, idleMs: this.#seats.idleMsOf(own) })),
+    )
+  }
+
+  isBusy(key: string): boolean {
+    return this.#seats.isBusy(key)
+  }
+
+  start({ context }: ActiveUser, cancelled: Signal): Promise<OperatingError | null> {
+    const { accounts, server, pool } = this.#options
+    return pool.inAdvance(async () => {
+      const account = accounts.find(server, { context })
+      if (account instanceof OperatingError) return account
+      // An exchanged token comes only with a call.
+      if (cancelled.aborted || account.admit) return notSent(server.name, 'starts only with a call').error
+      const own = this.#use(account, 'free')
+      if (own instanceof OperatingError) return own
+      if (own.user.context === undefined) own.user = { context }
+      await this.#seats.during(own, () => own.opened.promise)
+      return own.offer === null ? notSent(server.name, 'did not start for the account').error : null
+    })
+  }
+
+  end(key: string): SessionId[] {
+    const own = this.#seats.get(key)
+    if (own !== undefined) this.#seats.remove(own)
+    return [...(own?.sessions ?? [])]
   }
 
   masksOf(principal: string | null): Mask[] {
-    return this.#pool.all.flatMap(({ account, mask }) => ((account.principal?.id ?? null) === principal ? [mask] : []))
+    return this.#seats.all.flatMap(({ account, mask }) => ((account.principal?.id ?? null) === principal ? [mask] : []))
   }
 
   allowed(offer: Offer): Offer {
@@ -90,9 +138,9 @@ export class PersonalConnections implements Connections {
   }
 
   closeIfUnused(): boolean {
-    for (const own of this.#pool.members)
-      if (!this.#pool.isBusy(own) && !own.upstream.holdsState) this.#pool.remove(own)
-    if (this.#pool.members.length > 0) return false
+    for (const own of this.#seats.members)
+      if (!this.#seats.isBusy(own.account.id) && !own.upstream.holdsState) this.#seats.remove(own)
+    if (this.#seats.members.length > 0) return false
     this.#reason = null
     return true
   }
@@ -101,7 +149,7 @@ export class PersonalConnections implements Connections {
     this.#reason = null
     this.#forgetFailures()
     this.#unsubscribe?.()
-    return this.#pool.stop()
+    return this.#seats.stop()
   }
 
   answerClosed({ method }: Call): Promise<Outcome> | null {
@@ -114,7 +162,7 @@ export class PersonalConnections implements Connections {
     if (call.method === refreshListMethod) return emptyResult
     if (call.method === ownListMethod)
       return (
-        this.#pool.get(callerKeys.account(call.context) ?? '')?.upstream.call(call, listener, cancelled) ?? emptyResult
+        this.#seats.get(callerKeys.account(call.context) ?? '')?.upstream.call(call, listener, cancelled) ?? emptyResult
       )
     // A ping follows a change of credentials at once. The old connection would publish the old account's listings.
     if (isListingPing(call)) await accounts.catchUp()
@@ -122,10 +170,10 @@ export class PersonalConnections implements Connections {
     let account = accounts.find(server, call)
     if (account instanceof OperatingError) account = await accounts.catchUp().then(() => accounts.find(server, call))
     if (!(account instanceof OperatingError) && account.admit) account = (await account.admit(call)) ?? account
-    const own = account instanceof OperatingError ? account : this.#use(account)
+    const own = account instanceof OperatingError ? account : this.#use(account, claimOf(call))
     if (own instanceof OperatingError) return { kind: 'rejected', error: own }
-    own.user = { context: call.context, forwardedHeaders: call.forwardedHeaders }
-    const outcome = await this.#pool.during(own, () => this.#callOn(own, call, listener, cancelled))
+    own.note(call)
+    const outcome = await this.#seats.during(own, () => this.#callOn(own, call, listener, cancelled))
     if (outcome.kind !== 'not-sent' && outcome.kind !== 'rejected') return outcome
     // The issuer may have ended the login during the call.
     const now = accounts.find(server, call)
@@ -134,20 +182,23 @@ export class PersonalConnections implements Connections {
   }
 
   adopt(session: SessionId): void {
-    for (const { account, upstream } of this.#pool.members) if (isOwnSession(account, session)) upstream.adopt(session)
+    for (const { account, upstream } of this.#seats.members) if (isOwnSession(account, session)) upstream.adopt(session)
   }
 
   release(session: SessionId): void {
-    for (const { upstream } of this.#pool.all) upstream.release(session)
+    for (const { upstream } of this.#seats.all) upstream.release(session)
   }
 
   /** Only the connection that the session has used passes it on. */
   notify(...notification: Parameters<Connections['notify']>): void {
-    for (const { upstream } of this.#pool.all) upstream.notify(...notification)
+    for (const { upstream } of this.#seats.all) upstream.notify(...notification)
   }
 
   sessionsEnded(ended: ReadonlySet<SessionId>): void {
-    for (const { upstream } of this.#pool.all) upstream.sessionsEnded(ended)
+    for (const { upstream, sessions } of this.#seats.all) {
+      for (const session of sessions) if (ended.has(session)) sessions.delete(session)
+      upstream.sessionsEnded(ended)
+    }
   }
 
   async #callOn(own: AccountConnections, call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
@@ -173,14 +224,14 @@ export class PersonalConnections implements Connections {
     return accounts.publish ? emptyResult : { kind: 'result', result: toJsonText(own.offer) }
   }
 
-  #use(account: Account): AccountConnections | OperatingError {
-    const known = this.#pool.get(account.id)
+  #use(account: Account, claim: Claim): AccountConnections | OperatingError {
+    const known = this.#seats.get(account.id)
     // A new connection need not wait for the backoff of a failed one.
     if (known && (known.account.version !== account.version || known.upstream.status.status === 'failed'))
-      this.#pool.remove(known)
+      this.#seats.remove(known)
     try {
-      const own = this.#pool.use(account.id, () => this.#connect(account))
-      if (own !== known && !(own instanceof OperatingError)) own.openAfter(this.#pool.clearance())
+      const own = this.#seats.use(account.id, claim, () => this.#connect(account))
+      if (own !== known && !(own instanceof OperatingError)) own.openAfter(this.#seats.clearance(own))
       return own
     } catch (error) {
       if (error instanceof OperatingError) return error
@@ -198,7 +249,7 @@ export class PersonalConnections implements Connections {
       // A caller who changes its credentials knows that it gets a new process.
       owner: `${account.id}+${account.version}`,
       reconnects: true,
-      hasRoom: () => own.upstream.perSessionCount === 0 || this.#pool.makeRoom(),
+      quota: this.#quota,
       // One account's failure says nothing about the replica.
       onEndpoint: () => undefined,
       onStatus: (status) => this.#onStatus(own, status),
@@ -213,7 +264,7 @@ export class PersonalConnections implements Connections {
       void this.#publish(own)
     } else if (own.offer === null) {
       own.failure = reason
-      this.#pool.remove(own)
+      this.#seats.remove(own)
     }
     if (status === 'ready') this.#noteStart()
     else this.#noteFailure(own, reason)
@@ -265,7 +316,7 @@ export class PersonalConnections implements Connections {
   }
 
   get #isAnyConnected(): boolean {
-    return this.#pool.members.some(({ upstream }) => upstream.status.status === 'ready')
+    return this.#seats.members.some(({ upstream }) => upstream.status.status === 'ready')
   }
 
   #missingProgram(): string | null {
@@ -287,9 +338,9 @@ export class PersonalConnections implements Connections {
 
   #onAccountsChanged(): void {
     const { accounts, server } = this.#options
-    for (const own of this.#pool.members) {
+    for (const own of this.#seats.members) {
       const account = accounts.find(server, own.user)
-      if (account instanceof OperatingError || account.version !== own.account.version) this.#pool.remove(own)
+      if (account instanceof OperatingError || account.version !== own.account.version) this.#seats.remove(own)
     }
     // New credentials need not wait for the restart.
     if (this.#standing === 'blamed' && this.#failures.verdict() === null) this.open()
@@ -298,14 +349,15 @@ export class PersonalConnections implements Connections {
   async #publish(own: AccountConnections): Promise<void> {
     const { accounts, server } = this.#options
     const { account, offer } = own
-    if (offer !== null && this.#pool.get(account.id) === own)
+    if (offer !== null && this.#seats.get(account.id) === own)
       await accounts.publish?.(account, { server: server.name, instance: this.#instance, offer })
   }
 }
 
 /** One account's copy of the server on this node. */
 class AccountConnections implements Member {
-  readonly key: string
+  /** The sessions that have called it. */
+  readonly sessions = new Set<SessionId>()
   readonly account: Account
   readonly upstream: ServerUpstreams | EndpointSet
   readonly mask: Mask
@@ -318,11 +370,12 @@ class AccountConnections implements Member {
   /** Why it never became ready. */
   failure: string | null = null
   readonly #idleMs: number
+  /** Null before its first call. */
+  #isWritten: boolean | null = null
   #isStopped = false
 
   constructor(account: Account, options: ServerOptions) {
     const { link, timeoutMaxMs } = options.server
-    this.key = account.id
     this.account = account
     this.mask = options.mask
     this.upstream = connectEndpoints(options)
@@ -330,12 +383,29 @@ class AccountConnections implements Member {
     this.#idleMs = Math.max(link.kind === 'stdio' ? processIdleMs : httpIdleMs, timeoutMaxMs)
   }
 
+  /** Its sessions' connections have seats of their own, and the first takes its place. */
   get weight(): number {
-    return Math.max(1, this.upstream.perSessionCount)
+    return this.upstream.perSessionCount === 0 ? 1 : 0
   }
 
-  get evictionCost(): number {
-    return this.upstream.holdsState ? 1 : 0
+  get isActive(): boolean {
+    return this.upstream instanceof ServerUpstreams ? this.upstream.main.isActive : !this.#isStopped
+  }
+
+  get pid(): number | null {
+    return this.upstream instanceof ServerUpstreams ? this.upstream.main.pid : null
+  }
+
+  get stake(): Stake {
+    if (this.upstream.holdsState) return 'subscriptions'
+    return this.#isWritten === false ? 'start' : 'state'
+  }
+
+  note(call: Call): void {
+    const { upstream } = this
+    this.user = { context: call.context, forwardedHeaders: call.forwardedHeaders }
+    if (call.origin !== null) this.sessions.add(call.origin.session)
+    this.#isWritten ||= dependsOnState(call) && (!(upstream instanceof ServerUpstreams) || upstream.mayWrite(call))
   }
 
   keptMs(unusedMs: number): number {

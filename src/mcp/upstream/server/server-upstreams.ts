@@ -13,6 +13,7 @@ import type { Offer } from '../../../model/offer.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { systemContext } from '../../../model/principal.ts'
 import { effectiveAffinity } from '../../../model/routing-policy.ts'
+import type { Pool, Quota } from '../../../process/pool.ts'
 import { asJsonText, jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
@@ -26,6 +27,7 @@ import {
   callerContinuity,
   clientKeyOf,
   dependsOnState,
+  forCall,
   sessionKeyOf,
   type Continuity,
   type ProcessRecords,
@@ -40,7 +42,7 @@ import { PinFilter, type ToolPins } from '../listings/pin-filter.ts'
 import type { Mask } from '../mask.ts'
 import type { Programs } from '../programs.ts'
 import type { LoopSettings, Sending } from './connection-loop.ts'
-import type { Connections, ConnectionStatus } from './connections.ts'
+import type { Connections, ConnectionStatus, Users } from './connections.ts'
 import type { EndpointState } from './endpoint-set.ts'
 import type { PendingCall } from './health-monitor.ts'
 import { MainConnection } from './main-connection.ts'
@@ -67,8 +69,9 @@ export type ServerOptions = Omit<LoopSettings, 'ping'> & {
   readonly isEndpoint?: boolean
   /** Set if the main connection, too, belongs to one caller. */
   readonly owner?: string
-  /** Asked before a connection opens, if other connections count against `isolatedMax` too. */
-  readonly hasRoom?: () => boolean
+  readonly pool: Pool
+  /** Set if other connections count against `isolatedMax` too. */
+  readonly quota?: Quota
   onStatus(status: ConnectionStatus): void
   notifySession(session: SessionId, message: JsonText): void
   /** Sends a resource update to a stateless client's listen stream. */
@@ -120,6 +123,7 @@ export class ServerUpstreams implements Connections {
       main: this.#main,
       linksWith: (home) => links.over(given.linksWith(home)),
       keepsState: this.#keepsState,
+      mayWrite: (call) => this.mayWrite(call),
       continuityOf: (owner, call) => this.#continuityOf(owner, call),
       offered: () => this.#main.settled().then(() => this.#offer),
       allowed: (kind, list) => this.#listingFilter.listed(kind, list),
@@ -149,18 +153,33 @@ export class ServerUpstreams implements Connections {
   }
 
   get perSessionCount(): number {
-    return this.#own.active.length
+    return this.#own.open.length
+  }
+
+  get users(): Users | undefined {
+    return this.#options.server.isolation === 'principal' ? this.#own : undefined
+  }
+
+  /** The connection in the node's name, or in an account's. */
+  get main(): Pick<MainConnection, 'isActive' | 'pid'> {
+    return this.#main
   }
 
   /** Whether a client would lose a subscription, or the state of a session that is known to have some. */
   get holdsState(): boolean {
     if (this.#main.sessions.hasSubscribers || this.#own.hasSubscribers || this.#bridge.pooled.hasSubscribers)
       return true
-    return this.#isOfSessions && this.#own.active.some(({ owner }) => owner.kind === 'session')
+    return this.#isOfSessions && this.#own.open.some(({ owner }) => owner.kind === 'session')
   }
 
   allowed(offer: Offer): Offer {
     return this.#listingFilter.offered(offer)
+  }
+
+  mayWrite(call: Call): boolean {
+    const tool = toolNameOf(call)
+    if (tool === null) return this.#isOfSessions || !dependsOnState(call)
+    return this.#isOfSessions || this.#writingTools.has(tool) || !this.#offer?.tools.includes(JSON.stringify(tool))
   }
 
   masksOf(): readonly Mask[] {
@@ -259,10 +278,10 @@ export class ServerUpstreams implements Connections {
   }
 
   #callMain(call: Call, sending: Sending): Promise<Outcome> {
-    const { owner } = this.#options
+    const { owner, server } = this.#options
     if (this.#soleUser !== null) this.#noteUser(call)
     const continuity = owner !== undefined && dependsOnState(call) ? this.#continuityOf(owner, call) : undefined
-    return this.#main.sessions.call(call, continuity === undefined ? sending : { ...sending, continuity })
+    return this.#main.sessions.call(call, continuity === undefined ? sending : { ...sending, continuity: forCall(continuity, server, call) })
   }
 
   /** Null for the main connection. */
@@ -325,13 +344,8 @@ export class ServerUpstreams implements Connections {
     // Where calls without a session are balanced, every call may find another process.
     if (processes === undefined || (server.isolation !== 'session' && effectiveAffinity(server) === 'none'))
       return undefined
-    const mayWrite = (): boolean => {
-      const tool = toolNameOf(call)
-      if (tool === null) return this.#isOfSessions || !dependsOnState(call)
-      return this.#isOfSessions || this.#writingTools.has(tool) || !this.#offer?.tools.includes(JSON.stringify(tool))
-    }
     const use = { server: server.name, owner, client: clientKeyOf(call) }
-    return callerContinuity(processes, use, { appliesTo: this.#keepsState, mayWrite })
+    return callerContinuity(processes, use, { appliesTo: this.#keepsState, mayWrite: () => this.mayWrite(call) })
   }
 
   #noteUser(call: Call): void {

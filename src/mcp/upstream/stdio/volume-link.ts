@@ -160,7 +160,10 @@ class VolumeLink implements Link {
         this.#answered(requestId)
         events.failed(requestId, failure)
       },
-      spawned: (pid) => volume.processStarted(pid),
+      spawned(pid) {
+ volume.processStarted(pid)
+ events.spawned?.(pid)
+ },
       missed: () => events.missed(),
       ended(end) {
         volume.processEnded()

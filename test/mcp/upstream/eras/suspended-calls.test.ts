@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest'
 import { Traffic } from '../../../../src/features/cluster/drain/traffic.ts'
 import { continuationOf, inputTimeoutMs } from '../../../../src/mcp/calls/stateless.ts'
+import { Random } from '../../../../src/std/random.ts'
 import { SuspendedCalls } from '../../../../src/mcp/upstream/eras/suspended-calls.ts'
 import { LightSignal } from '../../../../src/std/signal.ts'
 
@@ -9,6 +10,7 @@ async function suspend() {
   const [started, responses, timers, received] = [[], [], [], []]
   const traffic = new Traffic({ monotonic: () => 0 })
   const calls = new SuspendedCalls({
+    random: new Random(1),
     node: 'n1',
     respond: (_, response) => responses.push(response),
     unattended: traffic,

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, describe, expect, it, onTestFinished } from 'vitest'
 import { denialIn } from '../../../../src/process/sandbox/denials.ts'
-import { lastWordsOf } from '../../../../src/process/child/last-words.ts'
+import { lastWordsOf, showsConflict } from '../../../../src/process/child/last-words.ts'
 import { waitFor } from '../../../wait.ts'
 import { messageOf, startUpstreams, stdioServer } from '../upstreams-under-test.ts'
 
@@ -119,4 +119,17 @@ describe('the sandbox', () => {
   ])('is not named for %s', (stderr, given) => {
     expect(denialIn(stderr.split('\n'), { ...facts, ...given })).toBeNull()
   })
+})
+
+it.each([
+  ['Error: listen EADDRINUSE: address already in use :::3000', true],
+  ['sqlite3.OperationalError: database is locked', true],
+  ['IO error: Could not set lock on file "notes.db"', true],
+  ['Error: Browser is already in use for /home/profile', true],
+  ["Error: Cannot find module 'left-pad'", false],
+  ["Error: Cannot find module 'proper-lockfile'", false],
+  ["ENOENT: no such file or directory, open 'uv.lock'", false],
+  ['npm error package-lock.json is out of date', false],
+])('sees in "%s" that another process is in the way: %s', (words, isConflict) => {
+  expect(showsConflict(words)).toBe(isConflict)
 })

@@ -1,6 +1,7 @@
 /** The alert rules, as functions from observations to the conditions that hold. */
 import type { AlertRules } from '../../../../config/sections/alerts.ts'
 import type { Amounts } from '../../../../model/routing-policy.ts'
+import type { Evictions } from '../../../../process/pool.ts'
 import { percentile, type Cell } from '../../history/core/frame.ts'
 import type { ServerView } from '../../../servers/management/operations.ts'
 import type { Condition } from './tracker.ts'
@@ -63,6 +64,14 @@ export function highLatency(
     if ((cell['count'] ?? 0) < rule.callsMin || latencyMs <= thresholdMs) return []
     const message = `p95 latency of server ${server} through node ${node} is ${latencyMs} ms (threshold ${thresholdMs} ms)`
     return [{ rule: 'high_latency', subject: server, message }]
+  })
+}
+
+export function processesEvicted(node: string, evictions: ReadonlyMap<string, Evictions>, sinceMs: number): Condition[] {
+  return [...evictions].flatMap(([server, { last, lastAt }]): Condition[] => {
+    const remedy = last === 'isolatedMax' ? 'raise its isolatedMax' : 'raise node.processMemory or add a node'
+    const message = `node ${node} has ended idle users' processes of server ${server} to make room; ${remedy}`
+    return lastAt < sinceMs ? [] : [{ rule: 'processes_evicted', subject: server, message }]
   })
 }
 
