@@ -13,17 +13,18 @@ import type { ConfiguredServer } from '../model/configured-server.ts'
 import type { NodeId } from '../model/ids.ts'
 import { ReconcileLoop } from '../state/reconcile-loop.ts'
 import { within } from '../std/within.ts'
+import type { ServerFeatures } from '../features/servers/local-servers.ts'
 import type { Parts } from './parts.ts'
 import { serveStoredCredentials, type StoredCredentialParts } from './stored-credentials.ts'
 
-/** Gives servers their OAuth tokens and their users' accounts. It must run before servers start. */
+/** Gives servers their OAuth tokens and their users' accounts. */
 export function wireCredentials(
   parts: Parts<'consensus' | 'cluster' | 'events' | 'metrics' | 'operations' | 'servers' | 'peers'> &
     StoredCredentialParts,
-): void {
+): Pick<ServerFeatures, 'tokensOf' | 'accounts'> {
   const { node, peers, events, access, clock, log } = parts
   const { personal, listings } = parts.storedCredentials
-  const { registry, upstreams, replicas } = parts.servers
+  const { registry, replicas } = parts.servers
   const state = parts.cluster.module(credentialsState)
   const stop = new AbortController()
   setMaxListeners(0, stop.signal)
@@ -62,25 +63,17 @@ export function wireCredentials(
       },
     })
   }
-  upstreams.provide({
-    tokensOf: (server) => {
-      const target = targetFor(server)
-      return target && tokensOf(target)
-    },
-  })
   const onAccessChanged = (listener: () => void): (() => void) => access.policies.onChanged(listener)
   const exchange = new TokenExchange({ ...ports, policies: access.policies, log })
-  upstreams.provide({
-    accounts: new ServerAccounts({
-      ...ports,
-      personal,
-      listings,
-      grants: state,
-      targetOf: targetFor,
-      tokensOf,
-      exchange,
-      onAccessChanged,
-    }),
+  const accounts = new ServerAccounts({
+    ...ports,
+    personal,
+    listings,
+    grants: state,
+    targetOf: targetFor,
+    tokensOf,
+    exchange,
+    onAccessChanged,
   })
 
   const logins = new Logins({ ...ports, registry, personal: personal.state, httpOf, challenges })
@@ -109,6 +102,13 @@ export function wireCredentials(
     await within(settle(), { clock, ms: stopGraceMs, cancelled: stop.signal })
     stop.abort()
   })
+  return {
+    accounts,
+    tokensOf(server) {
+      const target = targetFor(server)
+      return target && tokensOf(target)
+    },
+  }
 }
 
 /** A refresh that is cut off may lose the login. */

@@ -8,10 +8,7 @@ import { startUpgrades } from './upgrades.ts'
 import { wireWorkflows } from './workflows.ts'
 import { startSecretRotation } from './secret-rotation.ts'
 import { wireQueries } from './queries.ts'
-import { wireCredentials } from './credentials.ts'
-import { wirePinning } from './pinning.ts'
 import { wireGroups } from './groups.ts'
-import { wireModernMcp } from './modern-mcp.ts'
 
 /** Starts the features in order, before the node serves HTTP. Each registers its own stop with `parts.stops`. */
 export async function startFeatures(parts: NodeParts): Promise<void> {
@@ -19,10 +16,6 @@ export async function startFeatures(parts: NodeParts): Promise<void> {
 }
 
 const features: readonly ((parts: NodeParts) => unknown)[] = [
-  wireCredentials,
-  wirePinning,
-  wireModernMcp,
-  // A connection takes its providers when it is made, so whatever calls `upstreams.provide` comes before this.
   startServers,
   wireRevocations,
   startReload,

@@ -1,5 +1,6 @@
 import type { RpcMethod } from '../net/peers/rpc.ts'
 import type { JsonText } from '../std/json-text.ts'
+import type { ServerFeatures } from '../features/servers/local-servers.ts'
 import type { Parts } from './parts.ts'
 
 /** Carries resource updates to the nodes that hold listen streams, and registers the metrics of stateless requests. */
@@ -9,17 +10,10 @@ export function wireModernMcp({
   peers,
   metrics,
   log,
-}: Parts<'gateway' | 'servers' | 'peers' | 'metrics'>): void {
+}: Parts<'gateway' | 'servers' | 'peers' | 'metrics'>): ServerFeatures['notifyStream'] {
   peers.rpc.handle(resourceUpdated, ({ stream, message }, { from }) => {
     modern.resourceUpdated(stream, from, message)
     return null
-  })
-  servers.upstreams.provide({
-    notifyStream: ({ node, id }, message) => {
-      peers.rpc
-        .request(node, resourceUpdated, { stream: id, message })
-        .catch((error: unknown) => log.debug('resource-update-dropped', { node, error }))
-    },
   })
 
   metrics.counter(
@@ -32,6 +26,11 @@ export function wireModernMcp({
     'Calls to legacy servers that wait for input from a stateless client.',
     () => servers.suspended.size,
   )
+  return ({ node, id }, message) => {
+    peers.rpc
+      .request(node, resourceUpdated, { stream: id, message })
+      .catch((error: unknown) => log.debug('resource-update-dropped', { node, error }))
+  }
 }
 
 const resourceUpdated: RpcMethod<{ stream: string; message: JsonText }, null> = { name: 'mcp.resource-updated' }

@@ -15,6 +15,7 @@ import { HttpListener } from '../api/http/http-listener.ts'
 import { settleMembership } from '../features/cluster/membership/membership.ts'
 import type { ConfigSource } from '../features/cluster/reload/reloader.ts'
 import { Stops } from './shutdown.ts'
+import type { ServerFeatures } from '../features/servers/local-servers.ts'
 import type { NodeParts } from './parts.ts'
 import type { Authenticate } from '../features/security/access/hook.ts'
 import type { Programs } from '../mcp/upstream/programs.ts'
@@ -63,7 +64,10 @@ export type NodeOptions = {
   /** Without it the node cannot reload its configuration. */
   readonly configSource?: ConfigSource
   /** Lets the library connect to the node's parts, before features and servers start. */
-  readonly attach?: (parts: NodeParts, http: Pick<HttpListener, 'handle'>) => void
+  readonly attach?: (
+    parts: NodeParts,
+    http: Pick<HttpListener, 'handle'>,
+  ) => Pick<ServerFeatures, 'rootsOf'> | undefined
   /** Admits requests that carry no known key or token. It turns authentication on. */
   readonly authenticate?: Authenticate | undefined
   /** Answers queries in place of the `llm` endpoint. */

@@ -1,4 +1,4 @@
-/** Wires server packages. Must run before any server starts. Their code is loaded when the first one appears. */
+/** Wires server packages. Their code is loaded when the first one appears. */
 import path from 'node:path'
 import type { PackageAgent } from '../features/servers/packages/agent.ts'
 import type { LocalMachine } from '../features/servers/packages/machine.ts'
@@ -6,6 +6,7 @@ import { ownsBlobGroup, packagesState } from '../features/servers/registry/state
 import { handleUploads } from '../features/servers/packages/upload/handlers.ts'
 import { readFilesBesideCode, readProgress } from '../features/servers/packages/views.ts'
 import type { NodeId } from '../model/ids.ts'
+import type { ServerFeatures } from '../features/servers/local-servers.ts'
 import type { Parts } from './parts.ts'
 
 type PackageParts = Parts<
@@ -13,9 +14,9 @@ type PackageParts = Parts<
 >
 type Loaded = { readonly machine: LocalMachine; readonly agent: PackageAgent }
 
-export function wirePackages(parts: PackageParts): void {
+export function wirePackages(parts: PackageParts): ServerFeatures['packages'] {
   const { config, blobs, cluster, consensus, peers, revocations, operations, stops, clock, log } = parts
-  const { registry, upstreams } = parts.servers
+  const { registry } = parts.servers
   const state = cluster.module(packagesState)
   const changed = blobs.register({
     referenced: state.tables.blobs,
@@ -37,9 +38,6 @@ export function wirePackages(parts: PackageParts): void {
   const hasCopies = parts.disk.files.existsSync(path.join(config.node.dataDir, 'packages'))
   loadIf(hasCopies || hasRecords() || [...registry.entries.values()].some((entry) => entry.package))
 
-  upstreams.provide({
-    packages: { prepare: async (server, stopped) => (await load()).machine.prepare(server, stopped) },
-  })
   peers.rpc.handle(readProgress, async ({ job }) => (await load()).agent.progressOf(job))
   peers.rpc.handle(readFilesBesideCode, async ({ server }) => (await load()).machine.filesBesideCode(server))
   revocations.onRevoked(async (hasEnded) => (await loading)?.machine.removeCopiesOf(hasEnded))
@@ -53,6 +51,7 @@ export function wirePackages(parts: PackageParts): void {
     reserveBytes: config.consensus.reserveBytes,
     clock,
   })
+  return { prepare: async (server, stopped) => (await load()).machine.prepare(server, stopped) }
 }
 
 async function start(parts: PackageParts): Promise<Loaded> {

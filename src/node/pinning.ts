@@ -3,8 +3,8 @@ import { Pins } from '../features/servers/pinning/pins.ts'
 import { pinningState } from '../features/servers/pinning/state.ts'
 import type { Parts } from './parts.ts'
 
-/** Gives replicas the approved tool definitions. It must run before servers start. */
-export function wirePinning(parts: Parts<'cluster' | 'events' | 'metrics' | 'operations' | 'servers' | 'peers'>): void {
+/** Gives replicas the approved tool definitions. */
+export function wirePinning(parts: Parts<'cluster' | 'events' | 'metrics' | 'operations' | 'servers' | 'peers'>): Pins {
   const { node, servers, events, clock, random, log } = parts
   const pins = new Pins(parts.cluster.module(pinningState), {
     clock,
@@ -16,7 +16,6 @@ export function wirePinning(parts: Parts<'cluster' | 'events' | 'metrics' | 'ope
     },
   })
   parts.stops.add('pinning', () => pins.stop())
-  servers.upstreams.provide({ pins })
   handlePinning(parts.operations, {
     pins,
     rpc: parts.peers.rpc,
@@ -29,4 +28,5 @@ export function wirePinning(parts: Parts<'cluster' | 'events' | 'metrics' | 'ope
     ['server'],
     () => [...pins.unapprovedCounts()],
   )
+  return pins
 }

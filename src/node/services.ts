@@ -10,7 +10,7 @@ import { ClusterEvents } from '../features/observability/events/cluster-events.t
 import { ProcessUsage } from '../features/observability/history/process-usage.ts'
 import { DrainingMembers } from '../features/cluster/drain/draining-members.ts'
 import type { HttpListener } from '../api/http/http-listener.ts'
-import { makeLocalServers } from '../features/servers/local-servers.ts'
+import { makeLocalServers, type ServerFeatures } from '../features/servers/local-servers.ts'
 import { openPeerNetwork } from './peer-network.ts'
 import { Reloader } from '../features/cluster/reload/reloader.ts'
 import { Traffic } from '../features/cluster/drain/traffic.ts'
@@ -34,6 +34,9 @@ import type { NodeOptions, RunningNode } from './node.ts'
 import { WaitingCalls } from '../mcp/calls/waiting-calls.ts'
 import { wireBuiltinServer } from './builtin-server.ts'
 import { releaseMemoryWhenIdle } from './memory.ts'
+import { wireCredentials } from './credentials.ts'
+import { wireModernMcp } from './modern-mcp.ts'
+import { wirePinning } from './pinning.ts'
 import { wireTrust } from './trust.ts'
 import { wirePackages } from './packages.ts'
 import { wireVolumes } from './volumes.ts'
@@ -170,6 +173,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     sealer: consensus.sealer,
     credentials: base.storedCredentials.named,
     revocations: base.revocations,
+    features: () => features,
     publisher: () => publisher,
     clock,
     random,
@@ -232,9 +236,16 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const { limiter, authentication } = startAccess(parts, audit, authenticate)
   const builtin = wireBuiltinServer(parts)
   const { serveBuiltinTools } = builtin
-  declarePipelines(parts, { audit, limiter, keyed, serveBuiltinTools, storeVolumeChanges: wireVolumes(parts) })
-  wirePackages(parts)
-  attach?.(parts, http)
+  const { volumes, stage: storeVolumeChanges } = wireVolumes(parts)
+  declarePipelines(parts, { audit, limiter, keyed, serveBuiltinTools, storeVolumeChanges })
+  const features: ServerFeatures = {
+    volumes,
+    packages: wirePackages(parts),
+    rootsOf: attach?.(parts, http)?.rootsOf,
+    ...wireCredentials(parts),
+    pins: wirePinning(parts),
+    notifyStream: wireModernMcp(parts),
+  }
   await startFeatures(parts)
   parts.blobsRegistered()
   builtin.publish()

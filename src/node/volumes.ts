@@ -1,4 +1,4 @@
-/** Wires server volumes. Must run before any server starts. */
+/** Wires server volumes. */
 import { handleVolumes } from '../features/servers/volumes/handlers.ts'
 import { LocalVolumes } from '../features/servers/volumes/local-volumes.ts'
 import { storeVolumeChanges } from '../features/servers/volumes/stage.ts'
@@ -7,10 +7,10 @@ import type { Execute } from '../mcp/calls/stages.ts'
 import type { Stage } from '../std/stage.ts'
 import type { Parts } from './parts.ts'
 
-/** Returns the stage of the call pipeline. */
+/** `stage` belongs to the call pipeline. */
 export function wireVolumes(
   parts: Parts<'blobs' | 'catalog' | 'cluster' | 'consensus' | 'events' | 'operations' | 'peers' | 'servers'>,
-): Stage<Execute> {
+): { readonly volumes: LocalVolumes; readonly stage: Stage<Execute> } {
   const { node, config, blobs, catalog, cluster, consensus, events, operations, peers, stops, clock, random, log } =
     parts
   const { upstreams, registry, placement, policyOf } = parts.servers
@@ -29,7 +29,6 @@ export function wireVolumes(
     random,
     log,
   })
-  upstreams.provide({ volumes })
   void Promise.all([consensus.regained, upstreams.reaped]).then(() => stops.isRunning || volumes.start())
   handleVolumes(operations, {
     state,
@@ -39,11 +38,12 @@ export function wireVolumes(
     rpc: peers.rpc,
     publish: (kind, data) => events.publish(kind, data),
   })
-  return storeVolumeChanges({
+  const stage = storeVolumeChanges({
     volumes,
     leases: parts.servers.runner.leases,
     runningOf: (server) => upstreams.definition(server),
     policyOf,
     catalog: () => catalog.current(),
   })
+  return { volumes, stage }
 }

@@ -26,7 +26,10 @@ export type Quota = {
 export type Claim = 'any' | 'free'
 
 export type Limit = 'isolatedMax' | 'processMemory'
-export type Evictions = Readonly<Record<Limit, number>> & { /** Monotonic time. */ readonly lastAt: number; readonly last: Limit }
+export type Evictions = Readonly<Record<Limit, number>> & {
+  /** Monotonic time. */ readonly lastAt: number
+  readonly last: Limit
+}
 export type ProcessFigures = { readonly running: number; readonly memoryBytes: number; readonly evictions: number }
 
 export type PoolOptions = {

@@ -172,7 +172,9 @@ export class Lifecycle {
     this.#retire(previous, keepsSessions ? rolloutSettingsOf(server).drainMs : 0)
     if (isReady(previous) && keepsUsers(previous.spec.server, server))
       this.#effects.push({ kind: 'move-users', instance: previous })
-    else for (const old of this.draining) if (this.#options.usageOf(old).hasUsers) this.#stop(old, old.spec.server.timeoutMaxMs)
+    else
+      for (const old of this.draining)
+        if (this.#options.usageOf(old).hasUsers) this.#stop(old, old.spec.server.timeoutMaxMs)
   }
 
   #remove(lease: Lease | null): void {

@@ -7,7 +7,7 @@ import { ListingFilter } from '../mcp/upstream/listings/listing-filter.ts'
 import type { ActiveUser, Connections } from '../mcp/upstream/server/connections.ts'
 import type { EndpointState } from '../mcp/upstream/server/endpoint-set.ts'
 import type { StderrLine } from '../process/child/stderr-tail.ts'
-import type { ConnectionProviders, Upstreams } from '../mcp/upstream/upstreams.ts'
+import type { Upstreams } from '../mcp/upstream/upstreams.ts'
 import type { ConfiguredServer } from '../model/configured-server.ts'
 import type { NodeId, ServerName, SessionId } from '../model/ids.ts'
 import type { Offer } from '../model/offer.ts'
@@ -18,10 +18,9 @@ import type { KnownSecrets } from '../std/log/known-secrets.ts'
 import type { Signal } from '../std/signal.ts'
 import { statusOf, type ReplicaStatus } from './model.ts'
 import { notHere, Replica, type ReplicaOptions } from './replica.ts'
-import type { StartProviders } from './start-steps.ts'
 import type { Traffic } from './traffic.ts'
 
-export type LocalReplicasOptions = Omit<ReplicaOptions, 'upstreams' | 'providers' | 'onEndpoint' | 'onChange'> & {
+export type LocalReplicasOptions = Omit<ReplicaOptions, 'upstreams' | 'onEndpoint' | 'onChange'> & {
   readonly upstreams: Upstreams
 }
 
@@ -37,7 +36,6 @@ export class LocalReplicas {
   constructor(options: LocalReplicasOptions) {
     this.#options = {
       ...options,
-      providers: {},
       onChange: (name) => this.#changeListeners.forEach((listener) => listener(name)),
       onEndpoint: (name, state) => this.#endpointListeners.forEach((listener) => listener(name, state)),
     }
@@ -57,11 +55,6 @@ export class LocalReplicas {
     this.#isStopped = true
     for (const replica of this.all()) replica.command({ kind: 'shut-down' })
     await Promise.all(this.all().map((replica) => replica.stopped()))
-  }
-
-  /** Gives the servers that start from now on what a feature of the node supplies. */
-  provide(providers: StartProviders & ConnectionProviders): void {
-    Object.assign(this.#options.providers, providers)
   }
 
   /** A set of replicas with names of its own, which shares this node's connections but is not published. */

@@ -29,10 +29,13 @@ import { isReady, type Command, type Effect, type Instance, type Observation, ty
 import { prepareLaunch, type StartProviders } from './start-steps.ts'
 import { Traffic } from './traffic.ts'
 
+export type Providers = StartProviders & ConnectionProviders
+
 export type ReplicaOptions = {
   readonly node: NodeId
   readonly upstreams: Pick<Upstreams, 'connect' | 'kill' | 'clients' | 'limits' | 'programs'>
-  readonly providers: StartProviders & ConnectionProviders
+  /** Read at each start. Outside a node there are none. */
+  readonly providers?: () => Providers
   readonly clock: Clock
   readonly random: Random
   readonly log: Log
@@ -288,7 +291,7 @@ export class Replica {
         providers,
         upstreams: { programs },
       } = this.#options
-      const launch = prepareLaunch({ ...providers, programs, spec: instance.launched, stopped, fetching })
+      const launch = prepareLaunch({ ...providers?.(), programs, spec: instance.launched, stopped, fetching })
       if (launch instanceof Promise) launch.then((prepared) => this.#connect(instance, prepared)).catch(fail)
       else this.#connect(instance, launch)
     } catch (error) {
@@ -311,7 +314,7 @@ export class Replica {
       notifySession: (session, message) =>
         isAudible(session) && this.#options.notifySession(session, { server: name, message }),
     }
-    traffic.connections = this.#options.upstreams.connect(launch, owner, this.#options.providers)
+    traffic.connections = this.#options.upstreams.connect(launch, owner, this.#options.providers?.() ?? {})
     traffic.connections.open()
   }
 

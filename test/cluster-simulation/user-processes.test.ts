@@ -49,7 +49,7 @@ function scenario({ entry = spread, node = {}, users = 2 }, play) {
       await Promise.all(keys.map((_, user) => call(user, 'add', { text: user })))
       const loops = keys.map(async (_, user) => {
         const answers = []
-        for (; !isOver; await sleep(150)) answers.push(await call(user, 'add', { text: user, ...input }))
+        for (; !isOver; await sleep(400)) answers.push(await call(user, 'add', { text: user, ...input }))
         return answers
       })
       return () => ((isOver = true), Promise.all(loops))

@@ -56,7 +56,7 @@ describe('a start', () => {
   it('fails with the message of a step that throws, and tries the steps again', async () => {
     const t = simulatedReplica()
     let isBroken = true
-    t.replicas.provide({
+    Object.assign(t.providers, {
       tokensOf() {
         if (isBroken) throw new Error('the issuer is gone')
       },
@@ -74,7 +74,7 @@ describe('a start', () => {
   it('gives an exclusive process its epoch, and is fetching while it waits for its volume', async () => {
     const t = simulatedReplica()
     const attached = deferred()
-    t.replicas.provide({ volumes: { directoryOf: () => '/volume', attach: () => attached.promise } })
+    Object.assign(t.providers, { volumes: { directoryOf: () => '/volume', attach: () => attached.promise } })
     t.run('slow', { epoch: 7, server: { volume: {} } })
     const [{ launch }] = t.processes.alive
     const phase = () => phaseOf({ server: 's', ...t.state.published })
@@ -132,7 +132,10 @@ describe('a trial', () => {
 
   it.each([
     ['bad', badExit],
-    ['locked', 'server s exited with code 1: locked gave up; if the server allows only one process at a time, set placement.exclusive'],
+    [
+      'locked',
+      'server s exited with code 1: locked gave up; if the server allows only one process at a time, set placement.exclusive',
+    ],
     ['late', 'server s exited with code 1: late gave up'],
     ['sick', 'health check failed: status 500'],
   ])('of %s fails its rollout once, and is not tried again', async (command, failure) => {

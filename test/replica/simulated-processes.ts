@@ -59,7 +59,8 @@ export class SimulatedProcesses {
     let current: SimulatedProcess | null = null
     /** The process that is ending, and what waits for that. */
     let ending: { process: SimulatedProcess; waiting: (() => void)[] } | null = null
-    const report = (status, reason = '', cause = null) => onStatus({ status, reason, cause, offer: listed, isolation: 'shared' })
+    const report = (status, reason = '', cause = null) =>
+      onStatus({ status, reason, cause, offer: listed, isolation: 'shared' })
     const endCalls = () =>
       calls.forEach((settle) => settle({ kind: 'unknown', error: new OperatingError('outcome-unknown', 'exited') }))
     const afterExit = (next: () => void) => (ending === null ? next() : void ending.waiting.push(next))
@@ -73,7 +74,11 @@ export class SimulatedProcesses {
       }
       current = null
       isWanted = false
-      report('failed', `server ${name} exited with code 1: ${command} gave up`, command === 'locked' ? 'conflict' : null)
+      report(
+        'failed',
+        `server ${name} exited with code 1: ${command} gave up`,
+        command === 'locked' ? 'conflict' : null,
+      )
       endCalls()
     }
     const spawn = () => {

@@ -16,7 +16,9 @@ export function simulatedReplica(seed = 1) {
   /** Every status that was published, as `status` or `status: reason`. */
   const published: string[] = []
   const replacementFailures: string[] = []
+  const providers = {}
   const replicas = new LocalReplicas({
+    providers: () => providers,
     ...ports,
     upstreams: processes,
     onStatus: (_, { status, reason }) => published.push(reason === '' ? status : `${status}: ${reason}`),
@@ -28,6 +30,7 @@ export function simulatedReplica(seed = 1) {
     clock,
     random,
     processes,
+    providers,
     replicas,
     replica,
     state: replica.state,

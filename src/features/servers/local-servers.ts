@@ -32,6 +32,7 @@ import type { ServeCalls } from '../../mcp/forwarding/inbound-calls.ts'
 import type { Replica } from '../../model/replica.ts'
 import type { Programs } from '../../mcp/upstream/programs.ts'
 import { Upstreams } from '../../mcp/upstream/upstreams.ts'
+import type { Providers } from '../../replica/replica.ts'
 import { LocalReplicas } from '../../replica/local-replicas.ts'
 import type { ClientSessions } from '../clients/sessions/client-sessions.ts'
 import type { Cluster } from '../cluster-state/cluster.ts'
@@ -86,6 +87,9 @@ export type LocalServers = {
   stop(): void
 }
 
+/** What the node's other features give to its servers. */
+export type ServerFeatures = Required<Omit<Providers, 'units' | 'sandboxHost' | 'processes'>>
+
 export type LocalServersOptions = {
   readonly config: Config
   readonly configFile: string | undefined
@@ -102,6 +106,8 @@ export type LocalServersOptions = {
   readonly acceptsCalls: () => boolean
   readonly awaitsSessions: RunnerOptions['awaitsSessions']
   readonly publishEvent: (kind: string, data: Readonly<Record<string, unknown>>) => void
+  /** Called only once the runner has started. */
+  readonly features: () => ServerFeatures
   /** Called only after the node has started. */
   readonly publisher: () => Pick<Publisher, 'setReplica' | 'trigger'>
   readonly clock: Clock
@@ -139,10 +145,21 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
   const replicas = (): ReturnType<ReplicaIndex> => cluster.state.replicasByServer()
   const notificationQueues = new NotificationQueues({ epoch: generation, clock })
   const { programs } = options
-  const connections = new Upstreams({ node, generation, sessions, programs, processMemory: config.node.processMemory, log, clock, random, version })
+  const connections = new Upstreams({
+    node,
+    generation,
+    sessions,
+    programs,
+    processMemory: config.node.processMemory,
+    log,
+    clock,
+    random,
+    version,
+  })
   const upstreams: LocalReplicas = new LocalReplicas({
     node,
     upstreams: connections,
+    providers: (): Required<Providers> => ({ ...options.features(), units, sandboxHost, processes }),
     notifySession: (session, notification) => notificationQueues.put(session, notification),
     onStatus(server, status) {
       const running = upstreams.definition(server)
@@ -167,7 +184,6 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
       hasLeftovers: () => connections.hasLeftovers(),
       onChange: () => admission.policiesChanged(),
     })
-  upstreams.provide({ units, sandboxHost, processes })
   const runner = new Runner({
     node,
     labels: { ...config.node.labels, node },

@@ -1,4 +1,5 @@
 import { OperatingError } from '../../model/operating-error.ts'
+import type { ServerFeatures } from '../../features/servers/local-servers.ts'
 import type { NodeParts } from '../../node/parts.ts'
 import { clusterOver } from '../cluster/cluster.ts'
 import type { Cluster } from '../cluster/types.ts'
@@ -85,13 +86,18 @@ export function attachLibrary(parts: NodeParts, { options, events, closed }: Own
   access.filter = callerFilter(options.filter, mounts, log)
 
   const rootsListeners = new Set<() => void>()
-  parts.servers.upstreams.provide({
-    rootsOf: (server) => {
-      const roots = mounts.rootsOf(server) ?? options.roots
-      return roots && rootsSource(roots, server, rootsListeners)
-    },
-  })
-  return { parts, local, sessions, mounts, notifyRootsChanged: () => rootsListeners.forEach((listener) => listener()) }
+  const rootsOf: Attached['rootsOf'] = (server) => {
+    const roots = mounts.rootsOf(server) ?? options.roots
+    return roots && rootsSource(roots, server, rootsListeners)
+  }
+  return {
+    parts,
+    local,
+    sessions,
+    mounts,
+    rootsOf,
+    notifyRootsChanged: () => rootsListeners.forEach((listener) => listener()),
+  }
 }
 
 export type Owner = {
@@ -100,7 +106,7 @@ export type Owner = {
   readonly closed: AbortSignal
 }
 
-export type Attached = {
+export type Attached = Pick<ServerFeatures, 'rootsOf'> & {
   readonly parts: NodeParts
   readonly local: LocalNode
   readonly sessions: NodeSessions

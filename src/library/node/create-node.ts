@@ -33,7 +33,7 @@ export async function startEmbeddedNode(options: CreateNodeOptions): Promise<Quo
   const events = new Emitter<NodeEvents>((error) => ports.log.error('listener-failed', { error }))
   const closed = new AbortController()
   setMaxListeners(0, closed.signal)
-  const attached = deferred<Attached & Pick<QuorateNode, 'handler' | 'handlerAt'>>()
+  const attached = deferred<Omit<Attached, 'rootsOf'> & Pick<QuorateNode, 'handler' | 'handlerAt'>>()
   let fatal: Error | undefined
   const starting = startNode(
     config,
@@ -41,11 +41,11 @@ export async function startEmbeddedNode(options: CreateNodeOptions): Promise<Quo
       version: packageVersion(),
       isNameGiven: loaded.origins.has('cluster.name'),
       ...(typeof given === 'string' && { configSource: { file: given, loaded, load } }),
-      attach: (parts, http) =>
-        attached.resolve({
-          ...attachLibrary(parts, { options, events, closed: closed.signal }),
-          ...embeddedHandlers((request, response) => http.handle(request, response)),
-        }),
+      attach(parts, http) {
+        const { rootsOf, ...library } = attachLibrary(parts, { options, events, closed: closed.signal })
+        attached.resolve({ ...library, ...embeddedHandlers((request, response) => http.handle(request, response)) })
+        return { rootsOf }
+      },
       authenticate: options.authenticate,
       model: options.model,
       stopAsked: closed.signal,

@@ -56,7 +56,7 @@ export type Launch = ConnectionCredentials &
 /** What the connections need from the node's features. */
 export type ConnectionProviders = Pick<ServerOptions, 'pins' | 'notifyStream' | 'processes'> & {
   readonly accounts?: Accounts
-  readonly rootsOf?: (server: ServerName) => RootsSource | undefined
+  readonly rootsOf?: ((server: ServerName) => RootsSource | undefined) | undefined
 }
 
 /** Where the connections report to. */

@@ -17,7 +17,7 @@ async function run(change: object) {
     const open = () => ({ server: user.startsWith('bad') ? broken : server, secrets: [] })
     return { id: user, principal: { id: `key:${user}` }, version: '1', open }
   }
-  t.upstreams.provide({ accounts: { find, onChanged: () => () => undefined } })
+  Object.assign(t.providers, { accounts: { find, onChanged: () => () => undefined } })
   t.run(server)
   await waitFor('its start', () => t.statuses.find(({ status }) => status !== 'starting'))
   const callAs = (name: string) => ((user = name), t.call('s', 'pid'))

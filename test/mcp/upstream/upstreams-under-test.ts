@@ -22,6 +22,8 @@ import { waitFor } from '../../wait.ts'
 export type UnderTest = {
   readonly upstreams: LocalReplicas
   readonly connections: Upstreams
+  /** What the features of a node would give to the servers that start from now on. */
+  readonly providers: object
   readonly dataDir: string
   readonly log: RecordedLog
   /** Stands in for the replicated session records. */
@@ -121,7 +123,9 @@ export async function startUpstreams(
     version: '1.2.3',
     limits: { restartDelayMinMs: 10, restartDelayMaxMs: 100, ...limits },
   })
+  const providers = {}
   const upstreams = new LocalReplicas({
+    providers: () => providers,
     ...ports,
     upstreams: connections,
     notifySession: (session, notification) => notified.push({ session, ...notification }),
@@ -135,6 +139,7 @@ export async function startUpstreams(
   return {
     upstreams,
     connections,
+    providers,
     run,
     dataDir,
     log,

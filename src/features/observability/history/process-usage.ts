@@ -67,4 +67,3 @@ const sum = (left: Usage, right: Usage): Usage => ({ cores: left.cores + right.c
 
 const coresBetween = (before: CpuReading, after: CpuReading): number =>
   Math.max(0, after.cpuMs - before.cpuMs) / Math.max(1, after.atMs - before.atMs)
-

@@ -10,7 +10,18 @@ import type { Revocations } from '../../../model/caller.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { isGuardCall } from '../../../model/principal.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { asJsonText, jsonElements, jsonKind, jsonMember, jsonScalarAt, replaceJson, sliceJson, toJsonText, withJsonMember, type JsonText } from '../../../std/json-text.ts'
+import {
+  asJsonText,
+  jsonElements,
+  jsonKind,
+  jsonMember,
+  jsonScalarAt,
+  replaceJson,
+  sliceJson,
+  toJsonText,
+  withJsonMember,
+  type JsonText,
+} from '../../../std/json-text.ts'
 import { isOfTask } from '../../calls/affinity.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
 import { errorCodeOf } from '../../protocol/server-messages.ts'
@@ -101,7 +112,11 @@ export function lostState(server: string): Outcome {
 }
 
 /** A workflow step, an approved call and a policy's check have nobody who would read a notice in their result. */
-export function forCall(continuity: Continuity | undefined, server: ConfiguredServer, call: Call): Continuity | undefined {
+export function forCall(
+  continuity: Continuity | undefined,
+  server: ConfiguredServer,
+  call: Call,
+): Continuity | undefined {
   if (continuity === undefined || server.lostState !== 'notify') return continuity
   const hasReader = call.context?.workflow === undefined && call.approval === undefined && !isGuardCall(call.context)
   return hasReader ? { ...continuity, notifies: true } : continuity

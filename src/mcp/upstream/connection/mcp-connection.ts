@@ -272,9 +272,9 @@ export class McpConnection {
     const params = `{"protocolVersion":${JSON.stringify(offered)},"capabilities":${capabilities},"clientInfo":${clientInfo}}`
     const answer = await this.#ask('initialize', asJsonText(params))
     if (answer.kind === 'error') {
- this.refusal = 'refused'
- throw this.#refusal('initialize', answer.error)
- }
+      this.refusal = 'refused'
+      throw this.#refusal('initialize', answer.error)
+    }
     if (Buffer.byteLength(answer.result) > limits.offerBytesMax) throw listingsTooLarge(server, limits)
     const result = parseObject(answer.result)
     const protocolVersion = result?.['protocolVersion']

@@ -117,7 +117,8 @@ async function askClient(
   const deliver = (message: JsonText): void => listener.onEvent(message, unpacedFlow)
   for (const [index, [, input]] of requests.entries()) {
     let params = objectAt(input, 'params') ?? emptyObject
-    if (jsonScalarAt(params, 'mode') === 'url') params = patched(params, { elicitationId: toJsonText(rounds.random.uuid()) })
+    if (jsonScalarAt(params, 'mode') === 'url')
+      params = patched(params, { elicitationId: toJsonText(rounds.random.uuid()) })
     const [request] = readServerMessages(requestText(index, String(jsonScalarAt(input, 'method')), params))
     if (request?.kind === 'request') serverRequests.ask(request, { requester, on: null, session, calls: [], deliver })
   }

@@ -117,5 +117,9 @@ export class InferredLink implements Link {
 type Refusal = Exclude<LinkFailure, { kind: 'session-lost' }> & { readonly status: number }
 
 function neither({ status }: Refusal, { kind, reason, statuses = [] }: LinkEnd): LinkEnd {
-  return { kind, reason: `refused Streamable HTTP with HTTP status ${status}, and ${reason}`, statuses: [status, ...statuses] }
+  return {
+    kind,
+    reason: `refused Streamable HTTP with HTTP status ${status}, and ${reason}`,
+    statuses: [status, ...statuses],
+  }
 }

@@ -205,14 +205,23 @@ export class ConnectionLoop {
     if (effect === 'clear') return this.#begin()
     if (effect === 'start') void (attempt && this.#run(attempt))
     else if (effect === 'end') void (attempt && this.#end(attempt, `server ${server.name} was stopped`, 'dead'))
-    else if (effect === 'give-up') log.warn('upstream-given-up', { reason: `a ${title} was lost ${limits.restartsMax} times` })
+    else if (effect === 'give-up')
+      log.warn('upstream-given-up', { reason: `a ${title} was lost ${limits.restartsMax} times` })
     else if (effect !== null) unreachable(effect)
     return attempt
   }
 
   #begin(): Attempt {
     const opened = deferred<OperatingError | null>()
-    const attempt = { opened, connection: null, monitor: null, isReady: false, hasAnswered: false, reason: null, cause: null }
+    const attempt = {
+      opened,
+      connection: null,
+      monitor: null,
+      isReady: false,
+      hasAnswered: false,
+      reason: null,
+      cause: null,
+    }
     this.#attempt = attempt
     const cleared = (): void =>
       attempt === this.#attempt ? void this.#handle({ kind: 'cleared' }) : opened.resolve(this.#failure(attempt))

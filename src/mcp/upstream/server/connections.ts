@@ -60,7 +60,11 @@ export type Users = {
 }
 
 /** Plain JSON. `context` holds only the principal of the user's last call. */
-export type ActiveUser = { readonly key: string; readonly context: RequestContext | undefined; readonly isBusy: boolean }
+export type ActiveUser = {
+  readonly key: string
+  readonly context: RequestContext | undefined
+  readonly isBusy: boolean
+}
 
 /** What is known of why a start failed. `conflict`: the process said that another holds its lock or its port. */
 export type Cause = Refusal | 'conflict'

@@ -63,7 +63,9 @@ export const spareKey = 'spare'
 
 /** A sandbox and a package bind a user's home or files to a process when it is spawned. */
 export function keepsSpare(server: ConfiguredServer): boolean {
-  return spreadsUsers(server) && server.link.kind === 'stdio' && !server.sandbox && !server.package && !isPersonal(server)
+  return (
+    spreadsUsers(server) && server.link.kind === 'stdio' && !server.sandbox && !server.package && !isPersonal(server)
+  )
 }
 
 export function quotaOf(server: ConfiguredServer): Quota {
@@ -76,11 +78,17 @@ export function claimOf({ skipsEviction }: Call): Claim {
 }
 
 /** `idleMs` is null for a user with a call in flight. */
-export function activeAmong(users: readonly { key: string; principal: Principal | null | undefined; idleMs: number | null }[]): ActiveUser[] {
+export function activeAmong(
+  users: readonly { key: string; principal: Principal | null | undefined; idleMs: number | null }[],
+): ActiveUser[] {
   return users
     .filter(({ idleMs }) => (idleMs ?? 0) < activeMs)
     .sort((a, b) => (a.idleMs ?? -1) - (b.idleMs ?? -1))
-    .map(({ key, principal, idleMs }) => ({ key, context: principal ? { principal } : undefined, isBusy: idleMs === null }))
+    .map(({ key, principal, idleMs }) => ({
+      key,
+      context: principal ? { principal } : undefined,
+      isBusy: idleMs === null,
+    }))
 }
 
 /** A user counts as active for this long after a call. A process that was started in advance waits as long for its first. */

@@ -87,7 +87,11 @@ export class PersonalConnections implements Connections, Users {
   active(): ActiveUser[] {
     const connected = this.#seats.members.filter(({ offer }) => offer !== null)
     return activeAmong(
-      connected.map((own) => ({ key: own.account.id, principal: own.account.principal, idleMs: this.#seats.idleMsOf(own) })),
+      connected.map((own) => ({
+        key: own.account.id,
+        principal: own.account.principal,
+        idleMs: this.#seats.idleMsOf(own),
+      })),
     )
   }
 

@@ -281,7 +281,10 @@ export class ServerUpstreams implements Connections {
     const { owner, server } = this.#options
     if (this.#soleUser !== null) this.#noteUser(call)
     const continuity = owner !== undefined && dependsOnState(call) ? this.#continuityOf(owner, call) : undefined
-    return this.#main.sessions.call(call, continuity === undefined ? sending : { ...sending, continuity: forCall(continuity, server, call) })
+    return this.#main.sessions.call(
+      call,
+      continuity === undefined ? sending : { ...sending, continuity: forCall(continuity, server, call) },
+    )
   }
 
   /** Null for the main connection. */

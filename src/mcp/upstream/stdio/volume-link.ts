@@ -161,9 +161,9 @@ class VolumeLink implements Link {
         events.failed(requestId, failure)
       },
       spawned(pid) {
- volume.processStarted(pid)
- events.spawned?.(pid)
- },
+        volume.processStarted(pid)
+        events.spawned?.(pid)
+      },
       missed: () => events.missed(),
       ended(end) {
         volume.processEnded()

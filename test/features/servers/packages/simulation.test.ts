@@ -48,7 +48,7 @@ async function withPackage(seed: number, entry: object) {
       while (!(kind in (tables.packages.get(server.packageId)?.builds ?? {}))) await wait(200)
       return { server: { ...server, version: tables.packages.get(server.packageId).version } }
     }
-    upstreams.provide({ packages: { prepare } })
+    Object.assign(providers, { packages: { prepare } })
     const agent = new PackageAgent({
       ...ports,
       node,

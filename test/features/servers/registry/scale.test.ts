@@ -80,6 +80,7 @@ async function workToRegister(count: number, settings: object) {
     node,
     upstreams: {
       limits: defaultLimits,
+      pool: { forget() {} },
       connect: (_, { onStatus }) => ({
         open: () => clock.after(20, () => onStatus({ status: 'ready', reason: '', offer, isolation: 'shared' })),
       }),

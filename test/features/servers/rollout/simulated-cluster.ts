@@ -138,6 +138,7 @@ const stepMs = 40
 class SimulatedNode {
   readonly id: string
   readonly processes: SimulatedProcesses
+  readonly providers = {}
   readonly upstreams: LocalReplicas
   /** The replica's record as this node last proposed it. */
   record = null
@@ -203,6 +204,7 @@ class SimulatedNode {
     this.upstreams = new LocalReplicas({
       ...ports,
       upstreams: this.processes,
+      providers: () => this.providers,
       onStatus: (_, status) => publish(status),
     })
     this.#runner = new Runner({

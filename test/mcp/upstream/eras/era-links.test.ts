@@ -163,7 +163,7 @@ it("gives a modern server the node's roots, whatever the client sends", async ()
   const server = stdioServer('s', {}, 'modern-conformance')
   const under = await startUpstreams([])
   onTestFinished(() => under.stop())
-  under.upstreams.provide({
+  Object.assign(under.providers, {
     rootsOf: () => ({ list: () => [{ uri: 'file:///node' }], onChange: () => () => undefined }),
   })
   under.run({ ...server, link: { ...server.link, args: [...server.link.args, 'stdio'] } })

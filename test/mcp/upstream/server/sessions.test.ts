@@ -424,7 +424,7 @@ it("restores a session's subscription in its principal's process after an update
     random: new Random(1),
     log: test.log,
   })
-  test.upstreams.provide({ processes })
+  Object.assign(test.providers, { processes })
   test.run(server)
   await test.ready(name)
   const a = addSession(test, 'a')

@@ -46,7 +46,7 @@ describe('a personal server', () => {
       holdersOf: () => Object.keys(keys),
       onChanged: (listener) => ((onChanged = listener), () => undefined),
     }
-    t.upstreams.provide({ accounts })
+    Object.assign(t.providers, { accounts })
     t.run(server)
     const call = (id: string) => {
       const context = { principal: { id, roles: [] } }

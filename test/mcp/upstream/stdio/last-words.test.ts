@@ -64,7 +64,7 @@ describe('the last words', () => {
     const filled = { ...server, link: { ...server.link, env: { KEY: 'the-key-of-alice' } } }
     const open = () => ({ server: filled, secrets: ['the-key-of-alice'] })
     const account = { id: 'a', principal: { id: 'key:alice' }, version: '1', open }
-    t.upstreams.provide({ accounts: { find: () => account, onChanged: () => () => undefined } })
+    Object.assign(t.providers, { accounts: { find: () => account, onChanged: () => () => undefined } })
     t.run(server)
     expect(messageOf(await t.call('s', 'pid'))).toBe(
       'cannot connect as key:alice: server s exited with code 1: 401: bad key [redacted]',

@@ -67,7 +67,11 @@ export function highLatency(
   })
 }
 
-export function processesEvicted(node: string, evictions: ReadonlyMap<string, Evictions>, sinceMs: number): Condition[] {
+export function processesEvicted(
+  node: string,
+  evictions: ReadonlyMap<string, Evictions>,
+  sinceMs: number,
+): Condition[] {
   return [...evictions].flatMap(([server, { last, lastAt }]): Condition[] => {
     const remedy = last === 'isolatedMax' ? 'raise its isolatedMax' : 'raise node.processMemory or add a node'
     const message = `node ${node} has ended idle users' processes of server ${server} to make room; ${remedy}`
