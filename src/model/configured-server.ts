@@ -88,8 +88,11 @@ export type ConfiguredServer = {
         readonly cwd: string | null
         /** Set for a sandboxed server that was registered through the API. */
         readonly sandboxBounds?: SandboxBounds
-        /** Set for a process of a package: its own copy, and the node's interpreter that runs it. */
-        readonly package?: { readonly directory: string; readonly programs: readonly string[] }
+        /**
+         * Set for a process of a package: its copy, and the node's interpreter that runs it. With a `layer`, the copy is shared, and
+         * the sandbox puts the process's changes into that directory's `code`.
+         */
+        readonly package?: { readonly directory: string; readonly programs: readonly string[]; readonly layer?: string }
       }
     | {
         readonly kind: 'http'

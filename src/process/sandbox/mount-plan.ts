@@ -27,7 +27,12 @@ export type View = {
 }
 
 export type Mount =
-  | { readonly kind: 'read' | 'write' | 'hide-directory' | 'hide-file'; readonly path: string }
+  | {
+      readonly kind: 'read' | 'write' | 'hide-directory' | 'hide-file'
+      readonly path: string
+      /** Writes go to `upper` instead of the path itself. */
+      readonly overlay?: { readonly upper: string; readonly work: string }
+    }
   | { readonly kind: 'text'; readonly path: string; readonly text: string }
   | ({ readonly kind: 'symlink' } & Symlink)
 

@@ -22,6 +22,7 @@ import { fileViewOf } from './file-view.ts'
 import { homeLinksOf } from './home-links.ts'
 import { homeOf } from './homes.ts'
 import { SandboxRefusal, type SandboxHost } from './host.ts'
+import { withLayer } from './layer.ts'
 import { launcherNeeds, type LauncherNeeds } from './launchers.ts'
 import { MemoryLimit } from './memory-limit.ts'
 import { mentionedHosts } from './mentions.ts'
@@ -180,7 +181,10 @@ export class Sandbox implements Confinement {
     const generated = [...systemFiles(link.env['HOME'] ?? home, network === 'proxy'), ...managers.generated]
     const mounts = planMounts({ ...view, generated })
     for (const note of fileNotes(link, this.#settings, mounts, privatePaths)) this.#reports.note(note)
-    return mounts
+    if (link.package?.layer === undefined) return mounts
+    const layered = withLayer(mounts, link.package.directory, link.package.layer)
+    this.#resources.push(layered)
+    return layered.mounts
   }
 
   #openNetwork(bubblewrap: Bubblewrap, launcher: LauncherNeeds, mounts: readonly Mount[]): OwnNetwork & Loopback {

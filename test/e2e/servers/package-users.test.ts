@@ -1,4 +1,6 @@
 /** Packages with several principals, personal credentials, sleep and the trust rule, on one node. */
+import { execFileSync } from 'node:child_process'
+import { readdirSync } from 'node:fs'
 import { expect, it } from 'vitest'
 import { apiKeysOf, send, sendUntil } from '../security/principals.ts'
 import { hasSandbox, publish, registry, running, token, usePackageCluster } from './package-bed.ts'
@@ -39,6 +41,19 @@ it('gives each principal a copy of its own, also of a personal server', async ()
   }
   expect(await run('bob', 'mine', 'return process.argv.slice(2).join() === "--me=value-of-bob"')).toBe(true)
   await registry.resume()
+})
+
+it.runIf(hasSandbox)("shares a package's unchanged files, and keeps a change with the principal that made it", async () => {
+  const manifest = `here + 'package.json'`
+  const isChanged = (who: string) => run(who, 'apart', `return fs.readFileSync(${manifest}, 'utf8').endsWith('\\t')`)
+  await run('ada', 'apart', `fs.appendFileSync(${manifest}, '\\t')`)
+  expect([await isChanged('ada'), await isChanged('bob'), await isChanged('ops')]).toEqual([true, false, false])
+  const root = `${running().dataDir}/packages/apart`
+  const copies = readdirSync(root).filter((name) => name.includes('@') && !name.endsWith('@base'))
+  const filesIn = (name) => readdirSync(`${root}/${name}/code`, { recursive: true, withFileTypes: true }).filter((each) => each.isFile())
+  if (readdirSync(root).some((name) => name.endsWith('@base')))
+    expect(copies.map((name) => filesIn(name).length).toSorted()).toEqual([0, 0, 2])
+  else expect(execFileSync('bwrap', ['--help'], { encoding: 'utf8' })).not.toContain('--overlay')
 })
 
 it('does not let an operator give newer code a secret of the admin', async () => {

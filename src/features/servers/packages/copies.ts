@@ -3,6 +3,9 @@
  * one command with its environment and sandbox, and one principal. Its process may write to `code`; the node keeps its own notes
  * beside that.
  *
+ * Where sandboxes can have overlays, a principal's copy is a layer: its `code` holds only what the process has changed, and lies
+ * over the launch's `@base`, to which no process can write.
+ *
  * A copy appears by a rename, so it is whole or absent. Its files are not flushed to disk, so one that was made shortly before the
  * machine went down is discarded. A spare is a copy that no process has used yet: a start only renames it.
  */
@@ -12,6 +15,8 @@ import path from 'node:path'
 import type { StoredBlob } from '../../../blobs/keys.ts'
 import type { BlobStore } from '../../../blobs/store.ts'
 import { folderOf, serverOfFolder } from '../../../model/ids.ts'
+import { supportsLayers } from '../../../process/sandbox/layer.ts'
+import type { Bubblewrap } from '../../../process/sandbox/support.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { removeNoFollow } from '../../../std/no-follow.ts'
 import { readProc } from '../../../std/process-tree.ts'
@@ -34,6 +39,7 @@ export type CopyNotes = {
   readonly own: OwnFiles | null
   readonly trustDomain?: string | undefined
   readonly isInVolume?: boolean
+  readonly isLayer?: true
 }
 
 export type CopyPorts = {
@@ -42,6 +48,9 @@ export type CopyPorts = {
   readonly signal: AbortSignal
 }
 
+/** Stands in place of an account. */
+export const baseAccount = 'base'
+
 /** By then, the kernel has written a new file to disk. */
 const flushMs = 60_000
 
@@ -49,6 +58,7 @@ export class Copies {
   readonly root: string
   readonly #ports: CopyPorts
   readonly #making = new Map<string, Promise<void>>()
+  #supportsLayers: boolean | undefined
   readonly #boot = readProc('sys/kernel/random/boot_id')
 
   /** Discards what an earlier run has left unfinished. */
@@ -106,6 +116,45 @@ export class Copies {
       this.#making.get(directory) ?? this.#make(directory, archive, from).finally(() => this.#making.delete(directory))
     this.#making.set(directory, making)
     return making
+  }
+
+  /** Makes an empty layer over `base`. */
+  addLayer(directory: string, base: string): void {
+    const { own, trustDomain } = notesOf(base)
+    const staged = this.scratch()
+    fs.mkdirSync(`${staged}/code`, { recursive: true })
+    writeNotes(staged, { own: own && { ...own, paths: [] }, trustDomain, isLayer: true })
+    fs.renameSync(staged, directory)
+  }
+
+  /** Asks the machine once. */
+  supportsLayers(bubblewrap: Bubblewrap): boolean {
+    if (this.#supportsLayers !== undefined) return this.#supportsLayers
+    const scratch = this.scratch()
+    this.#supportsLayers = supportsLayers(bubblewrap, scratch)
+    void this.remove(scratch)
+    return this.#supportsLayers
+  }
+
+  /** Notes that a process uses the copy. */
+  touch(directory: string): void {
+    const now = new Date(this.#ports.clock.now())
+    fs.utimesSync(directory, now, now)
+  }
+
+  /** Whether no process has used the copy for `ms`, and none has ever written to it. Python's compiled files do not count. */
+  async isAbandoned(directory: string, ms: number): Promise<boolean> {
+    const isUnused = (): boolean => this.#ports.clock.now() - fs.statSync(directory).mtimeMs >= ms
+    const madeAt = fs.statSync(`${directory}/notes.json`).mtimeMs
+    const isUnchanged = async (folder: string): Promise<boolean> => {
+      for (const entry of await fs.promises.readdir(folder, { withFileTypes: true })) {
+        const file = `${folder}/${entry.name}`
+        if (entry.name === '__pycache__') continue
+        if (entry.isDirectory() ? !(await isUnchanged(file)) : fs.lstatSync(file).ctimeMs > madeAt) return false
+      }
+      return true
+    }
+    return isUnused() && (await isUnchanged(`${directory}/code`)) && isUnused()
   }
 
   /** Brings back the files that a copy has lost, and returns their paths. */

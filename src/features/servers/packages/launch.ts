@@ -1,7 +1,7 @@
 /** Turns a launcher's command into the command that runs in a copy of its package. */
 import fs from 'node:fs'
 import path from 'node:path'
-import { findOnPath } from '../../../process/sandbox/support.ts'
+import { findOnPath, type SandboxSupport } from '../../../process/sandbox/support.ts'
 import type { ChildOptions } from '../../../process/child/child-process.ts'
 import type { StartOutcome } from '../../../mcp/upstream/stdio/stdio-link.ts'
 import type { Launch } from '../../../mcp/upstream/upstreams.ts'
@@ -12,7 +12,7 @@ import { describeError, OperatingError } from '../../../model/operating-error.ts
 import { volumeReference, volumeVariable } from '../../../model/volume.ts'
 import { assert } from '../../../std/assert.ts'
 import { sha256Hex } from '../../../std/hash.ts'
-import { notesOf, writeNotes, type Archive } from './copies.ts'
+import { baseAccount, notesOf, writeNotes, type Archive } from './copies.ts'
 import { carryOver, fitsVolume, linkToVolume, placeInVolume, putInVolume, unstoredPaths } from './own-files.ts'
 import type { Runtime } from './runtime.ts'
 import type { Build } from '../registry/state/packages.ts'
@@ -57,7 +57,7 @@ export function launchOf(
 export async function prepareLaunch(
   given: ConfiguredServer,
   runnable: Runnable,
-  { copies, volumeOf, onCopied, log }: LaunchPorts,
+  { copies, volumeOf, onCopied, sandboxHost, log }: LaunchPorts,
 ): Promise<Pick<Launch, 'server' | 'locate'>> {
   const { name: server, packageId, volume, trustDomain, link: written } = given
   assert(typeof packageId === 'string' && written.kind === 'stdio', 'only a command with a package is prepared')
@@ -81,6 +81,18 @@ export async function prepareLaunch(
     onCopied()
     return directory
   }
+  /** A layer serves one process at a time, which only `isolation: principal` promises. A whole copy that exists stays in use. */
+  const layerOf = async (account: string | undefined): Promise<string | undefined> => {
+    if (account === undefined || !given.sandbox || given.isolation !== 'principal') return undefined
+    const directory = copies.at({ server, packageId, launch, account })
+    if (!fs.existsSync(directory)) {
+      const { bubblewrap } = sandboxHost.support()
+      if (bubblewrap === null || !copies.supportsLayers(bubblewrap)) return undefined
+      const base = await copyOf(baseAccount)
+      if (!fs.existsSync(directory)) copies.addLayer(directory, base)
+    }
+    return notesOf(directory).isLayer ? directory : undefined
+  }
   /** By copy. One from which a process has failed to start is repaired, but only once until the server is started anew. */
   const lastStarts = new Map<string, StartOutcome | 'repaired'>()
   const repairIfDue = async (copy: string, outcome: StartOutcome): Promise<boolean> => {
@@ -102,7 +114,9 @@ export async function prepareLaunch(
       ? { ...given, volume: { ...volume, exclude: [...(volume.exclude ?? []), ...unstoredPaths] } }
       : given,
     async locate({ server: { account }, link }, outcome) {
-      const copy = await copyOf(account)
+      const layer = await layerOf(account)
+      const copy = await copyOf(layer === undefined ? account : baseAccount)
+      copies.touch(layer ?? copy)
       const isRepair = await repairIfDue(copy, outcome)
       const { own, isInVolume = false } = volume ? notesOf(copy) : { own: null }
       const place = link.env[volumeVariable] ?? ''
@@ -114,9 +128,10 @@ export async function prepareLaunch(
       const code = `${copy}/code`
       // The node's working directory does not follow the server, so a file with a relative path would stay behind.
       const cwd = link.cwd ?? (volume?.home ? place : null)
-      return installed
+      const located = installed
         ? installedLink({ ...link, cwd }, code, installed)
         : uploadedLink(link, code, isInVolume ? placeInVolume(place) : code)
+      return layer === undefined || !located.package ? located : { ...located, package: { ...located.package, layer } }
     },
   }
 }
@@ -125,6 +140,7 @@ export type LaunchPorts = {
   readonly copies: Copies
   readonly volumeOf: (server: ConfiguredServer) => string
   readonly onCopied: () => void
+  readonly sandboxHost: { support(): SandboxSupport }
   readonly log: ChildOptions['log']
 }
 
