@@ -18,7 +18,9 @@ import { dataWarningParts, observedNodes } from './servers.ts'
 /** Connects the drain lifecycle to the parts that it stops. `parts` is called only after the node has started. */
 export function wireDraining(
   base: Parts<'consensus' | 'cluster' | 'traffic' | 'drainingMembers' | 'catchUp' | 'events'>,
-  parts: () => Parts<'gateway' | 'servers' | 'selfReport' | 'toolCalls' | 'peers' | 'nodeCommands' | 'drains'>,
+  parts: () => Parts<
+    'gateway' | 'servers' | 'selfReport' | 'toolCalls' | 'peers' | 'nodeCommands' | 'drains' | 'userMoves'
+  >,
   { left, http }: { readonly left: () => void; readonly http: Pick<HttpListener, 'mcpConnections'> },
 ): Draining {
   const { node, config, traffic, cluster, catchUp, drainingMembers, events, clock, log } = base
@@ -36,7 +38,11 @@ export function wireDraining(
   const isHeld = (): boolean => {
     const [index, nowMs] = [cluster.state.appliedIndex, clock.monotonic()]
     if (index !== known.index || nowMs >= known.untilMs)
-      known = { index, untilMs: nowMs + holdCacheMs, isHeld: parts().drains.holds(node).length > 0 }
+      known = {
+        index,
+        untilMs: nowMs + holdCacheMs,
+        isHeld: parts().userMoves.handOverAll() || parts().drains.holds(node).length > 0,
+      }
     return known.isHeld
   }
   let leaveBlocker = ''

@@ -14,6 +14,7 @@ import { healthEvents, type ServerReplicaState } from '../features/servers/routi
 import { registerRoutingMetrics } from '../features/servers/routing/metrics.ts'
 import { OwnListings } from '../features/security/identity/own-listings.ts'
 import { PrincipalPins } from '../features/servers/routing/principal-pins.ts'
+import { UserMoves } from '../features/servers/routing/user-moves.ts'
 import { affinityState } from '../features/servers/routing/state.ts'
 import { wireKeyedCalls } from './keyed-calls.ts'
 import { missingNameLookup } from './missing-names.ts'
@@ -42,7 +43,7 @@ export function wireRouting(
     | 'servers'
     | 'peers'
   >,
-): Pick<NodeParts, 'calls' | 'toolCalls' | 'ownListings'> & { keyed: KeyedCalls } {
+): Pick<NodeParts, 'calls' | 'toolCalls' | 'ownListings' | 'userMoves'> & { keyed: KeyedCalls } {
   const { node, cluster, catalog, peers, servers, draining, drainingMembers, sessions } = parts
   const { config, events, random, isLeader, nextCallId, stops, clock, log } = parts
   const view = new View({
@@ -90,6 +91,22 @@ export function wireRouting(
   })
   const healthChanged = wireReporting(parts, calls, keyed.counters)
 
+  const userMoves = new UserMoves({
+    view,
+    pins: principals,
+    replicas: servers.upstreams,
+    rpc: peers.rpc,
+    featureLevel: () => cluster.state.featureLevel,
+    onDone() {
+      servers.runner.reconcile()
+      draining.reconcile()
+    },
+    clock,
+    log,
+  })
+  stops.add('user-moves', () => userMoves.stop())
+  parts.consensus.onNews(() => userMoves.forgetEnded())
+
   const subscriptionPins = new SubscriptionPins({ state: cluster.state, view, sessions, isLeader, clock })
   stops.add('subscription-pins', () => subscriptionPins.stop())
   subscriptionPins.start()
@@ -118,7 +135,7 @@ export function wireRouting(
     },
     nextCallId,
   })
-  return { calls, toolCalls, keyed, ownListings }
+  return { calls, toolCalls, keyed, ownListings, userMoves }
 }
 
 /** Wires operations, metrics and events. Returns the function to call when a replica's health may have changed. */

@@ -1,3 +1,5 @@
+import { sharingWarnings } from '../config/check-server.ts'
+import { allServersOf } from '../config/servers.ts'
 import { drainingKey } from '../features/cluster/drain/draining-members.ts'
 import { readProgress } from '../features/servers/packages/views.ts'
 import { serverHeadroom } from '../features/servers/placement/operations.ts'
@@ -50,9 +52,18 @@ export function startServers(
   cluster.watch(({ members }) => members && runner.reconcile())
   parts.sessions.onEnded(() => draining.reconcile())
   placement.watch(() => draining.reconcile())
+  const warnOfSharing = (): void => {
+    if (!parts.access.isEnabled) return
+    for (const warning of sharingWarnings(allServersOf(registry.config)))
+      parts.log.warn('servers-shared-by-default', { warning })
+  }
+  warnOfSharing()
   reloader.handle(reloadableKeys, (config) => {
     registry.checkReload(config)
-    return () => registry.configure(config)
+    return () => {
+      registry.configure(config)
+      warnOfSharing()
+    }
   })
 
   const declarations = new ReconcileLoop(async () => {

@@ -168,6 +168,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     traffic,
     acceptsCalls: () => draining.acceptsCalls,
     awaitsSessions: () => draining.acceptsCalls && !draining.isStopping,
+    movesUsers: (server): boolean => userMoves.handOver(server),
     publishEvent: (kind, data) => events.publish(kind, data),
     programs: base.programs,
     sealer: consensus.sealer,
@@ -197,7 +198,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   stops.add('peers', () => peers.close())
 
   const network: NodeNetwork = { ...base, draining, servers, peers, ...startBlobs(base, peers) }
-  const { calls, toolCalls, keyed, ownListings } = wireRouting(network)
+  const { calls, toolCalls, keyed, ownListings, userMoves } = wireRouting(network)
   const audit = startAudit(network)
   const processes = new ProcessUsage(base.programs, clock, base.load)
   const membership = wireMembership(network, calls, processes)
@@ -228,6 +229,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     toolCalls,
     listingLoader,
     ownListings,
+    userMoves,
     model,
     gateway,
     sessionSettings,

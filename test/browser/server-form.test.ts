@@ -66,8 +66,9 @@ it('adds an uploaded server after its warnings, and ships a new version of it', 
     command: process.execPath,
     args: ['main.mjs'],
     package: { upload: expect.stringMatching(/^[0-9a-f]{64}$/) },
-    placement: { replicas: 1 },
+    placement: { replicas: 1, users: 'spread' },
     isolation: 'principal',
+    lostState: 'notify',
   })
 
   await button(page, 'Edit').click()

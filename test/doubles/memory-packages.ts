@@ -117,6 +117,8 @@ function memoryCopies(system, { now, later }, root, { blobs }) {
     writtenFiles: () => [],
     scratch: () => `${root}/.tmp`,
     confirm() {},
+    touch() {},
+    isAbandoned: async () => false,
     async ensure(directory, archive, { spare } = {}) {
       if (has(directory)) return
       if (spare !== undefined && has(spare))

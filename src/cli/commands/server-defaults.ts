@@ -15,7 +15,6 @@ import {
   type StateAnswer,
 } from '../../model/server-defaults.ts'
 import type { View } from '../../operations/operation.ts'
-import { isObject } from '../../std/is-object.ts'
 import { unlessInterrupted, warn, type Terminal } from '../printers/terminal.ts'
 import type { EntryOptions } from './server-entry.ts'
 
@@ -75,17 +74,12 @@ async function ask(terminal: Terminal, name: string): Promise<StateAnswer> {
   }
 }
 
-/** The patch with what `--stateless`, `--stateful` and `--replicas` mean for keys that `server add` wrote. */
+/** The patch with the keys that `--stateless` and `--stateful` stand for. */
 export function withAnswer({ options }: Invocation, patch: Entry): Entry {
   const answer = answerOf(options)
-  const { placement } = patch
-  return {
-    ...(answer !== null && { isolation: answer === 'stateless' ? 'shared' : 'principal', lostState: null }),
-    ...patch,
-    // Spread users would override the number.
-    ...(isObject(placement) &&
-      typeof placement['replicas'] === 'number' && { placement: { users: null, ...placement } }),
-  }
+  return answer === null
+    ? patch
+    : { isolation: answer === 'stateless' ? 'shared' : 'principal', lostState: null, ...patch }
 }
 
 /** A volume has one process, so giving a server one removes the isolation that `server add` wrote. */

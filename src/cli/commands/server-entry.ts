@@ -34,7 +34,10 @@ export function takesEntry(command: Command): Command {
     .addOption(
       new Option('--stateful', 'the command remembers things, so each user gets a process').conflicts('stateless'),
     )
-    .option('--replicas <n|all>', 'nodes that run the server (default for add: 1 for a shared process, else all)')
+    .option(
+      '--replicas <n|all>',
+      'nodes that run the server (default for add: 1 for a command whose users are not spread, else all)',
+    )
     .option('--where <label=value>', 'label that a node must have (repeatable)', collect)
     .option('--spread <label>', 'node label to spread the replicas over')
     .option('--exclusive', 'stop a replica before starting its replacement')

@@ -39,6 +39,7 @@ export function printServer(terminal: Terminal, server: Row): void {
         ...stderrOf(replica).map((line): Pair => [`${key}.stderr`, line]),
       ]
     }),
+    ...flatten('processes', server['processes']),
     ...flatten('package', server['package']),
     ...installPairs(objectOf(server['install'])),
     ...volumePairs(objectOf(server['volume'])),

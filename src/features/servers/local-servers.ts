@@ -105,6 +105,8 @@ export type LocalServersOptions = {
   /** Whether this node still accepts forwarded calls. */
   readonly acceptsCalls: () => boolean
   readonly awaitsSessions: RunnerOptions['awaitsSessions']
+  /** Called only after the node has started. */
+  readonly movesUsers: NonNullable<RunnerOptions['movesUsers']>
   readonly publishEvent: (kind: string, data: Readonly<Record<string, unknown>>) => void
   /** Called only once the runner has started. */
   readonly features: () => ServerFeatures
@@ -196,6 +198,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     guardedLookup: guardedLookup(sharedLookup),
     isMember: () => cluster.state.members().some((member) => member.node === node),
     awaitsSessions: options.awaitsSessions,
+    movesUsers: options.movesUsers,
     changed() {
       publisher().trigger()
       admission.policiesChanged()

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { simulate } from './world/cluster.ts'
+import { simulate } from '../world/cluster.ts'
 
 /** One node with the servers `plain`, which names no path, and `reader`. */
 function withServers(scenario) {

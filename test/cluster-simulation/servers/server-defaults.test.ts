@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { simulate } from './world/cluster.ts'
+import { simulate } from '../world/cluster.ts'
 
 const notes = () => {
   const kept = []
@@ -29,6 +29,16 @@ it('stores a plain entry as it was posted, and says at once that its users share
     expect(added.definition).toEqual({ command: 'notes' })
     expect(added.warnings).toEqual([expect.stringContaining('all principals share one process')])
   }))
+
+it('says the same of a file when its node starts', () => {
+  const mcpServers = { notes: { command: 'notes' }, meant: { command: 'notes', isolation: 'shared' } }
+  return simulate({ nodes: 1, scripts, config: { mcpServers } }, async ({ lines }) => {
+    const warnings = lines
+      .filter(({ event }) => event === 'servers-shared-by-default')
+      .map(({ fields }) => fields.warning)
+    expect(warnings).toEqual([expect.stringContaining('share one process of notes, and')])
+  })
+})
 
 it('warns of lost data in a drain only for a stateful server that has been written to', () =>
   simulate({ scripts }, async (cluster) => {

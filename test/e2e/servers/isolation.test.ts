@@ -221,15 +221,15 @@ describe('isolation: principal', () => {
 })
 
 describe('isolation: auto', () => {
-  it('warns on every node once a second principal has used the shared process', async () => {
+  it('warns at once, and on every node says when a second principal has used the shared process', async () => {
     await add('plain', notebook)
     await overHttp(n1, 'ada')('plain__count')
     await overHttp(n2, 'ada')('plain__count')
-    expect((await shown('plain')).warnings.join()).not.toContain('principals')
+    expect((await shown('plain')).warnings.join()).toContain('all principals share one process')
     await overHttp(n2, 'bob')('plain__count')
     for (const node of cluster.nodes)
       await sendUntil(node, 'admin', 'GET /servers/plain', ({ warnings }) =>
-        warnings.join().includes('isolation=principal'),
+        /several principals have used.*isolation=principal/.test(warnings.join()),
       )
   })
 

@@ -43,18 +43,22 @@ it('gives each principal a copy of its own, also of a personal server', async ()
   await registry.resume()
 })
 
-it.runIf(hasSandbox)("shares a package's unchanged files, and keeps a change with the principal that made it", async () => {
-  const manifest = `here + 'package.json'`
-  const isChanged = (who: string) => run(who, 'apart', `return fs.readFileSync(${manifest}, 'utf8').endsWith('\\t')`)
-  await run('ada', 'apart', `fs.appendFileSync(${manifest}, '\\t')`)
-  expect([await isChanged('ada'), await isChanged('bob'), await isChanged('ops')]).toEqual([true, false, false])
-  const root = `${running().dataDir}/packages/apart`
-  const copies = readdirSync(root).filter((name) => name.includes('@') && !name.endsWith('@base'))
-  const filesIn = (name) => readdirSync(`${root}/${name}/code`, { recursive: true, withFileTypes: true }).filter((each) => each.isFile())
-  if (readdirSync(root).some((name) => name.endsWith('@base')))
-    expect(copies.map((name) => filesIn(name).length).toSorted()).toEqual([0, 0, 2])
-  else expect(execFileSync('bwrap', ['--help'], { encoding: 'utf8' })).not.toContain('--overlay')
-})
+it.runIf(hasSandbox)(
+  "shares a package's unchanged files, and keeps a change with the principal that made it",
+  async () => {
+    const manifest = `here + 'package.json'`
+    const isChanged = (who: string) => run(who, 'apart', `return fs.readFileSync(${manifest}, 'utf8').endsWith('\\t')`)
+    await run('ada', 'apart', `fs.appendFileSync(${manifest}, '\\t')`)
+    expect([await isChanged('ada'), await isChanged('bob'), await isChanged('ops')]).toEqual([true, false, false])
+    const root = `${running().dataDir}/packages/apart`
+    const copies = readdirSync(root).filter((name) => name.includes('@') && !name.endsWith('@base'))
+    const filesIn = (name) =>
+      readdirSync(`${root}/${name}/code`, { recursive: true, withFileTypes: true }).filter((each) => each.isFile())
+    if (readdirSync(root).some((name) => name.endsWith('@base')))
+      expect(copies.map((name) => filesIn(name).length).toSorted()).toEqual([0, 0, 2])
+    else expect(execFileSync('bwrap', ['--help'], { encoding: 'utf8' })).not.toContain('--overlay')
+  },
+)
 
 it('does not let an operator give newer code a secret of the admin', async () => {
   publish('notes', '2.0.0')

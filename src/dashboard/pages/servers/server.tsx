@@ -5,10 +5,10 @@ import { Card, Code, Facts, Page } from '../../components/layout.tsx'
 import { MetricCharts } from '../../components/metric-charts.tsx'
 import { Badge, Empty, Loaded, Notice, RefreshFailure } from '../../components/status.tsx'
 import { Table } from '../../components/table.tsx'
-import { formatDuration, optional, plural } from '../../core/format.ts'
+import { formatBytes, formatDuration, optional, plural } from '../../core/format.ts'
 import { isServing, replicaState, serverState, wantedReplicas } from '../../core/health.ts'
 import { onClusterEvents } from '../../client/cluster.ts'
-import type { Server, ServerDetail } from '../../client/operations.ts'
+import type { ServerDetail } from '../../client/operations.ts'
 import { useQuery } from '../../client/query.ts'
 import { link } from '../../client/router.ts'
 import { EditServer, ScaleServer } from './edit.tsx'
@@ -85,7 +85,7 @@ export function ServerPage({ id: name }: { id: string }): VNode {
 const isInstallFailure = ({ problem, install }: ServerDetail): boolean =>
   install?.status === 'failed' && install.error !== null && problem?.includes(install.error) === true
 
-function Replicas({ server }: { server: Server }): VNode {
+function Replicas({ server }: { server: ServerDetail }): VNode {
   const { name, replicas } = server
   const query = useQuery('routing.show', replicas.length > 0 ? { name } : null, onClusterEvents)
   const routing = query.data
@@ -105,6 +105,10 @@ function Replicas({ server }: { server: Server }): VNode {
             Tools: <a href={link('tools', '', { server: name })}>{plural(server.tools, 'tool')}</a>,
             Resources: count('resources', server.resources + server.resourceTemplates),
             Prompts: count('prompts', server.prompts),
+            Processes: server.processes
+              ? `${server.processes.running}, with ${formatBytes(server.processes.memoryBytes)}`
+              : undefined,
+            Evictions: server.processes?.evictions || undefined,
             Balancing: routing?.strategy,
             Source: server.source,
             Version: server.version ?? undefined,

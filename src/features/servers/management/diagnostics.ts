@@ -30,6 +30,7 @@ export class Diagnostics {
     rpc.handle(isReady, ({ server }) => upstreams.status(server)?.status === 'ready')
     rpc.handle(readReplacement, ({ server }) => this.#replacement(server))
     rpc.handle(readListProblems, ({ server }) => upstreams.listProblems(server))
+    rpc.handle(readProcesses, ({ server }) => upstreams.processFigures(server))
     rpc.handle(readDefinition, ({ server }) => this.#fileDefinition(server))
   }
 
@@ -74,6 +75,18 @@ export class Diagnostics {
       return messages?.map((message) => ({ node, message })) ?? []
     })
     return (await Promise.all(asked)).flat()
+  }
+
+  /** The sums over the nodes that answer. Null while older nodes could not. */
+  async processes(server: ServerName, nodes: readonly NodeId[]): Promise<ProcessFigures | null> {
+    const { rpc, registry } = this.#options
+    if (registry.state.featureLevel < levelOf.userProcesses) return null
+    const answers = await Promise.all(
+      nodes.map((node) => rpc.request(node, readProcesses, { server }, { timeoutMs: requestTimeoutMs }).catch(asNull)),
+    )
+    const sumOf = (figure: keyof ProcessFigures): number =>
+      answers.reduce((sum, each) => sum + (each?.[figure] ?? 0), 0)
+    return { running: sumOf('running'), memoryBytes: sumOf('memoryBytes'), evictions: sumOf('evictions') }
   }
 
   /** Null for a mounted server, and when no node that has the file answers. */
@@ -126,7 +139,7 @@ export type DiagnosticsOptions = {
   readonly rpc: Rpc
   readonly reachable: (node: NodeId) => boolean
   readonly registry: Registry
-  readonly upstreams: Pick<LocalReplicas, 'stderr' | 'status' | 'listProblems' | 'get'>
+  readonly upstreams: Pick<LocalReplicas, 'processFigures' | 'stderr' | 'status' | 'listProblems' | 'get'>
   readonly reloader: Pick<Reloader, 'variables'>
 }
 
@@ -147,6 +160,9 @@ const readStderr: RpcMethod<
 > = { name: 'servers.stderr' }
 const readDefinition: RpcMethod<{ server: string }, Definition> = { name: 'servers.definition' }
 const readListProblems: RpcMethod<{ server: ServerName }, readonly string[]> = { name: 'servers.list-problems' }
+type ProcessFigures = ReturnType<LocalReplicas['processFigures']>
+
+const readProcesses: RpcMethod<{ server: ServerName }, ProcessFigures> = { name: 'servers.processes' }
 const isReady: RpcMethod<{ server: ServerName }, boolean> = { name: 'servers.is-ready' }
 const readReplacement: RpcMethod<{ server: ServerName }, Replacement> = { name: 'servers.replacement' }
 const requestTimeoutMs = 2000

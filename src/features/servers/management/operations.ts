@@ -101,6 +101,14 @@ export const serverShow = defineOperation({
       .describe('Failed lists of up to five replicas, and entries that were omitted or repaired.'),
     updating: z.boolean().describe('A rollout is running, or a replica that is shown as ready is being replaced.'),
     replacements: z.array(replacementView).describe('The nodes that are replacing their process, or have failed to.'),
+    processes: z
+      .object({
+        running: z.int(),
+        memoryBytes: z.int().describe('With their children.'),
+        evictions: z.int().describe("Users' processes that were ended to make room, since their nodes started."),
+      })
+      .nullable()
+      .describe('Of a command, on all reachable nodes. Null for other servers, and below feature level 5.'),
     volume: volumeSummary.nullable().describe('Null if the server has no volume.'),
     package: packageView.nullable().describe('What the server runs. Null without a package, or before its install.'),
     install: installView.nullable().describe('An install that is under way, or the latest one if it has failed.'),

@@ -51,23 +51,25 @@ export class ServerQueries {
       status === 'ready' || status === 'sleeping' ? [node as NodeId] : [],
     )
     const asked = ready.filter(reachable).slice(0, replicasAskedMax)
+    const reached = view.replicas.map(({ node }) => node as NodeId).filter(reachable)
     const entry = registry.entries.get(name)
     // Each node replaces its own process after a reload or a rollback, and only it knows how that went.
-    const mayReplace = isReplacedByNodes(entry) || entry?.rollout !== undefined
     // An exclusive replica is not ready between a failed replacement and the return of its old process.
     const hosts = isReplacedByNodes(entry) && entry?.placement.exclusive ? view.replicas.map(({ node }) => node) : ready
-    const replacing = new Set([entry?.rollout?.failure?.node ?? [], mayReplace ? hosts : []].flat() as NodeId[])
+    const replacing = new Set([entry?.rollout?.failure?.node ?? [], hosts].flat() as NodeId[])
     // Read in the same turn as the definition, so that the two belong together.
     const revision = entry?.source === 'api' ? entry.revision : null
-    const [replacements, shown, definition, restarting, listProblems, strayData, packaged] = await Promise.all([
-      diagnostics.replacements(name as ServerName, [...replacing].filter(reachable).slice(0, replacementsAskedMax)),
-      this.#withStderr(view),
-      diagnostics.definition(name),
-      diagnostics.restarting(name as ServerName, asked),
-      diagnostics.listProblems(name as ServerName, asked),
-      Promise.all(asked.map((node) => this.#parts.dataWarning(name as ServerName, node))),
-      showPackage(this.#parts, entry),
-    ])
+    const [replacements, shown, definition, restarting, listProblems, strayData, packaged, processes] =
+      await Promise.all([
+        diagnostics.replacements(name as ServerName, [...replacing].filter(reachable).slice(0, replacementsAskedMax)),
+        this.#withStderr(view),
+        diagnostics.definition(name),
+        diagnostics.restarting(name as ServerName, asked),
+        diagnostics.listProblems(name as ServerName, asked),
+        Promise.all(asked.map((node) => this.#parts.dataWarning(name as ServerName, node))),
+        showPackage(this.#parts, entry),
+        entry?.policy.transport === 'stdio' ? diagnostics.processes(name as ServerName, reached) : null,
+      ])
     const faults = view.replicas.length === 0 ? [] : catalog().faults.filter(({ server }) => server === name)
     const entryProblems = faults.map(({ node, list, reason }) => ({ node, message: `${list}: ${reason}` }))
     const published = [...(replicas().get(name)?.values() ?? [])]
@@ -86,7 +88,9 @@ export class ServerQueries {
           ]
     const [record, settings] = [this.#parts.volumes.get(name), entry?.policy.volume]
     const rollout = withReplacements(entry, replacements)
-    const isReplacing = [...replacements.values()].some(({ state }) => state === 'starting')
+    // Users stay on a replaced process only until their new one is ready. Sessions may stay for long.
+    const busyStates = entry?.policy.isolation === 'principal' ? ['starting', 'draining'] : ['starting']
+    const isReplacing = [...replacements.values()].some(({ state }) => busyStates.includes(state))
     const updating = restarting.length > 0 || isReplacing || rollout.status === 'running' || packaged.isInstalling
     return {
       ...shown,
@@ -100,6 +104,7 @@ export class ServerQueries {
       volume: record || settings ? volumeView(record, settings) : null,
       package: packaged.package,
       install: packaged.install,
+      processes,
       definition,
       revision,
       updating,

@@ -12,7 +12,7 @@ import type { Log } from '../../../std/log/log.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { Machine } from './agent.ts'
-import type { Copy } from './copies.ts'
+import { baseAccount, type Copy } from './copies.ts'
 import type { InstallOrder } from './install/install.ts'
 import type { ProcessPorts } from './install/workspace.ts'
 import { launchOf, spareOf, type LaunchPorts, type Runnable } from './launch.ts'
@@ -28,12 +28,14 @@ export type MachinePorts = ProcessPorts &
     readonly blobs: BlobStore
     readonly state: ModuleHandle<typeof packagesState>
     readonly registry: Registry
-    readonly replicas: Pick<LocalReplicas, 'get'>
+    readonly replicas: Pick<LocalReplicas, 'get' | 'hasProcessOf'>
   }
 
 /** As many as a server has versions. */
 const launchesMax = 10
 const sweepMs = 2000
+const unusedCopyMs = 86_400_000
+const expiryEveryMs = 3_600_000
 
 export class LocalMachine implements Machine, PackageProvider {
   readonly #ports: MachinePorts
@@ -42,16 +44,19 @@ export class LocalMachine implements Machine, PackageProvider {
   /** The launch that each definition was started with. */
   readonly #launches = new WeakMap<ConfiguredServer, string>()
   #sweepTimer: { cancel(): void } | null = null
+  #expiryTimer: { cancel(): void }
   #wants: readonly Want[] = []
 
   constructor(ports: MachinePorts) {
     this.#ports = ports
     this.#copies = ports.disk.openCopies(ports.dataDir, { ...ports, signal: this.#stopping.signal })
+    this.#expiryTimer = ports.clock.after(expiryEveryMs, () => void this.#expire())
   }
 
   stop(): void {
     this.#stopping.abort()
     this.#sweepTimer?.cancel()
+    this.#expiryTimer.cancel()
   }
 
   hasInstaller({ link }: ConfiguredServer): boolean {
@@ -142,6 +147,21 @@ export class LocalMachine implements Machine, PackageProvider {
         this.#ports.log.warn('package-files-stay', { error })
       }
     })
+  }
+
+  /** Nothing announces the end of a token, so a principal's copy also goes once it is unused, if it holds no data. */
+  async #expire(): Promise<void> {
+    const { replicas, clock, log } = this.#ports
+    this.#expiryTimer = clock.after(expiryEveryMs, () => void this.#expire())
+    try {
+      for (const { directory, server, account = baseAccount } of this.#copies.all()) {
+        if (account === baseAccount || this.#stopping.signal.aborted || !this.#copies.has(directory)) continue
+        if (replicas.hasProcessOf(server as ServerName, account)) this.#copies.touch(directory)
+        else if (await this.#copies.isAbandoned(directory, unusedCopyMs)) await this.#copies.remove(directory)
+      }
+    } catch (error) {
+      log.warn('package-files-stay', { error })
+    }
   }
 
   #sweepNow(): void {

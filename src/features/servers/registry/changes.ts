@@ -1,4 +1,4 @@
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import { spreadsUsers, type ConfiguredServer } from '../../../model/configured-server.ts'
 import { levelOf } from '../../../model/feature-level.ts'
 import { levelNeededBy } from '../../../model/key-levels.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -246,11 +246,13 @@ export class RegistryChanges {
     return [...(this.#replicas().get(name)?.values() ?? [])].some(({ status }) => status === 'ready')
   }
 
-  async #patched(name: string, patch: Entry, flags: Flags): Promise<Revision> {
+  async #patched(name: string, given: Entry, flags: Flags): Promise<Revision> {
     const entry = this.registered(name, flags.ifRevision)
+    const patch = spreadsUsers(entry.policy) ? withoutSpread(given) : given
     const revision = await this.#revise(entry, (stored) => patchWithinLimit(stored, patch), flags)
     const redirected = redirectedCredentials(revision.stored, revision.written, patch)
-    if (redirected.length === 0) return { ...revision, patch }
+    const warnings = patch === given ? revision.warnings : [...revision.warnings, endOfSpread]
+    if (redirected.length === 0) return { ...revision, patch, warnings }
     throw new OperatingError(
       'bad-request',
       `${redirected.join(', ')}: stored credentials are not sent to a new origin or issuer; repeat each value in this update, or set it to null`,
@@ -361,6 +363,16 @@ function notRegistered(name: string): OperatingError {
     `server "${name}" is defined by a node's own configuration, so the API can only enable, disable and restart it; edit the file and run "config reload"`,
   )
 }
+
+/** Spread users would override a number of replicas, so a patch that asks for one ends the spread, unless it names both. */
+function withoutSpread(patch: Entry): Entry {
+  const { placement } = patch
+  const asksForCount = isObject(placement) && typeof placement['replicas'] === 'number' && !('users' in placement)
+  return asksForCount ? { ...patch, placement: { ...placement, users: null } } : patch
+}
+
+const endOfSpread =
+  "its users' processes now run only on the nodes of its replicas, at most isolatedMax on each; to spread them again, set placement.users to spread"
 
 function withReference(registration: Registration, reference: Registration['package']): Registration {
   return reference === undefined ? registration : { ...registration, package: reference }

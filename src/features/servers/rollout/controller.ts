@@ -1,3 +1,4 @@
+import { isPersonal } from '../../../model/credential-references.ts'
 import { rolloutSettingsOf } from '../../../model/rollout-settings.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { packageGate } from '../packages/core/rollout-gate.ts'
@@ -41,7 +42,7 @@ export class RolloutController {
       const key = `${entry.name}/${rollout.revision}`
       const seenAt = seenBefore.get(key) ?? clock.monotonic()
       this.#seenAt.set(key, seenAt)
-      const leftMs = seenAt + stepLimitMs(entry) - clock.monotonic()
+      const leftMs = seenAt + stepLimitMs(entry) + handoverMs(entry, rollout) - clock.monotonic()
       if (leftMs > 0) recheckInMs = Math.min(recheckInMs, leftMs)
       return decide(rollout, {
         ...placed,
@@ -85,6 +86,14 @@ function stepLimitMs({ policy, update }: RegistryEntry): number {
   const { healthyMs, drainMs } = rolloutSettingsOf(policy)
   const leaseMs = Math.max(policy.placement.leaseMs, update?.previous.placement.leaseMs ?? 0)
   return policy.startTimeoutMs + healthyMs + drainMs + leaseWaitMs(leaseMs) + reportMarginMs
+}
+
+/** A node reports nothing while it starts its users' new processes. */
+function handoverMs({ policy }: RegistryEntry, { steps }: Rollout): number {
+  const states = new Set(steps.map(({ state }) => state))
+  return (policy.isolation === 'principal' || isPersonal(policy)) && states.has('draining') && !states.has('starting')
+    ? 600_000
+    : 0
 }
 
 const reportMarginMs = 30_000

@@ -85,6 +85,8 @@ function waitText({ steps, isPlaced }: Rollout, entry: RegistryEntry): string {
 function progressText(starting: readonly string[], draining: readonly string[], { policy }: RegistryEntry): string {
   if (starting.length > 0) return `waiting for the new process on ${listed(starting)} to be healthy`
   const seconds = rolloutSettingsOf(policy).drainMs / 1000
+  if (draining.length > 0 && policy.isolation === 'principal')
+    return `starting the users' new processes on ${listed(draining)}`
   return draining.length === 0 ? '' : `waiting up to ${seconds} s for sessions on ${listed(draining)} to end`
 }
 

@@ -1,0 +1,136 @@
+/** Users' processes across nodes: spreading them, and handing them over. */
+import { expect, it } from 'vitest'
+import { simulate } from '../world/cluster.ts'
+
+const startMs = 3000
+
+async function counter(process) {
+  await process.sleep(startMs)
+  if (process.link.env.BROKEN === process.machine.id) throw new Error('not here')
+  let [owner, count] = [null, 0]
+  return {
+    tools: {
+      count: ({ user }) => JSON.stringify({ owner: (owner ??= user), count: (count += 1), node: process.machine.id }),
+    },
+  }
+}
+
+function withUsers({ users: count, entry = {}, config = {}, replicas = 3 }, scenario) {
+  const names = Array.from({ length: count }, (_, index) => `user${index}`)
+  const keyOf = (name) => `key-of-${name === 'admin' ? 'the-admin' : name}-0123456789`
+  const apiKeys = ['admin', ...names].map((name) => ({
+    name,
+    key: keyOf(name),
+    roles: [name === 'admin' ? 'admin' : 'client'],
+  }))
+  return simulate({ scripts: { counter }, config: { auth: { apiKeys }, ...config } }, async (cluster) => {
+    await cluster.admin('POST /servers', { name: 's', command: 'counter', state: 'unknown', ...entry })
+    await cluster.serverWhen('s', (view) => view.replicas.filter(({ isServing }) => isServing).length === replicas)
+    const counts = new Map()
+    const gateways = [...cluster.machines]
+    /** Fails if the answer comes from another's process, or if the count starts over without a notice. */
+    async function call(user) {
+      const startedAt = cluster.time.elapsed
+      const options = { machine: cluster.next(gateways) }
+      const { body } = await cluster.send(keyOf(user), 'POST /tools/s__count/call', { arguments: { user } }, options)
+      if (body.error) return { user, error: body.error }
+      const answer = JSON.parse(body.result.content[0].text)
+      const isTold = body.result._meta?.['quorate/stateLost'] === true
+      expect(answer).toMatchObject({ owner: user, count: isTold ? 1 : (counts.get(user) ?? 0) + 1 })
+      counts.set(user, answer.count)
+      return { ...answer, user, isTold, tookMs: cluster.time.elapsed - startedAt }
+    }
+    const callAll = (users = names) => Promise.all(users.map(call))
+    /** Returns the calls that all users made during the work, and just after it. They use nodes other than `avoided`. */
+    async function callDuring(avoided, work) {
+      gateways.splice(0, Infinity, ...cluster.machines.filter(({ id }) => id !== avoided))
+      const calls = []
+      let isOver = false
+      const loops = names.map(async (user) => {
+        while (!isOver) calls.push(...(await Promise.all([call(user), cluster.time.sleep(700)])).slice(0, 1))
+      })
+      await work().finally(() => cluster.time.sleep(2000).then(() => (isOver = true)))
+      await Promise.all(loops)
+      return calls
+    }
+    await scenario(cluster, { names, call, callAll, callDuring })
+  })
+}
+
+const hindered = (calls) => calls.filter(({ error, tookMs }) => error !== undefined || tookMs > startMs / 3)
+const nodesOf = (calls) => [...new Set(calls.map(({ node }) => node))].sort()
+const drain = async (cluster, node) => {
+  await cluster.admin(`POST /nodes/${node}/drain`, {})
+  await cluster.waitFor('the drain', () => cluster.machine(node).parts.draining.phase === 'drained')
+}
+
+it('fills every node before it refuses a user, and then says what would help', () =>
+  withUsers(
+    { users: 13, entry: { sandbox: true }, config: { node: { processMemory: '130MiB' } } },
+    async (cluster, { names, call, callAll }) => {
+      const first = await callAll(names.slice(0, 12))
+      expect(['n1', 'n2', 'n3'].map((id) => first.filter(({ node }) => node === id).length)).toEqual([4, 4, 4])
+      expect((await callAll(names.slice(0, 12))).map(({ count }) => count)).toEqual(Array(12).fill(2))
+      const { error } = await call(names[12])
+      expect(error).toMatchObject({
+        code: 'overloaded',
+        message: expect.stringMatching(/n1, n2, n3.*node\.processMemory/),
+      })
+      expect((await cluster.admin('GET /servers/s')).processes).toEqual({
+        running: 12,
+        memoryBytes: 12 * 30 * 2 ** 20,
+        evictions: 0,
+      })
+
+      await cluster.time.sleep(120_000)
+      expect(await call(names[12])).toMatchObject({ count: 1, isTold: false })
+      expect((await cluster.admin('GET /servers/s')).processes).toMatchObject({ running: 12, evictions: 1 })
+    },
+  ))
+
+it.each([
+  ['spread users', {}, 3],
+  ['the users of one replica', { placement: { replicas: 1 } }, 1],
+])('hands %s over in a drain, and no call fails or waits', (_, entry, replicas) =>
+  withUsers({ users: 24, entry, replicas }, async (cluster, { callAll, callDuring }) => {
+    const before = await callAll()
+    expect(nodesOf(before)).toHaveLength(replicas)
+    const [{ node }] = before
+    const calls = await callDuring(node, () => drain(cluster, node))
+    expect(hindered(calls)).toEqual([])
+    const told = calls.filter(({ isTold }) => isTold).map(({ user }) => user)
+    expect(told.sort()).toEqual(before.flatMap((each) => (each.node === node ? [each.user] : [])).sort())
+    expect(nodesOf(await callAll())).not.toContain(node)
+  }),
+)
+
+it('hands users over when an update takes a node away from the server', () =>
+  withUsers({ users: 12 }, async (cluster, { callAll, callDuring }) => {
+    await callAll()
+    const calls = await callDuring(null, async () => {
+      await cluster.admin('PATCH /servers/s', { placement: { where: { node: 'n2' } } })
+      await cluster.serverWhen('s', ({ rollout, replicas }) => rollout.status === 'complete' && replicas.length === 1)
+    })
+    expect(hindered(calls)).toEqual([])
+    expect(nodesOf(await callAll())).toEqual(['n2'])
+  }))
+
+it('finishes a drain whose users find no room elsewhere', () =>
+  withUsers(
+    { users: 6, entry: { sandbox: true }, config: { node: { processMemory: '70MiB' } } },
+    async (cluster, { callAll }) => {
+      await callAll()
+      await drain(cluster, 'n3')
+      expect(cluster.lines.filter(({ event }) => event === 'users-handed-over').map(({ fields }) => fields)).toEqual([
+        { server: 's', moved: 0, left: 2 },
+      ])
+    },
+  ))
+
+it('ends the spread when an update asks for a number of replicas', () =>
+  withUsers({ users: 0 }, async (cluster) => {
+    const { warnings } = await cluster.admin('PATCH /servers/s', { placement: { replicas: 2 } })
+    expect(warnings).toContainEqual(expect.stringContaining('to spread them again'))
+    const { definition } = await cluster.serverWhen('s', ({ replicas, updating }) => replicas.length === 2 && !updating)
+    expect(definition.placement).toEqual({ replicas: 2 })
+  }))
