@@ -14,7 +14,7 @@ export type Hunt = {
 
 const root = path.resolve(import.meta.dirname, '../../..')
 const parts = ['src', 'test', 'scripts', 'package.json', 'tsconfig.json', 'vitest.config.ts']
-const deadlineMs = 600_000
+const deadlineMs = 1_800_000
 
 /**
  * Runs the simulation, or the test that a mutant names, against each mutant, in a patched copy of the source and a
@@ -61,15 +61,16 @@ async function huntOne(copy: string, mutant: Mutant): Promise<Hunt> {
   )
   try {
     const caught =
-      typeof mutant.within === 'number' ? await bySeeds(copy, mutant.within) : await byFile(copy, mutant.within)
+      typeof mutant.within === 'string' ? await byFile(copy, mutant.within) : await bySeeds(copy, mutant.within)
     return { mutant, caught, seconds: (performance.now() - started) / 1000 }
   } finally {
     await writeFile(file, text)
   }
 }
 
-async function bySeeds(copy: string, seeds: number): Promise<Hunt['caught']> {
-  const failed = await simulated(copy, ['--seeds', String(seeds)])
+async function bySeeds(copy: string, seeds: Exclude<Mutant['within'], string>): Promise<Hunt['caught']> {
+  const options = typeof seeds === 'number' ? ['--seeds', String(seeds)] : ['--cluster', '--seeds', String(seeds.clusterSeeds)]
+  const failed = await simulated(copy, options)
   const [first] = failed
   if (first === undefined) return null
   return { by: first.claim, after: first.seed === 1 ? '1 seed' : `${first.seed} seeds` }

@@ -9,5 +9,5 @@ export type Mutant = {
   readonly search: string
   readonly replace: string
   /** The number of seeds allowed, counted from the first, or the plan or test file that must fail. */
-  readonly within: number | string
+  readonly within: number | { readonly clusterSeeds: number } | string
 }

@@ -1,4 +1,5 @@
 import type { Mutant } from './mutant.ts'
+import { clusterMutants } from './cluster-mutants.ts'
 import { joiningMutants } from './joining-mutants.ts'
 import { storageMutants } from './storage-mutants.ts'
 
@@ -501,4 +502,5 @@ export const mutants: readonly Mutant[] = [
   },
   ...storageMutants,
   ...joiningMutants,
+  ...clusterMutants,
 ]

@@ -1,0 +1,31 @@
+import type { Mutant } from './mutant.ts'
+
+/** Faults between features that releases have shipped. The cluster simulator must find each with its general checks. */
+const within = { clusterSeeds: 100 }
+
+export const clusterMutants: readonly Mutant[] = [
+  {
+    name: 'power-cut-quarantines-a-run',
+    what: 'a run is blamed when all nodes die during its turn',
+    file: 'src/features/workflows/driver/blame.ts',
+    search: "    if (witnesses === null) return 'innocent'\n",
+    replace: "    return turnMarks.get(inTurn(run)) === undefined ? 'innocent' : 'guilty'\n",
+    within,
+  },
+  {
+    name: 'every-node-trusts-its-clock',
+    what: "one node's wrong clock moves the cluster's time",
+    file: 'src/std/agreed-clock.ts',
+    search: 'if (epoch === null) return own',
+    replace: 'if (epoch !== Infinity) return own',
+    within,
+  },
+  {
+    name: 'waiting-calls-outlive-the-node',
+    what: 'calls that wait for a replica keep a stopped node alive',
+    file: 'src/node/services.ts',
+    search: "  stops.add('calls', () => calls.stop())\n",
+    replace: '',
+    within,
+  },
+]
