@@ -48,6 +48,7 @@ process.exitCode = survivors.length === 0 ? 0 : 1
 
 function rowOf({ mutant, caught }: Hunt): string[] {
   const { name, what, within } = mutant
-  const budget = typeof within === 'string' ? within : `${typeof within === 'number' ? within : within.clusterSeeds} seeds`
+  const budget =
+    typeof within === 'string' ? within : `${typeof within === 'number' ? within : within.clusterSeeds} seeds`
   return [name, what, caught?.by ?? 'nobody', caught?.after ?? 'survives', budget]
 }

@@ -58,8 +58,18 @@ const planned = {
     const version = String(context.random.uint32())
     return changeServers(context, 'update', (server) => [`PATCH /servers/${server.name}`, patchOf(server, version)])
   },
-  'bad-update': (context: EventContext) =>
-    changeServers(context, 'bad-update', (server) => [`PATCH /servers/${server.name}`, patchOf(server, 'bad')]),
+  /** Only an active user's process can prove a personal server. If the bad version has passed, the operator takes it back. */
+  async 'bad-update'(context: EventContext) {
+    const { stage } = context
+    await changeServers(context, 'bad-update', (server) => [`PATCH /servers/${server.name}`, patchOf(server, 'bad')])
+    for (const server of stage.plan.servers.filter(
+      ({ source, credential }) => source === 'api' && credential === 'personal',
+    )) {
+      const { rollout } = (await stage.insist(adminKey, `GET /servers/${server.name}`)).body
+      const mend = () => stage.insist(adminKey, `PATCH /servers/${server.name}`, patchOf(server, 'mended'))
+      if (rollout.status !== 'rolled-back') await stage.troubles.during('unproven', [server.name], mend)
+    }
+  },
   async rollback(context: EventContext) {
     await planned.update({ ...context, meet: () => undefined })
     await changeServers(context, 'update', ({ name }) => [`POST /servers/${name}/rollback`, {}])

@@ -26,7 +26,10 @@ describe('the simulated cluster', { timeout: bySuite(3_600_000, 86_400_000) }, (
     const starts = Array.from({ length: Math.ceil(count / size) }, (_, index) => 1 + index * size)
     const parts = await Promise.all(starts.map((from) => simulate({ from, seeds: Math.min(size, count + 1 - from) })))
     hashes = parts.flatMap((part) => part.hashes)
-    expect(parts.flatMap(({ failed }) => failed), 'replay: npm run simulate -- --cluster --seed N').toEqual([])
+    expect(
+      parts.flatMap(({ failed }) => failed),
+      'replay: npm run simulate -- --cluster --seed N',
+    ).toEqual([])
     expect(uncovered(new Set(parts.flatMap(({ pairs }) => pairs)))).toEqual([])
   })
 

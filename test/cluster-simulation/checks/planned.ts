@@ -10,7 +10,8 @@ const replacements = ['update', 'bad-update', 'reload', 'drain', 'members']
 export function checkPlanned(stage: Stage): void {
   for (const client of new Set(stage.calls.map((call) => call.client))) {
     const server = stage.server(client.server)
-    if (server.start === 'one-machine') continue
+    const wasUnproven = server.sleep && stage.troubles.within(Infinity, ['unproven'], server.name)
+    if (server.start === 'one-machine' || wasUnproven) continue
     const calls = client.calls.filter(({ ended }) => ended < (client.person.revokedAt ?? Infinity))
     for (const [index, call] of calls.entries()) {
       const problem = failureOf(stage, call, calls[index - 1]) ?? waitOf(stage, call, calls[index - 1])

@@ -69,7 +69,8 @@ async function huntOne(copy: string, mutant: Mutant): Promise<Hunt> {
 }
 
 async function bySeeds(copy: string, seeds: Exclude<Mutant['within'], string>): Promise<Hunt['caught']> {
-  const options = typeof seeds === 'number' ? ['--seeds', String(seeds)] : ['--cluster', '--seeds', String(seeds.clusterSeeds)]
+  const options =
+    typeof seeds === 'number' ? ['--seeds', String(seeds)] : ['--cluster', '--seeds', String(seeds.clusterSeeds)]
   const failed = await simulated(copy, options)
   const [first] = failed
   if (first === undefined) return null
