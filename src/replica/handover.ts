@@ -7,7 +7,6 @@
  */
 import type { Call } from '../mcp/calls/call.ts'
 import type { ActiveUser, Users } from '../mcp/upstream/server/connections.ts'
-import { callerKeyOf } from '../mcp/upstream/server/owners.ts'
 import type { SessionId } from '../model/ids.ts'
 import type { Clock } from '../std/clock.ts'
 import type { Log } from '../std/log/log.ts'
@@ -17,6 +16,7 @@ import type { Instance } from './model.ts'
 
 export type HandoverOptions = {
   readonly current: () => Instance | null
+  readonly replaced: () => readonly Instance[]
   readonly usersOf: (instance: Instance) => Users | undefined
   /** These sessions have left the instance with their user. */
   readonly moved: (from: Instance, sessions: readonly SessionId[]) => void
@@ -36,39 +36,48 @@ export class Handover {
   }
 
   /** The replaced instance that still takes the calls of this call's user. */
-  holderOf({ context }: Pick<Call, 'context'>): Instance | undefined {
-    return this.#stays.size === 0 ? undefined : this.#stays.get(callerKeyOf(context))?.instance
+  holderOf(call: Call): Instance | undefined {
+    return this.#stayOf(call)?.instance
   }
 
   hasUsers(instance: Instance): boolean {
     return [...this.#stays.values()].some((stay) => stay.instance === instance)
   }
 
-  /** The instance has just been replaced. Its idle users' processes end at once, which makes room. */
-  begin(instance: Instance): void {
+  /** Moves the users of a replaced instance, but for those that it keeps. Idle ones' processes end at once, which makes room. */
+  begin(instance: Instance, keeps: (key: string) => boolean): void {
     const { current, usersOf, moved } = this.#options
     if (instance.phase === 'stopping') return
     const users = usersOf(instance)
     // A user who is still on an earlier instance has at most a process here that was started in advance.
-    const active = (users?.active() ?? []).filter(({ key }) => !this.#stays.has(key))
+    const active = (users?.active() ?? []).filter(({ key }) => !this.#stays.has(key) && !keeps(key))
     // A rollback has returned to the instance that these users never left.
     for (const stay of this.#stays.values()) if (stay.instance === current()) this.#drop(stay)
     const stays = active.map((user): Stay => ({ instance, user, ended: new LightSignal() }))
     for (const stay of stays) this.#stays.set(stay.user.key, stay)
     for (const key of users?.keys() ?? [])
-      if (this.#stays.get(key)?.instance !== instance) moved(instance, users?.end(key) ?? [])
+      if (this.#stays.get(key)?.instance !== instance && !keeps(key)) moved(instance, users?.end(key) ?? [])
     void this.#moveAll(stays)
   }
 
   /** The user's call needs the current instance, so it cannot wait for the handover. */
-  switchNow({ context }: Pick<Call, 'context'>): void {
-    const stay = this.#stays.get(callerKeyOf(context))
+  switchNow(call: Call): void {
+    const stay = this.#stayOf(call)
     if (stay !== undefined) this.#switch(stay)
   }
 
   /** Forgets the users of instances that are stopping. */
   prune(): void {
     for (const stay of this.#stays.values()) if (stay.instance.phase === 'stopping') this.#drop(stay)
+  }
+
+  #stayOf(call: Call): Stay | undefined {
+    const { replaced, usersOf } = this.#options
+    for (const instance of this.#stays.size === 0 ? [] : replaced()) {
+      const stay = this.#stays.get(usersOf(instance)?.keyOf(call) ?? '')
+      if (stay?.instance === instance) return stay
+    }
+    return undefined
   }
 
   async #moveAll(stays: readonly Stay[]): Promise<void> {
@@ -108,3 +117,17 @@ export class Handover {
 }
 
 const gapCheckMs = 20
+
+/**
+ * Tries a personal server, which starts only with an account, with those of users who are connected to the old instance. Resolves
+ * with the reason if it starts for none of them. The reason quotes no account's words, because every reader of the status sees it.
+ */
+export async function tryAccounts(server: string, old: Users | undefined, next: Users | undefined): Promise<string | null> {
+  const users = (old?.active() ?? []).slice(0, accountsTriedMax)
+  for (const user of users) if ((await next?.start(user, new LightSignal()))?.code !== 'server-failed') return null
+  const reason = `server ${server} does not start for accounts that use its previous version; for the cause, run "quorate server logs ${server}"`
+  return users.length === 0 ? null : reason
+}
+
+/** One account's failure may be its own. */
+const accountsTriedMax = 3

@@ -13,6 +13,7 @@
  */
 import type { ConnectionStatus } from '../mcp/upstream/server/connections.ts'
 import { isolationOf } from '../mcp/upstream/server/isolation-of.ts'
+import { hasOneProcessPerUser } from '../mcp/upstream/server/owners.ts'
 import { acceptsCalls, isSleeping } from '../model/replica.ts'
 import { rolloutSettingsOf } from '../model/rollout-settings.ts'
 import { unreachable } from '../std/assert.ts'
@@ -167,14 +168,13 @@ export class Lifecycle {
     next.retirement = null
     if (previous === null || previous === next) return
     const { server } = next.spec
-    // A principal has one process, so its sessions cannot stay behind its other clients.
-    const keepsSessions = previous.spec.server.isolation !== 'principal' && grantsAlike(previous.spec.server, server)
-    this.#retire(previous, keepsSessions ? rolloutSettingsOf(server).drainMs : 0)
-    if (isReady(previous) && keepsUsers(previous.spec.server, server))
-      this.#effects.push({ kind: 'move-users', instance: previous })
-    else
-      for (const old of this.draining)
-        if (this.#options.usageOf(old).hasUsers) this.#stop(old, old.spec.server.timeoutMaxMs)
+    const old = previous.spec.server
+    const keepsSessions = !hasOneProcessPerUser(old) && grantsAlike(old, server)
+    const movesUsers = isReady(previous) && keepsUsers(old, server)
+    this.#retire(previous, keepsSessions ? rolloutSettingsOf(server).drainMs : 0, movesUsers)
+    if (movesUsers) return void this.#effects.push({ kind: 'move-users', instance: previous, withSessions: false })
+    for (const older of this.draining)
+      if (this.#options.usageOf(older).hasUsers) this.#stop(older, older.spec.server.timeoutMaxMs)
   }
 
   #remove(lease: Lease | null): void {
@@ -256,9 +256,9 @@ export class Lifecycle {
     else if (instance.phase === 'trial') instance.phase = 'serving'
   }
 
-  #retire(instance: Instance, limitMs: number): void {
+  #retire(instance: Instance, limitMs: number, movesSessions = false): void {
     const { endsAt = Infinity, lastSessionAt = this.#now } = instance.retirement ?? {}
-    instance.retirement = { endsAt: Math.min(endsAt, this.#now + limitMs), lastSessionAt }
+    instance.retirement = { endsAt: Math.min(endsAt, this.#now + limitMs), lastSessionAt, movesSessions }
   }
 
   #advanceRetirement(instance: Instance): void {
@@ -272,6 +272,11 @@ export class Lifecycle {
     const isOver = hasSessions === null || this.#now - retirement.lastSessionAt >= pinDelayMs
     if (!isOver && !this.#isDue(retirement.endsAt)) return void this.#isDue(this.#now + sessionCheckMs)
     if (instance === this.current) return this.#remove(null)
+    if (hasSessions === true && retirement.movesSessions) {
+      retirement.movesSessions = false
+      this.#effects.push({ kind: 'move-users', instance, withSessions: true })
+      return void this.#isDue(this.#now + 1)
+    }
     this.#effects.push({ kind: 'hand-over', instance })
     this.#stop(instance, instance.spec.server.timeoutMaxMs)
   }

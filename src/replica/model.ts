@@ -28,7 +28,7 @@ export type Instance = Pick<ConnectionStatus, 'offer' | 'isolation' | 'cause'> &
   /** The times of its recent restarts. */
   restarts: number[]
   /** Set while it runs only for the sessions that are pinned to it, and for users who have not been switched yet. */
-  retirement: { readonly endsAt: number; lastSessionAt: number } | null
+  retirement: { readonly endsAt: number; lastSessionAt: number; movesSessions: boolean } | null
 }
 
 /** A replacement that must prove itself. A failed one stays on record for as long as its spec is wanted. */
@@ -89,8 +89,8 @@ export type Effect =
   | { readonly kind: 'start' | 'check' | 'sleep' | 'stop' | 'kill'; readonly instance: Instance }
   /** The sessions that are still pinned to the instance move to the current one. */
   | { readonly kind: 'hand-over'; readonly instance: Instance }
-  /** The instance has been replaced, and its users move to the current one. */
-  | { readonly kind: 'move-users'; readonly instance: Instance }
+  /** The instance has been replaced, and its users move to the current one. Pinned sessions do so when their time is up. */
+  | { readonly kind: 'move-users'; readonly instance: Instance; readonly withSessions: boolean }
   /** A replacement outside a rollout has failed, and the old definition keeps serving. */
   | { readonly kind: 'replacement-failed'; readonly reason: string }
   | {

@@ -6,7 +6,8 @@ import type { Call, CallListener, Outcome } from '../mcp/calls/call.ts'
 import { toolNameOf } from '../mcp/routing/demand.ts'
 import { isSubscribed } from '../mcp/upstream/connection/clients.ts'
 import type { EndpointState } from '../mcp/upstream/server/endpoint-set.ts'
-import type { ActiveUser } from '../mcp/upstream/server/connections.ts'
+import type { ActiveUser, Users } from '../mcp/upstream/server/connections.ts'
+import { hasOneProcessPerUser } from '../mcp/upstream/server/owners.ts'
 import { timeOf } from '../mcp/upstream/server/call-time.ts'
 import { StderrTail } from '../process/child/stderr-tail.ts'
 import { describeStartFailure } from '../process/child/spawn-failure.ts'
@@ -23,7 +24,7 @@ import type { Random } from '../std/random.ts'
 import { sameValue } from '../std/same-value.ts'
 import { LightSignal, type Signal } from '../std/signal.ts'
 import { within } from '../std/within.ts'
-import { Handover } from './handover.ts'
+import { Handover, tryAccounts } from './handover.ts'
 import { Lifecycle } from './lifecycle.ts'
 import { isReady, type Command, type Effect, type Instance, type Observation, type ReplicaStatus } from './model.ts'
 import { prepareLaunch, type StartProviders } from './start-steps.ts'
@@ -73,7 +74,8 @@ export class Replica {
     this.#lifecycle = new Lifecycle({ usageOf: (each) => this.trafficOf(each), limits: upstreams.limits, random })
     this.#handover = new Handover({
       current: () => this.state.current,
-      usersOf: (instance) => this.trafficOf(instance).connections?.users,
+      replaced: () => this.state.draining,
+      usersOf: (instance) => this.#usersOf(instance),
       moved: (from, sessions) => {
         for (const session of sessions) this.trafficOf(from).sessions.delete(session)
         for (const session of sessions) if (this.#isPinnedHere(session)) this.adopt(session)
@@ -102,13 +104,13 @@ export class Replica {
     return this.#admit(call, listener, cancelled) ?? this.#queue(call, listener, cancelled)
   }
 
-  /** The users who have a process here and a recent call, the most recent first for each instance. */
+  /** The users who have a process here and a recent call. A session is none of them, because it stays on its node. */
   activeUsers(): ActiveUser[] {
     const { current, draining } = this.state
     const instances = current === null ? [] : [current, ...draining]
-    const users = instances.flatMap((instance) => this.trafficOf(instance).connections?.users?.active() ?? [])
+    const users = instances.flatMap((instance) => this.#usersOf(instance)?.active() ?? [])
     // A user who has not been switched yet is at work on the old process.
-    return [...new Map(users.map((user) => [user.key, user])).values()]
+    return [...new Map(users.map((user) => [user.key, user])).values()].filter(({ owner }) => owner?.kind !== 'session')
   }
 
   /** Starts a user's process in advance, if there is free room. Resolves with null once it is ready. */
@@ -116,7 +118,7 @@ export class Replica {
     const { current } = this.state
     if (current?.phase === 'sleeping') this.#observe({ kind: 'needed', instance: current })
     while (current?.phase === 'sleeping' && current.isOpen) await this.#afterNextEvent()
-    const users = current !== null && isConnected(current) ? this.trafficOf(current).connections?.users : undefined
+    const users = current !== null && isConnected(current) ? this.#usersOf(current) : undefined
     if (users !== undefined) return users.start(user, new LightSignal())
     const message = `server ${this.name} cannot start a user's process on this node now`
     return new OperatingError('server-unavailable', message, { retry: 'elsewhere' })
@@ -192,7 +194,7 @@ export class Replica {
     if (call.origin === null) return current
     const holder = this.holderOf(call.origin.session) ?? current
     if (holder === current) return current
-    if (!call.origin.isContinued || this.trafficOf(holder).connections?.users !== undefined) {
+    if (!call.origin.isContinued || hasOneProcessPerUser(holder.spec.server)) {
       this.trafficOf(holder).sessions.delete(call.origin.session)
       return current
     }
@@ -239,7 +241,7 @@ export class Replica {
         if (instance.phase === 'stopping') return
         return connections === null ? this.#prepare(instance) : connections.open()
       case 'check':
-        return void connections?.checkHealth().then((problem) => this.#observe({ kind: 'checked', instance, problem }))
+        return void this.#check(instance)
       case 'sleep':
         if (instance.phase === 'serving' && connections?.closeIfUnused()) this.#observe({ kind: 'slept', instance })
         return
@@ -249,13 +251,25 @@ export class Replica {
       case 'kill':
         return this.#options.upstreams.kill(name)
       case 'move-users':
-        return this.#handover.begin(instance)
+        return this.#handover.begin(instance, (key) => !effect.withSessions && this.#isPinnedHere(key as SessionId))
       case 'hand-over':
         for (const session of sessions) if (this.#isPinnedHere(session)) this.adopt(session, this.state.current)
         return
       default:
         return unreachable(kind)
     }
+  }
+
+  async #check(instance: Instance): Promise<void> {
+    const { current } = this.state
+    let problem = (await this.trafficOf(instance).connections?.checkHealth()) ?? null
+    if (problem === null && instance.isUnverified && current !== null && current !== instance)
+      problem = await tryAccounts(this.name, this.#usersOf(current), this.#usersOf(instance))
+    this.#observe({ kind: 'checked', instance, problem })
+  }
+
+  #usersOf(instance: Instance): Users | undefined {
+    return this.trafficOf(instance).connections?.users
   }
 
   #onStopped(instance: Instance): void {

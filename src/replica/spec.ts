@@ -2,7 +2,6 @@
 import type { LookupFunction } from 'node:net'
 import type { LinkSource } from '../mcp/upstream/connection/link.ts'
 import type { ConfiguredServer } from '../model/configured-server.ts'
-import { isPersonal } from '../model/credential-references.ts'
 import type { Amounts } from '../model/routing-policy.ts'
 import { sameValue } from '../std/same-value.ts'
 
@@ -71,8 +70,6 @@ export function grantsAlike(a: ConfiguredServer, b: ConfiguredServer): boolean {
 
 /** Whether each user's old process may serve until the new one runs. A changed filter or a tighter sandbox applies at once. */
 export function keepsUsers(old: ConfiguredServer, next: ConfiguredServer): boolean {
-  const isPerUser = (server: ConfiguredServer): boolean =>
-    server.isolation === 'principal' || (server.isolation === 'shared' && isPersonal(server))
   const filtersAlike = sameValue([old.allow, old.deny, old.pinning], [next.allow, next.deny, next.pinning])
-  return isPerUser(old) && isPerUser(next) && filtersAlike && !confinesMore(old, next)
+  return old.isolation === next.isolation && filtersAlike && !confinesMore(old, next)
 }

@@ -263,6 +263,12 @@ describe('a spare process', () => {
       expect(t.cluster.processesOf('notes')).toHaveLength(4)
     }))
 
+  it('is taken over while it starts, and so costs no user its room', () =>
+    scenario({ entry: { ...spread, env }, node: { processMemory: '60MiB' } }, async (t) => {
+      await t.call(0, 'add')
+      expect(await t.call(1, 'add', { text: 1 })).toMatchObject({ text: '1:1' })
+    }))
+
   it("is not kept where a process has its user's home", () =>
     scenario({ entry: { ...confined, env } }, async (t) => {
       await t.call(0, 'add')

@@ -55,7 +55,7 @@ export class SseLink implements Link {
           if (kind === 'endpoint') this.#onEndpoint(data)
         },
         message: (text) => this.#events.message(text, null),
-        ended: (end) => this.#onStreamEnded(streamEndClause(end), end.kind === 'refused' ? [end.status] : []),
+        ended: (end) => this.#onStreamEnded(streamEndClause(end), end.kind === 'refused' ? end.status : undefined),
       },
     )
     // Deferred, because a request can fail synchronously, and no event may fire before `open` returns.
@@ -160,9 +160,9 @@ export class SseLink implements Link {
   }
 
   /** Requests sent on this session can be answered only on its stream, even if a new link has taken over. */
-  #onStreamEnded(clause: string, statuses: readonly number[] = []): void {
+  #onStreamEnded(clause: string, status?: number): void {
     const isRetired = this.#hasEnded
-    this.#end({ ...dead(clause), statuses })
+    this.#end({ ...dead(clause), ...(status && { statuses: [status] }) })
     if (!isRetired) return
     const lost = [...this.#unanswered]
     this.#unanswered.clear()

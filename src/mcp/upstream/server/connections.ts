@@ -13,6 +13,7 @@ import type { Call, CallListener, Outcome } from '../../calls/call.ts'
 import type { Refusal } from '../connection/mcp-connection.ts'
 import type { Mask } from '../mask.ts'
 import type { EndpointState } from './endpoint-set.ts'
+import type { Owner } from './owners.ts'
 
 /** All connections of one definition of a server: the main one, which supplies the listings, and those of single clients. */
 export type Connections = {
@@ -43,27 +44,35 @@ export type Connections = {
   /** Why the server's lists are incomplete or out of date, masked. */
   readonly listProblems: readonly string[]
   readonly perSessionCount: number
-  /** Only if each user has a process or a connection. */
+  /** Unset if no process or connection can start without a call. */
   readonly users?: Users | undefined
 }
 
-/** The processes that belong to principals or accounts, by the key of the user's credential. */
+/** The processes that belong to single owners, by the owner's key. That of a principal or an account is its credential's. */
 export type Users = {
   keys(): readonly string[]
+  /** The key of the process that the call would use, if it uses one of these. */
+  keyOf(call: Call): string
   /** Those with a process and a recent call or a subscription, the most recent first. */
   active(): readonly ActiveUser[]
   isBusy(key: string): boolean
-  /** Starts the user's process in advance, in its turn and without evicting. Resolves with null once it is ready, and never rejects. */
+  /**
+   * Starts the user's process in advance, in its turn and without evicting. Resolves with null once it is ready, and never rejects.
+   * The code `server-failed` speaks against the definition, and `overloaded` says that there is no room.
+   */
   start(user: ActiveUser, cancelled: Signal): Promise<OperatingError | null>
   /** Ends the process once its calls have ended. Returns the sessions that have used it. */
   end(key: string): readonly SessionId[]
 }
 
-/** Plain JSON. `context` holds only the principal of the user's last call. */
+/** Plain JSON. */
 export type ActiveUser = {
   readonly key: string
+  /** Holds only the principal. */
   readonly context: RequestContext | undefined
   readonly isBusy: boolean
+  /** Set unless the process is a principal's or an account's. */
+  readonly owner?: Omit<Owner, 'key' | 'home'> | undefined
 }
 
 /** What is known of why a start failed. `conflict`: the process said that another holds its lock or its port. */

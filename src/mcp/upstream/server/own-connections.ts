@@ -20,6 +20,7 @@ import type { ServerOptions } from './server-upstreams.ts'
 export type OwnConnectionsOptions = OwnOptions &
   Pick<ServerOptions, 'pool' | 'quota' | 'version'> &
   Pick<SessionListingsOptions, 'offered' | 'allowed'> & {
+    readonly keyOf: Users['keyOf']
     readonly main: Pick<MainConnection, 'isActive' | 'stepAside' | 'returnLater' | 'verify' | 'markStale'>
   }
 
@@ -87,12 +88,21 @@ export class OwnConnections implements Users {
     return this.#seats.members.map(({ key }) => key)
   }
 
+  keyOf(call: Call): string {
+    return this.#options.keyOf(call)
+  }
+
   active(): ActiveUser[] {
-    const users = this.open.filter(({ owner }) => owner.kind === 'caller')
+    const isOfPrincipals = this.#options.server.isolation === 'principal'
+    const users = this.open.filter(({ owner }) => owner.kind !== 'spare')
     return activeAmong(
       users.map((own) => {
+        const { key, kind, identity, idleMs: keptMs } = own.owner
+        const { protocolVersion, capabilities, clientInfo } = identity
+        const owner = { kind, idleMs: keptMs, identity: { protocolVersion, capabilities, clientInfo } }
         const idleMs = this.#seats.idleMsOf(own)
-        return { key: own.key, principal: own.principal, idleMs: own.hasSubscribers ? idleMs && 0 : idleMs }
+        const user = { key, principal: own.principal, idleMs: own.hasSubscribers ? idleMs && 0 : idleMs }
+        return isOfPrincipals ? user : { ...user, owner }
       }),
     )
   }
@@ -101,14 +111,18 @@ export class OwnConnections implements Users {
     return this.#seats.isBusy(key)
   }
 
-  start({ key, context }: ActiveUser, cancelled: Signal): Promise<OperatingError | null> {
+  start({ key, context, owner }: ActiveUser, cancelled: Signal): Promise<OperatingError | null> {
     const { server, version, pool } = this.#options
     return pool.inAdvance(async () => {
-      if (cancelled.aborted) return notSent(server.name, 'no longer needs the process').error
-      const own = this.#use(callerOwner(server, key, version), true, 'free')
+      const isKnown = (owner === undefined) === (server.isolation === 'principal')
+      if (cancelled.aborted || !isKnown) return notSent(server.name, 'does not need the process').error
+      const own = this.#use(owner ? { ...owner, key } : callerOwner(server, key, version), true, 'free')
       if (own instanceof OperatingError) return own
       own.actFor(context?.principal)
-      return this.#openInAdvance(own)
+      const failure = await this.#seats.during(own, () => own.loop.open())
+      // It leaves no backoff behind for the first call.
+      if (failure !== null && !own.wasCalled && !own.hasSubscribers) this.#seats.remove(own)
+      return failure
     })
   }
 
@@ -169,13 +183,6 @@ export class OwnConnections implements Users {
     return this.#seats.stop()
   }
 
-  /** A failure leaves no backoff behind for the first call. */
-  async #openInAdvance(own: OwnConnection): Promise<OperatingError | null> {
-    const failure = await this.#seats.during(own, () => own.loop.open())
-    if (failure !== null && !own.wasCalled && !own.hasSubscribers) this.#seats.remove(own)
-    return failure
-  }
-
   /** Only beside a user's process, which shows that users come, and so that the spare never holds a lock that one needs. */
   #addSpare(): void {
     const { server, version, pool } = this.#options
@@ -185,7 +192,7 @@ export class OwnConnections implements Users {
       this.#isAddingSpare = false
       if (this.#seats.get(spareKey) !== undefined || !this.open.some(({ pid }) => pid !== null)) return
       const spare = this.#use(spareOwner(server, version), false, 'free')
-      if (!(spare instanceof OperatingError)) await this.#openInAdvance(spare)
+      if (!(spare instanceof OperatingError)) await spare.loop.open()
     })
   }
 
@@ -193,7 +200,7 @@ export class OwnConnections implements Users {
   #takeSpare(owner: Owner): void {
     const { processes, server } = this.#options
     const spare = this.#seats.get(spareKey)
-    if (spare?.listed === undefined || owner.home === undefined || this.#seats.get(owner.key) !== undefined) return
+    if (spare?.isActive !== true || owner.home === undefined || this.#seats.get(owner.key) !== undefined) return
     if (processes?.has(server.name, owner.key) === true) return
     this.#seats.reassign(spareKey, owner.key)
     spare.owner = owner
@@ -210,7 +217,7 @@ export class OwnConnections implements Users {
         hasSiblings: () => main.isActive || this.open.some((other) => other !== own),
         opened: () => {
           own.sessions.forEach((session) => this.#lists.recheck(session))
-          if (own.wasCalled) this.#addSpare()
+          if (own.key !== spareKey) this.#addSpare()
         },
         closed: ({ wasReady }) => {
           if (own.key === spareKey) this.end(spareKey)

@@ -78,17 +78,21 @@ export function claimOf({ skipsEviction }: Call): Claim {
 }
 
 /** `idleMs` is null for a user with a call in flight. */
-export function activeAmong(
-  users: readonly { key: string; principal: Principal | null | undefined; idleMs: number | null }[],
-): ActiveUser[] {
+export function activeAmong(users: readonly KnownUser[]): ActiveUser[] {
   return users
     .filter(({ idleMs }) => (idleMs ?? 0) < activeMs)
     .sort((a, b) => (a.idleMs ?? -1) - (b.idleMs ?? -1))
-    .map(({ key, principal, idleMs }) => ({
-      key,
-      context: principal ? { principal } : undefined,
-      isBusy: idleMs === null,
-    }))
+    .map(({ principal, idleMs, ...user }) => ({ ...user, context: principal ? { principal } : undefined, isBusy: idleMs === null }))
+}
+
+type KnownUser = Pick<ActiveUser, 'key' | 'owner'> & {
+  readonly principal: Principal | null | undefined
+  readonly idleMs: number | null
+}
+
+/** Whether all calls of a user reach one process, so that its sessions cannot stay behind its other clients. */
+export function hasOneProcessPerUser(server: ConfiguredServer): boolean {
+  return server.isolation === 'principal' || (server.isolation === 'shared' && isPersonal(server))
 }
 
 /** A user counts as active for this long after a call. A process that was started in advance waits as long for its first. */

@@ -14,27 +14,24 @@ import type { Offer } from '../../../model/offer.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isSessionOf } from '../../../model/session-owner.ts'
 import type { Claim, Quota } from '../../../process/pool.ts'
-import { Seats, type Member, type Stake } from '../../../process/seats.ts'
+import { Seats } from '../../../process/seats.ts'
 import type { Timer } from '../../../std/clock.ts'
-import { deferred } from '../../../std/deferred.ts'
 import { toJsonText } from '../../../std/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
 import { toolNameOf } from '../../routing/demand.ts'
 import { connectTool, placeholderOffer } from '../../routing/personal-servers.ts'
-import { dependsOnState } from '../connection/lost-state.ts'
-import { notSent } from '../connection/unanswered.ts'
 import { ownListMethod, refreshListMethod } from '../listings/listings.ts'
 import type { Mask } from '../mask.ts'
+import { AccountConnections, AccountUsers } from './account-connections.ts'
 import { AccountFailures } from './account-failures.ts'
-import type { Account, Accounts, AccountUser, ConnectionCredentials } from './accounts.ts'
+import type { Account, Accounts, ConnectionCredentials } from './accounts.ts'
 import { timeOf } from './call-time.ts'
 import type { ConnectionOptions } from './connection-options.ts'
-import type { ActiveUser, Connections, ConnectionStatus, Users } from './connections.ts'
-import { connectEndpoints, type EndpointSet } from './endpoint-set.ts'
-import { activeAmong, claimOf, quotaOf } from './owners.ts'
-import { ServerUpstreams, type ServerOptions } from './server-upstreams.ts'
+import type { Connections, ConnectionStatus } from './connections.ts'
+import { claimOf, quotaOf } from './owners.ts'
+import type { ServerOptions } from './server-upstreams.ts'
 
 export type PersonalOptions = Omit<ServerOptions, keyof ConnectionOptions> &
   Pick<ServerOptions, 'server'> & {
@@ -42,7 +39,8 @@ export type PersonalOptions = Omit<ServerOptions, keyof ConnectionOptions> &
     readonly connect: (credentials: ConnectionCredentials) => ConnectionOptions
   }
 
-export class PersonalConnections implements Connections, Users {
+export class PersonalConnections implements Connections {
+  readonly users: AccountUsers
   readonly #options: PersonalOptions
   readonly #instance: string
   readonly #quota: Quota
@@ -63,6 +61,7 @@ export class PersonalConnections implements Connections, Users {
     this.#instance = options.random.uuid()
     this.#quota = quotaOf(options.server)
     this.#seats = new Seats(options.pool, { quota: this.#quota })
+    this.users = new AccountUsers({ ...options, seats: this.#seats, open: (account) => this.#use(account, 'free') })
     this.#failures = new AccountFailures(options)
   }
 
@@ -72,52 +71,6 @@ export class PersonalConnections implements Connections, Users {
 
   get perSessionCount(): number {
     return this.#seats.members.reduce((sum, { upstream }) => sum + Math.max(1, upstream.perSessionCount), 0)
-  }
-
-  /** Under any other isolation, an account's sessions may have processes of their own, which stay with them. */
-  get users(): Users | undefined {
-    const { isolation } = this.#options.server
-    return isolation === 'shared' || isolation === 'principal' ? this : undefined
-  }
-
-  keys(): string[] {
-    return this.#seats.members.map(({ account }) => account.id)
-  }
-
-  active(): ActiveUser[] {
-    const connected = this.#seats.members.filter(({ offer }) => offer !== null)
-    return activeAmong(
-      connected.map((own) => ({
-        key: own.account.id,
-        principal: own.account.principal,
-        idleMs: this.#seats.idleMsOf(own),
-      })),
-    )
-  }
-
-  isBusy(key: string): boolean {
-    return this.#seats.isBusy(key)
-  }
-
-  start({ context }: ActiveUser, cancelled: Signal): Promise<OperatingError | null> {
-    const { accounts, server, pool } = this.#options
-    return pool.inAdvance(async () => {
-      const account = accounts.find(server, { context })
-      if (account instanceof OperatingError) return account
-      // An exchanged token comes only with a call.
-      if (cancelled.aborted || account.admit) return notSent(server.name, 'starts only with a call').error
-      const own = this.#use(account, 'free')
-      if (own instanceof OperatingError) return own
-      if (own.user.context === undefined) own.user = { context }
-      await this.#seats.during(own, () => own.opened.promise)
-      return own.offer === null ? notSent(server.name, 'did not start for the account').error : null
-    })
-  }
-
-  end(key: string): SessionId[] {
-    const own = this.#seats.get(key)
-    if (own !== undefined) this.#seats.remove(own)
-    return [...(own?.sessions ?? [])]
   }
 
   masksOf(principal: string | null): Mask[] {
@@ -261,17 +214,18 @@ export class PersonalConnections implements Connections, Users {
     return own
   }
 
-  #onStatus(own: AccountConnections, { status, reason, offer }: ConnectionStatus): void {
+  #onStatus(own: AccountConnections, { status, reason, cause = null, offer }: ConnectionStatus): void {
     if (status === 'starting') return
     if (status === 'ready' && offer !== null && offer !== own.offer) {
       own.offer = offer
       void this.#publish(own)
     } else if (own.offer === null) {
-      own.failure = reason
+      Object.assign(own, { failure: reason, cause })
       this.#seats.remove(own)
     }
     if (status === 'ready') this.#noteStart()
-    else this.#noteFailure(own, reason)
+    // A start in advance may have failed because of the account's old process.
+    else if (own.wasCalled) this.#noteFailure(own, reason)
     this.#judge()
     own.opened.resolve()
   }
@@ -358,75 +312,6 @@ export class PersonalConnections implements Connections, Users {
   }
 }
 
-/** One account's copy of the server on this node. */
-class AccountConnections implements Member {
-  /** The sessions that have called it. */
-  readonly sessions = new Set<SessionId>()
-  readonly account: Account
-  readonly upstream: ServerUpstreams | EndpointSet
-  readonly mask: Mask
-  /** Resolves when it is ready, has failed or is stopped. */
-  readonly opened = deferred<void>()
-  /** That of the latest call. */
-  user: AccountUser = {}
-  /** Its listings, after the server's filters. Null until it has been ready. */
-  offer: Offer | null = null
-  /** Why it never became ready. */
-  failure: string | null = null
-  readonly #idleMs: number
-  /** Null before its first call. */
-  #isWritten: boolean | null = null
-  #isStopped = false
-
-  constructor(account: Account, options: ServerOptions) {
-    const { link, timeoutMaxMs } = options.server
-    this.account = account
-    this.mask = options.mask
-    this.upstream = connectEndpoints(options)
-    // A task may still be running until `timeoutMaxMs` after its call.
-    this.#idleMs = Math.max(link.kind === 'stdio' ? processIdleMs : httpIdleMs, timeoutMaxMs)
-  }
-
-  /** Its sessions' connections have seats of their own, and the first takes its place. */
-  get weight(): number {
-    return this.upstream.perSessionCount === 0 ? 1 : 0
-  }
-
-  get isActive(): boolean {
-    return this.upstream instanceof ServerUpstreams ? this.upstream.main.isActive : !this.#isStopped
-  }
-
-  get pid(): number | null {
-    return this.upstream instanceof ServerUpstreams ? this.upstream.main.pid : null
-  }
-
-  get stake(): Stake {
-    if (this.upstream.holdsState) return 'subscriptions'
-    return this.#isWritten === false ? 'start' : 'state'
-  }
-
-  note(call: Call): void {
-    const { upstream } = this
-    this.user = { context: call.context, forwardedHeaders: call.forwardedHeaders }
-    if (call.origin !== null) this.sessions.add(call.origin.session)
-    this.#isWritten ||= dependsOnState(call) && (!(upstream instanceof ServerUpstreams) || upstream.mayWrite(call))
-  }
-
-  keptMs(unusedMs: number): number {
-    return this.upstream.holdsState ? this.#idleMs : this.#idleMs - unusedMs
-  }
-
-  openAfter(exits: readonly Promise<void>[]): void {
-    void Promise.all(exits).then(() => this.#isStopped || this.upstream.open())
-  }
-
-  stop(): Promise<void> {
-    this.#isStopped = true
-    this.opened.resolve()
-    return this.upstream.stop()
-  }
-}
-
 /** A connection that depends on forwarded headers takes over no session, because a session's record does not have them. */
 function isOwnSession({ id, principal }: Account, session: SessionId): boolean {
   return principal !== null && !id.includes('+') && isSessionOf(session, principal)
@@ -443,6 +328,3 @@ const noAccount = 'no account is connected, and the latest attempt to connect on
 const whereToLook = 'for the cause, run "quorate call list"'
 const principalsToFail = 2
 const failureMemoryMs = 300_000
-const httpIdleMs = 1_800_000
-/** Its end costs the caller the process's state, and a call. */
-const processIdleMs = 86_400_000

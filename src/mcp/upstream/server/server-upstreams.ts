@@ -123,6 +123,7 @@ export class ServerUpstreams implements Connections {
       main: this.#main,
       linksWith: (home) => links.over(given.linksWith(home)),
       keepsState: this.#keepsState,
+      keyOf: (call) => this.#keyOf(call),
       mayWrite: (call) => this.mayWrite(call),
       continuityOf: (owner, call) => this.#continuityOf(owner, call),
       offered: () => this.#main.settled().then(() => this.#offer),
@@ -156,8 +157,8 @@ export class ServerUpstreams implements Connections {
     return this.#own.open.length
   }
 
-  get users(): Users | undefined {
-    return this.#options.server.isolation === 'principal' ? this.#own : undefined
+  get users(): Users {
+    return this.#own
   }
 
   /** The connection in the node's name, or in an account's. */
@@ -307,14 +308,18 @@ export class ServerUpstreams implements Connections {
     return isOwn ? callerOwner(server, callerKeyOf(context), version) : null
   }
 
-  async #ownList({ params, origin, context, client }: Call): Promise<Outcome> {
+  /** The key of the client's own connection, for a call that has not passed the era bridge. */
+  #keyOf({ origin, context, client }: Call): string {
     const { server } = this.#options
-    const kind = allLists.find((each) => each === jsonScalarAt(params, 'list')) ?? 'tools'
     const isBridged = client !== undefined && this.#links.era !== 'modern'
     const ofClient = origin?.session ?? (isBridged ? statelessKeyOf(server, context, client) : undefined)
-    const key = (server.isolation === 'principal' ? undefined : ofClient) ?? callerKeyOf(context)
+    return (server.isolation === 'principal' ? undefined : ofClient) ?? callerKeyOf(context)
+  }
+
+  async #ownList(call: Call): Promise<Outcome> {
+    const kind = allLists.find((each) => each === jsonScalarAt(call.params, 'list')) ?? 'tools'
     try {
-      const list = await this.#own.ownList(key, kind)
+      const list = await this.#own.ownList(this.#keyOf(call), kind)
       return { kind: 'result', result: asJsonText(list === null ? '{}' : `{"${kind}":${list}}`) }
     } catch (error) {
       if (error instanceof OperatingError) return { kind: 'rejected', error }

@@ -13,7 +13,7 @@ async function withPackage(seed: number, entry: object) {
   /** A version in `broken` fails to install, and `VERSION/KIND` does so on one kind. */
   const npm = { latest: 1, isUp: true, installMs: 600, broken: new Set<string>(), resolved: [] as string[] }
   const generations = new Map<string, number>()
-  const cluster = new SimulatedCluster(seed, ({ node, registry, clock, upstreams, replicas, ...ports }) => {
+  const cluster = new SimulatedCluster(seed, ({ node, registry, clock, providers, replicas, ...ports }) => {
     const { tables } = registry.packages
     const kind = kindOf(node)
     const generation = (generations.get(node) ?? 0) + 1

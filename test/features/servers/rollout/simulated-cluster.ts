@@ -252,7 +252,7 @@ class SimulatedNode {
       cluster,
       labels: labelsOf(node),
       changes: this.changes,
-      upstreams: this.upstreams,
+      providers: this.providers,
     })
     this.catchUp()
     this.#runner.start()

@@ -176,6 +176,7 @@ describe('an HTTP+SSE server', () => {
         {
           kind: 'dead',
           reason: `refused Streamable HTTP with HTTP status ${status}, and refused its event stream with HTTP status 403`,
+          statuses: [status, 403],
         },
       ])
     },
