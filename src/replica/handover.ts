@@ -122,7 +122,11 @@ const gapCheckMs = 20
  * Tries a personal server, which starts only with an account, with those of users who are connected to the old instance. Resolves
  * with the reason if it starts for none of them. The reason quotes no account's words, because every reader of the status sees it.
  */
-export async function tryAccounts(server: string, old: Users | undefined, next: Users | undefined): Promise<string | null> {
+export async function tryAccounts(
+  server: string,
+  old: Users | undefined,
+  next: Users | undefined,
+): Promise<string | null> {
   const users = (old?.active() ?? []).slice(0, accountsTriedMax)
   for (const user of users) if ((await next?.start(user, new LightSignal()))?.code !== 'server-failed') return null
   const reason = `server ${server} does not start for accounts that use its previous version; for the cause, run "quorate server logs ${server}"`

@@ -7,7 +7,12 @@ function lifecycle(restart = 'never', transport = 'stdio') {
   const owner = { restart }
   const life = new Lifecycle({ transport, restart: () => owner.restart, limits: defaultLimits, random: new Random(1) })
   const handle = (kinds: string, nowMs = 0) => kinds.split(' ').map((kind) => life.handle({ kind }, nowMs))
-  return { life, owner, handle, lose: (nowMs = 0, isRenewable = false) => life.handle({ kind: 'lost', isRenewable }, nowMs) }
+  return {
+    life,
+    owner,
+    handle,
+    lose: (nowMs = 0, isRenewable = false) => life.handle({ kind: 'lost', isRenewable }, nowMs),
+  }
 }
 
 it('has one attempt at a time, and none after a stop', () => {

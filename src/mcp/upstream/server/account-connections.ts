@@ -126,7 +126,11 @@ export class AccountUsers implements Users {
     const connected = seats.members.filter(({ offer }) => offer !== null)
     const ofClients = connected.flatMap(({ users }) => users?.active() ?? [])
     const others = connected.filter(({ account }) => !ofClients.some(({ key }) => key === account.id))
-    const known = others.map((own) => ({ key: own.account.id, principal: own.account.principal, idleMs: seats.idleMsOf(own) }))
+    const known = others.map((own) => ({
+      key: own.account.id,
+      principal: own.account.principal,
+      idleMs: seats.idleMsOf(own),
+    }))
     return [...activeAmong(known), ...ofClients]
   }
 

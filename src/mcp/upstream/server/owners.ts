@@ -82,7 +82,11 @@ export function activeAmong(users: readonly KnownUser[]): ActiveUser[] {
   return users
     .filter(({ idleMs }) => (idleMs ?? 0) < activeMs)
     .sort((a, b) => (a.idleMs ?? -1) - (b.idleMs ?? -1))
-    .map(({ principal, idleMs, ...user }) => ({ ...user, context: principal ? { principal } : undefined, isBusy: idleMs === null }))
+    .map(({ principal, idleMs, ...user }) => ({
+      ...user,
+      context: principal ? { principal } : undefined,
+      isBusy: idleMs === null,
+    }))
 }
 
 type KnownUser = Pick<ActiveUser, 'key' | 'owner'> & {
