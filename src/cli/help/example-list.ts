@@ -21,6 +21,7 @@ server list --health unhealthy
 server show memory
 server add docs https://mcp.example.org/mcp # A hosted server
 server add memory --volume -e 'MEMORY_FILE_PATH=\${QUORATE_VOLUME}/memory.jsonl' -- npx -y @modelcontextprotocol/server-memory # A command whose data follows it between nodes
+server add search --stateless -- npx -y search-server # A command that remembers nothing, so all users share its process
 server add greeter --upload ./greeter -- node main.mjs # Your own code, sent to every node
 server add notes --file .mcp.json # The entry "notes" in a client's file
 server update memory --set timeoutMs=5000
