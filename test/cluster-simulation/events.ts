@@ -12,20 +12,21 @@ export type EventContext = { stage: Stage; random: SeededRandom; meet: (servers:
 const patchOf = ({ transport }, version: string) =>
   transport === 'http' ? { url: `http://boxes.test/${version}` } : { env: { VERSION: version } }
 
+function rolloutOf(stage: Stage, { name }, id: number | null | undefined) {
+  const hasEnded = async () => {
+    const { rollout, updating, install } = (await stage.send(adminKey, `GET /servers/${name}`)).body
+    return rollout?.id >= (id ?? 0) && rollout.status !== 'running' && !updating && install?.status !== 'installing'
+  }
+  return stage.cluster.time.until(hasEnded, 120_000, 1000)
+}
+
 /** Sends a request for each registered server, and waits for the end of its rollout. */
 async function changeServers({ stage, meet }: EventContext, kind: string, requestOf, key = adminKey): Promise<void> {
   const change = async (server): Promise<void> => {
     const { status, body } = await stage.send(key, ...(requestOf(server) as [string, object]))
     if (status < 500) meet([server])
     if (status === 200 && !body.rolloutId && !body.resolving) return
-    await stage.cluster.time.until(
-      async () => {
-        const { rollout, updating } = (await stage.send(adminKey, `GET /servers/${server.name}`)).body
-        return rollout !== undefined && rollout.id >= (body.rolloutId ?? 0) && rollout.status !== 'running' && !updating
-      },
-      90_000,
-      1000,
-    )
+    await rolloutOf(stage, server, body.rolloutId)
   }
   const registered = stage.plan.servers.filter(({ source }) => source === 'api')
   await stage.withNewRelease(() =>
@@ -66,8 +67,12 @@ const planned = {
       ({ source, credential }) => source === 'api' && credential === 'personal',
     )) {
       const { rollout } = (await stage.insist(adminKey, `GET /servers/${server.name}`)).body
-      const mend = () => stage.insist(adminKey, `PATCH /servers/${server.name}`, patchOf(server, 'mended'))
-      if (rollout.status !== 'rolled-back') await stage.troubles.during('unproven', [server.name], mend)
+      const mend = async () => {
+        const { body } = await stage.insist(adminKey, `PATCH /servers/${server.name}`, patchOf(server, 'mended'))
+        await rolloutOf(stage, server, body.rolloutId)
+      }
+      if (rollout.status !== 'rolled-back')
+        await stage.withNewRelease(() => stage.troubles.during('unproven', [server.name], mend))
     }
   },
   async rollback(context: EventContext) {

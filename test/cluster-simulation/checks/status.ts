@@ -88,7 +88,7 @@ const warningGrounds: [RegExp, (stage: Stage) => boolean][] = [
     ({ cluster, troubles }) => cluster.machines.length % 2 === 0 || troubles.within(60_000, [...outages, 'members']),
   ],
   [
-    /its replacement did not start/,
+    /^the drain of \w+ cannot finish/,
     (stage) =>
       stage.plan.servers.some(({ start }) => start === 'one-machine') ||
       stage.troubles.within(60_000, [...outages, 'crash', 'bad-update']),
