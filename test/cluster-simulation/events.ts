@@ -15,7 +15,12 @@ const patchOf = ({ transport }, version: string) =>
 function rolloutOf(stage: Stage, { name }, id: number | null | undefined) {
   const hasEnded = async () => {
     const { rollout, updating, install } = (await stage.send(adminKey, `GET /servers/${name}`)).body
-    return rollout?.id >= (id ?? 0) && rollout.status !== 'running' && !updating && install?.status !== 'installing'
+    return (
+      rollout?.id >= (id ?? 0) &&
+      rollout.status !== 'running' &&
+      !updating &&
+      (install?.status ?? 'failed') === 'failed'
+    )
   }
   return stage.cluster.time.until(hasEnded, 120_000, 1000)
 }

@@ -176,7 +176,9 @@ export const loseDisk = (context: EventContext) =>
     // No cluster survives the loss of one of two voters, or of the only copy of a value.
     const isWhole = async () => {
       const { members = [], blobs } = (await stage.send(adminKey, 'GET /status')).body
-      return members.filter(({ raft }) => raft === 'voter' || raft === 'leader').length >= 3 && blobs.missingCopies === 0
+      return (
+        members.filter(({ raft }) => raft === 'voter' || raft === 'leader').length >= 3 && blobs.missingCopies === 0
+      )
     }
     await stage.cluster.waitFor('three voters with all data', isWhole, 300_000)
     const machine = pickHost(context)

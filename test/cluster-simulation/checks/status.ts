@@ -32,11 +32,14 @@ export const isServerFailure = (call): boolean =>
 function checkServer(stage: Stage, { name, isServing, problem }, lastExcuses: Map<string, number>): void {
   const { cluster, troubles } = stage
   const now = cluster.time.elapsed
-  if ((!isServing && problem) || troubles.within(0, [...outages, 'clock', 'idle'])) lastExcuses.set(name, now)
+  if (!isServing && problem) lastExcuses.set(name, now)
   for (const { server, calls, kind } of stage.clients.filter(Boolean)) {
     if (server !== name) continue
     const streak = calls.slice(calls.findLastIndex((call) => !isServerFailure(call)) + 1)
-    const counted = streak.filter(({ began }) => began > (lastExcuses.get(name) ?? 0))
+    const counted = streak.filter(
+      ({ began }) =>
+        began > (lastExcuses.get(name) ?? 0) && !troubles.between(began, now, [...outages, 'clock', 'idle']),
+    )
     if (counted.length < 3 || counted.at(-1).began - counted[0].began < lagMs) continue
     const claim = isServing ? 'claims to serve' : 'gives no reason'
     cluster.violate(
