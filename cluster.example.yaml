@@ -534,7 +534,7 @@ auth:
   # The client with which the dashboard and "quorate login" sign in at that issuer: {clientId, clientSecret}
   login: null # default: none
   # Issue tokens to MCP clients, whose users sign in with a key or at that issuer: true, or
-  # {accessTokenMs, refreshTokenMs, allowRedirects}
+  # {accessTokenMs, refreshTokenMs, refreshGraceMs, allowRedirects, clientDocuments}
   authorizationServer: null # default: none
   # Roles besides admin, operator, viewer and client: {NAME: {tools, resources, prompts, groups, operations, rateLimit}}
   roles: {} # default: {}

@@ -5,6 +5,7 @@ import { ApiClient } from '../api/client/client.ts'
 import type { TransportOptions } from '../api/client/transport.ts'
 import { LoginTokens } from './login-tokens.ts'
 import type { Terminal } from './printers/terminal.ts'
+import { SavedLogins } from './saved-logins.ts'
 import { readCertificates } from '../config/certificates.ts'
 
 export const defaultUrl = 'http://127.0.0.1:6270'
@@ -14,8 +15,7 @@ export function makeClient(terminal: Terminal, urls?: string, signal = terminal.
   terminal.onClient?.()
   const logins = loginTokens(terminal)
   return new ApiClient({
-    ...connectionOf(terminal),
-    urls: urlsOf(terminal, urls),
+    ...connectionOf(terminal, urlsOf(terminal, urls)),
     apiKey: terminal.env['QUORATE_API_KEY']?.trim(),
     tokenFor: logins && ((url) => logins.current(url)),
     signal,
@@ -23,7 +23,7 @@ export function makeClient(terminal: Terminal, urls?: string, signal = terminal.
 }
 
 export function anonymousClient(terminal: Terminal, urls: string | readonly string[], signal?: AbortSignal): ApiClient {
-  return new ApiClient({ ...connectionOf(terminal), urls, signal })
+  return new ApiClient({ ...connectionOf(terminal, [urls].flat()), signal })
 }
 
 /** Undefined if QUORATE_API_KEY is set. */
@@ -32,18 +32,28 @@ export function loginTokens(terminal: Terminal): LoginTokens | undefined {
   return new LoginTokens(terminal, (url) => anonymousClient(terminal, url))
 }
 
-export function urlsOf({ env }: Terminal, urls = env['QUORATE_URL'] ?? defaultUrl): string[] {
-  return urls.split(',').map((url) => url.trim())
+/** A key in the environment may be that of another cluster, so it never goes to the one from `quorate connect` unasked. */
+export function urlsOf({ env }: Terminal, urls = env['QUORATE_URL']): string[] {
+  if (urls !== undefined) return urls.split(',').map((url) => url.trim())
+  const connected = env['QUORATE_API_KEY']?.trim() ? undefined : SavedLogins.of(env)?.default
+  return connected?.urls ?? [defaultUrl]
 }
 
-function connectionOf({ env }: Terminal): Pick<TransportOptions, 'ca' | 'env' | 'connectHint'> {
-  return { ca: trustedCa(env), env, connectHint: 'start a node there, or choose another with --url or QUORATE_URL' }
+function connectionOf({ env }: Terminal, urls: readonly string[]): TransportOptions {
+  const connectHint = 'start a node there, or choose another with --url or QUORATE_URL'
+  return { urls, ca: trustedCa(env, urls), env, connectHint }
 }
 
-/** The certificates in QUORATE_CA_FILE, if it is set. */
-export function trustedCa(env: Terminal['env']): string | undefined {
-  const file = env['QUORATE_CA_FILE'] ?? ''
-  return file === '' ? undefined : readCertificates('QUORATE_CA_FILE', file)
+/** QUORATE_CA_FILE, or else the file that `quorate connect` has saved for one of the URLs. */
+export function caFileOf(env: Terminal['env'], urls: readonly string[]): string | undefined {
+  const saved = (url: string): string | undefined =>
+    url.startsWith('https:') ? SavedLogins.of(env)?.find(url)?.caFile : undefined
+  return env['QUORATE_CA_FILE'] || urls.map(saved).find(Boolean)
+}
+
+export function trustedCa(env: Terminal['env'], urls: readonly string[] = []): string | undefined {
+  const file = caFileOf(env, urls)
+  return file && readCertificates(env['QUORATE_CA_FILE'] ? 'QUORATE_CA_FILE' : 'the CA of the saved login', file)
 }
 
 /** Untrusted JSON as an object; empty if it is not one. */

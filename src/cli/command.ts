@@ -3,6 +3,7 @@ import { isUtf8 } from 'node:buffer'
 import { Option, type Command } from 'commander'
 import { OperatingError } from '../model/operating-error.ts'
 import type { ApiClient } from '../api/client/client.ts'
+import { parseDuration } from '../std/duration.ts'
 import { defaultUrl, makeClient } from './client.ts'
 import { exitCodes, type ExitCode } from './exit-codes.ts'
 import { shellWord, unlessInterrupted, type Terminal } from './printers/terminal.ts'
@@ -94,4 +95,10 @@ async function textFrom(stdin: Terminal['stdin']): Promise<string> {
   // Decoding would silently replace invalid bytes.
   if (!isUtf8(all)) throw new OperatingError('bad-request', 'stdin is not UTF-8')
   return all.toString()
+}
+
+export function durationOption(name: string, text: string | undefined): number | undefined {
+  const ms = text === undefined ? undefined : parseDuration(text)
+  if (ms !== null) return ms
+  throw new OperatingError('bad-request', `${name} must be a duration such as 12h or 90d, got ${JSON.stringify(text)}`)
 }

@@ -18,6 +18,8 @@ export const commandFiles: readonly (readonly [names: readonly string[], load: (
   [['upgrade'], async () => (await import('./commands/upgrade.ts')).addUpgrade],
   [['secret'], async () => (await import('./commands/secret.ts')).addSecret],
   [['token'], async () => (await import('./commands/token.ts')).addToken],
+  [['invite'], async () => (await import('./commands/invite.ts')).addInvite],
+  [['connect'], async () => (await import('./commands/connect.ts')).addConnect],
   [['login', 'logout'], async () => (await import('./commands/login.ts')).addLogin],
   [['key', 'whoami'], async () => (await import('./commands/key.ts')).addKey],
   [['grant'], async () => (await import('./commands/grant.ts')).addGrant],

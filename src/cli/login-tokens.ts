@@ -33,7 +33,14 @@ export class LoginTokens {
   /** For the URL of an MCP endpoint. */
   sourceFor(url: string): TokenSource {
     const base = clusterUrl(url)
-    return { current: () => this.current(base), replace: () => Promise.resolve(null), secrets: () => [] }
+    return { current: () => this.current(base), replace: (rejected) => this.#replace(base, rejected), secrets: () => [] }
+  }
+
+  /** `key rotate` holds the store's lock from before the old secret ends until the new one is saved, so this waits for it. */
+  async #replace(url: string, rejected: string): Promise<string | null> {
+    const login = await this.#store?.update(url, (saved) => saved)
+    this.#cache.delete(url)
+    return login === undefined || login.token === rejected ? null : login.token
   }
 
   /** A long command, such as `quorate stdio`, notices a new login or a logout within a second. */

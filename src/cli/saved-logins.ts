@@ -1,9 +1,11 @@
-/** The logins of `quorate login`, in one file that only its owner can read. */
-import { mkdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
+/** The logins of `quorate login` and `quorate connect`, in one file that only its owner can read. */
+import { randomBytes } from 'node:crypto'
+import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { z } from 'zod'
 import { OperatingError } from '../model/operating-error.ts'
+import { sha256Hex } from '../std/hash.ts'
 import type { Terminal } from './printers/terminal.ts'
 
 const savedLogin = z.object({
@@ -16,6 +18,12 @@ const savedLogin = z.object({
   session: z.string().nullable(),
   renewAt: z.number(),
   expiresAt: z.number(),
+  /** The token is an API key. */
+  isKey: z.boolean().optional(),
+  /** The certificates to trust at these URLs. */
+  caFile: z.string().optional(),
+  /** Commands go to this cluster unless they are told otherwise. */
+  isDefault: z.boolean().optional(),
 })
 export type SavedLogin = z.output<typeof savedLogin>
 
@@ -33,7 +41,45 @@ export class SavedLogins {
     return directory ? new SavedLogins(path.join(directory, 'quorate', 'logins.json')) : undefined
   }
 
+  static require(env: Terminal['env']): SavedLogins {
+    const store = SavedLogins.of(env)
+    if (store !== undefined) return store
+    throw new OperatingError('not-configured', 'there is no place to save a login; set HOME or XDG_CONFIG_HOME')
+  }
+
+  get default(): SavedLogin | undefined {
+    return this.#read().find(({ isDefault }) => isDefault)
+  }
+
+  /** Returns the file's path. */
+  saveCa(ca: string): string {
+    const file = this.#beside('ca', ca, '.pem')
+    this.#guarded(() => writeFileSync(file, ca, { mode: 0o644 }))
+    return file
+  }
+
+  /**
+   * A new secret that is on disk before a node hears of it. So if a response is lost or the command is killed, the same command
+   * finishes the exchange. `replaces` is the link or the secret that is exchanged for it.
+   */
+  pendingKey(replaces: string): { readonly key: string; readonly isRepeat: boolean; forget(): void } {
+    const file = this.#beside('pending', replaces, '.key')
+    return this.#guarded(() => {
+      const earlier = existsSync(file) ? readFileSync(file, 'utf8') : ''
+      const key = earlier || `qk1.${randomBytes(32).toString('base64url')}`
+      if (key !== earlier) writeFileSync(file, key, { mode: 0o600, flush: true })
+      return { key, isRepeat: key === earlier, forget: () => rmSync(file, { force: true }) }
+    })
+  }
+
+  #beside(kind: string, subject: string, extension: string): string {
+    const directory = path.dirname(this.file)
+    this.#guarded(() => mkdirSync(directory, { recursive: true, mode: 0o700 }))
+    return path.resolve(directory, `${kind}-${sha256Hex(subject).slice(0, 12)}${extension}`)
+  }
+
   find(url: string): SavedLogin | undefined {
+    if (!URL.canParse(url)) return undefined
     const [logins, key] = [this.#read(), clusterUrl(url)]
     return logins.find(({ urls }) => urls.includes(key)) ?? logins.find(({ members }) => members.includes(key))
   }
@@ -53,6 +99,7 @@ export class SavedLogins {
         .filter(({ token }) => token !== before?.token)
         .map((login) => ({ ...login, urls: login.urls.filter((each) => !after?.urls.includes(each)) }))
         .filter(({ urls }) => urls.length > 0)
+        .map((login) => (after?.isDefault ? { ...login, isDefault: undefined } : login))
       this.#guarded(() => this.#write(after === undefined ? others : [after, ...others]))
       return after
     } finally {
@@ -72,7 +119,7 @@ export class SavedLogins {
   #write(logins: readonly SavedLogin[]): void {
     const temporary = `${this.file}.tmp`
     rmSync(temporary, { force: true })
-    writeFileSync(temporary, JSON.stringify({ logins }, null, 2), { mode: 0o600, flag: 'wx' })
+    writeFileSync(temporary, JSON.stringify({ logins }, null, 2), { mode: 0o600, flag: 'wx', flush: true })
     renameSync(temporary, this.file)
   }
 
@@ -101,6 +148,11 @@ export function tokenFields(issued: {
   const { token, session, expiresInMs } = issued
   const expiresAt = Date.now() + expiresInMs
   return { token, session, expiresAt, renewAt: expiresAt - Math.min(60_000, expiresInMs / 4) }
+}
+
+/** The fields of a login with an API key, which needs no renewal. */
+export function keyFields(key: string): ReturnType<typeof tokenFields> & { isKey: true } {
+  return { token: key, session: null, renewAt: Number.MAX_SAFE_INTEGER, expiresAt: Number.MAX_SAFE_INTEGER, isKey: true }
 }
 
 /** Longer than a renewal can take. A killed process leaves its lock behind. */

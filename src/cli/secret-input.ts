@@ -1,6 +1,8 @@
+import { readFile } from 'node:fs/promises'
 import { createInterface } from 'node:readline'
 import { ReadStream } from 'node:tty'
 import { OperatingError } from '../model/operating-error.ts'
+import { decodeText } from '../std/decode-text.ts'
 import { argumentText } from './command.ts'
 import { unlessInterrupted, type Terminal } from './printers/terminal.ts'
 
@@ -26,4 +28,16 @@ export async function readSecret(terminal: Terminal, prompt: string): Promise<st
     lines.close()
     terminal.stderr.write('\n')
   }
+}
+
+/** The API key in the file of `--key-file`; `-` is stdin. */
+export async function readKeyFile(terminal: Terminal, file: string): Promise<string> {
+  const unreadable = (cause: unknown): never => {
+    throw new OperatingError('bad-request', 'cannot read --key-file; it takes a path, or - for stdin', {
+      cause: (cause as NodeJS.ErrnoException).code,
+    })
+  }
+  const text = file === '-' ? await argumentText(terminal, '-') : await readFile(file).then(decodeText, unreadable)
+  if (/^[!-~]+$/.test(text.trim())) return text.trim()
+  throw new OperatingError('bad-request', '--key-file must hold one API key and nothing else')
 }

@@ -5,6 +5,8 @@ import { Loaded } from './components/status.tsx'
 import { useQuery } from './client/query.ts'
 import { identity, signInReason } from './client/session.ts'
 import { isCompletingSignIn } from './client/sign-in.ts'
+import { route } from './client/router.ts'
+import { InvitationPage } from './pages/access/invitation.tsx'
 import { SignIn } from './pages/sign-in.tsx'
 import { Shell } from './shell.tsx'
 
@@ -15,6 +17,7 @@ export function App(): VNode {
         <h1>Signing in…</h1>
       </main>
     )
+  if (route.value.section === 'invite') return <InvitationPage />
   return signInReason.value === null ? <Session /> : <SignIn />
 }
 

@@ -25,9 +25,7 @@ export function Shell({ whoami }: { whoami: Query<unknown> }): VNode {
   const connection = connectionOf(heartbeat, status.data)
   const { section: path, id, parameters } = route.value
   const section =
-    path === ''
-      ? (sections.find(({ needs }) => may(needs)) ?? sections[0])
-      : sections.find((each) => each.path === path)
+    path === '' ? startSection() : sections.find((each) => each.path === path)
   const main = useRef<HTMLElement>(null)
   const [isMenuOpen, setMenuOpen] = useState(false)
   const isFollowing = isVisible.value && may('cluster.events')
@@ -83,6 +81,12 @@ export function Shell({ whoami }: { whoami: Query<unknown> }): VNode {
       </div>
     </ClusterContext.Provider>
   )
+}
+
+/** Someone who may only use the cluster comes here to connect a client or an account. */
+function startSection(): Section | undefined {
+  const isUser = identity.value?.authentication && may('client.setup') && !may('cluster.status') && !may('server.list')
+  return sections.find(({ path, needs }) => (isUser ? path === 'setup' : may(needs))) ?? sections[0]
 }
 
 function Content({ section, id }: { section?: Section; id: string }): VNode {

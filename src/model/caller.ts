@@ -4,11 +4,11 @@
  * A caller is a principal (its name, the credential that proved it, its roles and its claims) and the headers that it forwards.
  * Every `RequestContext` is one, so nothing is allocated for an ordinary call, and nothing but the context travels or is stored.
  *
- * A caller has two identities. Its name, such as `key:ci`, is for people, and outlives the rotation of a key. Its credential
- * is one API key, or one subject of one issuer: a new key of an old name is another credential. A token that the cluster issues
+ * A caller has two identities. Its name, such as `key:ci`, is for people, and passes to a later key of that name. Its credential
+ * is one API key with all the secrets that `key rotate` gives it, or one subject of one issuer: a new key of an old name is another credential. A token that the cluster issues
  * carries the principal of the key or user behind it, so it is the same caller.
  *
- * Data belongs to the credential, and ends with it. Only what must survive a rotation belongs to the name. `callerKeys` lists
+ * Data belongs to the credential, and ends with it. Only what must survive the replacement of a key belongs to the name. `callerKeys` lists
  * which is which; features take their keys from there and never compare `principal.id`.
  */
 import { sha256Hex } from '../std/hash.ts'

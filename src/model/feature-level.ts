@@ -45,6 +45,8 @@ export const levelOf = {
 
   /** Held calls and stored answers belong to the caller instead of its name, and all answers are sealed. */
   callerIdentity: 4,
+  /** Roles that are held to groups, `auth.jwt.claims` and the authorization server. */
+  extendedAuth: 4,
   /** Policies read `principal.claims`. */
   claimsInPolicies: 4,
   /** The start of a run is held for approval. */
@@ -82,6 +84,10 @@ export const levelOf = {
   userProcesses: 5,
   /** Consensus links carry readings of the system clock. */
   clockReadings: 5,
+  /** Invitations, rotated and fresh keys, and a revocation that the log refuses for the last admin. */
+  people: 5,
+  /** `clientDocuments` and `refreshGraceMs` of the authorization server. */
+  refreshGrace: 5,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

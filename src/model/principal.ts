@@ -7,6 +7,8 @@ export type Principal = {
   readonly id: string
   /** Tells an API key from earlier and later keys of the same name. */
   readonly keyId?: string
+  /** How many rotations preceded the secret that the caller has shown. Absent: none. */
+  readonly rotations?: number
   /** Tells a token's subject from the same subject at another issuer. */
   readonly issuer?: string
   readonly roles: readonly string[]
@@ -60,3 +62,8 @@ export const builtinRoleNames: readonly string[] = ['admin', 'operator', 'viewer
 
 /** The names of keys and roles. */
 export const accessNamePattern = /^[\p{L}\p{N}_][\p{L}\p{M}\p{N} _.@:/-]{0,63}$/u
+
+/** The name of the API key behind a principal's id, which is `key:NAME`, or `key:NAME#TAG` for a fresh key. Null for any other id. */
+export function keyNameOf(id: string | null | undefined): string | null {
+  return /^key:([^#]+)/.exec(id ?? '')?.[1] ?? null
+}

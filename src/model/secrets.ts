@@ -22,13 +22,13 @@ export function isSecretName(name: string): boolean {
 }
 
 /**
- * Redacts credentials in free text: bearer and basic tokens, join tokens, API keys, the cluster's OAuth tokens, URL user information, and the
+ * Redacts credentials in free text: bearer and basic tokens, join tokens, invitations, API keys, the cluster's OAuth tokens, URL user information, and the
  * values of secret names in JSON or in `name=value` form (parameters, environment, flags).
  */
 export function redactText(text: string): string {
   return text
     .replaceAll(/\b(Bearer|Basic)\s+[\w.~+/=-]+/gi, `$1 ${redacted}`)
-    .replaceAll(/q(?:[jk]|o[acr])\d{1,4}\.[\w-]{8,}(?:\.[\w-]*)*/g, redacted)
+    .replaceAll(/q(?:[ijk]|o[acr])\d{1,4}\.[\w-]{8,}(?:\.[\w-]*)*/g, redacted)
     .replaceAll(/:\/\/[^/?#\s"':]*(?::[^/?#\s"]*)?@/g, `://${redacted}@`)
     .replaceAll(/"([\w.-]{1,64})"\s*:\s*"(?:[^"\\]|\\.)*"/g, (whole, name: string) =>
       isSecretName(name) ? `"${name}":"${redacted}"` : whole,

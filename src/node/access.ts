@@ -75,7 +75,7 @@ export function startAccess(
   access.onDenied((context, action, target) => {
     void chargedDenial(access, limiter, context, action).then(({ code }) => audit.denied(context, action, target, code))
   })
-  handleAccess(operations, { access, members, rpc, clock, random: parts.random })
+  handleAccess(operations, access, rpc)
   replicateSettings(parts)
   const staleness = new StalenessGate(policies, { clock, log })
   stops.add('access-staleness', () => staleness.stop())

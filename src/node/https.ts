@@ -8,7 +8,7 @@ export function watchCertificate(
   base: Parts<'reloader' | 'events' | 'metrics'>,
   http: HttpListener,
   certificate: ServerCertificate,
-): void {
+): CertificateWatcher {
   const { config, node, events, reloader, metrics, stops, clock, log } = base
   const watcher = new CertificateWatcher(config.tls, certificate, {
     apply: (next) => http.setCertificate(next),
@@ -28,4 +28,5 @@ export function watchCertificate(
     "Expiry of the HTTP listener's certificate, in Unix seconds.",
     () => watcher.expiresAt / 1000,
   )
+  return watcher
 }

@@ -40,6 +40,7 @@ import { wirePinning } from './pinning.ts'
 import { wireTrust } from './trust.ts'
 import { wirePackages } from './packages.ts'
 import { wireVolumes } from './volumes.ts'
+import { wirePeople } from './people.ts'
 import { wirePolicies } from './policies.ts'
 import { declarePipelines } from './call-pipeline.ts'
 import { makeListingLoader, makeStoredCredentials } from './stored-credentials.ts'
@@ -147,7 +148,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     revocations: makeRevocations({ access, catchUp, stops, clock, random, log }),
     storedCredentials: makeStoredCredentials({ consensus, cluster, catalog, access, log }),
   }
-  if (certificate !== null) watchCertificate(base, http, certificate)
+  const certificates = certificate && watchCertificate(base, http, certificate)
   let hasLeft = false
   const draining = wireDraining(base, () => parts, {
     left() {
@@ -236,6 +237,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     history,
   }
   const { limiter, authentication } = startAccess(parts, audit, authenticate)
+  wirePeople(parts, () => certificates?.chain ?? null)
   const builtin = wireBuiltinServer(parts)
   const { serveBuiltinTools } = builtin
   const { volumes, stage: storeVolumeChanges } = wireVolumes(parts)

@@ -19,7 +19,7 @@ import type { Tracer } from '../../features/observability/tracing/tracer.ts'
 
 /**
  * Authenticates requests before any router or fast path sees them. A path outside MCP, `/v1` and `/metrics` passes without
- * a principal, so it can reach only static files and public operations. So do sign-in and signed URLs, which their
+ * a principal, so it can reach only static files and public operations. So do sign-in, invitations and signed URLs, which their
  * operations verify.
  */
 export function authenticated(next: RequestListener, options: AuthenticationOptions): RequestListener {
@@ -81,7 +81,7 @@ export type AuthenticationOptions = {
 }
 
 const signedPath = /^\/v1\/(?:signals|step-files)\//
-const signInPath = /^\/v1\/login(?:\/|$)/
+const signInPath = /^\/v1\/(?:login(?:\/|$)|invitation\/)/
 
 function resourceSettingsOf({ access, publicUrl }: AuthenticationOptions): ResourceSettings | null {
   const { jwt, authorizationServer } = access.policies.current

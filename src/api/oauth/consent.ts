@@ -22,6 +22,7 @@ import type {
   AuthorizationServer,
   AuthorizationServerPorts,
 } from '../../features/security/authorization-server/authorization-server.ts'
+import { UnusableDocumentError } from '../../features/security/authorization-server/client-documents.ts'
 import { destinationOf } from '../../features/security/authorization-server/core/redirects.ts'
 import { queryOf, readForm, sendPage, sendRedirect, statusOf, type Exchange } from './exchange.ts'
 import { consentPage, errorPage } from './pages.ts'
@@ -38,7 +39,7 @@ export class ConsentFlow {
     const { req, res, issuer, settings } = exchange
     const { server } = this.#ports
     const { allowRedirects } = settings
-    const request = await readAuthorizationRequest(queryOf(req), { clients: server.clients, issuer, allowRedirects })
+    const request = await readAuthorizationRequest(queryOf(req), { clients: server.clients, issuer, ...settings })
     if ('error' in request) {
       // Anyone can register an address, so an unasked redirect to one that is not trusted would serve phishing (RFC 9700).
       const isTrusted =
@@ -125,9 +126,16 @@ export class ConsentFlow {
 
 /** With `reply`, the page has a link that tells the client of the error. */
 export function sendFailure({ res }: Pick<Exchange, 'res'>, error: OAuthError, reply?: Reply): Promise<void> {
-  const advice =
-    adviceByCode[error.errorCode] ?? `${startAgain} If this page returns, show it to the cluster's operator.`
-  return sendPage(res, statusOf(error), errorPage(error.message, advice, reply && replyUrl(reply, error)))
+  return sendPage(res, statusOf(error), errorPage(error.message, adviceFor(error), reply && replyUrl(reply, error)))
+}
+
+function adviceFor(error: OAuthError): string {
+  if (!(error instanceof UnusableDocumentError))
+    return adviceByCode[error.errorCode] ?? `${startAgain} If this page returns, show it to the cluster's operator.`
+  const cause = error.isPassing
+    ? "The cluster could not fetch your client's description. If that host is down, try again later."
+    : "The cluster cannot use your client's description."
+  return `${cause} An operator can set auth.authorizationServer.clientDocuments to false, so that clients register instead and need no internet access.`
 }
 
 type Ports = Pick<AuthorizationServerPorts, 'sealer' | 'clock'> & {

@@ -13,6 +13,7 @@ import {
 import {
   authMethods,
   grantTypes,
+  scopes,
   type ClientCredentials,
 } from '../../features/security/authorization-server/clients.ts'
 import type { TokenRequest } from '../../features/security/authorization-server/token-requests.ts'
@@ -41,8 +42,8 @@ export function makeOAuthEndpoints(ports: AuthorizationServerPorts, log: Log): S
   }
   const consent = new ConsentFlow({ ...ports, server, report })
   const routes: Record<OAuthRoute, Partial<Record<string, (exchange: Exchange) => Promise<void> | void>>> = {
-    metadata: { GET: ({ res, issuer }) => sendJson(res, 200, metadataOf(issuer)) },
-    openid: { GET: ({ res, issuer }) => sendJson(res, 200, { ...metadataOf(issuer), ...withoutIdTokens(issuer) }) },
+    metadata: { GET: (exchange) => sendJson(exchange.res, 200, metadataOf(exchange)) },
+    openid: { GET: (exchange) => sendJson(exchange.res, 200, { ...metadataOf(exchange), ...withoutIdTokens(exchange.issuer) }) },
     jwks: { GET: ({ res }) => sendJson(res, 200, { keys: [] }) },
     authorize: { GET: (exchange) => consent.show(exchange), POST: (exchange) => consent.decide(exchange) },
     callback: { GET: (exchange) => consent.finish(exchange) },
@@ -82,21 +83,21 @@ export function makeOAuthEndpoints(ports: AuthorizationServerPorts, log: Log): S
 }
 
 /** RFC 8414. Some clients ask for a refresh token only if `offline_access` is listed. */
-function metadataOf(issuer: string): OAuthMetadata {
+function metadataOf({ issuer, settings }: Exchange): OAuthMetadata {
   return {
     issuer,
     authorization_endpoint: `${issuer}/oauth/authorize`,
     token_endpoint: `${issuer}/oauth/token`,
     registration_endpoint: `${issuer}/oauth/register`,
     revocation_endpoint: `${issuer}/oauth/revoke`,
-    scopes_supported: ['offline_access'],
+    scopes_supported: [...scopes],
     response_types_supported: ['code'],
     response_modes_supported: ['query'],
     grant_types_supported: grantTypes,
     code_challenge_methods_supported: ['S256'],
     token_endpoint_auth_methods_supported: authMethods,
     revocation_endpoint_auth_methods_supported: authMethods,
-    client_id_metadata_document_supported: true,
+    client_id_metadata_document_supported: settings.clientDocuments ?? true,
     authorization_response_iss_parameter_supported: true,
   }
 }

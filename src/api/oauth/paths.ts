@@ -37,8 +37,8 @@ function routeOf(url: string, prefix: string): OAuthRoute | undefined {
   if (path === '/')
     return new URLSearchParams(query).get('state')?.startsWith(signInStatePrefix) ? 'callback' : undefined
   const [isMetadata, rest = ''] = /^\/\.well-known\/oauth-authorization-server(.*?)\/?$/.exec(path) ?? []
-  // Where a proxy passes on only the prefix, clients find the document under the name that OpenID Connect gives it.
-  if (path === '/.well-known/openid-configuration' && prefix !== '') return 'openid'
+  // Some clients know only the name that OpenID Connect gives the document, and a proxy may pass on only the prefix.
+  if (path === '/.well-known/openid-configuration') return 'openid'
   if (path === '/oauth/jwks') return 'jwks'
   if (isMetadata !== undefined) return rest === '' || rest === prefix ? 'metadata' : undefined
   return /^(?:\/oauth)?\/(authorize|token|register|revoke)$/.exec(path)?.[1] as OAuthRoute | undefined

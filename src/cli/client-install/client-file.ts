@@ -104,11 +104,24 @@ export function applyChange({ file, before, after }: Change, holdsKey: boolean):
     }
     if (readText(target) !== before) throw new Error('another program has just changed it; try again')
     const backup = before === null ? null : writeBackup(file, before, stats)
-    fs.renameSync(temporary, target)
+    replace(temporary, target)
     return backup
   } catch (cause) {
     if (temporary !== undefined) fs.rmSync(temporary, { force: true })
     throw new OperatingError('storage-failed', `${file} was not changed`, { cause })
+  }
+}
+
+/** A file that is mounted into a container cannot be renamed over, so it is written in place. Its backup exists by then. */
+function replace(temporary: string, target: string): void {
+  try {
+    fs.renameSync(temporary, target)
+  } catch (error) {
+    if (!['EBUSY', 'EXDEV'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error
+    const { mode } = fs.statSync(temporary)
+    if (fs.statSync(target).mode !== mode) fs.chmodSync(target, mode)
+    fs.writeFileSync(target, fs.readFileSync(temporary), { flush: true })
+    fs.rmSync(temporary)
   }
 }
 

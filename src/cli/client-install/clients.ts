@@ -50,6 +50,10 @@ export type Client = {
   readonly projectStep?: string
   /** A known fault in how it reads the key from a variable. */
   readonly variableProblem?: string
+  /** The variable that makes it trust a private CA. Without one, it uses the system's certificates. */
+  readonly caVariable?: string
+  /** Its program, if it has one on the PATH. */
+  readonly command?: string
 }
 
 const json = {
@@ -68,6 +72,8 @@ export const clients: Readonly<Record<ClientName, Client>> = {
   'claude-code': {
     ...json,
     title: 'Claude Code',
+    command: 'claude',
+    caVariable: 'NODE_EXTRA_CA_CERTS',
     userFile: ({ env, home }) => path.join(env['CLAUDE_CONFIG_DIR'] || home, '.claude.json'),
     projectFile: inProject('.mcp.json'),
     entry: (connection, key) => ({ type: connection.kind, ...plainEntry(connection, keyText(key, plainVariable)) }),
@@ -87,6 +93,7 @@ export const clients: Readonly<Record<ClientName, Client>> = {
   cursor: {
     ...json,
     title: 'Cursor',
+    command: 'cursor',
     userFile: ({ home }) => path.join(home, '.cursor', 'mcp.json'),
     projectFile: inProject('.cursor/mcp.json'),
     entry: (connection, key) => plainEntry(connection, keyText(key, envVariable)),
@@ -94,6 +101,7 @@ export const clients: Readonly<Record<ClientName, Client>> = {
   vscode: {
     ...json,
     title: 'VS Code',
+    command: 'code',
     section: () => ['servers'],
     userFile: (machine) => path.join(appData(machine), 'Code', 'User', 'mcp.json'),
     projectFile: inProject('.vscode/mcp.json'),
@@ -104,6 +112,8 @@ export const clients: Readonly<Record<ClientName, Client>> = {
   codex: {
     ...json,
     title: 'Codex',
+    command: 'codex',
+    caVariable: 'SSL_CERT_FILE',
     format: 'toml',
     section: () => ['mcp_servers'],
     userFile: ({ env, home }) => path.join(env['CODEX_HOME'] || path.join(home, '.codex'), 'config.toml'),
@@ -115,6 +125,8 @@ export const clients: Readonly<Record<ClientName, Client>> = {
   gemini: {
     ...json,
     title: 'Gemini CLI',
+    command: 'gemini',
+    caVariable: 'NODE_EXTRA_CA_CERTS',
     userFile: ({ env, home }) => path.join(env['GEMINI_CLI_HOME'] || home, '.gemini', 'settings.json'),
     projectFile: inProject('.gemini/settings.json'),
     entry: (connection, key) => plainEntry(connection, keyText(key, plainVariable), { url: 'httpUrl' }),
@@ -124,6 +136,8 @@ export const clients: Readonly<Record<ClientName, Client>> = {
   opencode: {
     ...json,
     title: 'opencode',
+    command: 'opencode',
+    caVariable: 'NODE_EXTRA_CA_CERTS',
     // Version 2 nests its servers, and still reads the layout of version 1.
     section: ({ mcp }) =>
       isObject(mcp) && isObject(mcp['servers']) && !('type' in mcp['servers']) ? ['mcp', 'servers'] : ['mcp'],
@@ -155,6 +169,20 @@ export const clients: Readonly<Record<ClientName, Client>> = {
     readsVariables: false,
     entry: (connection, key) => plainEntry(connection, keyText(key, plainVariable)),
   },
+}
+
+/** The clients whose file, folder or program exists. */
+export function installedClients(machine: Machine): ClientName[] {
+  const { home, env, platform } = machine
+  const extensions = platform === 'win32' ? ['.exe', '.cmd'] : ['']
+  const programs = (command: string): string[] =>
+    (env['PATH'] ?? '').split(path.delimiter).flatMap((folder) => extensions.map((end) => path.join(folder, command + end)))
+  return clientNames.filter((name) => {
+    const { userFile, command } = clients[name]
+    const file = userFile(machine)
+    const place = path.dirname(file) === path.resolve(home) ? file : path.dirname(file)
+    return [place, ...(command === undefined ? [] : programs(command).filter((each) => path.isAbsolute(each)))].some((each) => existsSync(each))
+  })
 }
 
 function keyText(key: Key, reference: (variable: string) => string): string | null {

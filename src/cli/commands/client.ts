@@ -1,5 +1,4 @@
 /** `quorate client install`: adds the cluster to the configuration file of an MCP client. */
-import { readFile } from 'node:fs/promises'
 import { homedir } from 'node:os'
 import path from 'node:path'
 import { Argument, Option, type Command } from 'commander'
@@ -9,8 +8,8 @@ import { authWhoami } from '../../features/security/access/operations.ts'
 import { endpointsInstead } from '../../model/group.ts'
 import { describeError, OperatingError } from '../../model/operating-error.ts'
 import { fetchOnce } from '../../net/http-client/fetch-once.ts'
-import { decodeText } from '../../std/decode-text.ts'
 import { packageRoot } from '../../std/package-root.ts'
+import { tlsHint } from '../../net/http-client/trust.ts'
 import {
   clientNames,
   clients,
@@ -18,21 +17,26 @@ import {
   type ClientName,
   type Connection,
   type Key,
+  type Machine,
 } from '../client-install/clients.ts'
-import { anonymousClient, makeClient, trustedCa, urlsOf } from '../client.ts'
-import { argumentText, talksToNode, type CommandContext, type NodeOptions } from '../command.ts'
-import { exitCodes, type ExitCode } from '../exit-codes.ts'
+import { anonymousClient, caFileOf, makeClient, trustedCa, urlsOf } from '../client.ts'
+import { talksToNode, type CommandContext, type NodeOptions } from '../command.ts'
+import { exitCodes } from '../exit-codes.ts'
 import { withExamples } from '../help/examples.ts'
 import { mcpUrls } from '../mcp-urls.ts'
 import { printJson } from '../printers/printers.ts'
-import { say, warn, type Terminal } from '../printers/terminal.ts'
+import { say, shellWord, warn, type Terminal } from '../printers/terminal.ts'
+import { readKeyFile } from '../secret-input.ts'
 
 type Options = NodeOptions &
   Readonly<
     Partial<
-      Record<'group' | 'name' | 'keyFile' | 'file', string> & Record<'project' | 'bridge' | 'dryRun' | 'force', boolean>
+      Record<'group' | 'name' | 'keyFile' | 'file', string | undefined> &
+        Record<'project' | 'bridge' | 'direct' | 'dryRun' | 'force', boolean | undefined>
     >
   >
+
+export type Installed = Readonly<Record<string, unknown>>
 
 const keyVariable = 'QUORATE_API_KEY'
 const checkWithinMs = 3000
@@ -51,9 +55,13 @@ export function addClient(program: Command, context: CommandContext): void {
     .addOption(new Option('--project', "write the current directory's file instead of your own").conflicts('file'))
     .option('--file <file>', "write this file, in the client's format")
     .option('--bridge', 'connect through "quorate stdio", which can use your "quorate login"')
+    .addOption(new Option('--direct', "write one node's URL, for the client's own sign-in").conflicts('bridge'))
     .option('--force', 'change the connection and key of an existing entry, or accept an unknown group')
     .option('--dry-run', 'print the entry, and change nothing')
-    .action((name: ClientName, options: Options) => context.run(() => install(context.terminal, name, options)))
+    .action((name: ClientName, options: Options) => context.run(async () => {
+        await installClient(context.terminal, name, options, { isChecked: true })
+        return exitCodes.done
+      }))
   withExamples(
     command,
     'client install claude-code',
@@ -62,7 +70,8 @@ export function addClient(program: Command, context: CommandContext): void {
   )
 }
 
-async function install(terminal: Terminal, clientName: ClientName, options: Options): Promise<ExitCode> {
+/** With `isChecked`, it asks the cluster whether the entry will work. */
+export async function installClient(terminal: Terminal, clientName: ClientName, options: Options, { isChecked }: { readonly isChecked: boolean }): Promise<Installed> {
   const { applyChange, entryText, planChange } = await import('../client-install/client-file.ts')
   const client = clients[clientName]
   const { group, name = group === undefined ? 'quorate' : `quorate-${group}`, dryRun = false } = options
@@ -70,8 +79,8 @@ async function install(terminal: Terminal, clientName: ClientName, options: Opti
   if (!/^[A-Za-z0-9][\w-]{0,63}$/.test(name)) throw badUsage('give a --name of 1 to 64 characters from A-Z a-z 0-9 _ -')
   const file = fileOf(terminal, client, options)
   const key = await keyOf(terminal, clientName, options)
-  const connection = forWindows(terminal, options, connectionOf(terminal, client, options))
-  if (group !== undefined) await checkGroup(terminal, options, group)
+  const connection = forWindows(terminal, options, connectionOf(terminal, client, options, key))
+  if (isChecked && group !== undefined) await checkGroup(terminal, options, group)
   const holdsKey = key !== null && 'value' in key
   const shown = client.entry(connection, holdsKey ? { value: '[redacted]' } : key)
   // Printed first, so that it can be added by hand to a file that cannot be edited.
@@ -85,8 +94,8 @@ async function install(terminal: Terminal, clientName: ClientName, options: Opti
     )
   const backup = dryRun || action === 'none' ? null : applyChange(change, holdsKey)
   const { removed } = change
-  if (options.json === true)
-    printJson(terminal, { client: clientName, file, name, action, dryRun, entry: shown, removed, backup })
+  const installed = { client: clientName, file, name, action, dryRun, entry: shown, removed, backup }
+  if (options.json === true) printJson(terminal, installed)
   if (action === 'none') say(terminal, `${file} already has the entry "${name}"`)
   else if (dryRun) say(terminal, `dry run: this would ${action} the entry "${name}" in ${file}`)
   else say(terminal, `wrote the entry "${name}" to ${file}; restart ${client.title} to load it`)
@@ -94,8 +103,9 @@ async function install(terminal: Terminal, clientName: ClientName, options: Opti
   if (removed.length > 0)
     say(terminal, `the entry loses what belongs to its old connection or key: ${removed.join(', ')}`)
   for (const step of furtherSteps(terminal, client, options, connection, key)) say(terminal, step)
-  if (!dryRun) await checkAccess(terminal, options, connection, key, `next, in ${client.title}: ${client.signIn(name)}`)
-  return exitCodes.done
+  if (isChecked && !dryRun)
+    await checkAccess(terminal, options, connection, key, `next, in ${client.title}: ${client.signIn(name)}`)
+  return installed
 }
 
 /** What else the client needs before the entry works. */
@@ -103,10 +113,15 @@ function* furtherSteps(
   { env }: Terminal,
   client: Client,
   options: Options,
-  { kind }: Connection,
+  connection: Connection,
   key: Key,
 ): Generator<string> {
-  const { title, projectStep, variableProblem } = client
+  const { title, projectStep, variableProblem, caVariable } = client
+  const { kind } = connection
+  const caFile = connection.kind === 'http' && connection.url.startsWith('https:') && caFileOf(env, [connection.url])
+  if (caFile && caVariable !== undefined)
+    yield `${title} must trust the cluster's CA: start it with ${caVariable}=${shellWord(path.resolve(caFile))}`
+  else if (caFile) yield `${title} must trust the cluster's CA: add ${path.resolve(caFile)} to the system's certificates`
   if (options.project === true && projectStep !== undefined) yield `next, in ${title}: ${projectStep}`
   if (key !== null && 'variable' in key) {
     yield `${title} reads its key from ${keyVariable} in its own environment; to store a key instead, use --key-file`
@@ -130,17 +145,20 @@ function forWindows({ env }: Terminal, { file = '' }: Options, connection: Conne
   }
 }
 
-function fileOf({ env }: Terminal, client: Client, { file, project }: Options): string {
-  if (file !== undefined) return path.resolve(file)
+export function machineOf({ env }: Terminal): Machine {
   const { platform } = process
-  const home = env[platform === 'win32' ? 'USERPROFILE' : 'HOME'] || homedir()
-  if (project !== true) return client.userFile({ platform, home, env })
+  return { platform, env, home: env[platform === 'win32' ? 'USERPROFILE' : 'HOME'] || homedir() }
+}
+
+function fileOf(terminal: Terminal, client: Client, { file, project }: Options): string {
+  if (file !== undefined) return path.resolve(file)
+  if (project !== true) return client.userFile(machineOf(terminal))
   if (client.projectFile === null) throw badUsage(`${client.title} has no project file; omit --project`)
   return client.projectFile(process.cwd())
 }
 
 /** Clients take one URL and trust only public authorities. The stdio bridge adds failover and a private CA. */
-function connectionOf(terminal: Terminal, client: Client, options: Options): Connection {
+function connectionOf(terminal: Terminal, client: Client, options: Options, key: Key): Connection {
   const { env } = terminal
   const mcpPath = options.group === undefined ? '/mcp' : `/mcp/group/${options.group}`
   const given = urlsOf(terminal, options.url)
@@ -148,16 +166,21 @@ function connectionOf(terminal: Terminal, client: Client, options: Options): Con
   const urls = mcpUrls(nodes, mcpPath).map(({ href }) => href)
   if (options.group !== undefined && !urls.every((url) => url.endsWith(mcpPath)))
     throw badUsage("the URL already names an MCP endpoint; with --group, give the node's own URL")
-  const hasPrivateCa = urls.some((url) => url.startsWith('https:')) && trustedCa(env) !== undefined
+  const hasPrivateCa = urls.some((url) => url.startsWith('https:')) && trustedCa(env, urls) !== undefined
   const [url, second] = urls
   const needsBridge = second !== undefined || hasPrivateCa || client.isStdioOnly || options.bridge === true
-  if (url !== undefined && !needsBridge) return { kind: 'http', url }
+  if (options.direct && client.isStdioOnly) throw badUsage(`${client.title} takes no URL; omit --direct`)
+  if (url !== undefined && (options.direct || !needsBridge)) return { kind: 'http', url }
   return {
     kind: 'stdio',
     // A client that starts from the desktop does not have the shell's PATH or directory.
     command: process.execPath,
     args: [path.join(packageRoot, 'dist/cli/main.js'), 'stdio', '--url', urls.join(',')],
-    env: hasPrivateCa ? { QUORATE_CA_FILE: path.resolve(env['QUORATE_CA_FILE'] ?? '') } : {},
+    env: {
+      ...(hasPrivateCa && { QUORATE_CA_FILE: path.resolve(caFileOf(env, urls) ?? '') }),
+      // Most clients pass on only a few variables, and the bridge must find the saved login.
+      ...(key === null && env['XDG_CONFIG_HOME'] && { XDG_CONFIG_HOME: path.resolve(env['XDG_CONFIG_HOME']) }),
+    },
   }
 }
 
@@ -171,15 +194,7 @@ async function keyOf(terminal: Terminal, name: ClientName, { keyFile, group }: O
       `${clients[name].title} cannot read ${keyVariable}; give it its own key: ${self} key create ${name} --role client | ${self} client install ${name}${group === undefined ? '' : ` --group ${group}`} --key-file -`,
     )
   }
-  const unreadable = (cause: unknown): never => {
-    throw new OperatingError('bad-request', 'cannot read --key-file; it takes a path, or - for stdin', {
-      cause: (cause as NodeJS.ErrnoException).code,
-    })
-  }
-  const text =
-    keyFile === '-' ? await argumentText(terminal, '-') : await readFile(keyFile).then(decodeText, unreadable)
-  if (!/^[!-~]+$/.test(text.trim())) throw badUsage('--key-file must hold one API key and nothing else')
-  return { value: text.trim() }
+  return { value: await readKeyFile(terminal, keyFile) }
 }
 
 /** Asks with the shell's credentials, because a client's key usually may not list groups. */
@@ -223,9 +238,11 @@ async function checkAccess(
     if (tools.length === 0) await checkEndpoint(terminal, client, options)
   } catch (error) {
     if (!(error instanceof OperatingError)) throw error
-    if (error.code !== 'unauthenticated' || key !== null)
+    if (connection.kind === 'http' && error.cause instanceof Error && tlsHint(error.cause)?.includes('private CA'))
+      warn(terminal, `the client will refuse the cluster's private CA; run "${terminal.self} connect LINK --force" with a link, or repeat this with --force and QUORATE_CA_FILE set to ca.pem`)
+    else if (error.code !== 'unauthenticated' || key !== null)
       warn(terminal, `the client may fail to connect: ${describeError(error)}`)
-    else if (connection.kind === 'http' && (await offersSignIn(connection.url))) say(terminal, signInStep)
+    else if (connection.kind === 'http' && (await offersSignIn(connection.url, trustedCa(env, [connection.url])))) say(terminal, signInStep)
     else {
       const otherwise = connection.kind === 'http' ? 'set auth.authorizationServer' : `run "${terminal.self} login"`
       warn(terminal, `the cluster requires authentication; repeat this with --key-file and --force, or ${otherwise}`)
@@ -254,8 +271,8 @@ async function checkEndpoint(
 }
 
 /** A client that is refused looks for the endpoint's metadata in the challenge. */
-async function offersSignIn(url: string): Promise<boolean> {
-  const response = await fetchOnce(url, { purpose: 'the check of access', timeoutMs: checkWithinMs }).catch(() => null)
+async function offersSignIn(url: string, ca: string | undefined): Promise<boolean> {
+  const response = await fetchOnce(url, { purpose: 'the check of access', timeoutMs: checkWithinMs, ...(ca && { direct: { ca } }) }).catch(() => null)
   return response?.headers.get('www-authenticate')?.includes('resource_metadata') === true
 }
 

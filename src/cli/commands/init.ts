@@ -93,6 +93,7 @@ async function init(terminal: Terminal, dir: string, options: InitOptions): Prom
         : `  ${terminal.self} start --config ${shellWord(configFile)}`,
     )
   say(terminal, `then set these variables and run: ${terminal.self} status`)
+  say(terminal, `to let a colleague in: ${terminal.self} invite NAME --role client`)
   terminal.stdout.write(`export QUORATE_URL=${shellWord(nodes.map(({ url }) => url).join(','))}\n`)
   terminal.stdout.write(`export QUORATE_CA_FILE=${shellWord(caFile)}\n`)
   terminal.stdout.write(`export QUORATE_API_KEY="$(cat ${shellWord(adminKeyFile)})"\n`)

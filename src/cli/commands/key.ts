@@ -1,53 +1,120 @@
 /** `quorate key` and `quorate whoami`. */
-import type { Command } from 'commander'
-import { authWhoami, keyCreate, keyList, keyRevoke } from '../../features/security/access/operations.ts'
+import { Option, type Command } from 'commander'
+import type { ApiClient } from '../../api/client/client.ts'
+import { authWhoami, keyCreate, keyHoldings, keyList, keyRevoke } from '../../features/security/access/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
-import { parseDuration } from '../../std/duration.ts'
-import type { ExitCode } from '../exit-codes.ts'
+import type { Result } from '../../operations/operation.ts'
+import { urlsOf } from '../client.ts'
+import { durationOption, talksToNode, urlOption, withClient, type CommandContext, type NodeOptions } from '../command.ts'
+import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { printJson, printPairs, printRows, timeText } from '../printers/printers.ts'
-import { say, warn } from '../printers/terminal.ts'
+import { say, warn, type Terminal } from '../printers/terminal.ts'
+import { askYesOrNo, canAsk } from '../question.ts'
+import { SavedLogins } from '../saved-logins.ts'
+import type { RotateOptions } from './key-rotate.ts'
 
-type CreateOptions = NodeOptions & { readonly role: string[]; readonly expires?: string }
+export type NewKeyOptions = NodeOptions & { readonly fresh?: boolean; readonly takeOver?: boolean }
+type CreateOptions = NewKeyOptions & { readonly role: string[]; readonly expires?: string }
+type RevokeOptions = NodeOptions & { readonly force?: boolean; readonly yes?: boolean }
+type Holdings = Result<typeof keyHoldings.output>
 
 export function addKey(program: Command, context: CommandContext): void {
-  const key = program.command('key').description('create, list and revoke API keys')
-  talksToNode(key.command('create <name>').description('create an API key (shown only once)'))
-    .requiredOption(
-      '--role <role>',
-      'admin, operator, viewer, client or a custom role; repeat it or separate with commas',
-      (text: string, earlier: string[] | undefined) => [
-        ...(earlier ?? []),
-        ...text.split(',').map((role) => role.trim()),
-      ],
-    )
+  const key = program.command('key').description('create, list, rotate and revoke API keys')
+  withTakeOver(talksToNode(key.command('create <name>').description('create an API key (shown only once)')))
+    .addOption(roleOption().makeOptionMandatory())
     .option('--expires <duration>', 'key lifetime, such as 12h or 90d (default: unlimited)')
     .action((name: string, options: CreateOptions) => context.run(() => create(context, name, options)))
   talksToNode(key.command('list').description('list API keys')).action((options: NodeOptions) =>
     context.run(() => list(context, options)),
   )
-  talksToNode(key.command('revoke <name>').description('revoke an API key on all nodes')).action(
-    (name: string, options: NodeOptions) => context.run(() => revoke(context, name, options)),
-  )
+  talksToNode(key.command('rotate [name]').description('give an API key a new secret (default: your own key)'))
+    .option('--overlap <duration>', 'how long the old secret still works, such as 1h (default: it ends at once)')
+    .option('--end-grants', 'also sign out the MCP clients that the key has allowed, if it has leaked')
+    .action((name: string | undefined, options: RotateOptions) =>
+      context.run(async () => (await import('./key-rotate.ts')).rotate(context, name, options)),
+    )
+  talksToNode(key.command('revoke <name>').description('revoke an API key on all nodes, and delete what it owns'))
+    .option('--yes', 'do not ask for confirmation')
+    .option('--force', 'revoke it even if it is the last admin key, without asking')
+    .action((name: string, options: RevokeOptions) => context.run(() => revoke(context, name, options)))
+  key
+    .command('print')
+    .description('print the key that "connect" or "login" has saved')
+    .addOption(urlOption())
+    .action((options: NodeOptions) => context.run(async () => printSaved(context.terminal, options)))
   talksToNode(program.command('whoami').description('show the identity and rights of your key or login')).action(
     (options: NodeOptions) => context.run(() => whoami(context, options)),
   )
 }
 
+export function roleOption(): Option {
+  const about = 'admin, operator, viewer, client or a custom role; repeat it or separate with commas'
+  return new Option('--role <role>', about).argParser((text, earlier: string[] | undefined) => [
+    ...(earlier ?? []),
+    ...text.split(',').map((role) => role.trim()),
+  ])
+}
+
+export function withTakeOver(command: Command): Command {
+  return command
+    .addOption(new Option('--fresh', 'take over nothing from earlier keys of this name').conflicts('takeOver'))
+    .option('--take-over', 'take over their stored credentials, servers, schedules and runs')
+}
+
+/** Undefined leaves it to the node: no flag says it, and nobody was asked. */
+export async function wantsFresh(
+  terminal: Terminal,
+  client: ApiClient,
+  name: string,
+  options: NewKeyOptions,
+): Promise<boolean | undefined> {
+  if (options.fresh || options.takeOver) return options.fresh === true
+  const held = await holdingsToAskAbout(terminal, client, name, options)
+  if (held === null || held.isActive || held.leaves.length === 0) return undefined
+  sayHoldings(terminal, `an earlier key ${name} has left`, held.leaves)
+  return (await askYesOrNo(terminal, 'Is this the same person, who should take these over? [y/N] ')) !== true
+}
+
+export function sayHoldings(terminal: Terminal, heading: string, holdings: Holdings['leaves'] = []): void {
+  if (holdings.length > 0) say(terminal, [`${heading}:`, ...holdings.map(({ text }) => `  ${text}`)].join('\n'))
+}
+
+/** Null without a terminal, and if the node is too old or the caller's role too narrow to tell. */
+async function holdingsToAskAbout(
+  terminal: Terminal,
+  client: ApiClient,
+  name: string,
+  { json }: NodeOptions,
+): Promise<Holdings | null> {
+  if (json === true || !canAsk(terminal)) return null
+  return client.call(keyHoldings, { name }).catch((error: unknown) => {
+    if (error instanceof OperatingError && ['not-found', 'upgrade-required', 'denied'].includes(error.code)) return null
+    throw error
+  })
+}
+
 function create(context: CommandContext, name: string, options: CreateOptions): Promise<ExitCode> {
   const { terminal } = context
-  const expiresInMs = options.expires === undefined ? undefined : parseDuration(options.expires)
-  if (expiresInMs === null)
-    throw new OperatingError(
-      'bad-request',
-      `--expires must be a duration such as 12h or 90d, got ${JSON.stringify(options.expires)}`,
-    )
+  const expiresInMs = durationOption('--expires', options.expires)
   return withClient(context, options, async (client) => {
-    const created = await client.call(keyCreate, { name, roles: options.role, expiresInMs })
+    // An older node refuses the field.
+    const fresh = (await wantsFresh(terminal, client, name, options)) || undefined
+    const created = await client.call(keyCreate, { name, roles: options.role, expiresInMs, fresh })
     if (options.json === true) return printJson(terminal, created)
     terminal.stdout.write(`${created.key}\n`)
     say(terminal, `created key ${name} (expires: ${expiryText(created)}); store it now, because it is not shown again`)
+    if (fresh) say(terminal, `it takes over nothing, and its principal is ${created.principal}`)
+    sayHoldings(terminal, 'unlike a key with --fresh, it takes over from an earlier key', created.takesOver)
   })
+}
+
+function printSaved(terminal: Terminal, options: NodeOptions): ExitCode {
+  const [store, urls] = [SavedLogins.require(terminal.env), urlsOf(terminal, options.url)]
+  const saved = urls.map((url) => store.find(url)).find((login) => login?.isKey)
+  if (saved === undefined)
+    throw new OperatingError('not-configured', `no key is saved for ${urls.join(', ')}; run "${terminal.self} login"`)
+  terminal.stdout.write(`${saved.token}\n`)
+  return exitCodes.done
 }
 
 function list(context: CommandContext, options: NodeOptions): Promise<ExitCode> {
@@ -71,14 +138,29 @@ function list(context: CommandContext, options: NodeOptions): Promise<ExitCode> 
   })
 }
 
-function revoke(context: CommandContext, name: string, options: NodeOptions): Promise<ExitCode> {
+function revoke(context: CommandContext, name: string, options: RevokeOptions): Promise<ExitCode> {
+  const { terminal } = context
+  const { force, yes } = options
   return withClient(context, options, async (client) => {
-    const result = await client.call(keyRevoke, { name })
-    if (options.json === true) return printJson(context.terminal, result)
-    say(context.terminal, `revoked key ${name}`)
-    for (const node of result.unconfirmed)
-      warn(context.terminal, `node ${node} did not confirm; it may accept the key until it reaches the leader again`)
+    const held = force || yes ? null : await holdingsToAskAbout(terminal, client, name, options)
+    // The node refuses the last admin key, and says why.
+    if (held?.isActive && !held.isLastAdmin) {
+      sayHoldings(terminal, `revoking key ${name} deletes`, held.deletes)
+      sayHoldings(terminal, 'it leaves behind', held.leaves)
+      say(terminal, `to replace only its secret, use "${terminal.self} key rotate" instead`)
+      if ((await askYesOrNo(terminal, 'Revoke it? [y/N] ')) !== true)
+        throw new OperatingError('cancelled', 'not confirmed; nothing was changed')
+    }
+    const result = await client.call(keyRevoke, { name, force })
+    if (options.json === true) return printJson(terminal, result)
+    say(terminal, `revoked key ${name}`)
+    warnOfUnconfirmed(terminal, result.unconfirmed, 'key')
   })
+}
+
+export function warnOfUnconfirmed(terminal: Terminal, nodes: readonly string[], what: string): void {
+  for (const node of nodes)
+    warn(terminal, `node ${node} did not confirm; it may accept the ${what} until it reaches the leader again`)
 }
 
 function whoami(context: CommandContext, options: NodeOptions): Promise<ExitCode> {

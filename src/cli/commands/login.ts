@@ -2,6 +2,7 @@
 import type { Command } from 'commander'
 import { ApiClient } from '../../api/client/client.ts'
 import { clusterStatus } from '../../features/observability/status/operations.ts'
+import { authWhoami } from '../../features/security/access/operations.ts'
 import { loginBegin, loginEnd, loginFinish, loginShow } from '../../features/security/sign-in/operations.ts'
 import { isLoopbackHost } from '../../model/addresses.ts'
 import { OperatingError } from '../../model/operating-error.ts'
@@ -12,15 +13,18 @@ import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { withExamples } from '../help/examples.ts'
 import { printJson, timeText } from '../printers/printers.ts'
 import { say, warn, type Terminal } from '../printers/terminal.ts'
-import { clusterUrl, SavedLogins, tokenFields } from '../saved-logins.ts'
+import { callOnce, keyFromUser } from '../saved-keys.ts'
+import { clusterUrl, keyFields, SavedLogins, tokenFields, type SavedLogin } from '../saved-logins.ts'
+
+type LoginOptions = NodeOptions & RedirectOptions & { readonly keyFile?: string }
 
 export function addLogin(program: Command, context: CommandContext): void {
   const { terminal } = context
   withExamples(
-    addRedirectOptions(talksToNode(program.command('login').description("sign in at the cluster's issuer"))),
+    addRedirectOptions(talksToNode(program.command('login').description("sign in at the cluster's issuer, or with an API key"))).option('--key-file <file>', 'save the API key from this file; - reads stdin'),
     'login --url https://mcp.example.org',
     'login --paste # The browser is on another machine',
-  ).action((options: NodeOptions & RedirectOptions) =>
+  ).action((options: LoginOptions) =>
     context.run(() => withStore(terminal, options, (client, store) => login(terminal, client, store, options))),
   )
   withExamples(
@@ -38,9 +42,7 @@ async function withStore(
   { url }: NodeOptions,
   work: (client: ApiClient, store: SavedLogins) => Promise<void>,
 ): Promise<ExitCode> {
-  const store = SavedLogins.of(terminal.env)
-  if (store === undefined)
-    throw new OperatingError('not-configured', 'there is no place to save a login; set HOME or XDG_CONFIG_HOME')
+  const store = SavedLogins.require(terminal.env)
   const client = anonymousClient(terminal, urlsOf(terminal, url), terminal.interrupted)
   try {
     await work(client, store)
@@ -54,18 +56,14 @@ async function login(
   terminal: Terminal,
   client: ApiClient,
   store: SavedLogins,
-  options: NodeOptions & RedirectOptions,
+  options: LoginOptions,
 ): Promise<void> {
   const offer = await client.call(loginShow, {}).catch((error: unknown) => {
     // An older node has no such route, and asks for a credential first.
     if (error instanceof OperatingError && ['not-found', 'unauthenticated'].includes(error.code)) return null
     throw error
   })
-  if (!offer?.issuer)
-    throw new OperatingError(
-      'not-configured',
-      `${client.url} offers no sign-in; set auth.jwt and auth.login there, or put a key in QUORATE_API_KEY`,
-    )
+  if (!offer?.issuer || options.keyFile !== undefined) return loginWithKey(terminal, client.url, store, options)
   const receiver = await openReceiver(terminal, {
     ...options,
     redirectUri: options.redirectUri ?? offer.redirectUri ?? undefined,
@@ -75,10 +73,7 @@ async function login(
     const callbackUrl = await receiver.visit(authorizationUrl, 'sign in')
     const { principal, roles, ...issued } = await client.call(loginFinish, { ticket, callbackUrl }, slow)
     const fields = tokenFields(issued)
-    const urls = urlsOf(terminal, options.url).map(clusterUrl)
-    const members = await membersOf(terminal, client.url, issued.token)
-    await store.update(client.url, () => ({ urls, members, principal, ...fields }))
-    if (terminal.env['QUORATE_API_KEY']?.trim()) warn(terminal, 'QUORATE_API_KEY is set, and commands use it instead')
+    await save(terminal, store, { ...options, at: client.url }, { principal, ...fields })
     const refreshable = issued.session !== null
     if (options.json) return printJson(terminal, { principal, roles, expiresAt: fields.expiresAt, refreshable })
     say(terminal, `signed in as ${principal} (${roles.join(', ') || 'no role; check auth.jwt.rolesClaim'})`)
@@ -89,10 +84,40 @@ async function login(
   }
 }
 
+async function loginWithKey(terminal: Terminal, at: string, store: SavedLogins, options: LoginOptions): Promise<void> {
+  const apiKey = await keyFromUser(terminal, options.keyFile)
+  if (apiKey === null)
+    throw new OperatingError(
+      'not-configured',
+      `${at} offers no sign-in at an issuer; run this on a terminal to enter your API key, or give it with --key-file`,
+    )
+  const { principal, roles } = await callOnce(terminal, { urls: [at], apiKey }, authWhoami, {})
+  if (principal === null) throw new OperatingError('not-configured', `${at} needs no sign-in; authentication is off`)
+  await save(terminal, store, { ...options, at }, { principal, ...keyFields(apiKey) })
+  if (options.json) return printJson(terminal, { principal, roles, expiresAt: null, refreshable: false })
+  say(terminal, `signed in as ${principal} (${roles.join(', ') || 'no role'})`)
+}
+
+/** Keeps what `quorate connect` has saved about the cluster. */
+async function save(
+  terminal: Terminal,
+  store: SavedLogins,
+  { url, at }: NodeOptions & { readonly at: string },
+  credential: Omit<SavedLogin, 'urls' | 'members'>,
+): Promise<void> {
+  const given = urlsOf(terminal, url).map(clusterUrl)
+  const members = await membersOf(terminal, at, credential.token)
+  await store.update(at, (old) => {
+    const urls = old?.isDefault ? [...new Set([...old.urls, ...given])] : given
+    return { urls, members, caFile: old?.caFile, isDefault: old?.isDefault, ...credential }
+  })
+  if (terminal.env['QUORATE_API_KEY']?.trim()) warn(terminal, 'QUORATE_API_KEY is set, and commands use it instead')
+}
+
 /** Empty if the user may not read the status. The loopback address of a remote node means another process here. */
 async function membersOf({ env }: Terminal, url: string, apiKey: string): Promise<string[]> {
   const isLocal = (each: string): boolean => isLoopbackHost(new URL(each).hostname.replaceAll(/[[\]]/g, ''))
-  const client = new ApiClient({ urls: url, apiKey, ca: trustedCa(env), env })
+  const client = new ApiClient({ urls: url, apiKey, ca: trustedCa(env, [url]), env })
   const status = await client.call(clusterStatus, {}).catch(() => null)
   await client.close()
   return (status?.members ?? [])
@@ -104,12 +129,13 @@ async function membersOf({ env }: Terminal, url: string, apiKey: string): Promis
 async function logout(terminal: Terminal, client: ApiClient, store: SavedLogins, options: NodeOptions): Promise<void> {
   const urls = urlsOf(terminal, options.url)
   const url = urls.find((each) => store.find(each) !== undefined)
-  const removed: { session: string | null }[] = []
+  const removed: SavedLogin[] = []
   if (url !== undefined) await store.update(url, (saved) => void (saved && removed.push(saved)))
   const session = removed[0]?.session
   const result = session ? await client.call(loginEnd, { session }, slow).catch(() => null) : null
   const revoked = result?.revoked === true
   if (options.json) printJson(terminal, { removed: removed.length > 0, revoked })
   else if (removed.length === 0) say(terminal, `there is no saved login for ${urls.join(', ')}`)
+  else if (removed[0]?.isKey) say(terminal, 'deleted the saved key; it stays valid until an admin revokes it')
   else say(terminal, `deleted the login${session ? `; the issuer ${revoked ? 'revoked' : 'did not revoke'} it` : ''}`)
 }

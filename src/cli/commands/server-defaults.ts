@@ -1,6 +1,4 @@
 /** What `server add` and `server update` ask the user, and the keys that they write by themselves. */
-import { createInterface } from 'node:readline'
-import { ReadStream } from 'node:tty'
 import type { ApiClient } from '../../api/client/client.ts'
 import { clusterStatus } from '../../features/observability/status/operations.ts'
 import { authWhoami } from '../../features/security/access/operations.ts'
@@ -15,7 +13,8 @@ import {
   type StateAnswer,
 } from '../../model/server-defaults.ts'
 import type { View } from '../../operations/operation.ts'
-import { unlessInterrupted, warn, type Terminal } from '../printers/terminal.ts'
+import { warn, type Terminal } from '../printers/terminal.ts'
+import { askYesOrNo } from '../question.ts'
 import type { EntryOptions } from './server-entry.ts'
 
 type Entry = Readonly<Record<string, unknown>>
@@ -53,25 +52,9 @@ function answerOf({ stateless, stateful }: Invocation['options']): StateAnswer |
 
 /** Asks only on a terminal. */
 async function ask(terminal: Terminal, name: string): Promise<StateAnswer> {
-  if (terminal.stderr.isTTY !== true || terminal.stdout.isTTY !== true) return 'unknown'
-  const { stdin } = terminal
-  if (!(stdin instanceof ReadStream) || stdin.readableEnded) return 'unknown'
-  const lines = createInterface({ input: stdin, terminal: false })
-  const typed = lines[Symbol.asyncIterator]()
-  try {
-    for (;;) {
-      terminal.stderr.write(
-        `Does ${name} remember anything between calls, such as notes or an open page? [y/n, Enter if unsure] `,
-      )
-      const line = await unlessInterrupted(terminal, typed.next())
-      const word = line.done ? '' : line.value.trim().toLowerCase()
-      if (word === '') return 'unknown'
-      if (word === 'y' || word === 'yes') return 'stateful'
-      if (word === 'n' || word === 'no') return 'stateless'
-    }
-  } finally {
-    lines.close()
-  }
+  const question = `Does ${name} remember anything between calls, such as notes or an open page? [y/n, Enter if unsure] `
+  const remembers = await askYesOrNo(terminal, question)
+  return remembers === null ? 'unknown' : remembers ? 'stateful' : 'stateless'
 }
 
 /** The patch with the keys that `--stateless` and `--stateful` stand for. */

@@ -40,7 +40,7 @@ async function bridge({ terminal, version }: CommandContext, options: StdioOptio
     urls,
     headers: { 'user-agent': `quorate/${version}`, ...(apiKey !== '' && { authorization: `Bearer ${apiKey}` }) },
     tokensFor: logins && ((url) => logins.sourceFor(url.href)),
-    ca: trustedCa(terminal.env),
+    ca: trustedCa(terminal.env, urls.map(String)),
     deliveryTimeoutMs,
     silence: silenceDefaults,
     random: new Random(randomInt(2 ** 32 - 1)),

@@ -21,15 +21,20 @@ const settings = z.strictObject({
       'a list of hosts or URIs, for example [localhost, claude.ai, "https://app.example.org/oauth/*", "cursor://*"]',
     test: isRedirectPattern,
   }),
+  // These two stay absent unless they are written, so that an unchanged file declares what it did in earlier releases.
+  clientDocuments: z.boolean().optional(),
+  refreshGraceMs: z.int().min(0).max(dayMs).optional(),
 })
 
 export type AuthorizationServerConfig = z.output<typeof settings>
+
+export const refreshGraceDefaultMs = 3_600_000
 
 const fromFlag = (value: unknown): unknown => (value === true ? {} : value === false ? null : value)
 
 export const authorizationServerKey = structure(z.preprocess(fromFlag, settings.nullable()).default(null), {
   about: 'issue tokens to MCP clients, whose users sign in with a key or at auth.login',
-  expected: 'true, false or a map {accessTokenMs, refreshTokenMs, allowRedirects}',
+  expected: 'true, false or a map {accessTokenMs, refreshTokenMs, refreshGraceMs, allowRedirects, clientDocuments}',
 })
 
 export function checkAuthorizationServer(auth: AuthConfig, source: Pick<Source, 'reject' | 'warn'>): void {

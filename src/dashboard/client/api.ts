@@ -1,6 +1,6 @@
 /** Calls the HTTP API of the node that served the page. */
 import { parseJson, type JsonObject } from '../core/json.ts'
-import { operations, type Input, type OperationName, type Output } from './operations.ts'
+import { isPublic, operations, type Input, type OperationName, type Output } from './operations.ts'
 import { apiKey, keepTokens, renewal, signInReason, signOut } from './session.ts'
 import { basePath } from './storage.ts'
 
@@ -54,9 +54,9 @@ export async function send(name: OperationName, input: object, signal?: AbortSig
   const values = input as Record<string, string | undefined>
   const url = urlOf(name, values)
   const fields = Object.entries(values).filter(([field, value]) => value !== undefined && !path.includes(`{${field}}`))
-  const isPublic = name.startsWith('login.')
-  if (!isPublic) await renewIfDue()
-  const key = isPublic ? '' : apiKey.peek()
+  const isOpen = isPublic(name)
+  if (!isOpen) await renewIfDue()
+  const key = isOpen ? '' : apiKey.peek()
   const headers = new Headers(key === '' ? {} : { authorization: `Bearer ${key}` })
   const request: RequestInit = { method, headers, signal, cache: 'no-store' }
   const hasBody = method !== 'GET' && method !== 'DELETE'
@@ -76,7 +76,8 @@ export async function send(name: OperationName, input: object, signal?: AbortSig
   const body = (await response.json().catch(() => null)) as { error?: ApiError } | null
   const error =
     body?.error?.code === undefined ? noAnswer(name, ` (HTTP ${response.status})`) : new ApiError(body.error)
-  if (response.status === 401 && !isPublic && key === apiKey.peek())
+  if (response.status === 401 && name !== 'key.rotate') await rotating
+  if (response.status === 401 && !isOpen && key === apiKey.peek())
     signOut(
       key === ''
         ? (signInReason.peek() ?? '')
@@ -95,6 +96,18 @@ export async function download<Name extends OperationName>(
   const href = URL.createObjectURL(await response.blob().catch(() => Promise.reject(noAnswer(name))))
   Object.assign(document.createElement('a'), { href, download: file }).click()
   setTimeout(() => URL.revokeObjectURL(href), 60_000)
+}
+
+let rotating: Promise<unknown> = Promise.resolve()
+
+/** Switches this tab to the new secret. A request that meets the ended one meanwhile does not sign the user out. */
+export function rotateOwnKey(input: Input<'key.rotate'>): Promise<Output<'key.rotate'>> {
+  const rotated = call('key.rotate', input).then((output) => {
+    apiKey.value = output.key
+    return output
+  })
+  rotating = rotated.catch(() => undefined)
+  return rotated
 }
 
 let renewing: Promise<void> | null = null
@@ -120,7 +133,7 @@ async function renewIfDue(): Promise<void> {
 
 function noAnswer(name: OperationName, detail = ''): ApiError {
   const advice =
-    operations[name].method === 'GET' || name.startsWith('login.')
+    operations[name].method === 'GET' || isPublic(name)
       ? ''
       : ' The request may have been applied; check before repeating it.'
   return new ApiError({ code: 'disconnected', message: `No answer from the node${detail}.${advice}` })

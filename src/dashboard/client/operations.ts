@@ -14,6 +14,7 @@ import type * as credentials from '../../features/security/credentials/named/ope
 import type * as files from '../../features/workflows/files/operations.ts'
 import type * as groups from '../../features/clients/groups/operations.ts'
 import type * as history from '../../features/observability/history/operations.ts'
+import type * as invitations from '../../features/security/invitations/operations.ts'
 import type * as kv from '../../features/kv/operations.ts'
 import type * as membership from '../../features/cluster/membership/operations.ts'
 import type * as monitoring from '../../features/observability/status/operations.ts'
@@ -63,6 +64,7 @@ export const operations = {
   'auth.whoami': route<typeof access.authWhoami>('GET', '/v1/whoami'),
   'call.list': route<typeof calls.callList>('GET', '/v1/calls'),
   'call.show': route<typeof calls.callShow>('GET', '/v1/calls/{id}'),
+  'client.setup': route<typeof invitations.clientSetup>('GET', '/v1/client-setup'),
   'cluster.events': route<typeof monitoring.clusterEvents>('GET', '/v1/events'),
   'cluster.status': route<typeof monitoring.clusterStatus>('GET', '/v1/status'),
   'connection.list': route<typeof personal.connectionList>('GET', '/v1/connections'),
@@ -80,9 +82,16 @@ export const operations = {
   'group.list': route<typeof groups.groupList>('GET', '/v1/groups'),
   'group.show': route<typeof groups.groupShow>('GET', '/v1/groups/{name}'),
   'history.show': route<typeof history.historyShow>('GET', '/v1/history'),
+  'invitation.accept': route<typeof invitations.invitationAccept>('POST', '/v1/invitation/accept'),
+  'invitation.create': route<typeof invitations.invitationCreate>('POST', '/v1/invitations'),
+  'invitation.list': route<typeof invitations.invitationList>('GET', '/v1/invitations'),
+  'invitation.preview': route<typeof invitations.invitationPreview>('POST', '/v1/invitation/preview'),
+  'invitation.revoke': route<typeof invitations.invitationRevoke>('DELETE', '/v1/invitations/{name}'),
   'key.create': route<typeof access.keyCreate>('POST', '/v1/keys'),
+  'key.holdings': route<typeof access.keyHoldings>('GET', '/v1/keys/{name}/holdings'),
   'key.list': route<typeof access.keyList>('GET', '/v1/keys'),
   'key.revoke': route<typeof access.keyRevoke>('DELETE', '/v1/keys/{name}'),
+  'key.rotate': route<typeof access.keyRotate>('POST', '/v1/keys/{name}/rotate'),
   'kv.delete': route<typeof kv.kvDelete>('DELETE', '/v1/kv/{key}', { ifMatch: 'ifRevision' }),
   'kv.list': route<typeof kv.kvList>('GET', '/v1/kv'),
   'kv.put': route<typeof kv.kvPut>('PUT', '/v1/kv/{key}', { text: 'value', ifMatch: 'ifRevision' }),
@@ -153,6 +162,12 @@ export const operations = {
 }
 
 export type OperationName = keyof typeof operations
+
+/** Whether the operation needs no credential. */
+export function isPublic(name: OperationName): boolean {
+  return /^(?:login\.|invitation\.(?:preview|accept))/.test(name)
+}
+
 type Declared<Name extends OperationName> = NonNullable<(typeof operations)[Name]['declaration']>
 export type Input<Name extends OperationName> = z.input<Declared<Name>['input']>
 export type Output<Name extends OperationName> = Result<Declared<Name>['output']>

@@ -1,6 +1,6 @@
 /** Who is signed in, and what they may do. The key or token is kept in this tab's session storage only. */
 import { signal } from '@preact/signals'
-import type { OperationName, Output } from './operations.ts'
+import { isPublic, type OperationName, type Output } from './operations.ts'
 import { storedSignal } from './storage.ts'
 
 export const apiKey = storedSignal('sessionStorage', 'key')
@@ -12,7 +12,7 @@ export const signInReason = signal<string | null>(null)
 
 export function may(operation: OperationName): boolean {
   return (
-    operation === 'auth.whoami' || operation === 'login.show' || identity.value?.operations.includes(operation) === true
+    operation === 'auth.whoami' || isPublic(operation) || identity.value?.operations.includes(operation) === true
   )
 }
 
@@ -37,9 +37,24 @@ export function keepTokens({ token, session, expiresInMs }: Tokens, replaces?: s
   if (replaces !== undefined) otherTabs.postMessage({ token, session, expiresInMs, replaces })
 }
 
+/** The name of the key that the user is signed in with. */
+export function ownKeyName(): string | undefined {
+  return /^key:([^#]+)/.exec(identity.value?.principal ?? '')?.[1]
+}
+
+/** The page draws a new secret itself, so that a request whose response was lost can be repeated. */
+export function drawKey(): string {
+  const text = btoa(String.fromCodePoint(...crypto.getRandomValues(new Uint8Array(32))))
+  return `qk1.${text.replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '')}`
+}
+
+/** A key that the node has just issued. The set-up page shows it until it is dismissed. */
+export const issuedKey = signal<string | null>(null)
+
 export function signOut(reason = ''): void {
   apiKey.value = ''
   storedRenewal.value = ''
   identity.value = null
+  issuedKey.value = null
   signInReason.value = reason
 }

@@ -20,7 +20,7 @@ export function Page({
     <>
       <header class="page-header row">
         <div class="grow">
-          {id && (
+          {id && section !== 'setup' && (
             <a class="back" href={link(section)}>
               ‹ All {section}
             </a>

@@ -4,9 +4,9 @@ import { useEffect, useRef } from 'preact/hooks'
 import { Field, toast } from './forms.tsx'
 import { Card } from './layout.tsx'
 
-type SecretProps = { title: string; secret: string; onDismiss: () => void; children?: ComponentChildren }
+type SecretProps = { title: string; label?: string; secret: string; onDismiss: () => void; children?: ComponentChildren }
 
-export function NewSecret({ title, secret, onDismiss, children }: SecretProps): VNode {
+export function NewSecret({ title, label = 'Secret', secret, onDismiss, children }: SecretProps): VNode {
   const host = useRef<HTMLDivElement>(null)
   const select = (): void => host.current?.querySelector('input')?.select()
   useEffect(select, [secret])
@@ -23,7 +23,7 @@ export function NewSecret({ title, secret, onDismiss, children }: SecretProps): 
   return (
     <Card title={title}>
       <div class="stack padded" ref={host}>
-        <Field label="Secret" hint="Copy it now. It cannot be shown again.">
+        <Field label={label} hint="Copy it now. It cannot be shown again.">
           <input readOnly value={secret} />
         </Field>
         {children}

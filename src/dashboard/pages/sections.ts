@@ -3,6 +3,7 @@ import type { SectionGroup } from '../components/navigation.tsx'
 import { ConnectionsPage } from './access/connections.tsx'
 import { CredentialsPage } from './access/credentials.tsx'
 import { KeysPage } from './access/keys.tsx'
+import { SetupPage } from './access/setup.tsx'
 import { TokensPage } from './access/tokens.tsx'
 import { AlertsPage } from './alerts.tsx'
 import { ApprovalPage, ApprovalsPage } from './approvals.tsx'
@@ -69,6 +70,7 @@ export const sectionGroups: readonly SectionGroup[] = [
     title: 'Access',
     isFolded: true,
     sections: [
+      { path: 'setup', title: 'Set up a client', icon: 'tools', needs: 'client.setup', Index: SetupPage, Detail: SetupPage },
       {
         path: 'connections',
         icon: 'connections',

@@ -45,7 +45,7 @@ export function SignIn(): VNode {
             Sign in
           </button>
           <small>
-            An administrator can create a key with <code>quorate key create</code>.
+            Ask an administrator for an invitation. After <code>quorate connect</code>, get your key with <code>quorate key print</code>.
           </small>
         </Form>
       </div>

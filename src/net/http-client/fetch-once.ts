@@ -9,6 +9,7 @@ export async function fetchOnce(url: string | URL, request: SingleRequest): Prom
   const { purpose, body, headers, skipsBody, timeoutMs, signal, lookup, direct, bytesMax = responseBytesMax } = request
   const options = {
     maxResponseSize: bytesMax,
+    ...(request.isUnverified && { connect: { rejectUnauthorized: false } }),
     ...((lookup ?? direct) && { connect: { ...(lookup && { lookup }), ...trusting(direct?.ca) } }),
   }
   const pool = openPool(origin, options, direct ? {} : process.env, lookup)
@@ -54,6 +55,8 @@ export type SingleRequest = {
   readonly lookup?: LookupFunction
   /** For a service of the node's own platform: uses no proxy, and trusts only this authority. */
   readonly direct?: { readonly ca: string }
+  /** Accepts any certificate. Only for a request without a secret, whose response the caller verifies itself. */
+  readonly isUnverified?: true
 }
 
 const responseBytesMax = 256 * 1024

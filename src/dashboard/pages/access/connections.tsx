@@ -38,7 +38,7 @@ export function ConnectionsPage(): VNode {
   )
 }
 
-function Connections({ shown }: { shown: readonly Connection[] }): VNode {
+export function Connections({ shown }: { shown: readonly Connection[] }): VNode {
   if (shown.length === 0)
     return (
       <Empty title="Nothing to connect">

@@ -1,21 +1,25 @@
-/** API keys: list, create and revoke. */
+/** API keys: list, create, rotate and revoke. */
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
+import { call, rotateOwnKey } from '../../client/api.ts'
 import type { Output } from '../../client/operations.ts'
 import { useQuery } from '../../client/query.ts'
 import { route } from '../../client/router.ts'
-import { identity } from '../../client/session.ts'
-import { ActionButton, Field } from '../../components/forms.tsx'
+import { identity, may, ownKeyName } from '../../client/session.ts'
+import { ActionButton, Dialog, DialogButton, Field, toast, type FormValues } from '../../components/forms.tsx'
 import { Card, Page, Tags } from '../../components/layout.tsx'
 import { NewSecret } from '../../components/secret.tsx'
 import { Badge, Empty, Loaded } from '../../components/status.tsx'
 import { actionsColumn, CursorPager, pageSize, Table } from '../../components/table.tsx'
 import { formatDate, missing, optional } from '../../core/format.ts'
+import { Invitations, Invite, NewLink } from './invitations.tsx'
 import { LifetimeField } from './lifetime.tsx'
+import { Holdings, PersonFields, personOf } from './person.tsx'
 
 export function KeysPage(): VNode {
   const query = useQuery('key.list', { limit: pageSize, after: route.value.parameters.after }, { events: /^access-/ })
-  const [created, setCreated] = useState<Output<'key.create'> | null>(null)
+  const [created, setCreated] = useState<{ name: string; key: string } | null>(null)
+  const [invited, setInvited] = useState<Output<'invitation.create'> | null>(null)
   const isOn = identity.value?.authentication === true
   const empty = (
     <Empty title={isOn ? 'No API keys' : 'Authentication is off'}>
@@ -30,11 +34,12 @@ export function KeysPage(): VNode {
     <Page
       title="API keys"
       summary="Keys for people and programs. A change takes effect on all nodes."
-      actions={isOn && created === null && <CreateKey onDone={setCreated} />}
+      actions={isOn && created === null && invited === null && <><Invite onDone={setInvited} /><CreateKey onDone={setCreated} /></>}
     >
       {created && (
         <NewSecret title={`New key ${created.name}`} secret={created.key} onDismiss={() => setCreated(null)} />
       )}
+      {invited && <NewLink invited={invited} onDismiss={() => setInvited(null)} />}
       <Card title="Keys">
         <Loaded query={query}>
           {({ keys }) => (
@@ -50,8 +55,8 @@ export function KeysPage(): VNode {
                 By: ({ createdBy }) => createdBy || missing,
                 Expires: ({ expiresAt }) => (expiresAt === null ? 'never' : formatDate(expiresAt)),
                 ...actionsColumn<(typeof keys)[number]>(
-                  ['key.revoke'],
-                  ({ name, status }) => status !== 'revoked' && <RevokeKey name={name} />,
+                  ['key.rotate', 'key.revoke'],
+                  ({ name, status, source }) => <>{status === 'active' && source === 'api' && (may('key.create') || name === ownKeyName()) && <RotateKey name={name} onDone={setCreated} />}{status !== 'revoked' && <RevokeKey name={name} />}</>,
                 ),
               }}
             />
@@ -59,6 +64,7 @@ export function KeysPage(): VNode {
         </Loaded>
         <CursorPager next={query.data?.next} />
       </Card>
+      {isOn && <Invitations />}
     </Page>
   )
 }
@@ -68,23 +74,40 @@ function CreateKey({ onDone }: { onDone: (created: Output<'key.create'>) => void
     <ActionButton
       operation="key.create"
       label="Create key"
-      variant="primary"
       done="Key created"
       onDone={onDone}
-      input={({ name = '', roles = '', lifetime }) => ({
-        name: name.trim(),
-        roles: roles.split(',').flatMap((role) => role.trim() || []),
-        expiresInMs: lifetime ? Number(lifetime) : undefined,
-      })}
+      input={(values) => ({ ...personOf(values), expiresInMs: values.lifetime ? Number(values.lifetime) : undefined })}
     >
-      <Field label="Name" hint="Identifies the caller in the audit log.">
-        <input name="name" required />
-      </Field>
-      <Field label="Roles" hint="client, viewer, operator, admin or your own roles, separated by commas.">
-        <input name="roles" required placeholder="client" />
-      </Field>
+      <PersonFields />
       <LifetimeField options={['Never', '1 day', '7 days', '30 days', '90 days', '1 year']} />
     </ActionButton>
+  )
+}
+
+export function RotateKey(props: { name: string; label?: string; onDone: (rotated: Output<'key.rotate'>) => void }): VNode {
+  const { name, label = 'Rotate', onDone } = props
+  const rotate = async ({ overlap, endGrants }: FormValues): Promise<void> => {
+    const input = { name, overlapMs: Number(overlap), endGrants: endGrants !== undefined }
+    const rotated = await (name === ownKeyName() ? rotateOwnKey(input) : call('key.rotate', input))
+    toast.value = `Key rotated${lagging(rotated.unconfirmed)}`
+    onDone(rotated)
+  }
+  return (
+    <DialogButton needs="key.rotate" label={label}>
+      <Dialog title={`Rotate ${name}`} label="Rotate" onSubmit={rotate}>
+        The key gets a new secret. Its processes, files, accounts and runs stay.
+        <Field label="The old secret ends">
+          <select name="overlap">
+            <option value={0}>at once</option>
+            <option value={3_600_000}>in an hour</option>
+            <option value={86_400_000}>in a day</option>
+          </select>
+        </Field>
+        <label>
+          <input type="checkbox" name="endGrants" /> The key has leaked: also sign out the clients that it has allowed
+        </label>
+      </Dialog>
+    </DialogButton>
   )
 }
 
@@ -92,18 +115,34 @@ function RevokeKey({ name }: { name: string }): VNode {
   return (
     <ActionButton
       operation="key.revoke"
-      input={() => ({ name })}
+      input={({ force }) => ({ name, force: force === undefined ? undefined : true })}
       label="Revoke"
       subject={name}
       variant="danger"
-      done={({ unconfirmed }) =>
-        unconfirmed.length === 0
-          ? 'Key revoked'
-          : `Key revoked. ${unconfirmed.join(', ')} may accept it until they reach the leader again.`
-      }
+      done={({ unconfirmed }) => `Key revoked${lagging(unconfirmed)}`}
     >
       Whoever uses this key loses access at once. This cannot be undone.
-      {`key:${name}` === identity.value?.principal && <strong>You are signed in with this key.</strong>}
+      <Consequences name={name} />
+      {name === ownKeyName() && <strong>You are signed in with this key.</strong>}
     </ActionButton>
   )
+}
+
+function Consequences({ name }: { name: string }): VNode {
+  const { deletes, leaves, isLastAdmin } = useQuery('key.holdings', { name }).data ?? {}
+  return (
+    <>
+      <Holdings title="This deletes" holdings={deletes} />
+      <Holdings title="It leaves behind" holdings={leaves} />
+      {isLastAdmin && (
+        <label>
+          <input type="checkbox" name="force" required /> This is the last admin key. Revoke it anyway.
+        </label>
+      )}
+    </>
+  )
+}
+
+function lagging(nodes: readonly string[]): string {
+  return nodes.length === 0 ? '' : `. ${nodes.join(', ')} may accept it until they reach the leader again.`
 }

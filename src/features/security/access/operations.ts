@@ -5,20 +5,43 @@ import { integerBetween, timestamp } from '../../../operations/fields.ts'
 import { defineOperation } from '../../../operations/operation.ts'
 import { pageInput, pageOutput } from '../../../operations/paging.ts'
 
-const name = z
+export const name = z
   .string()
   .refine((text) => accessNamePattern.test(text), 'expected 1 to 64 letters, digits, spaces or . _ @ : / -')
 const strings = z.array(z.string())
 
+export const keyLifeMs = integerBetween(1, 3650 * 86_400_000)
+export const roleNames = z.array(name).min(1).max(64)
+
+export const newKey = z
+  .string()
+  .refine((text) => /^qk1\.[\w-]{43}$/.test(text), 'expected "qk1." and 32 random bytes in base64url')
+  .optional()
+  .describe('The new secret, for a caller that must not lose it with the response. Default: the node draws one.')
+
+export const holdings = z.array(
+  z.object({
+    kind: z.enum(['files', 'accounts', 'grants', 'invitations', 'credentials', 'servers', 'schedules', 'runs']),
+    text: z.string(),
+  }),
+)
+
 const key = z.object({
   name: z.string(),
+  principal: z.string(),
   roles: strings,
   source: z.enum(['file', 'api']),
   status: z.enum(['active', 'expired', 'revoked']),
   createdAt: timestamp.nullable(),
   createdBy: z.string().nullable(),
   expiresAt: timestamp.nullable(),
+  rotatedAt: timestamp.nullable(),
 })
+
+export const keyWithSecret = key.extend({
+  key: z.string().describe('The secret. It is not stored and cannot be shown again.'),
+})
+const unconfirmed = strings.describe('Nodes that may accept the old secret until they reach the leader again.')
 
 export const authWhoami = defineOperation({
   name: 'auth.whoami',
@@ -50,12 +73,11 @@ export const keyCreate = defineOperation({
   path: '/v1/keys',
   input: z.strictObject({
     name,
-    roles: z.array(name).min(1).max(64),
-    expiresInMs: integerBetween(1, 3650 * 86_400_000)
-      .optional()
-      .describe('Default: the key does not expire.'),
+    roles: roleNames,
+    expiresInMs: keyLifeMs.optional().describe('Default: the key does not expire.'),
+    fresh: z.boolean().optional().describe('Take over nothing from earlier keys of this name.'),
   }),
-  output: key.extend({ key: z.string().describe('The secret. It is not stored and cannot be shown again.') }),
+  output: keyWithSecret.extend({ takesOver: holdings }),
   permission: 'admin',
   mutates: true,
   audit: { fields: ({ roles }) => ({ roles }) },
@@ -73,17 +95,48 @@ export const keyList = defineOperation({
   mutates: false,
 })
 
+export const keyHoldings = defineOperation({
+  name: 'key.holdings',
+  summary: 'Show what revoking a key would delete, and what a new key of its name would take over',
+  method: 'GET',
+  path: '/v1/keys/{name}/holdings',
+  input: z.strictObject({ name }),
+  output: z.object({
+    isActive: z.boolean().describe('Whether an active key has this name.'),
+    isLastAdmin: z.boolean(),
+    deletes: holdings,
+    leaves: holdings.describe('What belongs to the principal, and outlives the key.'),
+  }),
+  permission: 'admin',
+  mutates: false,
+})
+
+export const keyRotate = defineOperation({
+  name: 'key.rotate',
+  summary: 'Give an API key a new secret',
+  description: 'Its processes, files, accounts, grants and runs stay. Every key with a role may rotate itself.',
+  method: 'POST',
+  path: '/v1/keys/{name}/rotate',
+  input: z.strictObject({
+    name,
+    overlapMs: integerBetween(0, 30 * 86_400_000)
+      .default(0)
+      .describe('How long the old secret still works.'),
+    endGrants: z.boolean().default(false).describe('Also sign out the MCP clients that the key has allowed.'),
+    newKey,
+  }),
+  output: keyWithSecret.extend({ overlapEndsAt: timestamp.nullable(), unconfirmed }),
+  permission: 'admin',
+  mutates: true,
+})
+
 export const keyRevoke = defineOperation({
   name: 'key.revoke',
   summary: 'Revoke an API key on all nodes and close its streams',
   method: 'DELETE',
   path: '/v1/keys/{name}',
-  input: z.strictObject({ name }),
-  output: z.object({
-    name: z.string(),
-    revoked: z.literal(true),
-    unconfirmed: strings.describe('Nodes that may accept the key until they reach the leader again.'),
-  }),
+  input: z.strictObject({ name, force: z.boolean().optional().describe('Revoke it even if it is the last admin key.') }),
+  output: z.object({ name: z.string(), revoked: z.literal(true), unconfirmed }),
   permission: 'admin',
   mutates: true,
   // A revocation that failed may have been given the secret instead of the name.

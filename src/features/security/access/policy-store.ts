@@ -5,7 +5,7 @@ import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Sealer } from '../../../state/sealer.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { sha256Hex } from '../../../std/hash.ts'
-import { extendedKeysIn, withoutExtendedKeys } from './core/extended-keys.ts'
+import { commandFor, declarationAt, extendedKeysIn } from './core/extended-keys.ts'
 import { isReplicated, Policy, type OwnDeclaration } from './core/policy.ts'
 import type { accessState, Declaration } from './state.ts'
 
@@ -49,8 +49,7 @@ export class PolicyStore {
 
   #ownInForce(): OwnDeclaration {
     const { node, declaration } = this.#own
-    if (declaration === null || this.state.supports('declareExtended')) return this.#own
-    return { node, declaration: withoutExtendedKeys(declaration) }
+    return { node, declaration: declaration && declarationAt(this.state.featureLevel, declaration) }
   }
 
   get hasHook(): boolean {
@@ -98,7 +97,7 @@ export class PolicyStore {
     const declaration =
       state.featureLevel >= levelOf.audienceClaim ? own : { ...own, jwt: own.jwt && withoutAudienceClaim(own.jwt) }
     if (isReplicated(state.tables, { node, declaration })) return
-    await state.propose(extendedKeysIn(declaration).length > 0 ? 'declareExtended' : 'declare', { node, declaration })
+    await state.propose(commandFor(declaration), { node, declaration })
   }
 
   /** A node that cannot seal must still replicate its keys and roles. */
@@ -126,13 +125,15 @@ export class PolicyStore {
       return [
         'authentication binds only nodes whose file has an auth section until the cluster reaches feature level 2',
       ]
-    if (this.#own.declaration !== null && !this.state.supports('declareExtended'))
-      return extendedKeysIn(this.#own.declaration).map(
-        ({ key, meanwhile }) =>
-          `${key} needs feature level 4, and until then ${meanwhile}; run "quorate upgrade status"`,
-      )
+    if (this.#own.declaration !== null)
+      return extendedKeysIn(this.#own.declaration)
+        .filter(({ level }) => level > this.state.featureLevel)
+        .map(
+          ({ key, level, meanwhile }) =>
+            `${key} needs feature level ${level}, and until then ${meanwhile}; run "quorate upgrade status"`,
+        )
     const stored = this.state.tables.declarations.get(this.#own.node)?.declaration
-    if (this.#own.declaration !== null || stored?.enablesAuthentication !== true) return []
+    if (stored?.enablesAuthentication !== true) return []
     return ['this node has no auth section, but its earlier keys, issuer and roles still apply; see "quorate key list"']
   }
 

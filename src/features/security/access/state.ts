@@ -1,7 +1,9 @@
-/** Replicated access settings: what each node's file declares, keys created at run time, and revocations. */
+/** Replicated access settings: what each node's file declares, keys created at run time, invitations and revocations. */
 import type { JwtConfig } from '../../../config/sections/auth.ts'
 import type { AuthorizationServerConfig } from '../../../config/sections/authorization-server.ts'
-import { defineModule, table, type Table } from '../../../state/machine/module.ts'
+import { levelOf } from '../../../model/feature-level.ts'
+import type { Principal } from '../../../model/principal.ts'
+import { defineModule, table, type ApplyContext } from '../../../state/machine/module.ts'
 import type { Role } from './core/grants.ts'
 
 export type FileKey = { readonly name: string; readonly hash: string; readonly roles: readonly string[] }
@@ -10,6 +12,35 @@ export type CreatedKey = FileKey & {
   readonly createdAt: number
   readonly createdBy: string
   readonly expiresAt: number | null
+  /** Its principal differs from that of earlier keys of its name. From feature level 5, like `rotation`. */
+  readonly isFresh?: true | undefined
+  readonly rotation?: Rotation
+}
+
+/** `hash` is always that of the current secret. The key's identity derives from its first one. */
+type Rotation = {
+  readonly firstHash: string
+  readonly count: number
+  /** Log time, like the other times here. */
+  readonly at: number
+  readonly outgoing?: { readonly hash: string; readonly until: number } | undefined
+  /** Grants from this time or earlier have ended. */
+  readonly grantsEndedAt?: number | undefined
+}
+
+export type Invitation = {
+  readonly name: string
+  readonly roles: readonly string[]
+  readonly isFresh: boolean
+  /** The link works only while this principal could create the key itself. */
+  readonly inviter: Principal
+  readonly createdAt: number
+  readonly expiresAt: number
+  /** Null: the key does not expire. */
+  readonly keyLifeMs: number | null
+  /** The PEM certificates that the link pins. */
+  readonly ca: string | null
+  readonly acceptedAt: number | null
 }
 
 /** The `auth` section of one node, with hashes instead of keys. */
@@ -26,62 +57,174 @@ export type Declaration = {
 }
 
 export const createdKeysMax = 10_000
-const expiredKeyRetentionMs = 7 * 86_400_000
+export const invitationsMax = 2000
+/** How long an expired key or invitation stays listed. */
+const retentionMs = 7 * 86_400_000
+
+const specs = {
+  /** `enabled` is set once and never cleared. */
+  flags: table<true>(),
+  /** By node. */
+  declarations: table<{ readonly index: number; readonly declaration: Declaration }>(),
+  /** By name. */
+  keys: table<CreatedKey>({ expiresAt: ({ expiresAt }) => (expiresAt === null ? null : expiresAt + retentionMs) }),
+  /** Hashes of revoked file keys. They are kept so that an old file cannot bring a key back. */
+  revoked: table<true>(),
+  /** By the hash of the link's secret. They share the module with the keys, so that one entry uses up a link and creates its key. */
+  invitations: table<Invitation>({
+    expiresAt: ({ acceptedAt, expiresAt }) => (acceptedAt ?? expiresAt) + retentionMs,
+  }),
+}
 
 export const accessState = defineModule({
   name: 'access',
   level: 2,
-  tables: {
-    /** `enabled` is set once and never cleared. */
-    flags: table<true>(),
-    /** By node. */
-    declarations: table<Declared>(),
-    /** By name. */
-    keys: table<CreatedKey>({
-      expiresAt: ({ expiresAt }) => (expiresAt === null ? null : expiresAt + expiredKeyRetentionMs),
-    }),
-    /** Hashes of revoked file keys. They are kept so that an old file cannot bring a key back. */
-    revoked: table<true>(),
+  tables: specs,
+  commandLevels: {
+    declareExtended: 4,
+    declareRefreshGrace: levelOf.refreshGrace,
+    createFreshKey: levelOf.people,
+    rotateKey: levelOf.people,
+    revokeUnlessLast: levelOf.people,
+    invite: levelOf.people,
+    uninvite: levelOf.people,
+    accept: levelOf.people,
   },
-  commandLevels: { declareExtended: 4 },
   commands: {
     declare,
-    /** For a declaration with keys that an older node would ignore. */
+    /** For declarations with keys that an older node would ignore. */
     declareExtended: declare,
+    declareRefreshGrace: declare,
     forget({ tables }, nodes: readonly string[]) {
       for (const node of nodes) tables.declarations.delete(node)
       return null
     },
-    createKey({ tables, time }, key: CreatedKey): 'created' | 'name-taken' | 'full' {
-      const existing = tables.keys.get(key.name)
-      const isInFile = tables.declarations
-        .values()
-        .some(({ declaration }) =>
-          declaration.keys.some(({ name, hash }) => name === key.name && !tables.revoked.has(hash)),
-        )
-      if (isInFile || (existing !== undefined && (existing.expiresAt ?? Infinity) > time)) return 'name-taken'
-      if (tables.keys.size >= createdKeysMax) return 'full'
-      tables.keys.set(key.name, key)
-      return 'created'
+    createKey,
+    createFreshKey: (context, key: CreatedKey) => createKey(context, { ...key, isFresh: true }),
+    revokeKey,
+    /** Unless `admins` is null, one of these keys must remain. So two admins cannot revoke each other at once. */
+    revokeUnlessLast(context, { name, admins }: { name: string; admins: readonly string[] | null }) {
+      if (admins?.some((admin) => isTaken(context, admin)) === false) return 'last-admin'
+      if (!revokeKey(context, name)) return false
+      uninvite(context, name)
+      return true
     },
-    /** Returns whether any key has that name. */
-    revokeKey({ tables }, name: string) {
-      const inFiles = tables.declarations
-        .values()
-        .flatMap(({ declaration }) => declaration.keys.filter((key) => key.name === name))
-      for (const { hash } of inFiles) tables.revoked.set(hash, true)
-      return tables.keys.delete(name) || inFiles.length > 0
+    rotateKey,
+    invite(context, { hash, lifeMs, ...fields }: NewInvitation) {
+      const { tables, time } = context
+      if (isTaken(context, fields.name)) return 'name-taken'
+      const replaced = uninvite(context, fields.name)
+      if (tables.invitations.values().filter(({ acceptedAt }) => acceptedAt === null).length >= invitationsMax)
+        return 'full'
+      const invitation = { ...fields, createdAt: time, expiresAt: time + lifeMs, acceptedAt: null }
+      tables.invitations.set(hash, invitation)
+      return { invitation, replaced }
     },
+    uninvite,
+    accept,
   },
+  // The old cluster may have accepted these links.
+  onRestore: ({ tables }) => tables.invitations.clear(),
 })
 
-type Declared = { readonly index: number; readonly declaration: Declaration }
+type Context = ApplyContext<typeof specs>
+type NewInvitation = Omit<Invitation, 'createdAt' | 'expiresAt' | 'acceptedAt'> & { hash: string; lifeMs: number }
 
-function declare(
-  { tables, index }: { tables: { flags: Table<true>; declarations: Table<Declared> }; index: number },
-  { node, declaration }: { node: string; declaration: Declaration },
-): null {
+function declare({ tables, index }: Context, { node, declaration }: { node: string; declaration: Declaration }): null {
   tables.declarations.set(node, { index, declaration })
   if (declaration.enablesAuthentication) tables.flags.set('enabled', true)
   return null
+}
+
+function createKey(context: Context, key: CreatedKey): 'created' | 'name-taken' | 'full' {
+  if (isTaken(context, key.name)) return 'name-taken'
+  if (context.tables.keys.size >= createdKeysMax) return 'full'
+  context.tables.keys.set(key.name, key)
+  return 'created'
+}
+
+/** Returns whether any key has that name. */
+function revokeKey(context: Context, name: string): boolean {
+  const inFiles = fileKeys(context).filter((key) => key.name === name)
+  for (const { hash } of inFiles) context.tables.revoked.set(hash, true)
+  return context.tables.keys.delete(name) || inFiles.length > 0
+}
+
+type NewSecret = {
+  readonly name: string
+  /** The state of the key that the proposer has authorized. */
+  readonly from: { readonly firstHash: string; readonly count: number }
+  readonly hash: string
+  readonly overlapMs: number
+  readonly endsGrants: boolean
+}
+
+/** A repeat with the same hash succeeds and changes nothing. */
+function rotateKey(context: Context, input: NewSecret): CreatedKey | 'changed' | 'secret-taken' {
+  const { tables, time } = context
+  const { name, from, hash, overlapMs } = input
+  const key = tables.keys.get(name)
+  if (key === undefined) return 'changed'
+  const { firstHash = key.hash, count = 0, grantsEndedAt } = key.rotation ?? {}
+  if (firstHash !== from.firstHash) return 'changed'
+  if (key.hash === hash && count === from.count + 1) return key
+  if (count !== from.count) return 'changed'
+  if (isSecretTaken(context, hash)) return 'secret-taken'
+  const rotation = {
+    firstHash,
+    count: count + 1,
+    at: time,
+    outgoing: overlapMs > 0 ? { hash: key.hash, until: time + overlapMs } : undefined,
+    grantsEndedAt: input.endsGrants ? time : grantsEndedAt,
+  }
+  tables.keys.set(name, { ...key, hash, rotation })
+  return { ...key, hash, rotation }
+}
+
+/** Deletes the name's invitation unless it was accepted. Returns whether there was one. */
+function uninvite({ tables }: Context, name: string): boolean {
+  const open = tables.invitations.entries().find(([, each]) => each.name === name && each.acceptedAt === null)
+  return open !== undefined && tables.invitations.delete(open[0])
+}
+
+export type AcceptRefusal = 'unknown' | 'used' | 'expired' | 'name-taken' | 'secret-taken' | 'full'
+
+/** A repeat with the same key succeeds, so a client that has lost the response can ask any node again. */
+function accept(context: Context, { hash, keyHash }: { hash: string; keyHash: string }): CreatedKey | AcceptRefusal {
+  const { tables, time } = context
+  const invitation = tables.invitations.get(hash)
+  if (invitation === undefined) return 'unknown'
+  const { name, roles, inviter, keyLifeMs, acceptedAt } = invitation
+  const existing = tables.keys.get(name)
+  if (acceptedAt !== null) return existing?.hash === keyHash ? existing : 'used'
+  if (invitation.expiresAt <= time) return 'expired'
+  if (isSecretTaken(context, keyHash)) return 'secret-taken'
+  const times = { createdAt: time, expiresAt: keyLifeMs === null ? null : time + keyLifeMs }
+  const key = { name, roles, hash: keyHash, createdBy: inviter.id, isFresh: invitation.isFresh || undefined, ...times }
+  const result = createKey(context, key)
+  if (result !== 'created') return result
+  tables.invitations.set(hash, { ...invitation, acceptedAt: time })
+  return key
+}
+
+function fileKeys({ tables }: Context): FileKey[] {
+  return tables.declarations.values().flatMap(({ declaration }) => declaration.keys)
+}
+
+/** Whether an active key has the name. */
+function isTaken(context: Context, name: string): boolean {
+  const { tables, time } = context
+  const created = tables.keys.get(name)
+  if (created !== undefined && (created.expiresAt ?? Infinity) > time) return true
+  return fileKeys(context).some((key) => key.name === name && !tables.revoked.has(key.hash))
+}
+
+/** A caller may choose its next secret, and one secret must never stand for two keys. */
+function isSecretTaken(context: Context, hash: string): boolean {
+  const hashesOf = ({ hash: current, rotation }: FileKey & Partial<CreatedKey>): unknown[] => [
+    current,
+    rotation?.firstHash,
+    rotation?.outgoing?.hash,
+  ]
+  return [...fileKeys(context), ...context.tables.keys.values()].some((key) => hashesOf(key).includes(hash))
 }

@@ -5,7 +5,7 @@ import {
   OAuthError,
   UnsupportedResponseTypeError,
 } from '@modelcontextprotocol/sdk/server/auth/errors.js'
-import type { Clients } from './clients.ts'
+import type { Clients, DocumentSetting } from './clients.ts'
 import { endpointOfResource } from './core/endpoints.ts'
 import { matchesRedirect, redirectProblem } from './core/redirects.ts'
 import type { NewGrant } from './state.ts'
@@ -17,9 +17,9 @@ export type AuthorizationRequest = Reply & Pick<NewGrant, 'client' | 'resource' 
 /** Throws if the client or its redirect URI is invalid. Any other error is returned, because the client may be told of it. */
 export async function readAuthorizationRequest(
   query: URLSearchParams,
-  { clients, issuer, allowRedirects }: { clients: Clients; issuer: string; allowRedirects: readonly string[] },
+  { clients, issuer, allowRedirects, clientDocuments }: { clients: Clients; issuer: string; allowRedirects: readonly string[] } & DocumentSetting,
 ): Promise<AuthorizationRequest | (Reply & { readonly error: OAuthError })> {
-  const { redirectUris, ...client } = await clients.find(required(query, 'client_id'))
+  const { redirectUris, ...client } = await clients.find(required(query, 'client_id'), { clientDocuments })
   const only = redirectUris.length === 1 ? redirectUris[0] : undefined
   const redirectUri = parameter(query, 'redirect_uri') ?? only ?? required(query, 'redirect_uri')
   const problem = redirectUris.some((each) => matchesRedirect(each, redirectUri))

@@ -68,10 +68,15 @@ export class AuthorizationServer {
     const { policies, state } = this.#ports
     // Another node may have created or revoked the key a moment ago.
     if (key.startsWith(createdKeyPrefix)) await ignoreRefusal(state.barrier())
-    const principal = policies.current.principalOfKey(sha256Hex(key))
-    if (principal === undefined)
+    const holder = (): Principal => {
+      const principal = policies.current.principalOfKey(sha256Hex(key))
+      if (principal !== undefined) return principal
       throw new OperatingError('unauthenticated', 'this API key is unknown, expired or revoked')
-    return this.#create(request, principal, address)
+    }
+    const code = await this.#create(request, holder(), address)
+    // A rotation that was to end the secret's grants may have overtaken this one.
+    holder()
+    return code
   }
 
   /** `state` is the one that the issuer will return. */

@@ -17,6 +17,12 @@ export type DocumentGuard = {
   readonly isLocal: boolean
 }
 
+/** Registering again would not help, because the client would send the same URL. */
+export class UnusableDocumentError extends InvalidClientError {
+  /** The host may answer later. */
+  isPassing = false
+}
+
 export class ClientDocuments {
   readonly #guard: () => DocumentGuard
   readonly #cache: ExpiringMap<string, unknown>
@@ -38,8 +44,9 @@ export class ClientDocuments {
   }
 
   async #fetch(url: string): Promise<unknown> {
-    const refuse = (reason: string): never => {
-      throw new InvalidClientError(`the metadata document ${url.slice(0, urlLengthMax)} ${reason}`)
+    const refuse = (reason: string, isPassing = false): never => {
+      const error = new UnusableDocumentError(`the metadata document ${url.slice(0, urlLengthMax)} ${reason}`)
+      throw Object.assign(error, { isPassing })
     }
     if (!isWellFormed(url)) refuse('must be an https URL with a path, and without a fragment, a user or dot segments')
     const isRefused = addressTest(url, this.#guard())
@@ -49,12 +56,12 @@ export class ClientDocuments {
     const response = await fetchOnce(url, { purpose: 'OAuth', timeoutMs, bytesMax, lookup }).catch(
       ({ message }: Error) => {
         if (message.includes(refusedAddressCode)) return refuse(notPublic)
-        return refuse(
-          message.includes('EXCEEDED_MAX_SIZE') ? `has more than ${bytesMax} bytes` : `is unavailable: ${message}`,
-        )
+        if (message.includes('EXCEEDED_MAX_SIZE')) return refuse(`has more than ${bytesMax} bytes`)
+        return refuse(`is unavailable: ${message}`, true)
       },
     )
-    if (response.status !== 200) refuse(`was answered with HTTP status ${response.status}`)
+    const { status } = response
+    if (status !== 200) refuse(`was answered with HTTP status ${status}`, status >= 500 || status === 429)
     const document: unknown = await response.json().catch(() => null)
     if (!isObject(document) || document['client_id'] !== url)
       refuse('is not a JSON object with this URL as its client_id')

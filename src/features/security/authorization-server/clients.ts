@@ -16,10 +16,13 @@ import type { GrantPorts } from './grant-holders.ts'
 import type { GrantClient } from './state.ts'
 
 export type Client = GrantClient & { readonly redirectUris: readonly string[] }
+export type DocumentSetting = { readonly clientDocuments?: boolean | undefined }
 export type ClientCredentials = { readonly id: string | undefined; readonly secret: string | undefined }
 
 export const authMethods = ['none', 'client_secret_basic', 'client_secret_post']
 export const grantTypes = ['authorization_code', 'refresh_token']
+/** `mcp` is all that the user's roles allow at the endpoint. A client cannot ask for less. */
+export const scopes = ['mcp', 'offline_access'] as const
 
 export class Clients {
   readonly #ports: Ports
@@ -59,11 +62,13 @@ export class Clients {
     }
   }
 
-  async find(id: string): Promise<Client> {
+  async find(id: string, { clientDocuments = true }: DocumentSetting = {}): Promise<Client> {
     if (!isDocumentUrl(id)) {
       const [, , name, ...redirectUris] = await this.#open(id)
       return { key: sha256Hex(id), name, documentUrl: null, redirectUris }
     }
+    if (!clientDocuments)
+      throw new InvalidClientError('this cluster accepts no URL as a client ID; the client must register')
     const document = await this.#ports.documents.read(id)
     const { name, redirectUris, methods } = parseMetadata(document, new URL(id).hostname)
     if (methods.length > 0 && !methods.includes('none'))

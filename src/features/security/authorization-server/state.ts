@@ -7,8 +7,12 @@
  * A client that has lost a response still holds the parent of the current serial, so the parent stays valid until its successor
  * is used. A prompt repeat gets the same serial, because parallel requests of one client may store either response. A later
  * one gets a new serial and retires the unused one, so two holders cannot both go on. Any other old serial ends the grant.
+ *
+ * Several windows of one client may share a login, each with its own copy of the tokens. So for a grace period after its first
+ * use, a refresh token yields the current serial, and the rules above apply only afterwards.
  */
-import { defineModule, table, type Tables } from '../../../state/machine/module.ts'
+import { levelOf } from '../../../model/feature-level.ts'
+import { defineModule, table, type ApplyContext, type Tables } from '../../../state/machine/module.ts'
 
 export type NewGrant = {
   /** The credential key of the API key or the issuer's user. */
@@ -39,6 +43,8 @@ export type StoredGrant = NewGrant & {
   readonly validFrom: number
   /** The log index at which `serial` was issued. */
   readonly index: number
+  /** The refresh tokens that may still be in their grace period, with the log time of their use. From feature level 5. */
+  readonly spent?: readonly (readonly [serial: number, at: number])[]
   /** The sealed tokens of the user's issuer, and the log index of their last write. */
   readonly login?: { readonly sealed: string; readonly version: number }
 }
@@ -53,8 +59,9 @@ export const promptRepeatMs = 60_000
 export const renewalLeaseMs = 30_000
 export const grantsPerOwnerMax = 200
 export const grantsMax = 20_000
+const spentMax = 32
 
-const tables = {
+const specs = {
   grants: table<StoredGrant>({ expiresAt: ({ expiresAt }) => expiresAt }),
   /** An issuer may end a login whose refresh token is used twice, so one request at a time renews it. */
   leases: table<{ readonly holder: string; readonly until: number }>({ expiresAt: ({ until }) => until }),
@@ -63,7 +70,8 @@ const tables = {
 export const authorizationState = defineModule({
   name: 'authorization',
   level: 4,
-  tables,
+  tables: specs,
+  commandLevels: { useWithGrace: levelOf.refreshGrace },
   commands: {
     /** At its owner's limit, the grant replaces the one that was refreshed longest ago. */
     create({ tables, index, time }, input: { id: string; grant: NewGrant; login?: string | undefined }) {
@@ -82,21 +90,18 @@ export const authorizationState = defineModule({
       })
       return { evicted }
     },
-    /** Judges a code or a refresh token. `lifeMs` is how long the grant then lasts without another use. */
-    use({ tables, index, time }, { id, serial, lifeMs }: Use): Verdict {
-      const grant = tables.grants.get(id)
-      if (grant === undefined) return 'unknown'
-      const isRepeat = serial !== 0 && serial === grant.parent
-      // A serial is above the stored one after a restore from an older backup.
-      if (serial < grant.serial && !isRepeat) {
-        tables.grants.delete(id)
-        return 'reused'
-      }
-      if (isRepeat && time - grant.refreshedAt < promptRepeatMs) return { serial: grant.serial }
-      const next = Math.max(serial, grant.serial) + 1
-      const serials = { serial: next, parent: serial, validFrom: isRepeat ? next : grant.validFrom, index }
-      tables.grants.set(id, { ...grant, ...serials, refreshedAt: time, expiresAt: time + lifeMs })
-      return { serial: next }
+    use,
+    useWithGrace(context, input: Use & { readonly graceMs: number }): Verdict {
+      const { tables, time } = context
+      const { id, serial, graceMs } = input
+      const before = tables.grants.get(id)
+      const spent = (before?.spent ?? []).filter(([, at]) => time - at < graceMs)
+      if (before !== undefined && spent.some(([each]) => each === serial)) return { serial: before.serial }
+      const verdict = use(context, input)
+      const after = tables.grants.get(id)
+      if (after !== undefined && serial !== 0 && after.serial !== before?.serial)
+        tables.grants.set(id, { ...after, spent: [...spent, [serial, time] as const].slice(-spentMax) })
+      return verdict
     },
     /** Returns the ids that existed. */
     end: ({ tables }, ids: readonly string[]) => ids.filter((id) => tables.grants.delete(id)),
@@ -122,7 +127,24 @@ export const authorizationState = defineModule({
   },
 })
 
-function oldestAtLimit({ grants }: Tables<typeof tables>, owner: string): string | null {
+    /** Judges a code or a refresh token. `lifeMs` is how long the grant then lasts without another use. */
+    function use({ tables, index, time }: ApplyContext<typeof specs>, { id, serial, lifeMs }: Use): Verdict {
+      const grant = tables.grants.get(id)
+      if (grant === undefined) return 'unknown'
+      const isRepeat = serial !== 0 && serial === grant.parent
+      // A serial is above the stored one after a restore from an older backup.
+      if (serial < grant.serial && !isRepeat) {
+        tables.grants.delete(id)
+        return 'reused'
+      }
+      if (isRepeat && time - grant.refreshedAt < promptRepeatMs) return { serial: grant.serial }
+      const next = Math.max(serial, grant.serial) + 1
+      const serials = { serial: next, parent: serial, validFrom: isRepeat ? next : grant.validFrom, index }
+      tables.grants.set(id, { ...grant, ...serials, refreshedAt: time, expiresAt: time + lifeMs })
+      return { serial: next }
+    }
+
+function oldestAtLimit({ grants }: Tables<typeof specs>, owner: string): string | null {
   const owned = grants.entries().filter(([, grant]) => grant.owner === owner)
   if (owned.length < grantsPerOwnerMax) return null
   return owned.reduce((oldest, each) => (each[1].index < oldest[1].index ? each : oldest))[0]

@@ -5,10 +5,10 @@ import {
 } from '@modelcontextprotocol/sdk/server/auth/errors.js'
 import type { OAuthTokens } from '@modelcontextprotocol/sdk/shared/auth.js'
 import { calculatePKCECodeChallenge } from 'oauth4webapi'
-import type { AuthorizationServerConfig } from '../../../config/sections/authorization-server.ts'
+import { refreshGraceDefaultMs, type AuthorizationServerConfig } from '../../../config/sections/authorization-server.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { parameter, required } from './authorization-request.ts'
-import { grantTypes, type ClientCredentials, type Clients } from './clients.ts'
+import { grantTypes, scopes, type ClientCredentials, type Clients } from './clients.ts'
 import { endpointOfResource } from './core/endpoints.ts'
 import { redirectProblem } from './core/redirects.ts'
 import type { GrantHolders, GrantPorts } from './grant-holders.ts'
@@ -49,7 +49,10 @@ export class TokenRequests {
       throw ended("the client's redirect URI is no longer in auth.authorizationServer.allowRedirects")
     }
     const lifeMs = Math.ceil(Math.min(settings.refreshTokenMs, this.#loginRemainsMs(id, grant)))
-    const verdict = await log.propose('use', { id, serial: token.serial, lifeMs })
+    const use = { id, serial: token.serial, lifeMs }
+    const verdict = state.supports('useWithGrace')
+      ? await log.propose('useWithGrace', { ...use, graceMs: settings.refreshGraceMs ?? refreshGraceDefaultMs })
+      : await log.propose('use', use)
     if (verdict === 'unknown') throw ended(`the ${name} has expired or was revoked`)
     if (verdict === 'reused') {
       log.record('grant.end', id, grant, { code: 'reused', address })
@@ -94,6 +97,7 @@ export class TokenRequests {
     return {
       access_token: signToken(sealer, { ...common, kind: 'access', expiresAt }),
       token_type: 'Bearer',
+      scope: isRenewable ? scopes.join(' ') : scopes[0],
       expires_in: Math.max(1, Math.floor((expiresAt - now) / 1000)),
       ...(isRenewable && { refresh_token: signToken(sealer, { ...common, kind: 'refresh', expiresAt: 0 }) }),
     }

@@ -98,7 +98,7 @@ export async function addedNode(request: NodeToAdd, now: number): Promise<AddedN
     memberUrls: members.map(({ http }) => `https://${formatAddress(http)}`),
     files: new Map([
       [`${id}/cluster.yaml`, document.toString({ lineWidth: 0 })],
-      [`${id}/cert.pem`, cert],
+      [`${id}/cert.pem`, cert + authority.cert],
       [`${id}/key.pem`, key],
     ]),
   }

@@ -20,6 +20,10 @@ export class CertificateWatcher {
     this.#watch(files)
   }
 
+  get chain(): string {
+    return this.#current.cert
+  }
+
   get expiresAt(): number {
     return Date.parse(this.#current.leaf.validTo)
   }

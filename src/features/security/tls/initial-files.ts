@@ -58,7 +58,8 @@ export async function initialFiles(
         http: { allowedHosts: aliases.map((each) => (each.includes(':') ? `[${each}]` : each)) },
       }),
       tls: { certFile: at('cert.pem'), keyFile: at('key.pem') },
-      auth: { apiKeys: [{ name: 'admin', sha256: sha256Hex(adminKey), roles: ['admin'] }], authorizationServer: true },
+      // A private cluster may be unable to fetch a client's metadata document.
+      auth: { apiKeys: [{ name: 'admin', sha256: sha256Hex(adminKey), roles: ['admin'] }], authorizationServer: { clientDocuments: false } },
       registry: { allowCommands: 'sandboxed', ...(allowPaths.length > 0 && { allowPaths }) },
       mcpServers: {},
     }
@@ -67,7 +68,8 @@ export async function initialFiles(
       `${id}/cluster.yaml`,
       `# cluster.example.yaml describes every key.\n${stringify(config, { lineWidth: 0 })}`,
     )
-    files.set(`${id}/secret`, `${secret}\n`).set(`${id}/cert.pem`, cert).set(`${id}/key.pem`, key)
+    // The chain ends with the CA, so that the node can pin it in invitations.
+    files.set(`${id}/secret`, `${secret}\n`).set(`${id}/cert.pem`, cert + authority.cert).set(`${id}/key.pem`, key)
   }
   return { files, nodes: nodes.map(({ id, host, advertise }) => ({ id, host, url: `https://${advertise.http}` })) }
 }

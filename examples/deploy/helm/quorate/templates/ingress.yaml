@@ -1,6 +1,8 @@
 {{- define "quorate.ingressAnnotations" }}
 nginx.ingress.kubernetes.io/backend-protocol: HTTPS
 nginx.ingress.kubernetes.io/proxy-buffering: 'off'
+nginx.ingress.kubernetes.io/proxy-buffer-size: 32k
+nginx.ingress.kubernetes.io/proxy-busy-buffers-size: 64k
 nginx.ingress.kubernetes.io/proxy-request-buffering: 'off'
 nginx.ingress.kubernetes.io/proxy-body-size: '0'
 nginx.ingress.kubernetes.io/proxy-read-timeout: '3600'

@@ -1,23 +1,43 @@
-/** The keys of the `auth` section that need feature level 4, and what is in force until the cluster has it. */
+/** The keys of the `auth` section that an older node would ignore, and what is in force until the cluster has their level. */
+import { levelOf } from '../../../../model/feature-level.ts'
 import type { Declaration } from '../state.ts'
 
-/** The keys that an older node would ignore, each with what happens without it. */
-export function extendedKeysIn({ roles, jwt, authorizationServer }: Declaration): { key: string; meanwhile: string }[] {
+type ExtendedKey = { readonly key: string; readonly level: number; readonly meanwhile: string }
+
+export function extendedKeysIn({ roles, jwt, authorizationServer: server }: Declaration): ExtendedKey[] {
+  const { extendedAuth, refreshGrace } = levelOf
+  const used = (value: unknown, key: string, level: number, meanwhile: string): ExtendedKey[] =>
+    value === undefined ? [] : [{ key: `auth.${key}`, level, meanwhile }]
   return [
-    ...Object.keys(roles)
-      .filter((name) => roles[name]?.groups !== undefined)
-      .map((name) => ({ key: `auth.roles.${name}.groups`, meanwhile: 'the role has no tools, resources or prompts' })),
-    ...(jwt?.claims === undefined ? [] : [{ key: 'auth.jwt.claims', meanwhile: 'principal.claims is empty' }]),
-    ...(authorizationServer ? [{ key: 'auth.authorizationServer', meanwhile: 'the cluster issues no tokens' }] : []),
+    ...Object.entries(roles).flatMap(([name, { groups }]) =>
+      used(groups, `roles.${name}.groups`, extendedAuth, 'the role has no tools, resources or prompts'),
+    ),
+    ...used(jwt?.claims, 'jwt.claims', extendedAuth, 'principal.claims is empty'),
+    ...used(server, 'authorizationServer', extendedAuth, 'the cluster issues no tokens'),
+    ...used(server?.clientDocuments, 'authorizationServer.clientDocuments', refreshGrace, 'documents are offered'),
+    ...used(server?.refreshGraceMs, 'authorizationServer.refreshGraceMs', refreshGrace, 'there is no grace period'),
   ]
 }
 
 /** Never grants more than the original. An older node would take a held role's patterns for rights at every endpoint. */
-export function withoutExtendedKeys({ authorizationServer: _server, ...declaration }: Declaration): Declaration {
+export function declarationAt(level: number, whole: Declaration): Declaration {
+  if (extendedKeysIn(whole).every((key) => key.level <= level)) return whole
+  const { authorizationServer: server, ...declaration } = whole
+  if (level >= levelOf.extendedAuth && server !== undefined) {
+    const { clientDocuments: _documents, refreshGraceMs: _grace, ...authorizationServer } = server
+    return { ...declaration, authorizationServer }
+  }
   const roles = Object.entries(declaration.roles).map(([name, { groups, ...role }]) => [
     name,
     groups === undefined ? role : { ...role, tools: [], resources: [], prompts: [] },
   ])
   const { claims: _, ...jwt } = declaration.jwt ?? {}
   return { ...declaration, roles: Object.fromEntries(roles), jwt: declaration.jwt && jwt } as Declaration
+}
+
+/** The command of the lowest level that may carry the declaration. */
+export function commandFor(declaration: Declaration): 'declare' | 'declareExtended' | 'declareRefreshGrace' {
+  const keys = extendedKeysIn(declaration)
+  if (keys.some(({ level }) => level === levelOf.refreshGrace)) return 'declareRefreshGrace'
+  return keys.length > 0 ? 'declareExtended' : 'declare'
 }

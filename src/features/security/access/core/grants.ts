@@ -54,6 +54,9 @@ const catalogOperations = [
   'approval.reject',
 ]
 
+/** No pattern grants these. The key would escape its holder's rate limit, expiry and revocation, or be another person's. */
+const keyIssuers = new Set(['key.create', 'key.rotate', 'invitation.create'])
+
 /** The built-in roles and the declared ones. A later declaration replaces an earlier one of the same name. */
 export function resolveRoles(declared: Iterable<readonly [string, Role]>): ReadonlyMap<string, Role> {
   const roles = new Map(Object.entries(builtinRoles))
@@ -113,8 +116,7 @@ export class Grants {
   }
 
   allowsOperation({ name, permission }: Pick<Operation, 'name' | 'permission'>): boolean {
-    // A new key would escape its creator's rate limit, expiry and revocation, and could take over a former key's runs.
-    if (name === 'key.create') return this.has(permission)
+    if (keyIssuers.has(name)) return this.has(permission)
     return this.has(permission) || this.role.operations.some((pattern) => matchesWildcard(pattern, name))
   }
 

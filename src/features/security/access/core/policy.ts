@@ -23,9 +23,11 @@ export class Policy {
   readonly keys: readonly KnownKey[]
   /** 0 means no limit. */
   readonly staleMaxMs: number
-  /** When the next key expires. */
+  /** When the next key expires, or the next overlap ends. */
   readonly validUntil: number = Infinity
   readonly #principalByHash = new Map<string, Principal>()
+  readonly #principalByOutgoingHash = new Map<string, Principal>()
+  readonly #grantsEndedAt = new Map<string, number>()
   /** The roles of active keys, by principal id. */
   readonly #keyRoles = new Map<string, readonly string[]>()
   #activeKeys: Map<string, Principal> | undefined
@@ -47,21 +49,32 @@ export class Policy {
     for (const key of tables.keys.values())
       keys.set(key.hash, { ...key, source: 'api', status: (key.expiresAt ?? Infinity) > now ? 'active' : 'expired' })
     this.keys = [...keys.values()]
-    for (const { name, hash, roles, expiresAt } of this.keys.filter(({ status }) => status === 'active')) {
-      const id = `key:${name}`
-      this.#principalByHash.set(hash, { id, roles, keyId: sha256Hex(`key id ${hash}`).slice(0, 16) })
-      this.#keyRoles.set(id, [...(this.#keyRoles.get(id) ?? []), ...roles])
+    for (const key of this.keys.filter(({ status }) => status === 'active')) {
+      const { hash, roles, expiresAt, rotation } = key
+      const principal = principalOf(key)
+      this.#principalByHash.set(hash, principal)
+      this.#keyRoles.set(principal.id, [...(this.#keyRoles.get(principal.id) ?? []), ...roles])
       this.validUntil = Math.min(this.validUntil, expiresAt ?? Infinity)
+      if (rotation?.grantsEndedAt !== undefined)
+        this.#grantsEndedAt.set(credentialKey(principal), rotation.grantsEndedAt)
+      if (rotation?.outgoing === undefined || rotation.outgoing.until <= now) continue
+      this.#principalByOutgoingHash.set(rotation.outgoing.hash, { ...principal, rotations: rotation.count - 1 })
+      this.validUntil = Math.min(this.validUntil, rotation.outgoing.until)
     }
   }
 
   principalOfKey(hash: string): Principal | undefined {
-    return this.#principalByHash.get(hash)
+    return this.#principalByHash.get(hash) ?? this.#principalByOutgoingHash.get(hash)
   }
 
   /** The principals of the active API keys, by credential key. */
   get activeKeys(): ReadonlyMap<string, Principal> {
     return (this.#activeKeys ??= new Map([...this.#principalByHash.values()].map((key) => [credentialKey(key), key])))
+  }
+
+  /** The key behind a grant from that log time. Undefined if the key has ended, or a rotation has ended its grants since. */
+  grantor(credential: string, grantedAt: number): Principal | undefined {
+    return grantedAt <= (this.#grantsEndedAt.get(credential) ?? -1) ? undefined : this.activeKeys.get(credential)
   }
 
   /** Whether the principal's own API key is no longer valid, even if another key has its name now. */
@@ -71,7 +84,7 @@ export class Policy {
 
   /**
    * A stored principal as it is now. It has the roles of its key. Once that has ended, it keeps those that other keys of its name
-   * hold, so a run or a schedule survives the rotation of its key, but not its revocation. A token's roles cannot be looked up again, and stay.
+   * hold, so a run or a schedule survives the replacement of its key in a file, but not its revocation. A token's roles cannot be looked up again, and stay.
    */
   refresh(principal: Principal): Principal {
     const { id, roles, issuer } = principal
@@ -105,6 +118,13 @@ export class Policy {
 
 export type KnownKey = FileKey &
   Partial<CreatedKey> & { readonly source: 'file' | 'api'; readonly status: 'active' | 'expired' | 'revoked' }
+
+/** A rotation leaves `id` and `keyId` alone, and with them everything that belongs to the key. */
+export function principalOf({ name, hash, roles, isFresh, rotation }: FileKey & Partial<CreatedKey>): Principal {
+  const keyId = sha256Hex(`key id ${rotation?.firstHash ?? hash}`).slice(0, 16)
+  const id = isFresh ? `key:${name}#${keyId.slice(0, 8)}` : `key:${name}`
+  return { id, roles, keyId, ...(rotation && { rotations: rotation.count }) }
+}
 
 /** A null declaration leaves in place whatever the node declared before. */
 export type OwnDeclaration = { readonly node: string; readonly declaration: Declaration | null }

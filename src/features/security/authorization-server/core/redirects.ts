@@ -4,6 +4,9 @@ import { hostAndPortOf, matchesHost } from '../../../../model/hosts.ts'
 const uriLengthMax = 1024
 /** Schemes that a browser handles itself, or that carry a code without encryption. */
 const refusedSchemes = /^(?:javascript|vbscript|data|blob|file|filesystem|about|view-source|intent|ftp|wss?):$/
+/** Schemes with which other programs open a page in a browser. */
+const browserSchemes =
+  /^(?:.*https?|microsoft-edge.*|x-safari.*|(?:google-?)?chrom(?:e|ium).*|firefox.*|opera(?:-.*)?|brave(?:-.*)?|vivaldi|ddgquicklink|duckduckgo|samsunginternet|yandexbrowser.*|android-app|read|jar):$/
 
 /** Why the URI cannot receive a code, or null. `allowed` is `allowRedirects`; an empty list allows any. */
 export function redirectProblem(uri: string, allowed: readonly string[]): string | null {
@@ -14,6 +17,9 @@ export function redirectProblem(uri: string, allowed: readonly string[]): string
   if (url.username !== '' || url.password !== '') return 'has a user name or a password'
   if (refusedSchemes.test(url.protocol) || (url.protocol === 'http:' && !isLoopback(url)))
     return "must use https, http on a loopback address, or an application's own scheme"
+  // The consent page would call the destination a program on this device.
+  if (!isWeb(url) && (browserSchemes.test(url.protocol) || /https?(?::|%(?:25)*3a)/i.test(uri)))
+    return 'passes the code on to a web address; use that address itself'
   if (allowed.length > 0 && !allowed.some((pattern) => matchesPattern(pattern, url)))
     return 'is not in auth.authorizationServer.allowRedirects'
   return null

@@ -1,0 +1,73 @@
+/** `quorate key rotate`. */
+import { authWhoami, keyRotate } from '../../features/security/access/operations.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import { keyNameOf } from '../../model/principal.ts'
+import type { Result } from '../../operations/operation.ts'
+import { urlsOf } from '../client.ts'
+import { durationOption, withClient, type CommandContext, type NodeOptions } from '../command.ts'
+import { exitCodes, type ExitCode } from '../exit-codes.ts'
+import { printJson, timeText } from '../printers/printers.ts'
+import { say, type Terminal } from '../printers/terminal.ts'
+import { callOnce, exchange, holderOf } from '../saved-keys.ts'
+import { SavedLogins } from '../saved-logins.ts'
+import { warnOfUnconfirmed } from './key.ts'
+
+export type RotateOptions = NodeOptions & { readonly overlap?: string; readonly endGrants?: boolean }
+
+type Change = { readonly overlapMs: number | undefined; readonly endGrants: boolean | undefined }
+/** Only the name and the secret are known of a rotation whose response was lost. */
+type Rotated = Partial<Result<typeof keyRotate.output>> & { readonly name: string; readonly key: string }
+
+export async function rotate(context: CommandContext, name: string | undefined, options: RotateOptions): Promise<ExitCode> {
+  const { terminal } = context
+  const change = { overlapMs: durationOption('--overlap', options.overlap), endGrants: options.endGrants }
+  const [store, urls] = [SavedLogins.of(terminal.env), urlsOf(terminal, options.url)]
+  const saved = urls.map((url) => store?.find(url)).find((login) => login?.isKey)
+  const savedName = keyNameOf(saved?.principal)
+  const usesSaved = saved !== undefined && (terminal.env['QUORATE_API_KEY']?.trim() || saved.token) === saved.token
+  if (store !== undefined && usesSaved && savedName !== null && (name ?? savedName) === savedName) {
+    const rotated = await rotateSaved(terminal, store, { urls, savedAt: saved.urls[0] ?? '', name: savedName }, change)
+    print(terminal, rotated, options, 'it is saved for your commands and for the clients that use your login')
+    return exitCodes.done
+  }
+  return withClient(context, options, async (client) => {
+    const target = name ?? keyNameOf((await client.call(authWhoami, {})).principal)
+    if (target === null) throw new OperatingError('bad-request', 'you are not signed in with a key; name the key to rotate')
+    const rotated = await client.call(keyRotate, { name: target, ...change })
+    print(terminal, rotated, options, 'store it now, because it is not shown again')
+  })
+}
+
+/** A bridge that meets the ended secret waits for the store's lock, and then finds the new one. */
+async function rotateSaved(
+  terminal: Terminal,
+  store: SavedLogins,
+  { urls, savedAt, name }: { readonly urls: readonly string[]; readonly savedAt: string; readonly name: string },
+  change: Change,
+): Promise<Rotated> {
+  let done: { readonly rotated: Rotated; forget(): void } | undefined
+  await store.update(savedAt, async (saved) => {
+    if (saved === undefined) return saved
+    const pending = store.pendingKey(saved.token)
+    const { key } = pending
+    const rotated = await exchange(urls, pending, async (order, isRepeat): Promise<Rotated> => {
+      if (isRepeat && (await holderOf(terminal, { urls: order, apiKey: key })) !== null) return { name, key }
+      return callOnce(terminal, { urls: order, apiKey: saved.token }, keyRotate, { name, ...change, newKey: key })
+    })
+    done = { ...pending, rotated }
+    return { ...saved, token: key }
+  })
+  if (done === undefined) throw new OperatingError('conflict', 'another command has just deleted the saved login')
+  done.forget()
+  return done.rotated
+}
+
+function print(terminal: Terminal, rotated: Rotated, { json }: RotateOptions, where: string): void {
+  if (json === true) return printJson(terminal, rotated)
+  const { name, key, overlapEndsAt, unconfirmed = [] } = rotated
+  terminal.stdout.write(`${key}\n`)
+  say(terminal, `key ${name} has a new secret; ${where}`)
+  if (overlapEndsAt !== undefined)
+    say(terminal, `the old secret ${overlapEndsAt === null ? 'has ended' : `works until ${timeText(overlapEndsAt)}`}`)
+  warnOfUnconfirmed(terminal, unconfirmed, 'old secret')
+}

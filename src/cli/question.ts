@@ -1,0 +1,28 @@
+import { createInterface } from 'node:readline'
+import { ReadStream } from 'node:tty'
+import { unlessInterrupted, type Terminal } from './printers/terminal.ts'
+
+/** Whether a person is there to answer. */
+export function canAsk(terminal: Terminal): boolean {
+  if (terminal.stderr.isTTY !== true || terminal.stdout.isTTY !== true) return false
+  return terminal.stdin instanceof ReadStream && !terminal.stdin.readableEnded
+}
+
+/** Null after a bare Enter, and without a terminal. */
+export async function askYesOrNo(terminal: Terminal, prompt: string): Promise<boolean | null> {
+  if (!canAsk(terminal)) return null
+  const lines = createInterface({ input: terminal.stdin as ReadStream, terminal: false })
+  const typed = lines[Symbol.asyncIterator]()
+  try {
+    for (;;) {
+      terminal.stderr.write(prompt)
+      const line = await unlessInterrupted(terminal, typed.next())
+      const word = line.done ? '' : line.value.trim().toLowerCase()
+      if (word === '') return null
+      if (word === 'y' || word === 'yes') return true
+      if (word === 'n' || word === 'no') return false
+    }
+  } finally {
+    lines.close()
+  }
+}

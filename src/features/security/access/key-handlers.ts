@@ -1,0 +1,184 @@
+/** Handles the operations on API keys. A key is a person: it keeps its identity through rotations, and ends with a revocation. */
+import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { keyNameOf, systemContext, type Principal } from '../../../model/principal.ts'
+import type { View } from '../../../operations/operation.ts'
+import { pageOf } from '../../../operations/paging.ts'
+import type { OperationRegistry } from '../../../operations/registry.ts'
+import type { Clock } from '../../../std/clock.ts'
+import { sha256Hex } from '../../../std/hash.ts'
+import type { Random } from '../../../std/random.ts'
+import { createdKeyPrefix } from './authenticator.ts'
+import type { Authorizer } from './authorizer.ts'
+import { principalOf, type KnownKey } from './core/policy.ts'
+import { denial } from './enforcement.ts'
+import { keyCreate, keyHoldings, keyList, keyRevoke, keyRotate, type holdings } from './operations.ts'
+import { createdKeysMax } from './state.ts'
+
+export type Holdings = View<typeof holdings>
+
+export type KeyPorts = {
+  readonly access: Authorizer
+  /** What ends with the principal's key. */
+  readonly heldByKey: (principal: Principal) => Holdings
+  /** What belongs to a principal's id, and so passes to the next key that has it. */
+  readonly heldByName: (id: string) => Holdings
+  /** Returns the nodes that have not applied what is committed. */
+  readonly confirmEverywhere: () => Promise<readonly string[]>
+  readonly clock: Clock
+  readonly random: Random
+}
+
+const catchUpMs = 2000
+
+export function handleKeys(operations: OperationRegistry, ports: KeyPorts): void {
+  const { access, heldByKey, heldByName, confirmEverywhere, clock, random } = ports
+  const { policies } = access
+  const { state } = policies
+
+  operations.register(keyCreate, async ({ name, roles, expiresInMs, fresh }, { request, timeoutMs }) => {
+    await state.barrier(timeoutMs)
+    checkGrantable(access, roles)
+    const key = drawKey(random)
+    const createdAt = clock.now()
+    const expiresAt = expiresInMs === undefined ? null : createdAt + expiresInMs
+    const record = { name, roles, hash: sha256Hex(key), createdAt, createdBy: request.principal?.id ?? '', expiresAt }
+    const result = await state.propose(fresh ? 'createFreshKey' : 'createKey', record, { timeoutMs })
+    if (result === 'name-taken') throw nameTaken(name)
+    if (result === 'full') throw tooManyKeys()
+    const view = keyView({ ...record, isFresh: fresh || undefined })
+    return { ...view, key, takesOver: heldByName(view.principal) }
+  })
+
+  operations.register(keyList, async (page) => {
+    await ignoreRefusal(state.barrier(catchUpMs))
+    const { items, next } = pageOf(policies.current.keys, page, {
+      key: ({ name, hash }) => `${name} ${hash.slice(0, 4)}`,
+    })
+    return { keys: items.map(keyView), next }
+  })
+
+  operations.register(keyHoldings, async ({ name }, { timeoutMs }) => {
+    await state.barrier(timeoutMs)
+    const holders = activeKeysNamed(access, name).map(principalOf)
+    return {
+      isActive: holders.length > 0,
+      isLastAdmin: adminsBesides(access, name)?.length === 0,
+      deletes: [...new Map(holders.flatMap(heldByKey).map((each) => [each.text, each])).values()],
+      leaves: heldByName(holders[0]?.id ?? `key:${name}`),
+    }
+  })
+
+  access.openToEveryRole(keyRotate, ({ principal }, input) => {
+    const own = keyNameOf(principal?.id)
+    return own !== null && own === (input?.['name'] ?? own)
+  })
+  operations.register(keyRotate, async ({ name, overlapMs, endGrants, newKey }, { request, timeoutMs }) => {
+    await state.barrier(timeoutMs)
+    const { principal } = request
+    const named = activeKeysNamed(access, name)
+    const own = named.find((each) => principalOf(each).keyId === principal?.keyId)
+    const old = own ?? named.find(({ source }) => source === 'api') ?? named[0]
+    // This node may have accepted the caller's secret before it knew of a revocation.
+    if (own === undefined && !access.allows(request, 'admin')) throw denial(request, 'rotate this key')
+    if (old === undefined) throw noSuchKey()
+    if (old.source === 'file') throw keyOfFile(name)
+    const key = newKey ?? drawKey(random)
+    // An outgoing secret may have leaked, so it must not take the key from the holder of the current one.
+    const count = (own === undefined ? old.rotation?.count : principal?.rotations) ?? 0
+    const from = { firstHash: old.rotation?.firstHash ?? old.hash, count }
+    const change = { name, from, hash: sha256Hex(key), overlapMs, endsGrants: endGrants }
+    const rotated = await state.propose('rotateKey', change, { timeoutMs })
+    if (rotated === 'secret-taken') throw secretTaken()
+    if (rotated === 'changed')
+      throw new OperatingError('conflict', `key "${name}" has been rotated or revoked since; use its current secret`)
+    const overlapEndsAt = rotated.rotation?.outgoing?.until ?? null
+    return { ...keyView(rotated), key, overlapEndsAt, unconfirmed: await confirmEverywhere() }
+  })
+
+  operations.register(keyRevoke, async ({ name, force }, { request, timeoutMs }) => {
+    await policies.publish()
+    await state.barrier(timeoutMs)
+    // The embedding program needs no key.
+    const admins = force || request.principal?.id === systemContext.principal?.id ? null : adminsBesides(access, name)
+    if (admins?.length === 0) throw lastAdmin(name)
+    const result = state.supports('revokeUnlessLast')
+      ? await state.propose('revokeUnlessLast', { name, admins }, { timeoutMs })
+      : await state.propose('revokeKey', name, { timeoutMs })
+    if (result === 'last-admin') throw lastAdmin(name)
+    if (!result) throw noSuchKey()
+    return { name, revoked: true as const, unconfirmed: await confirmEverywhere() }
+  })
+}
+
+export function drawKey(random: Random): string {
+  return createdKeyPrefix + random.bytes(32).toString('base64url')
+}
+
+export function checkGrantable(access: Authorizer, roles: readonly string[]): void {
+  if (!access.isEnabled)
+    throw new OperatingError(
+      'not-configured',
+      'authentication is off; first add an admin key to auth.apiKeys in the configuration file',
+    )
+  const known = [...access.policies.current.roles.keys()]
+  for (const role of roles) {
+    if (!known.includes(role))
+      throw new OperatingError('bad-request', `unknown role "${role}"; expected one of ${known.join(', ')}`)
+  }
+}
+
+/** By default, the key is one that the cluster has just created. */
+export function keyView(
+  key: Omit<KnownKey, 'source' | 'status'> & Partial<KnownKey>,
+): View<typeof keyList.output>['keys'][number] {
+  const { name, roles, source = 'api', status = 'active', createdAt = null, createdBy = null, expiresAt = null } = key
+  const rotatedAt = key.rotation?.at ?? null
+  return { name, principal: principalOf(key).id, roles, source, status, createdAt, createdBy, expiresAt, rotatedAt }
+}
+
+function activeKeysNamed({ policies }: Authorizer, name: string): KnownKey[] {
+  return policies.current.keys.filter((key) => key.name === name && key.status === 'active')
+}
+
+/** The names of the other admin keys. Null if the revocation cannot lock anybody out. */
+function adminsBesides({ policies }: Authorizer, name: string): string[] | null {
+  const policy = policies.current
+  if (policy.jwt !== null || policies.hasHook) return null
+  const admins = [...policy.activeKeys.values()]
+    .filter((principal) => policy.grantsOf(principal).has('admin'))
+    .flatMap(({ id }) => keyNameOf(id) ?? [])
+  return admins.includes(name) ? admins.filter((admin) => admin !== name) : null
+}
+
+export function nameTaken(name: string): OperatingError {
+  const advice = 'give it a new secret with "quorate key rotate", revoke it or choose another name'
+  return new OperatingError('conflict', `a key named "${name}" already exists; ${advice}`)
+}
+
+export function tooManyKeys(): OperatingError {
+  return new OperatingError('conflict', `the cluster has reached its limit of ${createdKeysMax} keys; revoke some`)
+}
+
+export function secretTaken(): OperatingError {
+  return new OperatingError('bad-request', 'newKey: this secret has been used before; draw another')
+}
+
+/** The name is not echoed, in case the user passed the secret. */
+function noSuchKey(): OperatingError {
+  return new OperatingError('not-found', 'no key has this name; see "quorate key list"')
+}
+
+function lastAdmin(name: string): OperatingError {
+  return new OperatingError(
+    'conflict',
+    `"${name}" is the last admin key, and only an edit of a node's file could bring an admin back; create another admin key first, or use --force`,
+  )
+}
+
+function keyOfFile(name: string): OperatingError {
+  return new OperatingError(
+    'conflict',
+    `key "${name}" is defined in auth.apiKeys, so it is replaced there: add a second entry with the same name and a new secret to each node's file, run "quorate config reload", and remove the first entry once nobody uses it; the new entry keeps the runs and schedules, but not the files, accounts and grants`,
+  )
+}

@@ -1,0 +1,193 @@
+/**
+ * Invitations: an admin creates a link, and its holder exchanges it for an API key.
+ *
+ * The state holds only the hash of the link's secret, and one log entry both uses it up and creates the key (access/state.ts). The
+ * secret travels in a URL fragment and in request bodies, so no proxy logs it. The link also pins the cluster's CA: a client fetches
+ * the certificates without trusting the connection, compares them with the pin, and only then sends the secret.
+ */
+import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
+import { formatLink, invitationPrefix } from '../../../model/cluster-link.ts'
+import { hostAndPortOf, namesLoopback } from '../../../model/hosts.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { View } from '../../../operations/operation.ts'
+import { pageOf } from '../../../operations/paging.ts'
+import type { OperationRegistry } from '../../../operations/registry.ts'
+import { assert } from '../../../std/assert.ts'
+import { sha256Hex } from '../../../std/hash.ts'
+import { checkGrantable, drawKey, keyView, nameTaken, secretTaken, tooManyKeys } from '../access/key-handlers.ts'
+import type { KeyPorts } from '../access/key-handlers.ts'
+import { invitationsMax, type AcceptRefusal, type Invitation } from '../access/state.ts'
+import * as declared from './operations.ts'
+import { certificatesIn, pinOf, rootOf } from './pins.ts'
+
+export type InvitationPorts = KeyPorts & {
+  readonly publicUrl: string | null
+  /** The HTTP addresses of the members as URLs, this node's first. */
+  readonly nodeUrls: () => readonly string[]
+  /** The PEM chain of this node's listener. Null without TLS. */
+  readonly chain: () => string | null
+}
+
+/** As many as `quorate stdio` takes. A link names only the first few. */
+const urlsMax = 16
+const linkedUrlsMax = 3
+const catchUpMs = 2000
+
+export function handleInvitations(operations: OperationRegistry, ports: InvitationPorts): void {
+  const { access, heldByName, random } = ports
+  const { state } = access.policies
+  const { invitations } = state.tables
+
+  operations.register(declared.invitationCreate, async (input, { request, timeoutMs }) => {
+    const { name, roles, expiresInMs: lifeMs, keyExpiresInMs: keyLifeMs = null } = input
+    await state.barrier(timeoutMs)
+    checkGrantable(access, roles)
+    assert(request.principal !== null, 'an admin is authenticated')
+    const { id, keyId, roles: held } = request.principal
+    const inviter = { id, roles: held, ...(keyId !== undefined && { keyId }) }
+    const left = heldByName(`key:${name}`)
+    const isFresh = input.fresh ?? left.length > 0
+    const ca = input.ca === undefined ? ownCa(ports) : checkedCa(input.ca)
+    const token = invitationPrefix + random.bytes(24).toString('base64url')
+    const fields = { name, roles, isFresh, inviter, keyLifeMs, ca, lifeMs, hash: sha256Hex(token) }
+    const result = await state.propose('invite', fields, { timeoutMs })
+    if (result === 'name-taken') throw nameTaken(name)
+    if (result === 'full')
+      throw new OperatingError('conflict', `the cluster has ${invitationsMax} open invitations; revoke some`)
+    return {
+      ...viewOf(ports, result.invitation),
+      link: linkTo(ports, token, ca),
+      replaced: result.replaced,
+      takesOver: isFresh ? [] : left,
+      declines: isFresh ? left : [],
+      warnings: warningsOf(ports, ca),
+    }
+  })
+
+  operations.register(declared.invitationList, async (page) => {
+    await ignoreRefusal(state.barrier(catchUpMs))
+    const { items, next } = pageOf(invitations.values(), page, { key: ({ name, createdAt }) => `${name} ${createdAt}` })
+    return { invitations: items.map((each) => viewOf(ports, each)), next }
+  })
+
+  operations.register(declared.invitationRevoke, async ({ name }, { timeoutMs }) => {
+    if (await state.propose('uninvite', name, { timeoutMs })) return { name, revoked: true as const }
+    const advice = 'if it was accepted, use "quorate key revoke"'
+    throw new OperatingError('not-found', `no open invitation has this name; ${advice}`)
+  })
+
+  operations.register(declared.invitationPreview, async ({ token }, { timeoutMs }) => {
+    await state.barrier(timeoutMs)
+    const view = find(ports, token)
+    if (view.status !== 'pending') throw refusal(view.status === 'accepted' ? 'used' : view.status)
+    return view
+  })
+
+  // Nothing is written to the log before the request has proved that it holds a link.
+  operations.register(declared.invitationAccept, async ({ token, newKey }, { timeoutMs }) => {
+    await state.barrier(timeoutMs)
+    const { name, status } = find(ports, token)
+    const key = newKey ?? drawKey(random)
+    const keyHash = sha256Hex(key)
+    if (status === 'expired' || status === 'void') throw refusal(status)
+    if (status === 'accepted' && state.tables.keys.get(name)?.hash !== keyHash) throw refusal('used')
+    const result = await state.propose('accept', { hash: sha256Hex(token), keyHash }, { timeoutMs })
+    if (typeof result === 'string') throw refusal(result)
+    return { ...keyView(result), key }
+  })
+
+  operations.register(declared.invitationCa, async ({ pin }, { timeoutMs }) => {
+    const known = (): string | undefined =>
+      [...new Set([ownCa(ports), ...invitations.values().map(({ ca }) => ca)])]
+        .filter((ca) => ca !== null)
+        .find((ca) => pinOf(ca) === pin)
+    const ca = known() ?? (await state.barrier(timeoutMs).then(known))
+    if (ca === undefined) throw refusal('unknown')
+    return { ca }
+  })
+
+  access.openToEveryRole(declared.clientSetup)
+  operations.register(declared.clientSetup, () => {
+    const ca = ownCa(ports)
+    const { jwt, authorizationServer } = access.policies.current
+    return { urls: urlsOf(ports), link: linkTo(ports, null, ca), ca, offersOAuth: (authorizationServer ?? jwt) !== null }
+  })
+}
+
+type InvitationView = View<typeof declared.invitationPreview.output>
+
+function find(ports: InvitationPorts, token: string): InvitationView {
+  const invitation = ports.access.policies.state.tables.invitations.get(sha256Hex(token))
+  if (invitation === undefined) throw refusal('unknown')
+  return viewOf(ports, invitation)
+}
+
+function viewOf(ports: InvitationPorts, invitation: Invitation): InvitationView {
+  const { name, roles, isFresh: fresh, inviter, createdAt, expiresAt, acceptedAt } = invitation
+  const status = statusOf(ports, invitation)
+  return { name, roles, status, fresh, createdBy: inviter.id, createdAt, expiresAt, acceptedAt }
+}
+
+function statusOf({ access, clock }: InvitationPorts, invitation: Invitation): InvitationView['status'] {
+  const { name, inviter, expiresAt, acceptedAt } = invitation
+  if (acceptedAt !== null) return 'accepted'
+  if (expiresAt <= clock.now()) return 'expired'
+  const isNameTaken = access.policies.current.keys.some((key) => key.name === name && key.status === 'active')
+  return isNameTaken || !access.allows({ principal: inviter }, 'admin') ? 'void' : 'pending'
+}
+
+function refusal(reason: AcceptRefusal | 'void'): OperatingError {
+  if (reason === 'full') return tooManyKeys()
+  if (reason === 'secret-taken') return secretTaken()
+  const message = {
+    unknown: 'this cluster does not know the link: it was revoked or replaced, or is old; ask for a new one',
+    used: 'the invitation has been used; if that was not you, ask an administrator to revoke its key',
+    expired: 'the invitation has expired; ask for a new one',
+    void: 'the invitation is void, because its inviter is no longer an admin or its name is taken; ask for a new one',
+  }[reason === 'name-taken' ? 'void' : reason]
+  return new OperatingError('unauthenticated', message)
+}
+
+/** The loopback address of another node would mean another process on the client's machine. */
+function urlsOf({ publicUrl, nodeUrls }: InvitationPorts): string[] {
+  if (publicUrl !== null) return [new URL(publicUrl).href.replace(/\/+$/, '')]
+  const urls = nodeUrls()
+  const reachable = urls.filter((url) => !isLoopback(url))
+  return (reachable.length > 0 ? reachable : urls).slice(0, urlsMax)
+}
+
+function isLoopback(url: string): boolean {
+  return namesLoopback(hostAndPortOf(url).name)
+}
+
+function linkTo(ports: InvitationPorts, token: string | null, ca: string | null): string {
+  const urls = urlsOf(ports).slice(0, linkedUrlsMax)
+  const pin = ca !== null && urls[0]?.startsWith('https:') ? pinOf(ca) : null
+  return formatLink({ urls, token, pin, isPublic: pin !== null && ports.publicUrl !== null })
+}
+
+function ownCa({ chain }: InvitationPorts): string | null {
+  return rootOf(chain() ?? '')
+}
+
+function checkedCa(pem: string): string {
+  let cause: unknown
+  try {
+    const certificates = certificatesIn(pem)
+    if (certificates.length > 0) return certificates.join('')
+  } catch (error) {
+    cause = error
+  }
+  throw new OperatingError('bad-request', 'ca: expected PEM certificates ("-----BEGIN CERTIFICATE-----")', { cause })
+}
+
+function warningsOf(ports: InvitationPorts, ca: string | null): string[] {
+  const [url = ''] = urlsOf(ports)
+  const isFromInit = certificatesIn(ports.chain() ?? '')[0]?.issuer.startsWith('CN=Quorate CA ') === true
+  const warnings = []
+  if (isLoopback(url)) warnings.push('the link has a loopback address, so it works only on the machine of the nodes')
+  else if (url.startsWith('http:')) warnings.push('the link uses plain HTTP, so others on the network can read the key')
+  if (ca === null && isFromInit && ports.publicUrl === null)
+    warnings.push('the link pins no CA, so its holder needs ca.pem; append ca.pem to tls.certFile on each node')
+  return warnings
+}
