@@ -136,17 +136,12 @@ function checkStatefulSet({ cluster, node }: Config, name: string, source: Sourc
     source.reject(path, `needs cluster.join: the peer addresses of the pods, or at least that of ${name}-0`)
 }
 
-/** A join token excludes the settings that bootstrap a cluster. */
-function checkToken({ cluster }: Config, source: Source): void {
+/** A token is for an empty data directory. Beside the cluster secret, it brings back a node that has lost its own. */
+function checkToken({ cluster, advertise, listen }: Config, source: Source): void {
   const path = ['cluster', 'tokenFile']
-  if (cluster.secret !== null || cluster.secretFile !== null)
-    source.reject(
-      path,
-      'conflicts with the cluster secret; use a token to join a cluster, or a secret to bootstrap one',
-    )
-  else if (cluster.bootstrapExpect !== null)
+  if (cluster.bootstrapExpect !== null && cluster.secret === null && cluster.secretFile === null)
     source.reject(path, 'conflicts with cluster.bootstrapExpect; a node either joins a cluster or bootstraps one')
-  else if (cluster.join.length === 0)
+  else if (cluster.join.every((peer) => peer === (advertise.peer ?? listen.peer)))
     source.reject(path, 'needs cluster.join (--join HOST:PORT): peer addresses of the cluster that issued the token')
 }
 

@@ -30,13 +30,14 @@ it("gives the added node the first node's settings, its own identity and a certi
   expect(await init('--add-node d.test')).toMatchObject({ code: 0 })
   expect(parse(read('n4/cluster.yaml'))).toEqual({
     ...parse(edited),
-    cluster: { name: 'quorate', join: ['a.test:7001', 'b.test:7001', 'c.test:7001'], tokenFile: 'join.token' },
+    cluster: { name: 'quorate', join: ['a.test:7001', 'b.test:7001', 'c.test:7001'], tokenFile: 'join.token', secretFile: 'secret' },
     node: { id: 'n4', dataDir: 'data' },
     advertise: { http: 'd.test:7000', peer: 'd.test:7001', raft: 'd.test:7002' },
   })
   expect(read('n4/cluster.yaml')).toContain('# Reviewed.')
+  expect(read('n4/secret')).toBe(read('n1/secret'))
   expect(read('n4/join.token')).toBe('the-token\n')
-  for (const name of ['key.pem', 'join.token']) expect(statSync(at(`n4/${name}`)).mode & 0o777).toBe(0o600)
+  for (const name of ['key.pem', 'join.token', 'secret']) expect(statSync(at(`n4/${name}`)).mode & 0o777).toBe(0o600)
   const [leaf, ca] = ['n4/cert.pem', 'ca.pem'].map((name) => new X509Certificate(read(name)))
   expect([leaf.checkIssued(ca), leaf.verify(ca.publicKey)]).toEqual([true, true])
   expect(leaf.subjectAltName).toBe('DNS:d.test, DNS:lb.test, DNS:localhost, IP Address:127.0.0.1')

@@ -132,11 +132,6 @@ describe('an invalid configuration is refused with key, line and remedy', () => 
       'cluster.yaml:1: cluster.secret: is not set; set cluster.secretFile or QUORATE_CLUSTER_SECRET (generate a secret with: openssl rand -hex 32), or join a cluster with cluster.tokenFile',
     ],
     [
-      'a join token beside a secret',
-      `cluster: { secret: ${secret}, tokenFile: t, join: [a:1] }`,
-      'cluster.yaml:1: cluster.tokenFile: conflicts with the cluster secret; use a token to join a cluster, or a secret to bootstrap one',
-    ],
-    [
       'a join token for a node that forms a cluster',
       'cluster: { tokenFile: t, join: [a:1, b:1], bootstrapExpect: 3 }',
       'cluster.yaml:1: cluster.tokenFile: conflicts with cluster.bootstrapExpect; a node either joins a cluster or bootstraps one',

@@ -47,12 +47,18 @@ function existingNodes(dir: string): ExistingNode[] {
   const nodes = names
     .filter((name) => existsSync(path.join(dir, name, 'cluster.yaml')))
     .sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
-    .map((id) => ({ id, text: read(path.join(dir, id, 'cluster.yaml')) }))
+    .map((id) => ({ id, text: read(path.join(dir, id, 'cluster.yaml')), secret: secretIn(path.join(dir, id)) }))
   if (nodes.length > 0) return nodes
   throw new OperatingError(
     'bad-request',
     `${dir} lacks ca.pem or a node directory; name the directory that "quorate init" wrote: quorate init DIR --add-node HOST`,
   )
+}
+
+function secretIn(nodeDir: string): string | null {
+  const file = path.join(nodeDir, 'secret')
+  // Decoding could change the secret.
+  return existsSync(file) ? readFileSync(file, 'utf8') : null
 }
 
 function read(file: string): string {

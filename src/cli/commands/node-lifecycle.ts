@@ -8,7 +8,7 @@ import {
   nodeDrain,
   nodeUndrain,
   nodeLeave,
-  nodeRemove,
+  nodeRemove, nodeReplace,
   raftStatus,
 } from '../../features/cluster/membership/operations.ts'
 import { clusterStatus } from '../../features/observability/status/operations.ts'
@@ -45,6 +45,9 @@ export function addNodeLifecycle(node: Command, context: CommandContext): void {
   talksToNode(node.command('remove <id>').description('remove a permanently failed node'))
     .option('--force', 'remove the node even if it may be alive, or may hold a needed copy of stored data')
     .action((id: string, options: RemoveOptions) => context.run(() => remove(context, id, options)))
+  talksToNode(node.command('replace <id>').description('let a node that has lost its disk return under its id'))
+    .option('--force', 'replace the node even if it may be alive, or may hold a needed copy of stored data')
+    .action((id: string, options: RemoveOptions) => context.run(() => replace(context, id, options)))
 }
 
 function drain(context: CommandContext, id: string, options: DrainOptions): Promise<ExitCode> {
@@ -179,6 +182,15 @@ function remove(context: CommandContext, id: string, options: RemoveOptions): Pr
       body,
       text: `removed ${id}; ${rest}; next, to replace it: ${onward(terminal, options, 'token create')}`,
     })
+  })
+}
+
+function replace(context: CommandContext, id: string, options: RemoveOptions): Promise<ExitCode> {
+  return withClient(context, options, async (client) => {
+    const body = await client.call(nodeReplace, { id, force: options.force }, { timeoutMs: 30_000 })
+    const token = onward(context.terminal, options, 'token create')
+    const text = `the cluster awaits ${id}; start it with an empty data directory; if it lacks the current cluster secret, add --token-file with a token from: ${token}`
+    tell(context, { options, body, text })
   })
 }
 

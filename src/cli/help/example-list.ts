@@ -54,6 +54,7 @@ node metrics n2 --match memory
 node drain n2
 node drain n2 --cancel # Send work to the node again
 node leave n4
+node replace n3
 node remove n4
 session list
 session close SESSION_ID

@@ -41,7 +41,7 @@ export function admitPeer(options: {
   if (configuration.learners.includes(hello.node)) return null
   return new OperatingError(
     'wiped-node',
-    `node ${hello.node} is a voter of this cluster but has an empty data directory, so it could vote twice; restore its data directory, or run "quorate node remove ${hello.node}" on a member; then start it with a join token ("quorate token create"), or run "quorate raft add-learner ${hello.node} --promote" on a member`,
+    `node ${hello.node} is a voter of this cluster but has an empty data directory, so it could vote twice; restore its data directory, or run "quorate node replace ${hello.node}" on a member and start it again`,
   )
 }
 

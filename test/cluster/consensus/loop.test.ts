@@ -123,7 +123,7 @@ describe('three nodes', () => {
     const failure = await waitFor('the refusal', () => back.recorder.failures[0])
     expect(failure.code).toBe('wiped-node')
     expect(failure.message).toContain(
-      'node n3 is a voter of this cluster but has an empty data directory, so it could vote twice; restore its data directory, or run "quorate node remove n3" on a member; then start it with a join token ("quorate token create"), or run "quorate raft add-learner n3 --promote" on a member',
+      'node n3 is a voter of this cluster but has an empty data directory, so it could vote twice; restore its data directory, or run "quorate node replace n3" on a member and start it again',
     )
     expect(cluster.nodes.find(({ id }) => id === n1)?.recorder.lines).toContainEqual(
       expect.objectContaining({ level: 'warn', event: 'peer-refused' }),

@@ -58,7 +58,6 @@ export function Invitations(): VNode | null {
       <Table
         rows={open}
         keyOf={({ name }) => name}
-        empty={null}
         columns={{
           Name: ({ name }) => <span class="name">{name}</span>,
           Status: ({ status }) => <Badge state={status} />,

@@ -159,7 +159,8 @@ async function finish(dataDir: string, { clusterId, aside }: Founded): Promise<v
 async function rebind(dataDir: string, clusterId: ClusterId): Promise<void> {
   const kept = await readMembership(realFiles, dataDir)
   if (!kept?.joined) return
-  await writeMembership(realFiles, dataDir, { ...kept, joined: { ...kept.joined, clusterId } })
+  const { tokenClusterId = kept.joined.clusterId } = kept
+  await writeMembership(realFiles, dataDir, { ...kept, tokenClusterId, joined: { ...kept.joined, clusterId } })
 }
 
 async function moveAside(dataDir: string, aside: string): Promise<void> {

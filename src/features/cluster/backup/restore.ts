@@ -5,6 +5,9 @@ import { compareIds } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ClusterId, NodeId } from '../../../model/ids.ts'
 import { namesIn } from '../membership/data-dir.ts'
+import { readMembership } from '../membership/membership-file.ts'
+import { membershipFileName } from '../../../config/check.ts'
+import { rotatedSecretIn, secretsFileName } from '../../security/tls/held-secrets.ts'
 import { readBlobs } from '../../../blobs/backup.ts'
 import type { BlobFiles } from '../../../blobs/files.ts'
 import { blobsIn } from './backed-up-blobs.ts'
@@ -20,7 +23,8 @@ import type { StateImage } from '../../cluster-state/snapshot.ts'
 
 /**
  * Creates the data directory of one voter of a new cluster from a saved snapshot. The directory must be empty, because
- * its contents could be the last copy of something. Only an audit log may be there, and it is continued. Fails with `bad-request`, `not-found` or `storage-failed`, and then
+ * its contents could be the last copy of something. Only an audit log, which is continued, and the node's copies of the cluster
+ * secret may be there. Fails with `bad-request`, `not-found` or `storage-failed`, and then
  * leaves nothing behind.
  */
 export async function restoreSnapshot(options: {
@@ -38,15 +42,16 @@ export async function restoreSnapshot(options: {
   const { file, dataDir, nodeId, voters, clusterId, secretFile, discardSecrets = false } = options
   if (!voters.includes(nodeId))
     throw new OperatingError('bad-request', `node ${nodeId} is not one of the voters ${voters.join(', ')}`)
-  const found = (await namesIn(realFiles, dataDir)).filter((name) => name !== auditFolder)
+  const found = (await namesIn(realFiles, dataDir)).filter((name) => ![auditFolder, membershipFileName, secretsFileName].includes(name))
   if (found.length > 0)
     throw new OperatingError(
       'bad-request',
-      `the data directory ${dataDir} is not empty (${found.slice(0, 5).join(', ')}): choose another directory, or empty it except for the audit log (${auditFolder}), which no backup holds`,
+      `the data directory ${dataDir} is not empty (${found.slice(0, 5).join(', ')}): choose another directory, or empty it except for the audit log (${auditFolder}), which no backup holds, and the cluster secret (${membershipFileName}, ${secretsFileName})`,
     )
   const { facts, snapshot, image: saved } = await readSnapshotFile(file)
   const image = discardSecrets ? { ...saved, rows: saved.rows.filter((row) => !isKeyringRow(row)) } : saved
   if (secretFile !== undefined) await verifySecret(image, secretFile)
+  await verifyKept(image, dataDir, nodeId)
   if (clusterId === facts.cluster)
     throw new OperatingError(
       'bad-request',
@@ -65,6 +70,20 @@ export async function restoreSnapshot(options: {
 }
 
 const auditFolder = 'audit'
+
+/** A node that joined with a token, or has seen a rotation, starts from the secret in its data directory. */
+async function verifyKept({ rows }: StateImage, dataDir: string, nodeId: NodeId): Promise<void> {
+  const kept = await readMembership(realFiles, dataDir)
+  if (kept !== null && kept.node !== nodeId)
+    throw new OperatingError('bad-request', `${dataDir} belongs to node ${kept.node}; correct --node-id, or delete ${membershipFileName}`)
+  const secret = (await rotatedSecretIn(realFiles, dataDir)) ?? kept?.joined?.secret
+  const needed = secretIdsOf(rows)
+  if (secret === undefined || needed.length === 0 || needed.includes(ClusterSecret.from(secret).id)) return
+  throw new OperatingError(
+    'wrong-secret',
+    `the snapshot needs the cluster secret ${needed.join(' or ')}, and ${dataDir} holds another; move ${membershipFileName} and ${secretsFileName} away, and start the node with that secret in cluster.secretFile`,
+  )
+}
 
 /** Throws `wrong-secret` unless the file holds a secret that opens the sealed values. */
 export async function verifySecret({ rows }: StateImage, secretFile: string): Promise<void> {

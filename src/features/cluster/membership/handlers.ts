@@ -13,6 +13,7 @@ import {
   nodeLeave,
   nodeList,
   nodeRemove,
+  nodeReplace,
   nodeUndrain,
   raftAddLearner,
   raftPromote,
@@ -67,6 +68,14 @@ function handleNodes(operations: OperationRegistry, { views, nodeCommands, drain
     nodeRemove,
     async ({ id, force }, { timeoutMs }) => {
       await nodeCommands.remove(id, { force, timeoutMs })
+      return { id }
+    },
+    ({ id, force }) => nodeCommands.checkRemove(id, force),
+  )
+  operations.register(
+    nodeReplace,
+    async ({ id, force }, { timeoutMs }) => {
+      await nodeCommands.replace(id, { force, timeoutMs })
       return { id }
     },
     ({ id, force }) => nodeCommands.checkRemove(id, force),

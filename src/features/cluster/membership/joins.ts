@@ -100,12 +100,15 @@ export class Joins {
     const wasUsed = cluster.state.token(tokenId)?.usedBy.includes(node) === true
     this.#refuseKnown(node, wasUsed)
     const used = await cluster.propose({ kind: 'token-use', id: tokenId, node }, stepMs)
+    const isAwaited = this.#configuration().learners.includes(node)
+    if (used.kind === 'refused' && isAwaited && used.reason !== 'revoked')
+      throw new OperatingError('wiped-node', `the cluster awaits node ${node}, but ${tokenRefused(tokenId, used.reason).message}`)
     if (used.kind === 'refused') throw tokenRefused(tokenId, used.reason)
-    if (this.#configuration().learners.includes(node)) return
+    if (isAwaited) return
     await cluster.change({ kind: 'add-learner', node, promote: false }, stepMs)
   }
 
-  /** Exempts a node that this same join admitted and that has not started yet. */
+  /** Exempts a learner that has not started yet: this same join has admitted it, or `node replace` has. */
   #refuseKnown(node: NodeId, wasUsed: boolean): void {
     const { cluster, isAlive } = this.#options
     const { voters, votersOutgoing, learners } = this.#configuration()
@@ -115,8 +118,8 @@ export class Joins {
       if (!isListed) return
       throw new OperatingError('change-under-way', `node ${node} was just removed; try again`)
     }
+    if (!isVoter && !isListed && !isAlive(node)) return
     if (wasUsed && !isVoter && !isListed) {
-      if (!isAlive(node)) return
       // The joiner has not started, so this is another node, or an earlier process that gossip will soon report dead.
       throw new OperatingError(
         'change-under-way',
@@ -130,7 +133,7 @@ export class Joins {
         )
       : new OperatingError(
           'wiped-node',
-          `the cluster already has a node ${node}, which is not responding: if it lost its data directory, remove it first (quorate node remove ${node}) and restart it; otherwise use another node.id`,
+          `the cluster already has a node ${node}, which is not responding: if it lost its data directory, run "quorate node replace ${node}" on a member and start it again; otherwise use another node.id`,
         )
   }
 

@@ -20,6 +20,10 @@ export type StoredMembership = {
   readonly joined: JoinGrant | null
   /** The addresses configured when the node joined. config/kept-addresses.ts applies them to later starts. */
   readonly addresses?: { readonly listen: unknown; readonly advertise: unknown }
+  /** The fingerprint of a secret that was configured at the join, and that a rotation had outdated by then. */
+  readonly outdatedSecretId?: string | undefined
+  /** The cluster that the node joined, if a restore or a recovery has since made it part of another. */
+  readonly tokenClusterId?: string | undefined
 }
 
 /** Null if there is no file. Fails with `storage-failed`. */
@@ -47,7 +51,7 @@ export async function readMembership(files: Files, dataDir: string): Promise<Sto
 export async function writeMembership(
   files: Files,
   dataDir: string,
-  { node, joined, addresses }: StoredMembership,
+  { joined, addresses, ...rest }: StoredMembership,
   { first = false }: { readonly first?: boolean } = {},
 ): Promise<void> {
   const file = path.join(dataDir, membershipFileName)
@@ -57,7 +61,7 @@ export async function writeMembership(
     try {
       const handle = await files.open(half, 'wx', 0o600)
       try {
-        await handle.writeFile(`${JSON.stringify({ node, ...joined, ...addresses })}\n`)
+        await handle.writeFile(`${JSON.stringify({ ...rest, ...joined, ...addresses })}\n`)
         await handle.sync()
       } finally {
         await handle.close()
@@ -93,6 +97,12 @@ function parsed(text: string): StoredMembership | null {
   if (!('secret' in value)) return { node, joined: null }
   const joined = decodeJoinGrant(Buffer.from(text))
   if ('malformed' in joined) return null
-  const { listen, advertise } = value
-  return listen === undefined ? { node, joined } : { node, joined, addresses: { listen, advertise } }
+  const { listen, advertise, outdatedSecretId, tokenClusterId } = value
+  return {
+    node,
+    joined,
+    ...(listen !== undefined && { addresses: { listen, advertise } }),
+    ...(typeof outdatedSecretId === 'string' && { outdatedSecretId }),
+    ...(typeof tokenClusterId === 'string' && { tokenClusterId }),
+  }
 }

@@ -7,6 +7,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { membershipFileName } from '../../../config/check.ts'
 import type { Config } from '../../../config/schema.ts'
 import { parseJoinToken } from '../../../net/identity/join-token.ts'
+import { ClusterSecret } from '../../../net/identity/secret.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { joinCluster, type JoiningOptions } from '../../../net/peers/joining.ts'
 import { settleNodeId } from '../../../cluster/storage/node-id.ts'
@@ -18,7 +19,7 @@ import type { StoredMembership } from './membership-file.ts'
 /**
  * Determines a node's cluster before anything else starts: from the configuration, from the data directory if it joined
  * with a token earlier, or by joining now. The result always has a secret, and a joined node never bootstraps a
- * cluster.
+ * cluster. A node may have both a secret and a token: it uses the token only with an empty data directory.
  */
 export async function settleMembership(config: Config, options: SettleOptions): Promise<Config> {
   const { dataDir } = config.node
@@ -33,7 +34,13 @@ export async function settleMembership(config: Config, options: SettleOptions): 
       `${dataDir} belongs to node ${kept?.node ?? ''}, which has not finished joining: start it with --join HOST:PORT and --token-file FILE`,
     )
   }
-  await refuseIfBootstrapped(files, dataDir)
+  if (await hasLog(files, dataDir)) {
+    if (secret !== null) return config
+    throw new OperatingError(
+      'bad-config',
+      `${dataDir} already belongs to a cluster and has no ${membershipFileName} from a token join: start it with cluster.secretFile (--secret-file), or use an empty node.dataDir`,
+    )
+  }
   const token = parseToken(tokenFile, await readToken(files, tokenFile, options.log))
   const node = settleNodeId({ given: config.node.id, stored: kept?.node ?? null, where: dataDir })
   if (kept === null) await writeMembership(files, dataDir, { node, joined: null }, { first: true })
@@ -47,10 +54,16 @@ export async function settleMembership(config: Config, options: SettleOptions): 
     token,
     node,
     clusterName: options.isNameGiven ? cluster.name : null,
+  }).catch((error: unknown) => {
+    // The cluster knows this id, so the token is the one from before the disk was lost. The secret may still do.
+    if (secret !== null && error instanceof OperatingError && error.code === 'wiped-node') return null
+    throw error
   })
-  await writeMembership(files, dataDir, { node, joined, addresses: { listen, advertise } })
+  if (joined === null) return { ...config, cluster: { ...cluster, bootstrapExpect: null } }
+  const outdatedSecretId = secret === null || secret === joined.secret ? undefined : ClusterSecret.from(secret).id
+  await writeMembership(files, dataDir, { node, joined, addresses: { listen, advertise }, outdatedSecretId })
   log.info('let-in', { node, clusterId: joined.clusterId, clusterName: joined.clusterName, peers: joined.peers })
-  return asMember(config, { node, joined })
+  return asMember(config, { node, joined, outdatedSecretId })
 }
 
 export type SettleOptions = {
@@ -68,7 +81,7 @@ export type SettleOptions = {
   readonly log: Log
 }
 
-type Member = { readonly node: StoredMembership['node']; readonly joined: JoinGrant }
+type Member = StoredMembership & { readonly joined: JoinGrant }
 
 async function startedFrom(config: Config, kept: Member, { isNameGiven, files, log }: SettleOptions): Promise<Config> {
   const { name, tokenFile } = config.cluster
@@ -82,7 +95,7 @@ async function startedFrom(config: Config, kept: Member, { isNameGiven, files, l
   }
   if (tokenFile !== null) {
     const other = await clusterNamedIn(files, tokenFile)
-    if (other !== null && other !== clusterId) {
+    if (other !== null && other !== clusterId && other !== kept.tokenClusterId) {
       throw new OperatingError(
         'wrong-cluster',
         `${dataDir} belongs to cluster ${clusterId}, but the join token is for ${other}: remove cluster.tokenFile, or use another node.dataDir`,
@@ -102,16 +115,17 @@ async function clusterNamedIn(files: Files, tokenFile: string): Promise<ClusterI
   }
 }
 
-/** A configured secret takes precedence, because the operator set it later. */
-function asMember(config: Config, { node, joined }: Member): Config {
+/** A configured secret takes precedence, because the operator set it later, unless the join has shown it to be outdated. */
+function asMember(config: Config, { node, joined, outdatedSecretId }: Member): Config {
   const { cluster } = config
+  const isCurrent = cluster.secret !== null && ClusterSecret.from(cluster.secret).id !== outdatedSecretId
   const { dataDir } = config.node
   return {
     ...config,
     cluster: {
       ...cluster,
       name: joined.clusterName,
-      secret: cluster.secret ?? joined.secret,
+      secret: isCurrent ? cluster.secret : joined.secret,
       join: [...new Set([...cluster.join, ...joined.peers])],
       bootstrapExpect: null,
     },
@@ -119,15 +133,11 @@ function asMember(config: Config, { node, joined }: Member): Config {
   }
 }
 
-/** A node that bootstrapped, or joined without a token, needs its original secret. */
-async function refuseIfBootstrapped(files: Files, dataDir: string): Promise<void> {
+/** Whether the node has bootstrapped, joined without a token, or been restored. */
+async function hasLog(files: Files, dataDir: string): Promise<boolean> {
   await refuseUnfinished(files, dataDir)
   const names = await namesIn(files, dataDir)
-  if (!names.includes('raft') && !names.includes('vote')) return
-  throw new OperatingError(
-    'bad-config',
-    `${dataDir} already belongs to a cluster and has no ${membershipFileName} from a token join: start it with cluster.secretFile instead of cluster.tokenFile, or use an empty node.dataDir`,
-  )
+  return names.includes('raft') || names.includes('vote')
 }
 
 async function readToken(files: Files, file: string, log: Log): Promise<string> {

@@ -79,6 +79,25 @@ export class NodeCommands {
     this.#removeFromGossip(node)
   }
 
+  /** As a learner, the id has no vote until its new log has caught up, so it cannot vote twice. */
+  async replace(id: string, limits: Limits & { readonly force: boolean }): Promise<void> {
+    const { clock, state, raft, changeConfiguration } = this.#options
+    const node = this.checkRemove(id, limits.force)
+    const endMs = clock.monotonic() + limits.timeoutMs
+    // Autopilot promotes other learners as it needs them.
+    const promote = raft()?.configuration.voters.includes(node) === true
+    await this.remove(node, limits)
+    // The leader deletes the records of the old process only while the id is no member.
+    while (state.members().some((member) => member.node === node) && clock.monotonic() + retryMs < endMs)
+      await pause(retryMs, { clock })
+    try {
+      await changeConfiguration({ kind: 'add-learner', node, promote }, Math.max(1, endMs - clock.monotonic()), false)
+    } catch (cause) {
+      const next = `finish with: quorate raft add-learner ${node}${promote ? ' --promote' : ''}`
+      throw new OperatingError('outcome-unknown', `replace ${node}: it was removed, but may not be admitted again; ${next}`, { cause })
+    }
+  }
+
   /** Removes any member of the configuration, alive or not. It does not wait for another change to finish. */
   async removeMember(node: NodeId, timeoutMs: number, force = false): Promise<void> {
     this.checkRemoveMember(node)

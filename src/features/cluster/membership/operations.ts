@@ -104,6 +104,15 @@ export const nodeRemove = defineOperation({
   ...change,
 })
 
+export const nodeReplace = defineOperation({
+  ...nodeRemove,
+  name: 'node.replace',
+  summary: 'Let a node that has lost its data return under its id',
+  description: 'Removes the node, and admits its id again as a learner. It becomes a voter once it has caught up.',
+  method: 'POST',
+  path: '/v1/nodes/{id}/replace',
+})
+
 export const raftStatus = defineOperation({
   name: 'raft.status',
   summary: "Show this node's Raft state",

@@ -84,10 +84,12 @@ export function handleKeys(operations: OperationRegistry, ports: KeyPorts): void
     if (old === undefined) throw noSuchKey()
     if (old.source === 'file') throw keyOfFile(name)
     const key = newKey ?? drawKey(random)
+    const { firstHash = old.hash, count = 0 } = old.rotation ?? {}
+    const hash = sha256Hex(key)
+    const isRepeat = old.hash === hash && count > 0
     // An outgoing secret may have leaked, so it must not take the key from the holder of the current one.
-    const count = (own === undefined ? old.rotation?.count : principal?.rotations) ?? 0
-    const from = { firstHash: old.rotation?.firstHash ?? old.hash, count }
-    const change = { name, from, hash: sha256Hex(key), overlapMs, endsGrants: endGrants }
+    const from = { firstHash, count: own === undefined ? count - Number(isRepeat) : (principal?.rotations ?? 0) }
+    const change = { name, from, hash, overlapMs, endsGrants: endGrants }
     const rotated = await state.propose('rotateKey', change, { timeoutMs })
     if (rotated === 'secret-taken') throw secretTaken()
     if (rotated === 'changed')

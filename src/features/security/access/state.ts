@@ -2,7 +2,7 @@
 import type { JwtConfig } from '../../../config/sections/auth.ts'
 import type { AuthorizationServerConfig } from '../../../config/sections/authorization-server.ts'
 import { levelOf } from '../../../model/feature-level.ts'
-import type { Principal } from '../../../model/principal.ts'
+import { keyNameOf, type Principal } from '../../../model/principal.ts'
 import { defineModule, table, type ApplyContext } from '../../../state/machine/module.ts'
 import type { Role } from './core/grants.ts'
 
@@ -106,7 +106,10 @@ export const accessState = defineModule({
     revokeUnlessLast(context, { name, admins }: { name: string; admins: readonly string[] | null }) {
       if (admins?.some((admin) => isTaken(context, admin)) === false) return 'last-admin'
       if (!revokeKey(context, name)) return false
-      uninvite(context, name)
+      // A later key of the name must not revive a link.
+      const { invitations } = context.tables
+      for (const [hash, each] of invitations.entries())
+        if (each.acceptedAt === null && [each.name, keyNameOf(each.inviter.id)].includes(name)) invitations.delete(hash)
       return true
     },
     rotateKey,

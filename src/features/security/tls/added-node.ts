@@ -6,8 +6,8 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { openAuthority, type PemPair } from './authority.ts'
 import { certificateNames, nodeAddresses } from './initial-files.ts'
 
-/** A node directory and the text of its cluster.yaml. */
-export type ExistingNode = { readonly id: string; readonly text: string }
+/** A node directory, the text of its cluster.yaml, and that of its file `secret`. */
+export type ExistingNode = { readonly id: string; readonly text: string; readonly secret: string | null }
 
 export type NodeToAdd = {
   /** The absolute directory of the cluster. */
@@ -41,7 +41,7 @@ const ownKeys = [
   ['advertise'],
 ]
 
-/** The node joins by token rather than by the secret in the directory, which a rotation may have outdated. */
+/** The node joins by token, because a rotation may have outdated the directory's secret. Like the others, it keeps that for a restore. */
 export async function addedNode(request: NodeToAdd, now: number): Promise<AddedNode> {
   const { dir, host, from = request.existing[0]?.id } = request
   const members = request.existing.map(parseMember)
@@ -67,6 +67,8 @@ export async function addedNode(request: NodeToAdd, now: number): Promise<AddedN
   }
   set('cluster.join', join)
   set('cluster.tokenFile', at(tokenFileName))
+  const secret = request.existing.find((each) => each.id === from)?.secret ?? null
+  if (secret !== null) set('cluster.secretFile', at('secret'))
   set('node.id', id)
   set('node.dataDir', at('data'))
   if (isLocal)
@@ -100,6 +102,7 @@ export async function addedNode(request: NodeToAdd, now: number): Promise<AddedN
       [`${id}/cluster.yaml`, document.toString({ lineWidth: 0 })],
       [`${id}/cert.pem`, cert + authority.cert],
       [`${id}/key.pem`, key],
+      ...(secret === null ? [] : [[`${id}/secret`, secret] as const]),
     ]),
   }
 }

@@ -80,6 +80,11 @@ export class HeldSecrets {
   }
 }
 
+/** Undefined unless a rotation has left a secret in the data directory. */
+export async function rotatedSecretIn(files: Files, dataDir: string): Promise<string | undefined> {
+  return (await readStored(files, path.join(dataDir, secretsFileName)))?.secret
+}
+
 export function idOf(secret: string): string {
   return ClusterSecret.from(secret).id
 }
