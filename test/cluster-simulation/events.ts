@@ -3,6 +3,7 @@
  * refuse an event; only the promises are checked. `meet` notes which servers an event has really concerned.
  */
 import * as machines from './machines.ts'
+import * as people from './people.ts'
 import { operatorKey, type Stage } from './stage.ts'
 import { adminKey } from './world/cluster.ts'
 import type { SeededRandom } from './world/time.ts'
@@ -117,6 +118,8 @@ const planned = {
     meet(user.clients.map(({ server }) => stage.server(server)))
     await stage.hire(user, { isSuccessor: true })
   },
+  rotate: people.rotate,
+  invite: people.invite,
   /** No call for longer than the time after which a server sleeps. */
   async idle({ stage, meet }: EventContext) {
     meet(stage.plan.servers)

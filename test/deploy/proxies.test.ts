@@ -169,6 +169,21 @@ describe.each(['nginx', 'traefik'])('%s', (name) => {
     expect(await statusOf('GET /v1/kv/a%2Fb')).toBe(404)
   })
 
+  it('returns from the consent page with the longest state', async () => {
+    const redirect_uri = 'http://127.0.0.1:1/callback'
+    const registered = await send('POST /oauth/register', { redirect_uris: [redirect_uri] })
+    const { client_id } = await registered.json()
+    const state = '/'.repeat(4096)
+    const pkce = { code_challenge: 'c'.repeat(43), code_challenge_method: 'S256' }
+    const page = await send(`GET /oauth/authorize?${new URLSearchParams({ response_type: 'code', client_id, state, ...pkce }).toString()}`)
+    const [, ticket] = /name="ticket" value="([^"]+)"/.exec(await page.text())
+    const body = new URLSearchParams({ ticket, choice: 'key', key: read('admin.key') })
+    const cookie = page.headers.getSetCookie()[0].split(';')[0]
+    const consent = await fetch(`${url}/oauth/authorize`, { method: 'POST', dispatcher, headers: { cookie }, body, redirect: 'manual' })
+    expect(consent.status).toBe(303)
+    expect(new URL(consent.headers.get('location')).searchParams.get('state')).toBe(state)
+  })
+
   it('sends calls past a node that is drained, and then stopped', async () => {
     const direct = `https://${hosts[0]}:6270`
     expect(await statusOf('POST /v1/nodes/n3/drain', undefined, direct)).toBe(200)

@@ -55,7 +55,7 @@ afterAll(async () => {
 })
 
 it('says what is missing until a node has auth.login', async () => {
-  await expect(cli(n2, ['login'])).rejects.toThrow('offers no sign-in; set auth.jwt and auth.login')
+  await expect(cli(n2, ['login'])).rejects.toThrow('offers no sign-in at an issuer')
   editConfig(n1, (config) => (config.auth = { ...issuer.auth, apiKeys: [{ name: 'root', key, roles: ['admin'] }] }))
   await cli(n1, ['config', 'reload'])
   await expect.poll(async () => (await api(n2, 'GET /login')).body.issuer, { timeout: 30_000 }).toBe(issuer.url)

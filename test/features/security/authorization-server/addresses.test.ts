@@ -92,3 +92,13 @@ it("fetches a client's document only from a public address, unless the operator 
   expect(allowed(['other.example.org'], true)).toEqual(['8.8.8.8'])
   expect(allowed(['*.example.org'], false)).toEqual(addresses.filter((address) => address !== 'fe80::1'))
 })
+
+it.each([
+  'microsoft-edge:https://elsewhere.example/cb',
+  'microsoft-edge:elsewhere.example',
+  'x-safari-https://elsewhere.example/cb',
+  'googlechromes://elsewhere.example/cb',
+  'any-app://open?url=https%3A%2F%2Felsewhere.example',
+])('refuses %s, which hands the code to a web page', (uri) => {
+  expect(redirectProblem(uri, [])).toContain('passes the code on')
+})

@@ -1,0 +1,39 @@
+import { afterAll, beforeAll, expect, it } from 'vitest'
+import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
+import { act, button, card, expectAccessible, expectText, open, row } from './browser.ts'
+import { keyOf } from './cluster.ts'
+
+let cluster, url
+
+beforeAll(async () => {
+  const auth = { apiKeys: [{ name: 'admin', key: keyOf('admin'), roles: ['admin'] }], authorizationServer: true }
+  cluster = await startLocalCluster({ nodes: 1, config: { auth } })
+  url = cluster.nodes[0].url
+})
+afterAll(() => cluster?.stop())
+
+it('leads from an invitation to a key and the steps for each client, once', async () => {
+  const admin = await open(`${url}/#/keys`, keyOf('admin'))
+  await act(admin, 'Invite', { Name: 'ada', Roles: 'client' })
+  const link = await admin.getByLabel('Link', { exact: true }).inputValue()
+  await expectText(card(admin, 'Invitations'), /ada pending/)
+
+  const page = await open(link)
+  await expectText(page.locator('main'), 'invites you as ada (client)')
+  await expectAccessible(page, 'invitation')
+  await button(page, 'Get my key').click()
+  const first = await page.getByLabel('Secret').inputValue()
+  await page.getByLabel('Client', { exact: true }).selectOption('Codex')
+  await expectText(card(page, 'By hand'), `url = "${url}/mcp"`)
+  await expectAccessible(page, 'setup')
+  await expectText((await open(link)).getByRole('alert'), 'has been used')
+
+  await button(page, 'Rotate my key').click()
+  await button(page.getByRole('dialog'), 'Rotate').click()
+  await expect.poll(() => page.getByLabel('Secret').inputValue()).not.toBe(first)
+  await page.goto(url)
+  await expectText(page.locator('h1'), 'Set up a client')
+
+  await button(row(admin, 'in a file'), 'Revoke').click()
+  await expectText(admin.getByRole('dialog'), /This deletes.*last admin key/)
+})
