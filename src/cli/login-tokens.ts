@@ -33,7 +33,11 @@ export class LoginTokens {
   /** For the URL of an MCP endpoint. */
   sourceFor(url: string): TokenSource {
     const base = clusterUrl(url)
-    return { current: () => this.current(base), replace: (rejected) => this.#replace(base, rejected), secrets: () => [] }
+    return {
+      current: () => this.current(base),
+      replace: (rejected) => this.#replace(base, rejected),
+      secrets: () => [],
+    }
   }
 
   /** `key rotate` holds the store's lock from before the old secret ends until the new one is saved, so this waits for it. */

@@ -152,7 +152,13 @@ export function tokenFields(issued: {
 
 /** The fields of a login with an API key, which needs no renewal. */
 export function keyFields(key: string): ReturnType<typeof tokenFields> & { isKey: true } {
-  return { token: key, session: null, renewAt: Number.MAX_SAFE_INTEGER, expiresAt: Number.MAX_SAFE_INTEGER, isKey: true }
+  return {
+    token: key,
+    session: null,
+    renewAt: Number.MAX_SAFE_INTEGER,
+    expiresAt: Number.MAX_SAFE_INTEGER,
+    isKey: true,
+  }
 }
 
 /** Longer than a renewal can take. A killed process leaves its lock behind. */

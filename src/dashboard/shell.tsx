@@ -24,8 +24,7 @@ export function Shell({ whoami }: { whoami: Query<unknown> }): VNode {
   const heartbeat = may('cluster.status') ? status : whoami
   const connection = connectionOf(heartbeat, status.data)
   const { section: path, id, parameters } = route.value
-  const section =
-    path === '' ? startSection() : sections.find((each) => each.path === path)
+  const section = path === '' ? startSection() : sections.find((each) => each.path === path)
   const main = useRef<HTMLElement>(null)
   const [isMenuOpen, setMenuOpen] = useState(false)
   const isFollowing = isVisible.value && may('cluster.events')

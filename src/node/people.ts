@@ -26,7 +26,9 @@ export function wirePeople(parts: PeopleParts, chain: () => string | null): void
   }
   const nodeUrls = (): string[] => {
     const addresses = new Set([peers, ...cluster.state.members()].map((member) => member.addresses.http))
-    return [...addresses].map((address) => `${chain() === null ? 'http' : 'https'}://${address}`).filter((url) => URL.canParse(url))
+    return [...addresses]
+      .map((address) => `${chain() === null ? 'http' : 'https'}://${address}`)
+      .filter((url) => URL.canParse(url))
   }
   handleKeys(operations, ports)
   handleInvitations(operations, { ...ports, publicUrl: config.http.publicUrl, nodeUrls, chain })
@@ -40,12 +42,22 @@ function heldByKey({ access, cluster, storedCredentials }: PeopleParts, principa
   const invitations = access.policies.state.tables.invitations.values()
   return [
     { kind: 'files', text: 'any processes of its own, with their sandbox files' },
-    ...holding('accounts', 'personal account', accounts.map((key) => key.slice(owner.length + 1))),
-    ...holding('grants', 'client sign-in', grants.flatMap((each) => (each.owner === owner ? [each.client.name] : []))),
+    ...holding(
+      'accounts',
+      'personal account',
+      accounts.map((key) => key.slice(owner.length + 1)),
+    ),
+    ...holding(
+      'grants',
+      'client sign-in',
+      grants.flatMap((each) => (each.owner === owner ? [each.client.name] : [])),
+    ),
     ...holding(
       'invitations',
       'open invitation',
-      invitations.flatMap(({ name, inviter, acceptedAt }) => (inviter.id === principal.id && acceptedAt === null ? [name] : [])),
+      invitations.flatMap(({ name, inviter, acceptedAt }) =>
+        inviter.id === principal.id && acceptedAt === null ? [name] : [],
+      ),
     ),
   ]
 }
@@ -56,10 +68,22 @@ function heldByName({ cluster, servers, storedCredentials }: PeopleParts, id: st
   const { schedules, specs } = cluster.module(workflowState).tables
   const isAuthor = (server: string): boolean => historyOf(registry, server).some(({ by }) => by === id)
   return [
-    ...holding('credentials', 'stored credential', credentials.keys().filter((name) => credentials.get(name)?.setBy === id)),
+    ...holding(
+      'credentials',
+      'stored credential',
+      credentials.keys().filter((name) => credentials.get(name)?.setBy === id),
+    ),
     ...holding('servers', 'server definition', registry.registered.keys().filter(isAuthor)),
-    ...holding('schedules', 'schedule', schedules.keys().filter((name) => nameOf(schedules.get(name)?.context) === id)),
-    ...holding('runs', 'run', specs.values().flatMap((spec) => (nameOf(spec.context) === id ? [spec.workflow] : []))),
+    ...holding(
+      'schedules',
+      'schedule',
+      schedules.keys().filter((name) => nameOf(schedules.get(name)?.context) === id),
+    ),
+    ...holding(
+      'runs',
+      'run',
+      specs.values().flatMap((spec) => (nameOf(spec.context) === id ? [spec.workflow] : [])),
+    ),
   ]
 }
 

@@ -30,7 +30,12 @@ it("gives the added node the first node's settings, its own identity and a certi
   expect(await init('--add-node d.test')).toMatchObject({ code: 0 })
   expect(parse(read('n4/cluster.yaml'))).toEqual({
     ...parse(edited),
-    cluster: { name: 'quorate', join: ['a.test:7001', 'b.test:7001', 'c.test:7001'], tokenFile: 'join.token', secretFile: 'secret' },
+    cluster: {
+      name: 'quorate',
+      join: ['a.test:7001', 'b.test:7001', 'c.test:7001'],
+      tokenFile: 'join.token',
+      secretFile: 'secret',
+    },
     node: { id: 'n4', dataDir: 'data' },
     advertise: { http: 'd.test:7000', peer: 'd.test:7001', raft: 'd.test:7002' },
   })

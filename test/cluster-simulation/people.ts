@@ -47,5 +47,8 @@ export async function invite(context: EventContext): Promise<void> {
   const winners = answers.filter(({ status }) => status === 201).length
   const isUsed = answers.some(({ text }) => text.includes('has been used'))
   if (winners !== Number(isUsed))
-    stage.cluster.violate('invitation', `${winners} got a key for the link of ${name}: ${answers.map(({ status }) => status).join()}`)
+    stage.cluster.violate(
+      'invitation',
+      `${winners} got a key for the link of ${name}: ${answers.map(({ status }) => status).join()}`,
+    )
 }

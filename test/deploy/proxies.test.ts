@@ -175,11 +175,19 @@ describe.each(['nginx', 'traefik'])('%s', (name) => {
     const { client_id } = await registered.json()
     const state = '/'.repeat(4096)
     const pkce = { code_challenge: 'c'.repeat(43), code_challenge_method: 'S256' }
-    const page = await send(`GET /oauth/authorize?${new URLSearchParams({ response_type: 'code', client_id, state, ...pkce }).toString()}`)
+    const page = await send(
+      `GET /oauth/authorize?${new URLSearchParams({ response_type: 'code', client_id, state, ...pkce }).toString()}`,
+    )
     const [, ticket] = /name="ticket" value="([^"]+)"/.exec(await page.text())
     const body = new URLSearchParams({ ticket, choice: 'key', key: read('admin.key') })
     const cookie = page.headers.getSetCookie()[0].split(';')[0]
-    const consent = await fetch(`${url}/oauth/authorize`, { method: 'POST', dispatcher, headers: { cookie }, body, redirect: 'manual' })
+    const consent = await fetch(`${url}/oauth/authorize`, {
+      method: 'POST',
+      dispatcher,
+      headers: { cookie },
+      body,
+      redirect: 'manual',
+    })
     expect(consent.status).toBe(303)
     expect(new URL(consent.headers.get('location')).searchParams.get('state')).toBe(state)
   })

@@ -9,17 +9,19 @@ const places = [
   { urls: ['https://mcp.test/gw'], isPublic: true },
 ]
 
-it.each(places.flatMap((place) => [token, null].flatMap((token) => [pin, null].map((pin) => ({ ...place, token, pin })))))(
-  'a link keeps %j, and needs no quotes',
-  (link) => {
-    const text = formatLink(link)
-    expect(parseLink(` ${text}\n`)).toEqual(link)
-    expect(text).toMatch(/^[\w:/.#-]+$/)
-    expect(redactText(text)).not.toContain(token)
-  },
-)
+it.each(
+  places.flatMap((place) => [token, null].flatMap((token) => [pin, null].map((pin) => ({ ...place, token, pin })))),
+)('a link keeps %j, and needs no quotes', (link) => {
+  const text = formatLink(link)
+  expect(parseLink(` ${text}\n`)).toEqual(link)
+  expect(text).toMatch(/^[\w:/.#-]+$/)
+  expect(redactText(text)).not.toContain(token)
+})
 
-it.each(['', token, 'ftp://n1.test', `https://n1.test/#/invite/${token.slice(0, -1)}`, `https://n1.test/#/invite/${token}.${pin.slice(1)}`])(
-  '%j is no link',
-  (text) => expect(parseLink(text)).toBeNull(),
-)
+it.each([
+  '',
+  token,
+  'ftp://n1.test',
+  `https://n1.test/#/invite/${token.slice(0, -1)}`,
+  `https://n1.test/#/invite/${token}.${pin.slice(1)}`,
+])('%j is no link', (text) => expect(parseLink(text)).toBeNull())

@@ -43,7 +43,9 @@ export function makeOAuthEndpoints(ports: AuthorizationServerPorts, log: Log): S
   const consent = new ConsentFlow({ ...ports, server, report })
   const routes: Record<OAuthRoute, Partial<Record<string, (exchange: Exchange) => Promise<void> | void>>> = {
     metadata: { GET: (exchange) => sendJson(exchange.res, 200, metadataOf(exchange)) },
-    openid: { GET: (exchange) => sendJson(exchange.res, 200, { ...metadataOf(exchange), ...withoutIdTokens(exchange.issuer) }) },
+    openid: {
+      GET: (exchange) => sendJson(exchange.res, 200, { ...metadataOf(exchange), ...withoutIdTokens(exchange.issuer) }),
+    },
     jwks: { GET: ({ res }) => sendJson(res, 200, { keys: [] }) },
     authorize: { GET: (exchange) => consent.show(exchange), POST: (exchange) => consent.decide(exchange) },
     callback: { GET: (exchange) => consent.finish(exchange) },

@@ -176,12 +176,16 @@ export function installedClients(machine: Machine): ClientName[] {
   const { home, env, platform } = machine
   const extensions = platform === 'win32' ? ['.exe', '.cmd'] : ['']
   const programs = (command: string): string[] =>
-    (env['PATH'] ?? '').split(path.delimiter).flatMap((folder) => extensions.map((end) => path.join(folder, command + end)))
+    (env['PATH'] ?? '')
+      .split(path.delimiter)
+      .flatMap((folder) => extensions.map((end) => path.join(folder, command + end)))
   return clientNames.filter((name) => {
     const { userFile, command } = clients[name]
     const file = userFile(machine)
     const place = path.dirname(file) === path.resolve(home) ? file : path.dirname(file)
-    return [place, ...(command === undefined ? [] : programs(command).filter((each) => path.isAbsolute(each)))].some((each) => existsSync(each))
+    return [place, ...(command === undefined ? [] : programs(command).filter((each) => path.isAbsolute(each)))].some(
+      (each) => existsSync(each),
+    )
   })
 }
 

@@ -58,10 +58,12 @@ export function addClient(program: Command, context: CommandContext): void {
     .addOption(new Option('--direct', "write one node's URL, for the client's own sign-in").conflicts('bridge'))
     .option('--force', 'change the connection and key of an existing entry, or accept an unknown group')
     .option('--dry-run', 'print the entry, and change nothing')
-    .action((name: ClientName, options: Options) => context.run(async () => {
+    .action((name: ClientName, options: Options) =>
+      context.run(async () => {
         await installClient(context.terminal, name, options, { isChecked: true })
         return exitCodes.done
-      }))
+      }),
+    )
   withExamples(
     command,
     'client install claude-code',
@@ -71,7 +73,12 @@ export function addClient(program: Command, context: CommandContext): void {
 }
 
 /** With `isChecked`, it asks the cluster whether the entry will work. */
-export async function installClient(terminal: Terminal, clientName: ClientName, options: Options, { isChecked }: { readonly isChecked: boolean }): Promise<Installed> {
+export async function installClient(
+  terminal: Terminal,
+  clientName: ClientName,
+  options: Options,
+  { isChecked }: { readonly isChecked: boolean },
+): Promise<Installed> {
   const { applyChange, entryText, planChange } = await import('../client-install/client-file.ts')
   const client = clients[clientName]
   const { group, name = group === undefined ? 'quorate' : `quorate-${group}`, dryRun = false } = options
@@ -121,7 +128,8 @@ function* furtherSteps(
   const caFile = connection.kind === 'http' && connection.url.startsWith('https:') && caFileOf(env, [connection.url])
   if (caFile && caVariable !== undefined)
     yield `${title} must trust the cluster's CA: start it with ${caVariable}=${shellWord(path.resolve(caFile))}`
-  else if (caFile) yield `${title} must trust the cluster's CA: add ${path.resolve(caFile)} to the system's certificates`
+  else if (caFile)
+    yield `${title} must trust the cluster's CA: add ${path.resolve(caFile)} to the system's certificates`
   if (options.project === true && projectStep !== undefined) yield `next, in ${title}: ${projectStep}`
   if (key !== null && 'variable' in key) {
     yield `${title} reads its key from ${keyVariable} in its own environment; to store a key instead, use --key-file`
@@ -239,10 +247,14 @@ async function checkAccess(
   } catch (error) {
     if (!(error instanceof OperatingError)) throw error
     if (connection.kind === 'http' && error.cause instanceof Error && tlsHint(error.cause)?.includes('private CA'))
-      warn(terminal, `the client will refuse the cluster's private CA; run "${terminal.self} connect LINK --force" with a link, or repeat this with --force and QUORATE_CA_FILE set to ca.pem`)
+      warn(
+        terminal,
+        `the client will refuse the cluster's private CA; run "${terminal.self} connect LINK --force" with a link, or repeat this with --force and QUORATE_CA_FILE set to ca.pem`,
+      )
     else if (error.code !== 'unauthenticated' || key !== null)
       warn(terminal, `the client may fail to connect: ${describeError(error)}`)
-    else if (connection.kind === 'http' && (await offersSignIn(connection.url, trustedCa(env, [connection.url])))) say(terminal, signInStep)
+    else if (connection.kind === 'http' && (await offersSignIn(connection.url, trustedCa(env, [connection.url]))))
+      say(terminal, signInStep)
     else {
       const otherwise = connection.kind === 'http' ? 'set auth.authorizationServer' : `run "${terminal.self} login"`
       warn(terminal, `the cluster requires authentication; repeat this with --key-file and --force, or ${otherwise}`)
@@ -272,7 +284,11 @@ async function checkEndpoint(
 
 /** A client that is refused looks for the endpoint's metadata in the challenge. */
 async function offersSignIn(url: string, ca: string | undefined): Promise<boolean> {
-  const response = await fetchOnce(url, { purpose: 'the check of access', timeoutMs: checkWithinMs, ...(ca && { direct: { ca } }) }).catch(() => null)
+  const response = await fetchOnce(url, {
+    purpose: 'the check of access',
+    timeoutMs: checkWithinMs,
+    ...(ca && { direct: { ca } }),
+  }).catch(() => null)
   return response?.headers.get('www-authenticate')?.includes('resource_metadata') === true
 }
 

@@ -23,12 +23,19 @@ import { callOnce, exchange, holderOf, keyFromUser, type Destination } from '../
 import { keyFields, SavedLogins } from '../saved-logins.ts'
 import { installClient, machineOf, type Installed } from './client.ts'
 
-type Options = Readonly<Partial<{ client: ClientName[]; clients: boolean; keyFile: string; force: boolean; json: boolean }>>
+type Options = Readonly<
+  Partial<{ client: ClientName[]; clients: boolean; keyFile: string; force: boolean; json: boolean }>
+>
 
 export function addConnect(program: Command, context: CommandContext): void {
   const about = 'a client to set up; repeat it for several (default: those on this machine)'
-  const command = printsJson(program.command('connect').description('join a cluster with a link, and set up your clients'))
-    .argument('[link]', "an invitation, or a cluster's address; - reads stdin (default: the cluster that you have joined)")
+  const command = printsJson(
+    program.command('connect').description('join a cluster with a link, and set up your clients'),
+  )
+    .argument(
+      '[link]',
+      "an invitation, or a cluster's address; - reads stdin (default: the cluster that you have joined)",
+    )
     .addOption(new Option('--client <name...>', about).choices(clientNames))
     .addOption(new Option('--no-clients', 'set up no client').conflicts('client'))
     .option('--key-file <file>', 'for a link without an invitation: your API key; - reads stdin')
@@ -57,7 +64,10 @@ async function connect(shell: Terminal, text: string | undefined, options: Optio
 function linkOf(text: string): ClusterLink {
   const link = parseLink(text)
   if (link !== null) return link
-  throw new OperatingError('bad-request', 'this is no link to a cluster, or it is incomplete; copy all of it, from "https" on')
+  throw new OperatingError(
+    'bad-request',
+    'this is no link to a cluster, or it is incomplete; copy all of it, from "https" on',
+  )
 }
 
 function savedLink(store: SavedLogins): ClusterLink {
@@ -92,12 +102,20 @@ async function saveLogin(terminal: Terminal, store: SavedLogins, link: ClusterLi
   pending?.forget()
 }
 
-async function typedKey(terminal: Terminal, to: Destination, { keyFile }: Options): Promise<{ key: string; principal: string }> {
+async function typedKey(
+  terminal: Terminal,
+  to: Destination,
+  { keyFile }: Options,
+): Promise<{ key: string; principal: string }> {
   const key = await keyFromUser(terminal, keyFile)
   if (key === null)
-    throw new OperatingError('bad-request', 'this link has no invitation; give your key with --key-file, or run "quorate login" first')
+    throw new OperatingError(
+      'bad-request',
+      'this link has no invitation; give your key with --key-file, or run "quorate login" first',
+    )
   const { principal } = await callOnce(terminal, { ...to, apiKey: key }, authWhoami, {})
-  if (principal === null) throw new OperatingError('not-configured', 'this cluster needs no key; use "quorate client install"')
+  if (principal === null)
+    throw new OperatingError('not-configured', 'this cluster needs no key; use "quorate client install"')
   return { key, principal }
 }
 
@@ -114,8 +132,12 @@ async function caOf(terminal: Terminal, { urls, pin, isPublic }: ClusterLink): P
       if (typeof ca === 'string' && pinOf(ca) === pin) return ca
       // Nothing else of an unverified response is shown.
       failure = [200, 401].includes(response.status)
-        ? new OperatingError('unauthenticated', `${url} lacks the CA that the link pins: the link is old or damaged, or another machine answers there; ask for a new one`)
-        : (failure ?? new OperatingError('server-unavailable', `${url} answered with HTTP status ${response.status}; try again`))
+        ? new OperatingError(
+            'unauthenticated',
+            `${url} lacks the CA that the link pins: the link is old or damaged, or another machine answers there; ask for a new one`,
+          )
+        : (failure ??
+          new OperatingError('server-unavailable', `${url} answered with HTTP status ${response.status}; try again`))
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error
       failure ??= error
@@ -137,7 +159,12 @@ async function learnNodes(
     const urls = listed.includes(client.url) ? [...listed] : (store.default?.urls ?? [])
     await store.update(client.url, (saved) => saved && { ...saved, urls: inKnownOrder(urls, saved.urls) })
     const isOnlyInGroups = groups.length > 0 && tools.length + resources.length + prompts.length === 0
-    return { principal, roles, urls: store.default?.urls ?? urls, groups: [...(isOnlyInGroups ? [] : [undefined]), ...groups] }
+    return {
+      principal,
+      roles,
+      urls: store.default?.urls ?? urls,
+      groups: [...(isOnlyInGroups ? [] : [undefined]), ...groups],
+    }
   } finally {
     await client.close()
   }

@@ -36,7 +36,12 @@ export function addInvite(program: Command, context: CommandContext): void {
   withExamples(command, 'invite ada --role client', 'invite --list', 'invite --revoke ada')
 }
 
-async function invite(terminal: Terminal, client: ApiClient, name: string | undefined, options: Options): Promise<void> {
+async function invite(
+  terminal: Terminal,
+  client: ApiClient,
+  name: string | undefined,
+  options: Options,
+): Promise<void> {
   const { role: roles, revoke, json } = options
   if (name === undefined && options.list) return list(terminal, client, options)
   if (name === undefined && revoke !== undefined) {
@@ -44,7 +49,10 @@ async function invite(terminal: Terminal, client: ApiClient, name: string | unde
     return json ? printJson(terminal, revoked) : say(terminal, `revoked the invitation of ${revoke}`)
   }
   if (name === undefined || roles === undefined)
-    throw new OperatingError('bad-request', 'give a name and --role, such as "ada --role client", or only --list or --revoke')
+    throw new OperatingError(
+      'bad-request',
+      'give a name and --role, such as "ada --role client", or only --list or --revoke',
+    )
   const created = await client.call(invitationCreate, {
     name,
     roles,

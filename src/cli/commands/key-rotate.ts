@@ -18,7 +18,11 @@ type Change = { readonly overlapMs: number | undefined; readonly endGrants: bool
 /** Only the name and the secret are known of a rotation whose response was lost. */
 type Rotated = Partial<Result<typeof keyRotate.output>> & { readonly name: string; readonly key: string }
 
-export async function rotate(context: CommandContext, name: string | undefined, options: RotateOptions): Promise<ExitCode> {
+export async function rotate(
+  context: CommandContext,
+  name: string | undefined,
+  options: RotateOptions,
+): Promise<ExitCode> {
   const { terminal } = context
   const change = { overlapMs: durationOption('--overlap', options.overlap), endGrants: options.endGrants }
   const [store, urls] = [SavedLogins.of(terminal.env), urlsOf(terminal, options.url)]
@@ -32,7 +36,8 @@ export async function rotate(context: CommandContext, name: string | undefined, 
   }
   return withClient(context, options, async (client) => {
     const target = name ?? keyNameOf((await client.call(authWhoami, {})).principal)
-    if (target === null) throw new OperatingError('bad-request', 'you are not signed in with a key; name the key to rotate')
+    if (target === null)
+      throw new OperatingError('bad-request', 'you are not signed in with a key; name the key to rotate')
     const rotated = await client.call(keyRotate, { name: target, ...change })
     print(terminal, rotated, options, 'store it now, because it is not shown again')
   })

@@ -5,7 +5,14 @@ import { authWhoami, keyCreate, keyHoldings, keyList, keyRevoke } from '../../fe
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Result } from '../../operations/operation.ts'
 import { urlsOf } from '../client.ts'
-import { durationOption, talksToNode, urlOption, withClient, type CommandContext, type NodeOptions } from '../command.ts'
+import {
+  durationOption,
+  talksToNode,
+  urlOption,
+  withClient,
+  type CommandContext,
+  type NodeOptions,
+} from '../command.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { printJson, printPairs, printRows, timeText } from '../printers/printers.ts'
 import { say, warn, type Terminal } from '../printers/terminal.ts'

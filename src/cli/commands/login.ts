@@ -21,7 +21,9 @@ type LoginOptions = NodeOptions & RedirectOptions & { readonly keyFile?: string 
 export function addLogin(program: Command, context: CommandContext): void {
   const { terminal } = context
   withExamples(
-    addRedirectOptions(talksToNode(program.command('login').description("sign in at the cluster's issuer, or with an API key"))).option('--key-file <file>', 'save the API key from this file; - reads stdin'),
+    addRedirectOptions(
+      talksToNode(program.command('login').description("sign in at the cluster's issuer, or with an API key")),
+    ).option('--key-file <file>', 'save the API key from this file; - reads stdin'),
     'login --url https://mcp.example.org',
     'login --paste # The browser is on another machine',
   ).action((options: LoginOptions) =>
@@ -52,12 +54,7 @@ async function withStore(
   return exitCodes.done
 }
 
-async function login(
-  terminal: Terminal,
-  client: ApiClient,
-  store: SavedLogins,
-  options: LoginOptions,
-): Promise<void> {
+async function login(terminal: Terminal, client: ApiClient, store: SavedLogins, options: LoginOptions): Promise<void> {
   const offer = await client.call(loginShow, {}).catch((error: unknown) => {
     // An older node has no such route, and asks for a credential first.
     if (error instanceof OperatingError && ['not-found', 'unauthenticated'].includes(error.code)) return null

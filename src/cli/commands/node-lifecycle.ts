@@ -8,7 +8,8 @@ import {
   nodeDrain,
   nodeUndrain,
   nodeLeave,
-  nodeRemove, nodeReplace,
+  nodeRemove,
+  nodeReplace,
   raftStatus,
 } from '../../features/cluster/membership/operations.ts'
 import { clusterStatus } from '../../features/observability/status/operations.ts'

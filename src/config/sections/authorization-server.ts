@@ -1,6 +1,6 @@
 /** The `auth.authorizationServer` key: the cluster issues its own tokens to MCP clients. */
 import { z } from 'zod'
-import { structure, textList, wholeNumber } from '../keys.ts'
+import { optionalFlag, optionalWholeNumber, structure, textList, wholeNumber } from '../keys.ts'
 import type { Source } from '../source.ts'
 import type { AuthConfig } from './auth.ts'
 
@@ -21,12 +21,30 @@ const settings = z.strictObject({
       'a list of hosts or URIs, for example [localhost, claude.ai, "https://app.example.org/oauth/*", "cursor://*"]',
     test: isRedirectPattern,
   }),
-  // These two stay absent unless they are written, so that an unchanged file declares what it did in earlier releases.
-  clientDocuments: z.boolean().optional(),
-  refreshGraceMs: z.int().min(0).max(dayMs).optional(),
+  clientDocuments: optionalFlag('accept the URL of a metadata document as a client ID; unset means true'),
+  refreshGraceMs: optionalWholeNumber({
+    ...lifetime,
+    min: 0,
+    max: dayMs,
+    about: "how long a used refresh token still yields the grant's current tokens; unset means an hour",
+  }),
 })
 
-export type AuthorizationServerConfig = z.output<typeof settings>
+type Written = z.output<typeof settings>
+
+export type AuthorizationServerConfig = Omit<Written, 'clientDocuments' | 'refreshGraceMs'> & {
+  readonly clientDocuments?: boolean
+  readonly refreshGraceMs?: number
+}
+
+/** Leaves out the newer keys unless they are set, so that an unchanged file declares what it did in earlier releases. */
+export function declaredSettings({ clientDocuments, refreshGraceMs, ...older }: Written): AuthorizationServerConfig {
+  return {
+    ...older,
+    ...(clientDocuments !== null && { clientDocuments }),
+    ...(refreshGraceMs !== null && { refreshGraceMs }),
+  }
+}
 
 export const refreshGraceDefaultMs = 3_600_000
 

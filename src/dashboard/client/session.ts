@@ -11,9 +11,7 @@ export const identity = signal<Output<'auth.whoami'> | null>(null)
 export const signInReason = signal<string | null>(null)
 
 export function may(operation: OperationName): boolean {
-  return (
-    operation === 'auth.whoami' || isPublic(operation) || identity.value?.operations.includes(operation) === true
-  )
+  return operation === 'auth.whoami' || isPublic(operation) || identity.value?.operations.includes(operation) === true
 }
 
 type Renewal = { readonly session: string | null; readonly renewAt: number; readonly expiresAt: number }

@@ -4,7 +4,13 @@ import { useEffect, useRef } from 'preact/hooks'
 import { Field, toast } from './forms.tsx'
 import { Card } from './layout.tsx'
 
-type SecretProps = { title: string; label?: string; secret: string; onDismiss: () => void; children?: ComponentChildren }
+type SecretProps = {
+  title: string
+  label?: string
+  secret: string
+  onDismiss: () => void
+  children?: ComponentChildren
+}
 
 export function NewSecret({ title, label = 'Secret', secret, onDismiss, children }: SecretProps): VNode {
   const host = useRef<HTMLDivElement>(null)

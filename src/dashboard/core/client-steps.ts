@@ -49,5 +49,9 @@ export const clientSteps: Readonly<Record<string, ClientSteps>> = {
     entry: json('mcpServers', (serverUrl) => ({ serverUrl })),
     signIn: fromList,
   },
-  Zed: { where: "Add this to Zed's settings.json", entry: json('context_servers', (url) => ({ url })), signIn: fromList },
+  Zed: {
+    where: "Add this to Zed's settings.json",
+    entry: json('context_servers', (url) => ({ url })),
+    signIn: fromList,
+  },
 }

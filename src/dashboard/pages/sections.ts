@@ -70,7 +70,14 @@ export const sectionGroups: readonly SectionGroup[] = [
     title: 'Access',
     isFolded: true,
     sections: [
-      { path: 'setup', title: 'Set up a client', icon: 'tools', needs: 'client.setup', Index: SetupPage, Detail: SetupPage },
+      {
+        path: 'setup',
+        title: 'Set up a client',
+        icon: 'tools',
+        needs: 'client.setup',
+        Index: SetupPage,
+        Detail: SetupPage,
+      },
       {
         path: 'connections',
         icon: 'connections',

@@ -45,7 +45,8 @@ export function SignIn(): VNode {
             Sign in
           </button>
           <small>
-            Ask an administrator for an invitation. After <code>quorate connect</code>, get your key with <code>quorate key print</code>.
+            Ask an administrator for an invitation. After <code>quorate connect</code>, get your key with{' '}
+            <code>quorate key print</code>.
           </small>
         </Form>
       </div>

@@ -15,7 +15,10 @@ const isVoter = async (cluster, { id }) => (await cluster.admin('GET /raft')).vo
 async function loseDiskAndReplace(cluster, machine) {
   machine.cutPower()
   machine.wipe()
-  await cluster.waitFor('the replacement', async () => (await cluster.send(adminKey, `POST /nodes/${machine.id}/replace`, {})).status === 200)
+  await cluster.waitFor(
+    'the replacement',
+    async () => (await cluster.send(adminKey, `POST /nodes/${machine.id}/replace`, {})).status === 200,
+  )
 }
 
 async function expectBack(cluster, machine) {

@@ -7,7 +7,14 @@ const verifier = 'v'.repeat(43)
 
 export function authorize(cluster, client_id: string, more = {}) {
   const code_challenge = createHash('sha256').update(verifier).digest('base64url')
-  const query = { response_type: 'code', client_id, redirect_uri, code_challenge, code_challenge_method: 'S256', ...more }
+  const query = {
+    response_type: 'code',
+    client_id,
+    redirect_uri,
+    code_challenge,
+    code_challenge_method: 'S256',
+    ...more,
+  }
   return cluster.fetch(`/oauth/authorize?${new URLSearchParams(query).toString()}`)
 }
 
@@ -18,12 +25,20 @@ export async function signIn(cluster, key: string, more = {}) {
       headers: { 'content-type': 'application/x-www-form-urlencoded', ...headers },
       body: new URLSearchParams(fields).toString(),
     })
-  const body = JSON.stringify({ client_name: 'Editor', redirect_uris: [redirect_uri], token_endpoint_auth_method: 'none' })
+  const body = JSON.stringify({
+    client_name: 'Editor',
+    redirect_uris: [redirect_uri],
+    token_endpoint_auth_method: 'none',
+  })
   const { client_id } = JSON.parse((await cluster.fetch('/oauth/register', { method: 'POST', body })).text)
   await cluster.time.sleep(500)
   const page = await authorize(cluster, client_id, more)
   const [, ticket] = /name="ticket" value="([^"]+)"/.exec(page.text)
-  const { headers } = await post('/oauth/authorize', { ticket, choice: 'key', key }, { cookie: page.cookies.join('; ') })
+  const { headers } = await post(
+    '/oauth/authorize',
+    { ticket, choice: 'key', key },
+    { cookie: page.cookies.join('; ') },
+  )
   const exchange = async (fields) => JSON.parse((await post('/oauth/token', { client_id, ...fields })).text)
   const code = new URL(headers['location']).searchParams.get('code')
   return {
@@ -33,5 +48,8 @@ export async function signIn(cluster, key: string, more = {}) {
 }
 
 export async function isAccepted(cluster, { access_token }): Promise<boolean> {
-  return (await cluster.fetch('/mcp', { method: 'DELETE', headers: { authorization: `Bearer ${access_token}` } })).status !== 401
+  return (
+    (await cluster.fetch('/mcp', { method: 'DELETE', headers: { authorization: `Bearer ${access_token}` } })).status !==
+    401
+  )
 }

@@ -13,7 +13,8 @@ const keyFor = async (cluster, name, role = 'client', more = {}) =>
   (await cluster.admin('POST /keys', { name, roles: [role], ...more })).key
 const invite = async (cluster, name, more = {}, key = adminKey) =>
   tokenOf((await cluster.must(key, 'POST /invitations', { name, roles: ['client'], ...more })).link)
-const accept = (cluster, token, newKey?, options?) => cluster.send(null, 'POST /invitation/accept', { token, newKey }, options)
+const accept = (cluster, token, newKey?, options?) =>
+  cluster.send(null, 'POST /invitation/accept', { token, newKey }, options)
 const refusalOf = async (answer) => (await answer).body.error?.message
 const principalOf = async (cluster, key, machine?) =>
   (await cluster.send(key, 'GET /whoami', undefined, { machine })).body.principal
@@ -29,7 +30,10 @@ describe('a link', () => {
         const racing = keys.map(async (key, at) => {
           let answer = await accept(cluster, token, key, { machine: cluster.machines[at] })
           const isSettled = () => [201, 401].includes(answer.status)
-          await cluster.waitFor('a verdict', async () => isSettled() || void (answer = await accept(cluster, token, key)))
+          await cluster.waitFor(
+            'a verdict',
+            async () => isSettled() || void (answer = await accept(cluster, token, key)),
+          )
           return answer.status === 201
         })
         await cluster.time.sleep(delayMs)
@@ -46,18 +50,28 @@ describe('a link', () => {
     simulate({ nodes: 1, config }, async (cluster) => {
       const token = await invite(cluster, 'ada', { keyExpiresInMs: 60_000 })
       for (const _ of [1, 2])
-        expect(await cluster.must(null, 'POST /invitation/preview', { token })).toMatchObject({ name: 'ada', status: 'pending' })
+        expect(await cluster.must(null, 'POST /invitation/preview', { token })).toMatchObject({
+          name: 'ada',
+          status: 'pending',
+        })
       const { key, createdAt, expiresAt, createdBy } = (await accept(cluster, token)).body
-      expect([await principalOf(cluster, key), expiresAt - createdAt, createdBy]).toEqual(['key:ada', 60_000, 'key:admin'])
+      expect([await principalOf(cluster, key), expiresAt - createdAt, createdBy]).toEqual([
+        'key:ada',
+        60_000,
+        'key:admin',
+      ])
       expect(await refusalOf(accept(cluster, token))).toContain('has been used')
       await cluster.send(adminKey, `DELETE /invitations/${token}`)
       await cluster.time.sleep(2000)
       const { records } = await cluster.admin('GET /audit')
       for (const action of ['invitation.create', 'invitation.accept'])
-        expect(records).toContainEqual(expect.objectContaining({ action, target: 'ada', roles: ['client'], outcome: 'ok' }))
+        expect(records).toContainEqual(
+          expect.objectContaining({ action, target: 'ada', roles: ['client'], outcome: 'ok' }),
+        )
       const snapshot = (await cluster.send(adminKey, 'GET /snapshot')).text
       expect(snapshot).toContain('invitations')
-      for (const secret of [token, key]) expect(JSON.stringify([records, cluster.lines, snapshot])).not.toContain(secret.slice(4))
+      for (const secret of [token, key])
+        expect(JSON.stringify([records, cluster.lines, snapshot])).not.toContain(secret.slice(4))
     }))
 
   it('ends when it expires, is revoked or replaced, or its inviter or its name is gone', () =>
@@ -79,7 +93,14 @@ describe('a link', () => {
       await cluster.time.sleep(1000)
       const refusals = await Promise.all(tokens.map((token) => refusalOf(accept(cluster, token))))
       expect(refusals.map((text) => /expired|does not know|void/.exec(text)?.[0])).toEqual([
-        'void', 'expired', 'does not know', 'does not know', 'does not know', 'void', 'does not know', undefined,
+        'void',
+        'expired',
+        'does not know',
+        'does not know',
+        'does not know',
+        'void',
+        'does not know',
+        undefined,
       ])
     }))
 })
@@ -117,13 +138,19 @@ describe('a rotation', () => {
       const steps = { wait: { sleepMs: 5000 }, count: { tool: 'notes__count', dependsOn: ['wait'] } }
       const run = await cluster.must(old, 'POST /runs', { definition: { steps } })
       const { key } = await cluster.must(old, 'POST /keys/ada/rotate', {})
-      expect([await everywhere(cluster, old), await everywhere(cluster, key)]).toEqual([Array(3).fill(undefined), Array(3).fill('key:ada')])
+      expect([await everywhere(cluster, old), await everywhere(cluster, key)]).toEqual([
+        Array(3).fill(undefined),
+        Array(3).fill('key:ada'),
+      ])
       await cluster.time.sleep(10_000)
       expect((await cluster.must(key, `GET /runs/${run.id}`)).status).toBe('succeeded')
       expect(await count(key)).toBe(first.replace(/1$/, '3'))
       expect(await isAccepted(cluster, tokens)).toBe(true)
       const { deletes, leaves } = await cluster.admin('GET /keys/ada/holdings')
-      expect(deletes.slice(1).map(({ text }) => text)).toEqual(['1 personal account (token)', '1 client sign-in (Editor)'])
+      expect(deletes.slice(1).map(({ text }) => text)).toEqual([
+        '1 personal account (token)',
+        '1 client sign-in (Editor)',
+      ])
       expect(leaves.map(({ kind }) => kind)).toEqual(['runs'])
       await cluster.admin('DELETE /keys/ada')
       expect([await principalOf(cluster, key), await isAccepted(cluster, tokens)]).toEqual([undefined, false])
@@ -140,7 +167,10 @@ describe('a rotation', () => {
       await cluster.start()
       expect(await everywhere(cluster, old)).toEqual(Array(3).fill('key:ada'))
       await cluster.time.sleep(30_000)
-      expect([await principalOf(cluster, old), await principalOf(cluster, change.newKey)]).toEqual([undefined, 'key:ada'])
+      expect([await principalOf(cluster, old), await principalOf(cluster, change.newKey)]).toEqual([
+        undefined,
+        'key:ada',
+      ])
     }))
 
   it('ends the grants of a leaked key, and no later one', () =>
@@ -161,7 +191,10 @@ it('one admin remains when two revoke each other at once, unless it is forced', 
     expect(await refusalOf(cluster.send(adminKey, 'DELETE /keys/admin'))).toContain('last admin key')
     const keys = { admin: adminKey, second: await keyFor(cluster, 'second', 'admin') }
     await cluster.time.sleep(1000)
-    const answers = await Promise.all([cluster.send(keys.second, 'DELETE /keys/admin'), cluster.send(adminKey, 'DELETE /keys/second')])
+    const answers = await Promise.all([
+      cluster.send(keys.second, 'DELETE /keys/admin'),
+      cluster.send(adminKey, 'DELETE /keys/second'),
+    ])
     expect(answers.filter(({ status }) => status === 200)).toHaveLength(1)
     const last = answers[0].status === 200 ? 'second' : 'admin'
     expect((await cluster.must(keys[last], `GET /keys/${last}/holdings`)).isLastAdmin).toBe(true)
@@ -193,7 +226,11 @@ it('invitations, rotations and fresh keys wait for their feature level, and the 
   simulate({ nodes: 1, config: { ...config, cluster: { featureLevelMax: 4 } } }, async (cluster) => {
     const old = await keyFor(cluster, 'ada')
     const fields = { name: 'bob', roles: ['client'] }
-    for (const [route, body] of [['POST /invitations', fields], ['POST /keys', { ...fields, fresh: true }], ['POST /keys/ada/rotate', {}]])
+    for (const [route, body] of [
+      ['POST /invitations', fields],
+      ['POST /keys', { ...fields, fresh: true }],
+      ['POST /keys/ada/rotate', {}],
+    ])
       expect((await cluster.send(adminKey, route, body)).body.error.code).toBe('upgrade-required')
     expect((await cluster.send(adminKey, 'DELETE /keys/admin')).status).toBe(409)
     await cluster.admin('POST /upgrade/finalize', {})

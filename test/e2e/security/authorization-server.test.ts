@@ -46,7 +46,12 @@ beforeAll(async () => {
     config: {
       log: { level: 'debug' },
       http: { publicUrl },
-      auth: { ...issuer.auth, apiKeys, authorizationServer: { refreshGraceMs: 0 }, roles: { agent: { groups: ['desk'] } } },
+      auth: {
+        ...issuer.auth,
+        apiKeys,
+        authorizationServer: { refreshGraceMs: 0 },
+        roles: { agent: { groups: ['desk'] } },
+      },
       groups: { desk: { include: ['search__*'] } },
       policies: [{ name: 'careful', tools: ['search__leak'], approval: {} }],
     },

@@ -38,7 +38,8 @@ async function kill(id: string) {
   if (node?.kill('SIGKILL')) await once(node, 'exit')
 }
 
-const hasThreeVoters = async () => JSON.parse((await operator('raft status --json')).stdout || '{}').voters?.length === 3
+const hasThreeVoters = async () =>
+  JSON.parse((await operator('raft status --json')).stdout || '{}').voters?.length === 3
 
 beforeAll(async () => {
   const port = Number((await roomyAddresses())['http'].split(':')[1])
@@ -50,7 +51,8 @@ beforeAll(async () => {
     fs.writeFileSync(at(file), read(file).replace('allowCommands: sandboxed', 'allowCommands: true'))
     start(id)
   }
-  for (const url of urls.split(',')) await until(url, async () => (await operator(`kv put up true --url ${url}`)).code === 0)
+  for (const url of urls.split(','))
+    await until(url, async () => (await operator(`kv put up true --url ${url}`)).code === 0)
   const { command, args } = fixture('echo')
   expect(await operator('server add echo --stateless --replicas 3 --', command, ...args)).toMatchObject({ code: 0 })
 }, 180_000)
@@ -74,15 +76,25 @@ it('a key signs in with "login", and each client is told how to trust the CA', a
   expect((await as('cy', 'client install codex', env)).stderr).toContain('run "quorate login"')
   expect((await as('cy', `login --key-file ${at('cy.key')}`, env)).stderr).toContain('signed in as key:cy')
   expect((await as('cy', 'client install codex', env)).stderr).not.toContain('warning')
-  expect((await as('cy', 'client install codex --direct --force', env)).stderr).toMatch(/SSL_CERT_FILE=.*codex mcp login/s)
-  expect((await as('cy', `client install cursor --url ${urls.split(',')[0]}`)).stderr).toContain("refuse the cluster's private CA")
+  expect((await as('cy', 'client install codex --direct --force', env)).stderr).toMatch(
+    /SSL_CERT_FILE=.*codex mcp login/s,
+  )
+  expect((await as('cy', `client install cursor --url ${urls.split(',')[0]}`)).stderr).toContain(
+    "refuse the cluster's private CA",
+  )
 })
 
 it("a colleague's client calls a tool after one command, and after a rotation and the loss of a node", async () => {
   const link = await linkFor('ada')
   fs.mkdirSync(at('ada/.cursor'), { recursive: true })
-  expect(await as('ada', `connect ${link}`)).toMatchObject({ code: 0, stderr: expect.stringContaining('restart Cursor') })
-  expect(await as('eve', `connect ${link}`)).toMatchObject({ code: 6, stderr: expect.stringContaining('has been used') })
+  expect(await as('ada', `connect ${link}`)).toMatchObject({
+    code: 0,
+    stderr: expect.stringContaining('restart Cursor'),
+  })
+  expect(await as('eve', `connect ${link}`)).toMatchObject({
+    code: 6,
+    stderr: expect.stringContaining('has been used'),
+  })
   expect((await as('ada', `connect ${await linkFor('other')}`)).stderr).toContain('that key would be lost')
   expect((await as('ada', 'connect')).stderr).toContain('already has the entry')
   const old = (await as('ada', 'key print')).stdout.trim()
@@ -92,10 +104,17 @@ it("a colleague's client calls a tool after one command, and after a rotation an
   const client = new Client({ name: 'editor', version: '1' })
   await client.connect(new StdioClientTransport({ ...entry, env: { ...entry.env, HOME: at('ada') }, stderr: 'ignore' }))
   onTestFinished(() => client.close())
-  const calls = () => client.callTool({ name: 'echo__pid' }).then(({ isError }) => !isError, () => false)
+  const calls = () =>
+    client.callTool({ name: 'echo__pid' }).then(
+      ({ isError }) => !isError,
+      () => false,
+    )
   await until('the first call', calls)
 
-  expect(await as('ada', 'key rotate')).toMatchObject({ code: 0, stderr: expect.stringContaining('the old secret has ended') })
+  expect(await as('ada', 'key rotate')).toMatchObject({
+    code: 0,
+    stderr: expect.stringContaining('the old secret has ended'),
+  })
   expect(await calls()).toBe(true)
   expect((await as('ada', `whoami --url ${urls}`, { QUORATE_API_KEY: old })).code).toBe(6)
   await kill('n1')
@@ -109,7 +128,9 @@ it('a node that has lost its disk returns with a token, and a restore needs noth
   fs.rmSync(at('n1/data'), { recursive: true })
   await until('the replacement', async () => (await operator('node replace n1')).code === 0)
   await operator('token create --out', at('n1/join.token'))
-  const withToken = read('n1/cluster.yaml').replace(/ *bootstrapExpect.*\n/, '').replace(/secretFile.*/, `tokenFile: ${at('n1/join.token')}`)
+  const withToken = read('n1/cluster.yaml')
+    .replace(/ *bootstrapExpect.*\n/, '')
+    .replace(/secretFile.*/, `tokenFile: ${at('n1/join.token')}`)
   fs.writeFileSync(at('n1/cluster.yaml'), withToken)
   start('n1')
   await until('its vote', hasThreeVoters)
@@ -118,7 +139,9 @@ it('a node that has lost its disk returns with a token, and a restore needs noth
   await Promise.all(ids.map(kill))
   for (const name of fs.readdirSync(at('n1/data')))
     if (!['audit', 'cluster.json', 'secrets.json'].includes(name)) fs.rmSync(at(`n1/data/${name}`), { recursive: true })
-  expect(await operator('snapshot restore --node-id n1 --data-dir', at('n1/data'), at('backup'))).toMatchObject({ code: 0 })
+  expect(await operator('snapshot restore --node-id n1 --data-dir', at('n1/data'), at('backup'))).toMatchObject({
+    code: 0,
+  })
   start('n1')
   await until("the colleague's key", async () => (await as('ada', 'whoami')).code === 0)
 }, 240_000)

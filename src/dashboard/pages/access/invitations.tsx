@@ -35,7 +35,8 @@ export function NewLink({ invited, onDismiss }: { invited: Invited; onDismiss: (
   return (
     <NewSecret title={`Invitation for ${name}`} label="Link" secret={link} onDismiss={onDismiss}>
       <p>
-        Send it to {name} alone. It works once, until {formatDate(expiresAt)}. {replaced && 'The earlier link no longer works.'}
+        Send it to {name} alone. It works once, until {formatDate(expiresAt)}.{' '}
+        {replaced && 'The earlier link no longer works.'}
       </p>
       <Holdings title="The key will take over" holdings={takesOver} />
       <Holdings title="The key gets nothing of what an earlier one has left" holdings={declines} />

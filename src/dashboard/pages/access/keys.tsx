@@ -34,7 +34,16 @@ export function KeysPage(): VNode {
     <Page
       title="API keys"
       summary="Keys for people and programs. A change takes effect on all nodes."
-      actions={isOn && created === null && invited === null && <><Invite onDone={setInvited} /><CreateKey onDone={setCreated} /></>}
+      actions={
+        isOn &&
+        created === null &&
+        invited === null && (
+          <>
+            <Invite onDone={setInvited} />
+            <CreateKey onDone={setCreated} />
+          </>
+        )
+      }
     >
       {created && (
         <NewSecret title={`New key ${created.name}`} secret={created.key} onDismiss={() => setCreated(null)} />
@@ -54,10 +63,14 @@ export function KeysPage(): VNode {
                 Created: ({ source, createdAt }) => (source === 'file' ? 'in a file' : optional(createdAt, formatDate)),
                 By: ({ createdBy }) => createdBy || missing,
                 Expires: ({ expiresAt }) => (expiresAt === null ? 'never' : formatDate(expiresAt)),
-                ...actionsColumn<(typeof keys)[number]>(
-                  ['key.rotate', 'key.revoke'],
-                  ({ name, status, source }) => <>{status === 'active' && source === 'api' && (may('key.create') || name === ownKeyName()) && <RotateKey name={name} onDone={setCreated} />}{status !== 'revoked' && <RevokeKey name={name} />}</>,
-                ),
+                ...actionsColumn<(typeof keys)[number]>(['key.rotate', 'key.revoke'], ({ name, status, source }) => (
+                  <>
+                    {status === 'active' && source === 'api' && (may('key.create') || name === ownKeyName()) && (
+                      <RotateKey name={name} onDone={setCreated} />
+                    )}
+                    {status !== 'revoked' && <RevokeKey name={name} />}
+                  </>
+                )),
               }}
             />
           )}
@@ -84,7 +97,11 @@ function CreateKey({ onDone }: { onDone: (created: Output<'key.create'>) => void
   )
 }
 
-export function RotateKey(props: { name: string; label?: string; onDone: (rotated: Output<'key.rotate'>) => void }): VNode {
+export function RotateKey(props: {
+  name: string
+  label?: string
+  onDone: (rotated: Output<'key.rotate'>) => void
+}): VNode {
   const { name, label = 'Rotate', onDone } = props
   const rotate = async ({ overlap, endGrants }: FormValues): Promise<void> => {
     const input = { name, overlapMs: Number(overlap), endGrants: endGrants !== undefined }

@@ -5,7 +5,11 @@ import type { Output } from '../../client/operations.ts'
 import { useQuery } from '../../client/query.ts'
 import { Field, type FormValues } from '../../components/forms.tsx'
 
-export function personOf({ name = '', roles = '', heritage }: FormValues): { name: string; roles: string[]; fresh?: boolean } {
+export function personOf({ name = '', roles = '', heritage }: FormValues): {
+  name: string
+  roles: string[]
+  fresh?: boolean
+} {
   return {
     name: name.trim(),
     roles: roles.split(',').flatMap((role) => role.trim() || []),
@@ -38,7 +42,13 @@ export function PersonFields(): VNode {
   )
 }
 
-export function Holdings({ title, holdings = [] }: { title: string; holdings?: Output<'key.holdings'>['leaves'] }): VNode | null {
+export function Holdings({
+  title,
+  holdings = [],
+}: {
+  title: string
+  holdings?: Output<'key.holdings'>['leaves']
+}): VNode | null {
   if (holdings.length === 0) return null
   return (
     <p>

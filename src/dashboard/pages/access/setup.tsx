@@ -21,7 +21,11 @@ export function SetupPage(): VNode {
     <Page
       title="Set up a client"
       summary="Connect your editor or agent to this cluster."
-      actions={own !== undefined && <RotateKey name={own} label="Rotate my key" onDone={(rotated) => (issuedKey.value = rotated.key)} />}
+      actions={
+        own !== undefined && (
+          <RotateKey name={own} label="Rotate my key" onDone={(rotated) => (issuedKey.value = rotated.key)} />
+        )
+      }
     >
       {key && <NewSecret title="Your key" secret={key} onDismiss={() => (issuedKey.value = null)} />}
       <Loaded query={setup}>
@@ -80,7 +84,8 @@ function ByHand({ urls: [base], ca, offersOAuth }: Output<'client.setup'>): VNod
             <a href={`data:application/x-pem-file,${encodeURIComponent(ca)}`} download="quorate-ca.pem">
               quorate-ca.pem
             </a>
-            , and {caVariable ? `start ${name} with its path in ${caVariable}.` : "add it to the system's certificates."}
+            , and{' '}
+            {caVariable ? `start ${name} with its path in ${caVariable}.` : "add it to the system's certificates."}
           </p>
         )}
         <Code label={where} value={entry?.(url)} />

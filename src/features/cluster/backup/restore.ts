@@ -42,7 +42,9 @@ export async function restoreSnapshot(options: {
   const { file, dataDir, nodeId, voters, clusterId, secretFile, discardSecrets = false } = options
   if (!voters.includes(nodeId))
     throw new OperatingError('bad-request', `node ${nodeId} is not one of the voters ${voters.join(', ')}`)
-  const found = (await namesIn(realFiles, dataDir)).filter((name) => ![auditFolder, membershipFileName, secretsFileName].includes(name))
+  const found = (await namesIn(realFiles, dataDir)).filter(
+    (name) => ![auditFolder, membershipFileName, secretsFileName].includes(name),
+  )
   if (found.length > 0)
     throw new OperatingError(
       'bad-request',
@@ -75,7 +77,10 @@ const auditFolder = 'audit'
 async function verifyKept({ rows }: StateImage, dataDir: string, nodeId: NodeId): Promise<void> {
   const kept = await readMembership(realFiles, dataDir)
   if (kept !== null && kept.node !== nodeId)
-    throw new OperatingError('bad-request', `${dataDir} belongs to node ${kept.node}; correct --node-id, or delete ${membershipFileName}`)
+    throw new OperatingError(
+      'bad-request',
+      `${dataDir} belongs to node ${kept.node}; correct --node-id, or delete ${membershipFileName}`,
+    )
   const secret = (await rotatedSecretIn(realFiles, dataDir)) ?? kept?.joined?.secret
   const needed = secretIdsOf(rows)
   if (secret === undefined || needed.length === 0 || needed.includes(ClusterSecret.from(secret).id)) return

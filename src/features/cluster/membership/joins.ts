@@ -102,7 +102,10 @@ export class Joins {
     const used = await cluster.propose({ kind: 'token-use', id: tokenId, node }, stepMs)
     const isAwaited = this.#configuration().learners.includes(node)
     if (used.kind === 'refused' && isAwaited && used.reason !== 'revoked')
-      throw new OperatingError('wiped-node', `the cluster awaits node ${node}, but ${tokenRefused(tokenId, used.reason).message}`)
+      throw new OperatingError(
+        'wiped-node',
+        `the cluster awaits node ${node}, but ${tokenRefused(tokenId, used.reason).message}`,
+      )
     if (used.kind === 'refused') throw tokenRefused(tokenId, used.reason)
     if (isAwaited) return
     await cluster.change({ kind: 'add-learner', node, promote: false }, stepMs)

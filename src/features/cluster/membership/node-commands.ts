@@ -94,7 +94,11 @@ export class NodeCommands {
       await changeConfiguration({ kind: 'add-learner', node, promote }, Math.max(1, endMs - clock.monotonic()), false)
     } catch (cause) {
       const next = `finish with: quorate raft add-learner ${node}${promote ? ' --promote' : ''}`
-      throw new OperatingError('outcome-unknown', `replace ${node}: it was removed, but may not be admitted again; ${next}`, { cause })
+      throw new OperatingError(
+        'outcome-unknown',
+        `replace ${node}: it was removed, but may not be admitted again; ${next}`,
+        { cause },
+      )
     }
   }
 

@@ -23,7 +23,6 @@ export function handleAccess(operations: OperationRegistry, access: Authorizer, 
       .list()
       .flatMap((operation) => (access.mayInvoke(request, operation) ? [operation.name] : [])),
   }))
-
 }
 
 /** Has the nodes apply everything that is committed, such as a revocation. Returns those that did not confirm it. */

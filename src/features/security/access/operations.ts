@@ -135,7 +135,10 @@ export const keyRevoke = defineOperation({
   summary: 'Revoke an API key on all nodes and close its streams',
   method: 'DELETE',
   path: '/v1/keys/{name}',
-  input: z.strictObject({ name, force: z.boolean().optional().describe('Revoke it even if it is the last admin key.') }),
+  input: z.strictObject({
+    name,
+    force: z.boolean().optional().describe('Revoke it even if it is the last admin key.'),
+  }),
   output: z.object({ name: z.string(), revoked: z.literal(true), unconfirmed }),
   permission: 'admin',
   mutates: true,

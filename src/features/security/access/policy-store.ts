@@ -1,4 +1,5 @@
 import { hasAuthentication, type AuthConfig, type JwtConfig, type LoginConfig } from '../../../config/sections/auth.ts'
+import { declaredSettings } from '../../../config/sections/authorization-server.ts'
 import { levelOf } from '../../../model/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
@@ -176,6 +177,6 @@ function declarationOf(auth: AuthConfig, hasHook: boolean): Declaration {
     jwt: jwt === null || (jwt.audienceClaim ?? 'aud') !== 'aud' ? jwt : withoutAudienceClaim(jwt),
     roles,
     ...(staleMaxMs !== null && { staleMaxMs }),
-    ...(authorizationServer && { authorizationServer }),
+    ...(authorizationServer && { authorizationServer: declaredSettings(authorizationServer) }),
   }
 }

@@ -17,7 +17,12 @@ export type AuthorizationRequest = Reply & Pick<NewGrant, 'client' | 'resource' 
 /** Throws if the client or its redirect URI is invalid. Any other error is returned, because the client may be told of it. */
 export async function readAuthorizationRequest(
   query: URLSearchParams,
-  { clients, issuer, allowRedirects, clientDocuments }: { clients: Clients; issuer: string; allowRedirects: readonly string[] } & DocumentSetting,
+  {
+    clients,
+    issuer,
+    allowRedirects,
+    clientDocuments,
+  }: { clients: Clients; issuer: string; allowRedirects: readonly string[] } & DocumentSetting,
 ): Promise<AuthorizationRequest | (Reply & { readonly error: OAuthError })> {
   const { redirectUris, ...client } = await clients.find(required(query, 'client_id'), { clientDocuments })
   const only = redirectUris.length === 1 ? redirectUris[0] : undefined

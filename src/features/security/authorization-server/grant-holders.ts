@@ -35,7 +35,10 @@ export class GrantHolders implements IssuedTokens {
   }
 
   /** Null if the key has ended, or the cluster no longer trusts the grant's issuer. */
-  holderOf(id: string, { owner, login, createdAt }: Pick<StoredGrant, 'owner' | 'login' | 'createdAt'>): Identity | null {
+  holderOf(
+    id: string,
+    { owner, login, createdAt }: Pick<StoredGrant, 'owner' | 'login' | 'createdAt'>,
+  ): Identity | null {
     const policy = this.#ports.policies.current
     if (login === undefined) {
       const principal = policy.grantor(owner, createdAt)

@@ -127,22 +127,22 @@ export const authorizationState = defineModule({
   },
 })
 
-    /** Judges a code or a refresh token. `lifeMs` is how long the grant then lasts without another use. */
-    function use({ tables, index, time }: ApplyContext<typeof specs>, { id, serial, lifeMs }: Use): Verdict {
-      const grant = tables.grants.get(id)
-      if (grant === undefined) return 'unknown'
-      const isRepeat = serial !== 0 && serial === grant.parent
-      // A serial is above the stored one after a restore from an older backup.
-      if (serial < grant.serial && !isRepeat) {
-        tables.grants.delete(id)
-        return 'reused'
-      }
-      if (isRepeat && time - grant.refreshedAt < promptRepeatMs) return { serial: grant.serial }
-      const next = Math.max(serial, grant.serial) + 1
-      const serials = { serial: next, parent: serial, validFrom: isRepeat ? next : grant.validFrom, index }
-      tables.grants.set(id, { ...grant, ...serials, refreshedAt: time, expiresAt: time + lifeMs })
-      return { serial: next }
-    }
+/** Judges a code or a refresh token. `lifeMs` is how long the grant then lasts without another use. */
+function use({ tables, index, time }: ApplyContext<typeof specs>, { id, serial, lifeMs }: Use): Verdict {
+  const grant = tables.grants.get(id)
+  if (grant === undefined) return 'unknown'
+  const isRepeat = serial !== 0 && serial === grant.parent
+  // A serial is above the stored one after a restore from an older backup.
+  if (serial < grant.serial && !isRepeat) {
+    tables.grants.delete(id)
+    return 'reused'
+  }
+  if (isRepeat && time - grant.refreshedAt < promptRepeatMs) return { serial: grant.serial }
+  const next = Math.max(serial, grant.serial) + 1
+  const serials = { serial: next, parent: serial, validFrom: isRepeat ? next : grant.validFrom, index }
+  tables.grants.set(id, { ...grant, ...serials, refreshedAt: time, expiresAt: time + lifeMs })
+  return { serial: next }
+}
 
 function oldestAtLimit({ grants }: Tables<typeof specs>, owner: string): string | null {
   const owned = grants.entries().filter(([, grant]) => grant.owner === owner)

@@ -110,7 +110,12 @@ export function handleInvitations(operations: OperationRegistry, ports: Invitati
   operations.register(declared.clientSetup, () => {
     const ca = ownCa(ports)
     const { jwt, authorizationServer } = access.policies.current
-    return { urls: urlsOf(ports), link: linkTo(ports, null, ca), ca, offersOAuth: (authorizationServer ?? jwt) !== null }
+    return {
+      urls: urlsOf(ports),
+      link: linkTo(ports, null, ca),
+      ca,
+      offersOAuth: (authorizationServer ?? jwt) !== null,
+    }
   })
 }
 

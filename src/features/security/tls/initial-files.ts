@@ -59,7 +59,10 @@ export async function initialFiles(
       }),
       tls: { certFile: at('cert.pem'), keyFile: at('key.pem') },
       // A private cluster may be unable to fetch a client's metadata document.
-      auth: { apiKeys: [{ name: 'admin', sha256: sha256Hex(adminKey), roles: ['admin'] }], authorizationServer: { clientDocuments: false } },
+      auth: {
+        apiKeys: [{ name: 'admin', sha256: sha256Hex(adminKey), roles: ['admin'] }],
+        authorizationServer: { clientDocuments: false },
+      },
       registry: { allowCommands: 'sandboxed', ...(allowPaths.length > 0 && { allowPaths }) },
       mcpServers: {},
     }
@@ -69,7 +72,10 @@ export async function initialFiles(
       `# cluster.example.yaml describes every key.\n${stringify(config, { lineWidth: 0 })}`,
     )
     // The chain ends with the CA, so that the node can pin it in invitations.
-    files.set(`${id}/secret`, `${secret}\n`).set(`${id}/cert.pem`, cert + authority.cert).set(`${id}/key.pem`, key)
+    files
+      .set(`${id}/secret`, `${secret}\n`)
+      .set(`${id}/cert.pem`, cert + authority.cert)
+      .set(`${id}/key.pem`, key)
   }
   return { files, nodes: nodes.map(({ id, host, advertise }) => ({ id, host, url: `https://${advertise.http}` })) }
 }

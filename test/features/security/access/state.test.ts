@@ -4,7 +4,13 @@ import { memoryState } from '../../../doubles/memory-state.ts'
 
 it('a restore keeps a rotated key, and no link, because the old cluster may have accepted it', () => {
   const state = memoryState(accessState, { now: () => 1000 })
-  const fields = { roles: ['client'], isFresh: false, inviter: { id: 'key:admin', roles: [] }, keyLifeMs: null, ca: null }
+  const fields = {
+    roles: ['client'],
+    isFresh: false,
+    inviter: { id: 'key:admin', roles: [] },
+    keyLifeMs: null,
+    ca: null,
+  }
   for (const name of ['ada', 'bob']) state.apply('invite', { ...fields, name, hash: `link of ${name}`, lifeMs: 1000 })
   state.apply('accept', { hash: 'link of ada', keyHash: 'first' })
   const from = { firstHash: 'first', count: 0 }
