@@ -105,7 +105,7 @@ export class Pool {
 
   add(seat: Seat): void {
     this.#seats.add(seat)
-    if (seat.quota.isProgram) this.#timer ??= this.clock.after(measureEveryMs, () => this.#measure())
+    if (seat.quota.isProgram) this.#timer ??= this.clock.after(measureEveryMs, () => this.#watch())
   }
 
   delete(seat: Seat): void {
@@ -115,19 +115,21 @@ export class Pool {
     this.#timer = null
   }
 
-  /** Evicts what one more process needs, or returns the refusal. `weight` is what it adds to the quota. */
-  makeRoom(quota: Quota, { claim, weight, spared }: Need): OperatingError | null {
+  /** Evicts what one more process needs, or returns the refusal. `spared` is its seat, if it has one already. */
+  makeRoom(quota: Quota, claim: Claim, spared: Seat | undefined): OperatingError | null {
+    const isNew = spared === undefined
     const mayGo = (seat: Seat): boolean => seat !== spared && (claim === 'any' || seat.member.stake === 'nothing')
     const own = [...this.#seats].filter((seat) => seat.quota === quota)
     // Processes exit slowly. Limit them, so that rapid opening and closing cannot pile them up.
-    if (weight > 0 && own.filter(({ phase }) => phase !== 'seated').length > quota.max)
+    if (isNew && own.filter(({ phase }) => phase !== 'seated').length > quota.max)
       return this.#refusal(quota, 'isolatedMax')
-    while (weight > 0 && weightOf(own) + weight > quota.max) {
+    while (isNew && weightOf(own) >= quota.max) {
       const [seat] = inEvictionOrder(own.filter((each) => each.member.weight > 0 && mayGo(each)))
       if (seat === undefined) return this.#refusal(quota, 'isolatedMax')
       this.#evict(seat, 'isolatedMax')
     }
     if (!quota.isProgram) return null
+    this.#measure()
     const neededBytes = this.#typicalOf(quota.server)
     if (claim === 'any' && !this.#isBound(quota)) return null
     // To take the state of a user who is at work would only pass the shortage on, and cost each of them their state in turn.
@@ -197,7 +199,15 @@ export class Pool {
     return new OperatingError('overloaded', message, { retry: 'after', retryAfterMs, details })
   }
 
-  /** Reads a few processes at a time, the most overdue first, and then evicts if they have outgrown the budget. */
+  /** Evicts if the processes have outgrown the budget. One that exceeds it alone would only be started again. */
+  #watch(): void {
+    this.#timer = this.clock.after(measureEveryMs, () => this.#watch())
+    this.#measure()
+    if ([...this.#seats].filter(({ member }) => member.pid !== null).length <= 1) return
+    for (const seat of this.#victims(0, () => true).seats) this.#evict(seat, 'processMemory')
+  }
+
+  /** Reads a few processes at a time, the most overdue first. */
   #measure(): void {
     const nowMs = this.clock.monotonic()
     const running = [...this.#seats].flatMap((seat) => {
@@ -216,9 +226,6 @@ export class Pool {
       if (sample?.bytes) sizes.set(quota.server, { bytes: bytes + sample.bytes, count: count + 1 })
     }
     for (const [server, { bytes, count }] of sizes) this.#typicalBytes.set(server, Math.ceil(bytes / count))
-    this.#timer = this.clock.after(measureEveryMs, () => this.#measure())
-    // A process that alone exceeds the budget would only be started again.
-    if (running.length > 1) for (const seat of this.#victims(0, () => true).seats) this.#evict(seat, 'processMemory')
   }
 
   #bytesOf(seats: readonly Seat[]): number {
@@ -250,8 +257,6 @@ export class Pool {
     return isProgram && (isSpread || this.#options.processMemory !== null)
   }
 }
-
-type Need = { readonly claim: Claim; readonly weight: number; readonly spared: Seat | undefined }
 
 function inEvictionOrder(seats: readonly Seat[]): Seat[] {
   return seats

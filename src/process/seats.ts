@@ -11,7 +11,7 @@ import { deferred, type Deferred } from '../std/deferred.ts'
 import type { Claim, Pool, Quota } from './pool.ts'
 
 export type Member = {
-  /** Its share of `isolatedMax`. */
+  /** Its share of `isolatedMax`: 1, or 0 while members of a nested table stand in for it. */
   readonly weight: number
   /** Whether it is open or opening. */
   readonly isActive: boolean
@@ -45,7 +45,7 @@ export type Seat<M extends Member = Member> = {
 
 export type SeatsOptions = {
   readonly quota: Quota
-  /** Its members belong to a member of another table, which counts against the quota only while none of them is open. */
+  /** Its members belong to a member of another table, whose room the first of them takes over. */
   readonly isNested?: boolean
   readonly onRemoved?: () => void
 }
@@ -88,11 +88,12 @@ export class Seats<M extends Member> {
   use(key: string, claim: Claim, create: () => M): M | OperatingError {
     const { quota, isNested } = this.#options
     const known = this.#byKey.get(key)
-    if (known !== undefined && (known.member.isActive || known.callers > 0)) return known.member
+    if (known !== undefined && (known.member.isActive || known.callers > 0 || known.member.weight === 0))
+      return known.member
     if (this.#isStopped)
       return new OperatingError('server-unavailable', `server ${quota.server} is being stopped`, { retry: 'elsewhere' })
-    const isCovered = known !== undefined || (isNested === true && !this.members.some(({ isActive }) => isActive))
-    const refusal = this.#pool.makeRoom(quota, { claim, weight: isCovered ? 0 : 1, spared: known })
+    const takesOver = isNested === true && !this.members.some(({ isActive }) => isActive)
+    const refusal = takesOver ? null : this.#pool.makeRoom(quota, claim, known)
     if (refusal !== null) return refusal
     if (known !== undefined) return known.member
     const member = create()

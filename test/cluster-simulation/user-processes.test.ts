@@ -60,7 +60,7 @@ function scenario({ entry = spread, node = {}, users = 2 }, play) {
       return settled()
     }
     const pool = () => cluster.machines[0].parts.servers.upstreams.pool
-    await play({ cluster, call, sleep, keepCalling, update, settled, pool })
+    await play({ cluster, keys, call, sleep, keepCalling, update, settled, pool })
   })
 }
 
@@ -113,6 +113,7 @@ describe('a planned change', () => {
       await t.cluster.admin('PATCH /servers/notes', { env: { TAG: '2', START_MS: '20000' } })
       const users = () => t.cluster.processesOf('notes').filter(({ options }) => options.server.account)
       await t.cluster.waitFor('four switches', () => users().filter(({ link }) => !link.env.TAG).length === 2)
+      await t.sleep(1000)
       await t.cluster.admin('POST /servers/notes/rollback', {})
       await t.settled()
       await t.sleep(30_000)
@@ -238,6 +239,14 @@ describe('the memory budget', () => {
       expect(t.cluster.processesOf('notes')).toHaveLength(running)
     }),
   )
+
+  it("counts an account's process once", () =>
+    scenario({ entry: { ...confined, env: { TAG: '${personal:tag}' } }, node, users: 3 }, async (t) => {
+      for (const [user, key] of t.keys.entries())
+        await t.cluster.must(key, 'PUT /credentials/tag?personal=true', { value: `tag${user}` })
+      for (const user of [0, 1, 2, 0, 1, 2]) expect((await t.call(user, 'add')).error).toBeUndefined()
+      expect(t.pool().figuresOf('notes')).toMatchObject({ running: 3, evictions: 0 })
+    }))
 
   it('keeps an isolatedMax that is written', () =>
     scenario({ entry: { ...spread, isolatedMax: 2 }, users: 3 }, async (t) => {

@@ -220,7 +220,7 @@ export class OwnConnections implements Users {
           if (own.key !== spareKey) this.#addSpare()
         },
         closed: ({ wasReady }) => {
-          if (own.key === spareKey) this.end(spareKey)
+          if (own.key === spareKey || this.open.every(({ key }) => key === spareKey)) this.end(spareKey)
           const loops = this.#seats.all.map(({ loop }) => loop)
           if (!wasReady && !loops.some(({ isActive }) => isActive)) main.verify(loops.flatMap(({ exits }) => exits))
           main.returnLater()
