@@ -18,6 +18,8 @@ import type { Script } from './scripted-server.ts'
 import { SeededRandom, Time } from './time.ts'
 
 export { archiveOf } from '../../doubles/memory-packages.ts'
+export * from './faults.ts'
+export * from './inside.ts'
 
 export const adminKey = 'key-of-the-admin-0123456789'
 export const clusterSecret = 'the secret of a simulated cluster, and of no other'
@@ -28,6 +30,8 @@ export type ClusterOptions = {
   /** Sections of every node's file. `auth: {}` turns authentication off. */
   readonly config?: object
   readonly scripts?: Record<string, Script>
+  /** Called for each founder before its node starts, to change its `config`. */
+  readonly configure?: (machine: Machine) => void
 }
 
 export type Line = { at: number; node: string; level: string; event: string; fields: object }
@@ -45,6 +49,8 @@ export class Cluster {
   readonly lines: Line[] = []
   /** Broken promises. A test that expects a node to fail replaces `onEnding`. */
   readonly violations: { check: string; detail: string; at: number }[] = []
+  /** Called when a node's parts exist, before its features and servers start. */
+  readonly onAttach: ((parts, machine: Machine) => void)[] = []
   /** The sections that a further machine gets. */
   config
   readonly #founders: number
@@ -196,6 +202,7 @@ export class Cluster {
 /** Starts a cluster and plays the scenario in virtual time. It throws if a node has crashed or has not stopped cleanly. */
 export async function simulate<Value>(options: ClusterOptions, scenario: (cluster: Cluster) => Promise<Value>) {
   const cluster = new Cluster(options)
+  for (const machine of cluster.machines) options.configure?.(machine)
   try {
     const value = await cluster.time.run(() => cluster.start().then(() => scenario(cluster)))
     const problems = [...cluster.time.crashes, ...cluster.violations.map(({ detail }) => detail)]

@@ -97,7 +97,11 @@ export class Machine {
       version: '0.0.0',
       isNameGiven: true,
       configSource: { file: 'cluster.yaml', loaded, load },
-      attach: (parts) => void (this.parts = parts),
+      attach: (parts) => {
+        if (process.state === 'ended') return
+        this.parts = parts
+        for (const listener of this.#cluster.onAttach) listener(parts, this)
+      },
       stopAsked: this.#stopAsked.signal,
       onFatal: end,
       onLeft: () => end('left'),

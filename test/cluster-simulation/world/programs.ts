@@ -39,7 +39,10 @@ export function programsOf(machine: Machine): Programs {
   return {
     env: { MACHINE: machine.id },
     stdio: (program) => source(program, spawn),
-    http: (server) => source(server, async (child) => child.run(scripts[new URL(server.link.url).hostname])),
+    http: (server) => ({
+      ...source(server, async (child) => child.run(scripts[new URL(server.link.url).hostname])),
+      check: async () => scripts[new URL(server.link.url).hostname].check?.(machine) ?? null,
+    }),
     foreseeFailure: (link) => (machine.scriptOf(link) === undefined ? `command not found: ${link.command}` : null),
     records,
     kill: (server) => [...children].forEach((child) => child.server === server && child.exit(137)),

@@ -1,15 +1,18 @@
 /** An MCP server as a script. It speaks JSON-RPC through a link, so the node's handshake, listings and health checks all run. */
 import type { Link, LinkEvents } from '../../../src/mcp/upstream/connection/link.ts'
-import { notSent } from '../../../src/mcp/upstream/connection/unanswered.ts'
+import { notSent, unknownOutcome } from '../../../src/mcp/upstream/connection/unanswered.ts'
 import type { Machine } from './machine.ts'
 import type { NodeProcess } from './node-process.ts'
 
 /** Runs when the process starts, or when a connection to the URL opens. It may take time, and may throw to fail the start. */
-export type Script = (process: ScriptedProcess) => Behavior | Promise<Behavior>
+export type Script = ((process: ScriptedProcess) => Behavior | Promise<Behavior>) & {
+  /** Why the health path of its URL fails for a machine, or null. */
+  check?: (machine: Machine) => string | null
+}
 
 export type Behavior = {
-  /** A tool returns text or a whole result. What it throws becomes a result with `isError`. */
-  tools: Record<string, (input, params) => unknown>
+  /** A tool returns text, a whole result or `{ rpcError }`. What it throws becomes a result with `isError`. */
+  tools: Record<string, (input, params, request: Received) => unknown>
   /** Further members of a tool's listing, by its name. */
   listings?: Record<string, object>
   /** Handlers of other methods. */
@@ -19,6 +22,17 @@ export type Behavior = {
   stopMs?: number
   /** Runs just before it exits, if it was asked to. */
   onStop?: () => void
+}
+
+/** One request, as the link got it. */
+export type Received = {
+  readonly text: string
+  /** The node's call. Internal requests have none. */
+  readonly call
+  /** The node has given it up. */
+  isCancelled: boolean
+  /** Fails it as a broken connection does, before the server has got it or after. The returned promise never settles. */
+  fail(kind: 'not-sent' | 'unknown'): Promise<never>
 }
 
 export class ScriptedProcess implements Link {
@@ -41,8 +55,8 @@ export class ScriptedProcess implements Link {
   isHung = false
   readonly #events: LinkEvents
   readonly #onExit: (() => void)[] = []
-  readonly #unsent = new Map<number, string>()
-  readonly #abandoned = new Set<number>()
+  readonly #unsent = new Map<number, [text: string, call: unknown]>()
+  readonly #received = new Map<number, Received>()
   #behavior: Promise<Behavior> | null = null
   #stop: Pick<Behavior, 'stopMs' | 'onStop'> = {}
   #lastWords = ''
@@ -64,7 +78,7 @@ export class ScriptedProcess implements Link {
       (behavior) => (this.#stop = behavior),
       (error) => (this.exit(1, error.message), new Promise<never>(() => undefined)),
     )
-    for (const [id, text] of this.#unsent) this.request(id, text)
+    for (const [id, request] of this.#unsent) this.request(id, ...request)
     this.#unsent.clear()
   }
 
@@ -108,25 +122,35 @@ export class ScriptedProcess implements Link {
     this.#events.ended({ kind: 'dead', reason })
   }
 
-  request(id: number, text: string): void {
+  request(id: number, text: string, call?): void {
     if (this.#hasEnded) this.#events.failed(id, notSent(this.server, 'stopped before the call was sent'))
-    else if (this.#behavior === null) this.#unsent.set(id, text)
-    else void this.#behavior.then((behavior) => this.#serve(behavior, JSON.parse(text)))
+    else if (this.#behavior === null) this.#unsent.set(id, [text, call])
+    else {
+      const request = { text, call, isCancelled: false, fail: (kind) => this.#fail(id, kind) }
+      this.#received.set(id, request)
+      void this.#behavior.then((behavior) => this.#serve(behavior, JSON.parse(text), request))
+    }
   }
 
-  async #serve(behavior: Behavior, { id, method, params }): Promise<void> {
+  #fail(id: number, kind: 'not-sent' | 'unknown'): Promise<never> {
+    const failure = (kind === 'unknown' ? unknownOutcome : notSent)(this.server, 'lost its connection')
+    this.node.later(1, () => this.#hasEnded || !this.#received.delete(id) || this.#events.failed(id, failure))
+    return new Promise(() => undefined)
+  }
+
+  async #serve(behavior: Behavior, { id, method, params }, request: Received): Promise<void> {
     if (!this.isAlive || this.isHung) return
     const handler = behavior.methods?.[method] ?? standardMethods[method]
-    const answer =
-      handler === undefined
-        ? { error: { code: -32601, message: 'Method not found' } }
-        : { result: await handler(params, behavior) }
-    if (!this.#abandoned.delete(id)) this.send({ id, ...answer })
+    const notFound = { rpcError: { code: -32601, message: 'Method not found' } }
+    const result = handler === undefined ? notFound : await handler(params, behavior, request)
+    const answer = result?.rpcError ? { error: result.rpcError } : { result }
+    if (this.#received.delete(id)) this.send({ id, ...answer })
   }
 
   abandon(id: number): 'withdrawn' | 'sent' {
     if (this.withdraw(id)) return 'withdrawn'
-    this.#abandoned.add(id)
+    if (this.#received.has(id)) this.#received.get(id).isCancelled = true
+    this.#received.delete(id)
     return 'sent'
   }
 
@@ -163,9 +187,9 @@ const standardMethods = {
   'tools/list': (_, { tools, listings }) => ({
     tools: Object.keys(tools).map((name) => ({ name, inputSchema: { type: 'object' }, ...listings?.[name] })),
   }),
-  async 'tools/call'(params, { tools }) {
+  async 'tools/call'(params, { tools }, request) {
     try {
-      const result = await tools[params.name](params.arguments ?? {}, params)
+      const result = await tools[params.name](params.arguments ?? {}, params, request)
       return typeof result === 'string' ? { content: [{ type: 'text', text: result }] } : result
     } catch (error) {
       return { content: [{ type: 'text', text: error.message }], isError: true }

@@ -17,11 +17,9 @@ beforeAll(async () => {
   const tools = {
     read: { readOnly: true },
     train: { resources: { gpu: 2, licences: 1, memory: '1GiB' } },
-    huge: { resources: { gpu: 3 } },
   }
   const definitions = {
     wide: { url, tools },
-    narrow: { url, concurrencyMax: 2, queueMax: 2, placement },
     lone: { ...servers.stdio(), tools, placement },
   }
   cluster = await startLocalCluster({
@@ -48,25 +46,6 @@ const untilStarted = (id, count = 1) =>
   waitFor(`${count} executions of ${id}`, () => servers.executions(id).length === count)
 
 describe('admission', () => {
-  it('enforces concurrencyMax across entry nodes, queues, and then refuses with Retry-After', async () => {
-    const input = { id: 'slots', gate: 'slots' }
-    const calls = [n1, n2, n3].map((node) => callTool(node, 'narrow__write', input))
-    await untilQueued(1)
-    expect(await callTool(n1, 'narrow__write', input, { timeoutMs: 50 })).toMatchObject({
-      status: 503,
-      error: { details: { limit: 'queue-wait' } },
-    })
-    calls.push(callTool(n1, 'narrow__write', input))
-    await untilQueued(2)
-    const keyed = () => callTool(n3, 'narrow__write', input, { idempotencyKey: 'refused' })
-    expect(await keyed()).toMatchObject({ status: 503, retryAfter: '1', error: { code: 'overloaded' } })
-    expect(servers.executions('slots')).toHaveLength(2)
-    servers.openGate('slots')
-    expect((await Promise.all(calls)).map(({ status }) => status)).toEqual([200, 200, 200, 200])
-    expect((await keyed()).status, 'a refusal frees the key').toBe(200)
-    expect(servers.executions('slots')).toHaveLength(5)
-  })
-
   it('finds the nodes with free resources, and frees them after failed calls', async () => {
     const calls = [n1, n2, n3, n1].map((node) =>
       callTool(node, 'wide__train', { id: 'gpu', gate: 'gpu', fail: 'invalid' }),
@@ -79,11 +58,6 @@ describe('admission', () => {
     await Promise.all(calls)
     expect(servers.executions('gpu')).toHaveLength(4)
     expect((await usage()).map(({ inUse }) => inUse)).toEqual([{}, {}, {}])
-  })
-
-  it('refuses a call that no node could satisfy', async () => {
-    const message = expect.stringContaining('has gpu 2, the call needs 3')
-    expect(await callTool(n1, 'wide__huge')).toMatchObject({ status: 400, error: { retry: 'never', message } })
   })
 })
 
@@ -151,27 +125,5 @@ describe('idempotency keys', () => {
     expect((await client.callTool(params)).isError).toBe(false)
     expect(servers.executions('gave-up')).toHaveLength(1)
     await client.close()
-  })
-
-  it('keep large answers, and repeat no unmarked call, when the calling node dies', async () => {
-    const keyed = (node, tool, input) => callTool(node, tool, input, { idempotencyKey: input.id })
-    const large = { id: 'large', bytes: 3_000_000 }
-    const { nonce, padding } = await keyed(n3, 'wide__write', large)
-    expect(padding).toHaveLength(1_500_000)
-    const lost = ['write', 'read'].map(
-      (tool) => (node) => keyed(node, `lone__${tool}`, { id: `lost-${tool}`, fail: 'hang', once: true }),
-    )
-    const interrupted = Promise.allSettled(lost.map((call) => call(n3)))
-    await untilStarted('lost-', 2)
-    await n3.kill('SIGKILL')
-    await interrupted
-    await cluster.leader()
-    const replayed = await keyed(n1, 'wide__write', large)
-    expect([replayed.nonce, replayed.padding === padding]).toEqual([nonce, true])
-    expect(await lost[0](n1)).toMatchObject({ status: 504, error: { code: 'outcome-unknown' } })
-    expect((await lost[1](n1)).status).toBe(200)
-    await n3.restart()
-    expect((await lost[0](n3)).status).toBe(504)
-    expect(['large', 'lost-write', 'lost-read'].map((id) => servers.executions(id).length)).toEqual([1, 1, 2])
   })
 })

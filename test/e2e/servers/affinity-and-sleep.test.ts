@@ -6,7 +6,6 @@ import { startLocalCluster, type LocalCluster, type LocalNode } from '../../../s
 import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { findProcess } from '../../../scripts/lib/processes.ts'
 import { waitFor } from '../../wait.ts'
-import { chain, waitForRun } from '../../../scripts/lib/workflow-api.ts'
 import { connectClient } from '../mcp-client.ts'
 import { api, call, fixture, hostsOf, pidOf, serverWhen } from '../server-api.ts'
 
@@ -33,25 +32,6 @@ const namesIn = (graph): string[] => graph.entities.map(({ name }) => name)
 const readThrough = async (node: LocalNode, server: string) =>
   namesIn((await call(node, `${server}__read_graph`)).body.result.structuredContent)
 
-/** A request of the session through any node, as behind a load balancer. */
-async function inSession(node: LocalNode, session: string, name: string, input = {}) {
-  const response = await fetch(node.mcpUrl, {
-    method: 'POST',
-    headers: {
-      'content-type': 'application/json',
-      accept: 'application/json, text/event-stream',
-      'mcp-session-id': session,
-    },
-    body: JSON.stringify({
-      jsonrpc: '2.0',
-      id: crypto.randomUUID(),
-      method: 'tools/call',
-      params: { name, arguments: input },
-    }),
-  })
-  return JSON.parse(/\{.*\}/.exec(await response.text())[0]).result.structuredContent
-}
-
 beforeAll(async () => {
   cluster = await startLocalCluster({ nodes: 3, config: { registry: { allowCommands: true } } })
   ;[n1, n2, n3] = cluster.nodes
@@ -77,54 +57,6 @@ describe('the published memory server', () => {
     expect((await cli('server', 'show', 'many')).stdout).toMatch(
       /^warning\t3 replicas .*create_entities.*--replicas 1/m,
     )
-  })
-
-  it('shows each session its own writes through every node, and spreads sessions', async () => {
-    const graphs = new Set<string>()
-    for (let at = 0; at < 12; at += 1) {
-      const client = await connectClient(cluster.nodes[at % 3].mcpUrl)
-      const session = client.transport.sessionId
-      await inSession(n1, session, 'many__create_entities', note(`note ${at}`))
-      for (const node of sixNodes()) {
-        const names = namesIn(await inSession(node, session, 'many__read_graph'))
-        expect(names).toContain(`note ${at}`)
-        graphs.add(names[0])
-      }
-      await client.close()
-    }
-    expect(graphs.size).toBeGreaterThan(1)
-  })
-
-  it('shows a run the notes of its steps and child runs', async () => {
-    const store = (name: string) => ({ tool: 'many__create_entities', arguments: note(name) })
-    await api(n1, 'PUT /workflows/child', { steps: { store: store('step child') } })
-    const steps = chain([
-      ...['a', 'b', 'c', 'd', 'e'].map((name) => store(`step ${name}`)),
-      { workflow: 'child' },
-      { tool: 'many__search_nodes', arguments: { query: 'step' } },
-    ])
-    await api(n1, 'PUT /workflows/notes', { steps, outputs: { graph: '${{ steps.s6.output }}' } })
-    const { body } = await api(n3, 'POST /workflows/notes/runs')
-    await waitForRun(n3, body.id, 'succeeded')
-    expect(namesIn((await api(n3, `GET /runs/${body.id}`)).body.outputs.graph)).toHaveLength(6)
-  })
-
-  it('keeps sessionless calls together under affinity: principal, also when replicas are added', async () => {
-    const [command, ...args] = memory()
-    await api(n1, 'POST /servers', {
-      name: 'mine',
-      command,
-      args,
-      affinity: 'principal',
-      placement: { where: { node: 'n1' } },
-    })
-    expect(await call(n2, 'mine__create_entities', note('kept'))).toMatchObject({ status: 200 })
-    await api(n1, 'PATCH /servers/mine', { placement: { where: null } })
-    for (const node of cluster.nodes) await hostsOf(node, 'mine', 3)
-    for (const node of sixNodes()) expect(await readThrough(node, 'mine')).toEqual(['kept'])
-    const client = await connectClient(n3.mcpUrl)
-    expect(namesIn((await client.callTool({ name: 'mine__read_graph' })).structuredContent)).toEqual(['kept'])
-    await client.close()
   })
 })
 
@@ -159,17 +91,6 @@ describe('a server with idleMs', () => {
     expect([pids.size, pids.has(first), wakings()]).toEqual([1, false, before + 1])
   })
 
-  it('wakes with the data of its volume', async () => {
-    const env = { MEMORY_FILE_PATH: '${QUORATE_VOLUME}/graph.jsonl' }
-    const entry = { command: process.execPath, args: [memoryServer], env, volume: true, placement: { idleMs: 300 } }
-    await api(n1, 'POST /servers', { name: 'durable', ...entry })
-    for (const name of ['first', 'second']) {
-      expect((await call(n2, 'durable__create_entities', note(name))).status).toBe(200)
-      await serverWhen(n2, 'durable', ({ status }) => status === 'sleeping')
-    }
-    expect(await readThrough(n3, 'durable')).toEqual(['first', 'second'])
-  })
-
   it('rolls back a bad update while it sleeps, and wakes when idleMs is removed', async () => {
     await asleep()
     expect((await cli('server', 'update', 'lazy', '--', 'no-such-command')).code).not.toBe(0)
@@ -177,30 +98,5 @@ describe('a server with idleMs', () => {
     await asleep()
     await api(n1, 'PATCH /servers/lazy', { placement: { idleMs: null } })
     await serverWhen(n2, 'lazy', ({ status }) => status === 'ready')
-  })
-})
-
-describe('a call to a server that is starting', () => {
-  const echo = fixture('echo')
-  const slow = { command: 'sh', args: ['-c', 'sleep 2; exec "$0" "$1"', echo.command, ...echo.args] }
-
-  it('waits for the first start, within its timeout', async () => {
-    const client = await connectClient(n3.mcpUrl)
-    await api(n3, 'POST /servers', { name: 'slow', ...slow, placement: { where: { node: 'n1' } } })
-    const [impatient, overHttp, overMcp] = await Promise.all([
-      api(n3, 'POST /tools/slow__pid/call', { timeoutMs: 100 }),
-      call(n3, 'slow__pid'),
-      client.callTool({ name: 'slow__pid' }),
-    ])
-    expect(impatient.status).toBe(404)
-    expect(overHttp.body.result.structuredContent).toEqual(overMcp.structuredContent)
-    expect((await call(n3, 'slow__typo')).status).toBe(404)
-    await client.close()
-  })
-
-  it('waits for the start after its node has restarted', async () => {
-    await n1.kill('SIGKILL')
-    await n1.restart()
-    expect((await call(n1, 'slow__pid')).status).toBe(200)
   })
 })

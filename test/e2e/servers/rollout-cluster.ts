@@ -1,18 +1,14 @@
 /** Three nodes for the test file that imports this one, and the helpers that update their servers. */
 import { execFile } from 'node:child_process'
-import { Client } from '@modelcontextprotocol/sdk/client/index.js'
-import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
 import { afterAll, beforeAll, expect, vi } from 'vitest'
 import { startLocalCluster, type LocalCluster, type LocalNode } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
-import { UnreliableServers } from '../../../scripts/lib/unreliable-servers.ts'
 import { api, call, fixture, hostsOf, pidOf, serverWhen } from '../server-api.ts'
 
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
 export let cluster: LocalCluster
 export let n1: LocalNode, n2: LocalNode, n3: LocalNode
-export const fixtures = new UnreliableServers()
 export const soak = { tags: ['soak'] }
 export const echo = { ...fixture('echo'), rollout: { healthyMs: 200 } }
 export const crashing = ['-e', 'console.error("unknown flag --prot"); process.exit(2)']
@@ -55,32 +51,11 @@ export async function underLoad<Result>(name: string, change: () => Promise<Resu
   return { result, pids }
 }
 
-/** A session of a server from `fixtures`, with the process and the node that answered its first call. */
-export async function session(name: string) {
-  const client = new Client({ name: 'test', version: '1' })
-  const transport = new StreamableHTTPClientTransport(new URL(n1.mcpUrl))
-  await client.connect(transport)
-  const read = async () => (await client.callTool({ name: `${name}__read` })).structuredContent
-  const { pid: first, parent } = await read()
-  return {
-    first,
-    host: cluster.nodes.find(({ pid }) => pid === parent).id,
-    pid: async () => (await read())['pid'],
-    end: () => transport.terminateSession().then(() => client.close()),
-  }
-}
-
 export const variablesOf = async (name: string) => JSON.stringify(await call(n3, `${name}__environment`))
 export const remove = (name: string) => api(n1, `DELETE /servers/${name}`)
 
-/** A lone node stands for all three. */
-export async function startNodes(options) {
-  cluster = await startLocalCluster({ ...options, config: { registry: { allowCommands: true } } })
-  ;[n1, n2 = n1, n3 = n1] = cluster.nodes
-}
-
-beforeAll(() => startNodes({ nodes: 3 }))
-afterAll(async () => {
-  await cluster?.stop()
-  fixtures.stop()
+beforeAll(async () => {
+  cluster = await startLocalCluster({ nodes: 3, config: { registry: { allowCommands: true } } })
+  ;[n1, n2, n3] = cluster.nodes
 })
+afterAll(() => cluster?.stop())

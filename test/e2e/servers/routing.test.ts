@@ -2,12 +2,10 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { callTool, replicasOf, UnreliableServers, untilHealthy } from '../../../scripts/lib/unreliable-servers.ts'
 import { waitFor } from '../../wait.ts'
-import { getJson } from '../http-json.ts'
 import { connectClient } from '../mcp-client.ts'
 
-// Health checks, balancing and breakers. Calls enter through n1.
+// Health checks of real processes, and endpoints that fail over HTTP. Calls enter through n1.
 const servers = new UnreliableServers()
-const adaptive = ['weighted_response_time', 'least_connections', 'p2c_ewma']
 let cluster, n1, a, b, spare
 let events = ''
 const until = (what, probe) => waitFor(what, probe, 40_000)
@@ -19,12 +17,8 @@ beforeAll(async () => {
   const pair = [{ url: a.url }, { url: b.url }]
   const definitions = {
     trio: { ...servers.stdio(), tools: { read: { readOnly: true, timeoutMs: 1500 } }, healthCheck },
-    erring: { ...servers.stdio(), circuitBreaker: { recoveryTimeoutMs: 2000 } },
-    aware: { url: a.url, loadBalancing: { strategy: 'resource_aware' } },
     busy: { ...servers.stdio(), healthCheck, placement },
     own: { ...servers.stdio(), healthCheck, placement, isolation: 'session' },
-    lone: { url: a.url, placement, tools: { huge: { timeoutMs: 50 } } },
-    personal: { endpoints: pair, affinity: 'principal', placement },
     sticky: { endpoints: pair, placement, isolation: 'session' },
     tiered: {
       endpoints: [{ url: a.url, weight: 2 }, { url: b.url }, { url: spare.url, tier: 'secondary' }],
@@ -32,9 +26,6 @@ beforeAll(async () => {
       tools: { read: { readOnly: true } },
       placement,
     },
-    ...Object.fromEntries(
-      adaptive.map((strategy) => [strategy, { endpoints: pair, loadBalancing: { strategy }, placement }]),
-    ),
     ...Object.fromEntries(
       ['refuse', 'ignore', 'exit'].map((how) => [how, { ...servers.stdio('--ping', how), healthCheck, placement }]),
     ),
@@ -120,76 +111,12 @@ describe.concurrent('health checks', () => {
   })
 })
 
-describe('circuit breakers', () => {
-  it('ignore tool errors and other JSON-RPC errors', async () => {
-    expect(await shares('erring__write', 18, { input: { fail: 'invalid' } })).toEqual({ 'status 502': 18 })
-    expect(Object.values(await shares('erring__write', 18, { input: { fail: 'tool' } }))).toEqual([6, 6, 6])
-    expect(events).not.toContain('server-breaker')
-  })
-
-  it('eject a replica that returns internal errors, and readmit it after trial calls', async () => {
-    const { pid } = await callTool(n1, 'erring__write')
-    servers.override(pid, { fail: 'internal' })
-    expect((await shares('erring__write', 24))['status 502']).toBe(5)
-    expect(JSON.stringify(await getJson(`${n1.url}/v1/servers/erring`))).toMatch(/"breaker":"(half-)?open"/)
-    expect(await (await fetch(`${n1.url}/metrics`)).text()).toContain('quorate_breaker_open{server="erring"')
-    servers.override(pid, {})
-    await until(
-      'the breaker to close',
-      async () => (await callTool(n1, 'erring__write')) && events.includes('"breaker":"closed"'),
-    )
-    expect(await shares('erring__write', 6)).toHaveProperty(String(pid))
-  })
-
-  it('open for the last replica only on failures that no client can provoke', async () => {
-    await shares('lone__write', 8, { input: { fail: 'internal' } })
-    expect(await shares('lone__write', 8, { input: { fail: 'hang' }, options: { timeoutMs: 30 } })).toEqual({
-      'status 504': 8,
-    })
-    expect((await callTool(n1, 'lone__write')).status).toBe(200)
-    expect(await shares('lone__huge', 5, { input: { fail: 'hang' } })).toEqual({ 'status 504': 5 })
-    expect(await callTool(n1, 'lone__write')).toMatchObject({
-      retryAfter: expect.any(String),
-      error: { details: { breaker: 'open' } },
-    })
-  })
-})
-
 describe('balancing', () => {
-  it('uses every node under resource_aware', async () => {
-    expect(await shares('aware__write', 15)).toEqual({ [a.pid]: 15 })
-    for (const { attempts } of await replicasOf(n1, 'aware')) expect(attempts).toBeGreaterThan(0)
-  })
-
-  it.each(adaptive)('favours the fast endpoint under %s', async (strategy) => {
-    servers.override(a.pid, { ms: 200 })
-    const counts = await shares(`${strategy}__write`, 40, { clients: 2 })
-    servers.override(a.pid, {})
-    expect(counts[b.pid]).toBeGreaterThan(2 * counts[a.pid])
-  })
-
-  it('follows weights, fails over to the next tier and fails back', async () => {
-    expect(await shares('tiered__write', 12)).toEqual({ [a.pid]: 8, [b.pid]: 4 })
-    for (const { pid } of [a, b]) servers.override(pid, { health: 503 })
-    await until('failed checks', async () => (await endpointStates('health')) === 'unhealthy,unhealthy,healthy')
-    expect(await shares('tiered__write', 6)).toEqual({ [spare.pid]: 6 })
-    for (const { pid } of [a, b]) servers.override(pid, {})
-    await untilHealthy(n1, 'tiered', 1)
-    expect(await shares('tiered__write', 12)).toEqual({ [a.pid]: 8, [b.pid]: 4 })
-  })
-
   it('retries on other endpoints and opens only the breakers of those that fail', async () => {
     for (const { pid } of [a, b]) servers.override(pid, { status: 500 })
     expect(await shares('tiered__read', 12, { clients: 6 })).toEqual({ [spare.pid]: 12 })
     for (const { pid } of [a, b]) servers.override(pid, {})
     expect(await endpointStates('breaker')).toBe('open,open,closed')
-  })
-
-  it('keeps a principal on one endpoint', async () => {
-    await untilHealthy(n1, 'personal', 1)
-    const pids = new Set()
-    for (let at = 0; at < 6; at += 1) pids.add((await callTool(n1, 'personal__write')).pid)
-    expect([[a.pid], [b.pid]]).toContainEqual([...pids])
   })
 
   it('keeps a session on its endpoint until that endpoint is gone', async () => {

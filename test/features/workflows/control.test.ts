@@ -1,20 +1,21 @@
 import { beforeEach, describe, expect, it } from 'vitest'
-import { StuckRuns } from '../../../src/features/observability/alerts/core/stuck-runs.ts'
 import { latestFiring, upcomingFirings } from '../../../src/features/workflows/definition/schedule.ts'
-import { onRoute } from './on-route.ts'
-import { SimulatedCluster } from './simulated-cluster.ts'
+import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
+import { StuckRuns } from '../../cluster-simulation/world/cluster.ts'
 
 let cluster
 /** The tools that return an error. */
 let failing
-beforeEach(() => {
-  cluster = new SimulatedCluster()
+beforeEach(() => useCluster())
+
+async function useCluster(options?) {
+  cluster = await startWorkflows(options)
   failing = new Set(['fail'])
   cluster.serve = ({ tool, args }) =>
     failing.has(tool) || args.fail === true
       ? { content: [{ type: 'text', text: args.message ?? 'broken' }], isError: true }
       : { structuredContent: { ...args, serial: callsOf(tool).length } }
-})
+}
 
 const callsOf = (tool) => cluster.effects.filter((effect) => effect.tool === tool)
 const tools = () => cluster.effects.map(({ tool }) => tool)
@@ -24,21 +25,21 @@ const failsAfter = (undo) => ({ a: { tool: 'a', compensate: undo }, b: { tool: '
 
 describe('a frozen node', () => {
   it('does not make a call that was retried elsewhere and rolled back', async () => {
+    await useCluster({ nodes: 3, server: { loadBalancing: { strategy: 'round_robin' }, affinity: 'none' } })
     let frozen
-    onRoute(cluster, (target, owner) => {
-      if (frozen === undefined && target !== owner) cluster.freeze((frozen = target))
-      cluster.serverNodes = ['n1', 'n2', 'n3']
+    cluster.onRoute(({ tool, target, owner }) => {
+      if (frozen === undefined && tool === 'a' && target !== owner) cluster.freeze((frozen = target))
     })
-    cluster.serverNodes = ['n3']
-    const run = await cluster.run({
-      steps: {
-        ...failsAfter(compensate),
-        a: { tool: 'a', idempotent: true, compensate },
-      },
-    })
+    const a = { tool: 'a', idempotent: true, compensate, dependsOn: 'nap' }
+    await cluster.apply({ steps: { nap: { sleepMs: 100 }, ...failsAfter(compensate), a } })
+    let run
+    for (let tries = 0; tries < 10 && frozen === undefined; tries++) {
+      cluster.effects.length = 0
+      run = await cluster.reach((await cluster.call('workflow.run', { name: 'w' })).id)
+    }
     cluster.thaw(frozen)
     await cluster.advance(10_000)
-    expect([frozen, run.status, tools()]).toEqual(['n3', 'compensated', ['a', 'fail', 'undo']])
+    expect([frozen, run.status, tools()]).toEqual([expect.any(String), 'compensated', ['a', 'fail', 'undo']])
   })
 })
 
@@ -58,7 +59,7 @@ describe('run terminate', () => {
     ])
     expect(await cluster.call('run.terminate', { id })).toEqual(ended)
     await expect(cluster.call('run.retry', { id })).rejects.toThrow(/cancelled/)
-    await cluster.advance(7_200_000)
+    await cluster.skip(7_200_000)
     expect(tools()).toEqual(['a', 'fail', 'fail'])
   })
 
@@ -94,7 +95,7 @@ describe('the compensation_failed alert', () => {
     ['run.resolve', { outcome: 'succeeded' }],
   ])('fires until %s settles the run', async (operation, input) => {
     const alerts = () => new StuckRuns(cluster.tables).failedCompensations()
-    cluster.retention.retentionMs = 10_000
+    await useCluster({ config: { workflows: { retentionMs: 10_000 } } })
     const { id } = await cluster.run({ steps: failsAfter({ tool: 'fail' }) })
     await cluster.advance(60_000)
     expect(alerts()).toMatchObject([{ rule: 'compensation_failed', subject: id }])
@@ -137,6 +138,7 @@ describe('concurrency', () => {
   const start = async (name) => (await cluster.call('workflow.run', { name: 'w', inputs: { customer: name } })).id
   const calls = (name) => cluster.effects.filter(({ args }) => args.customer === name).map(({ tool }) => tool)
   beforeEach(async () => {
+    await useCluster({ nodes: 3 })
     await cluster.apply({ name: 'child', steps: { nap: { sleepMs: 5000 } } })
     await cluster.apply({
       concurrency: { max: 1, key: '${{ inputs.customer }}' },
@@ -154,7 +156,7 @@ describe('concurrency', () => {
       'queued',
       'waiting',
     ])
-    cluster.restoreBackup()
+    await cluster.restoreBackup()
     for (const id of ids.toReversed()) await cluster.call('run.resume', { id })
     cluster.restart('n1')
     await cluster.until(() => cluster.tables.unfinished.size === 0)
@@ -180,7 +182,7 @@ describe('concurrency', () => {
 
 describe('an idempotency key', () => {
   it('holds for its time after retention has deleted the run', async () => {
-    Object.assign(cluster.retention, { retainedRunsMax: 1, idempotencyTtlMs: 60_000 })
+    await useCluster({ config: { workflows: { retainedRunsMax: 1 }, orchestration: { idempotencyTtlMs: 60_000 } } })
     await cluster.apply({ steps: { a: { tool: 'a' } } })
     const start = (inputs = {}) =>
       cluster.call('workflow.run', { name: 'w', inputs, wait: true }, { idempotencyKey: 'k' })
@@ -203,7 +205,7 @@ describe('schedules', () => {
     )
 
   it('report the latest tick that an outage missed', async () => {
-    const midnight = cluster.now
+    const midnight = Date.UTC(2030, 0, 1)
     await cluster.apply({ schedule: '0 6 * * *', steps: { a: { tool: 'a' } } })
     for (const { id } of cluster.nodes) cluster.kill(id)
     await cluster.advance(3.5 * day)
@@ -220,7 +222,7 @@ describe('schedules', () => {
 
   it('accept 0/5, show the next ticks on apply, and warn of a pattern with a year', async () => {
     const apply = (schedule) => cluster.apply({ schedule, steps: { a: { tool: 'a' } } })
-    const start = cluster.now
+    const start = Date.UTC(2030, 0, 1)
     expect((await apply('0/5 * * * *')).schedule.upcoming).toEqual(
       [5, 10, 15].map((minutes) => start + minutes * 60_000),
     )

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { SimulatedCluster } from './simulated-cluster.ts'
+import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
 
 const reviewed = (ms) => ({
   steps: {
@@ -11,7 +11,7 @@ const reviewed = (ms) => ({
 })
 
 it('lets a script decide right after the start, and names a later step', async () => {
-  const cluster = new SimulatedCluster()
+  const cluster = await startWorkflows()
   const id = await cluster.start(reviewed(2000))
   await cluster.call('run.approve', { id })
   await cluster.call('run.reject', { id, step: 'release' })
@@ -19,14 +19,14 @@ it('lets a script decide right after the start, and names a later step', async (
 })
 
 it('does not pass a repeated approval on to the next step', async () => {
-  const cluster = new SimulatedCluster()
+  const cluster = await startWorkflows()
   const id = await cluster.start(reviewed(2000))
   await cluster.call('run.approve', { id })
   await expect(cluster.call('run.approve', { id })).rejects.toThrow('has no step that waits for approval')
 })
 
 it('gives up at the timeout, and leaves nothing approved', async () => {
-  const cluster = new SimulatedCluster()
+  const cluster = await startWorkflows()
   const id = await cluster.start(reviewed(40_000))
   await expect(cluster.call('run.approve', { id })).rejects.toThrow(/reached none within \d+ ms/)
   await cluster.advance(100_000)

@@ -1,17 +1,19 @@
 import { beforeEach, describe, expect, it } from 'vitest'
-import { SimulatedCluster } from './simulated-cluster.ts'
+import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
 
 let cluster
 /** The tools that return an error. */
 let failing
-beforeEach(() => {
-  cluster = new SimulatedCluster()
+beforeEach(() => useCluster())
+
+async function useCluster(options?) {
+  cluster = await startWorkflows(options)
   failing = new Set(['fail'])
   cluster.serve = ({ tool, args }) =>
     failing.has(tool) || args.fail === true
       ? { content: [{ type: 'text', text: args.message ?? 'broken' }], isError: true }
       : { structuredContent: { ...args, serial: callsOf(tool).length } }
-})
+}
 
 const callsOf = (tool) => cluster.effects.filter((effect) => effect.tool === tool)
 const tools = () => cluster.effects.map(({ tool }) => tool)
@@ -217,12 +219,13 @@ describe('run retry', () => {
     })
 
     it("is refused to an operator, whose steps would act as the run's principal", async () => {
-      const as = (id, role) => ({ principal: { id, roles: [role] } })
+      await useCluster({ roles: { a: 'operator', b: 'operator', c: 'admin' } })
+      const { as } = cluster
       await cluster.apply({ steps: { a: { tool: 'fail' } } })
-      const { id } = await cluster.call('workflow.run', { name: 'w', wait: true }, as('key:a', 'operator'))
+      const { id } = await cluster.call('workflow.run', { name: 'w', wait: true }, as('a'))
       const input = { id, version: 'latest', dryRun: true }
-      await expect(cluster.call('run.retry', input, as('key:b', 'operator'))).rejects.toMatchObject({ code: 'denied' })
-      for (const allowed of [as('key:a', 'operator'), as('key:c', 'admin')])
+      await expect(cluster.call('run.retry', input, as('b'))).rejects.toMatchObject({ code: 'denied' })
+      for (const allowed of [as('a'), as('c')])
         expect((await cluster.call('run.retry', input, allowed)).rerun).toEqual(['a'])
     })
 
@@ -256,11 +259,7 @@ describe('run retry', () => {
 })
 
 describe('feature level 2', () => {
-  beforeEach(() => {
-    const { state } = cluster.leader.process.services.runtime.options
-    state.supports = (name) => ['request', 'delete'].includes(name)
-    state.requireLevel = (_, action) => Promise.reject(new Error(`${action} needs level 3`))
-  })
+  beforeEach(() => useCluster({ config: { cluster: { featureLevelMax: 2 } } }))
 
   it.each([
     [{ steps: { a: { tool: 'a', continueOnError: false } } }, '"continueOnError"'],
@@ -269,7 +268,7 @@ describe('feature level 2', () => {
     [{ steps: { a: { tool: 'a' } }, outputs: 'steps.a.items' }, '"items"'],
     [{ steps: { a: { tool: 'a' } }, schedule: '0/5 * * * *' }, '"0/5 * * * *"'],
   ])('refuses a definition that an older node cannot compile (%#)', async (definition, name) => {
-    await expect(cluster.apply(definition)).rejects.toThrow(`${name} needs level 3`)
+    await expect(cluster.apply(definition)).rejects.toThrow(`${name} needs feature level 3`)
   })
 
   it('retries with the released command unless that would keep an outdated step', async () => {
@@ -277,7 +276,7 @@ describe('feature level 2', () => {
       steps: { a: { tool: 'a', compensate }, b: { tool: 'b', dependsOn: 'a' }, c: { tool: 'fail', dependsOn: 'b' } },
       finally: { z: { tool: 'z' } },
     })
-    await expect(cluster.call('run.retry', { id })).rejects.toThrow(/step "b".*needs level 3/)
+    await expect(cluster.call('run.retry', { id })).rejects.toThrow(/step "b".*needs feature level 3/)
     await cluster.call('run.retry', { id, keep: ['b'] })
     expect(cluster.log.map(({ command }) => command).filter((name) => name?.startsWith('re'))).toEqual(['request'])
   })

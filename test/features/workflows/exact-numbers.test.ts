@@ -3,7 +3,8 @@ import { compileExpression } from '../../../src/expressions/expression.ts'
 import { ValueReader } from '../../../src/features/workflows/core/value-reader.ts'
 import { ExactNumber, parseExact, stringifyExact } from '../../../src/std/exact-json.ts'
 import { Random } from '../../../src/std/random.ts'
-import { SimulatedCluster } from './simulated-cluster.ts'
+import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
+import * as simulated from '../../cluster-simulation/world/cluster.ts'
 
 const id = '9007199254740993'
 const exact = [id, `-${id}`, '18446744073709551615', '9'.repeat(200), '0.1234567890123456789', '1e400', '1.5e-400']
@@ -81,9 +82,14 @@ describe('expressions', () => {
 })
 
 describe('a run', () => {
+  const argumentsOf = ({ text }) => /"arguments":(\{.*?\})/.exec(text)[1]
+
   it.each(exact)('passes %s from its inputs through a child, items and a result to a compensation', async (text) => {
-    const cluster = new SimulatedCluster()
-    cluster.serve = (effect) => ({ content: [{ type: 'text', text: effect.text }], isError: effect.tool === 'fail' })
+    const cluster = await startWorkflows()
+    cluster.serve = (effect) => ({
+      content: [{ type: 'text', text: argumentsOf(effect) }],
+      isError: effect.tool === 'fail',
+    })
     await cluster.apply({ name: 'child', steps: { a: { value: '${{ inputs.id }}' } }, outputs: 'steps.a.output' })
     await cluster.apply({
       inputs: { type: 'object', properties: { id: { type: 'number' }, other: { default: 1 } } },
@@ -98,17 +104,24 @@ describe('a run', () => {
         publish: { tool: 'fail', dependsOn: 'create' },
       },
     })
-    const started = await cluster.call('workflow.run', { name: 'w', inputs: parseExact(`{"id":${text}}`) })
+    const started = await cluster.call('workflow.run', { name: 'w', inputs: simulated.parseExact(`{"id":${text}}`) })
     const run = await cluster.reach(started.id)
-    expect(cluster.effects.at(-1)).toMatchObject({ tool: 'delete', text: `{"id":${text},"path":"items/${text}"}` })
-    expect(stringifyExact([run.inputs, run.steps.create.output])).toBe(`[{"id":${text},"other":1},[{"id":${text}}]]`)
+    const last = cluster.effects.at(-1)
+    expect([last.tool, argumentsOf(last)]).toEqual(['delete', `{"id":${text},"path":"items/${text}"}`])
+    expect(simulated.stringifyExact([run.inputs, run.steps.create.output])).toBe(
+      `[{"id":${text},"other":1},[{"id":${text}}]]`,
+    )
   })
 
   it('refuses an idempotency key whose inputs differ only in a digit beyond 2^53', async () => {
-    const cluster = new SimulatedCluster()
+    const cluster = await startWorkflows()
     await cluster.apply({ steps: { a: { sleepMs: 1 } } })
     const start = (text) =>
-      cluster.call('workflow.run', { name: 'w', inputs: parseExact(`{"id":${text}}`) }, { idempotencyKey: 'k' })
+      cluster.call(
+        'workflow.run',
+        { name: 'w', inputs: simulated.parseExact(`{"id":${text}}`) },
+        { idempotencyKey: 'k' },
+      )
     expect((await start(id)).id).toBe((await start(id)).id)
     await expect(start('9007199254740992')).rejects.toThrow(/different inputs/)
   })

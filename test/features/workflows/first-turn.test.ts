@@ -1,9 +1,9 @@
 import { beforeEach, expect, it } from 'vitest'
-import { SimulatedCluster } from './simulated-cluster.ts'
+import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
 
 let cluster
-beforeEach(() => {
-  cluster = new SimulatedCluster()
+beforeEach(async () => {
+  cluster = await startWorkflows()
 })
 
 const step = (args = {}) => ({ tool: 't', arguments: args })
@@ -11,6 +11,7 @@ const commands = () => cluster.log.map(({ command }) => command).filter((name) =
 const start = (options = {}) => cluster.call('workflow.run', { name: 'w', inputs: {} }, options)
 
 it('accepts a run and starts its first attempt in one commit, on the node that received it', async () => {
+  cluster = await startWorkflows({ nodes: 3 })
   await cluster.apply({ steps: { a: step() } })
   const { id } = await start({ node: cluster.node('n3') })
   expect(await cluster.reach(id)).toMatchObject({ status: 'succeeded', owner: 'n3' })
@@ -28,6 +29,7 @@ it('runs nothing for a repeated start', async () => {
 })
 
 it('keeps a run queued that gets no slot', async () => {
+  cluster = await startWorkflows({ nodes: 3 })
   await cluster.apply({ concurrencyMax: 1, steps: { a: step({ ms: 1000 }) } })
   const first = await start({ node: cluster.node('n1') })
   const second = await start({ node: cluster.node('n2') })
@@ -40,15 +42,16 @@ it('keeps a run queued that gets no slot', async () => {
 
 it('does not show a first step the stale log time of a quiet cluster', async () => {
   await cluster.apply({ steps: { a: step({ at: '${{ int(now()) }}' }) } })
-  await cluster.advance(600_000)
+  await cluster.skip(600_000)
   const startedAt = Math.floor(cluster.now / 1000)
   const { steps } = await cluster.reach((await start()).id)
   expect(steps.a.output.at).toBeGreaterThanOrEqual(startedAt)
 })
 
 it('spreads a burst of runs over the nodes', async () => {
+  cluster = await startWorkflows({ nodes: 3 })
   await cluster.apply({ steps: { a: step({ ms: 1000 }) } })
-  const burst = Promise.all(Array.from({ length: 6 }, () => cluster.invoke('workflow.run', { name: 'w', inputs: {} })))
+  const burst = Promise.all(Array.from({ length: 18 }, () => cluster.invoke('workflow.run', { name: 'w', inputs: {} })))
   await cluster.advance(500)
   expect(new Set((await burst).map(({ owner }) => owner)).size).toBe(3)
 })

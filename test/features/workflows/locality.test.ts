@@ -1,48 +1,25 @@
-/** Counts where steps execute and what they cost. The runtimes and the routing are real; the log and the servers are models. */
+/** Counts where steps execute and what they cost. */
 import { describe, expect, it } from 'vitest'
-import { makeTools } from '../../../src/features/workflows/driver/tools.ts'
-import { Dispatch } from '../../../src/mcp/calls/dispatch.ts'
-import { View } from '../../../src/mcp/routing/view.ts'
-import { defaultRoutingPolicy } from '../../../src/model/routing-policy.ts'
-import { indexed, member, replica } from '../../mcp/routing/replicas.ts'
-import { routingOver } from '../../mcp/routing/router-under-test.ts'
-import { SimulatedCluster } from './simulated-cluster.ts'
+import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
 
 const nodes = ['n1', 'n2', 'n3']
-const offer = { initialize: '{}', tools: '[{"name":"act"}]', resources: '[]', resourceTemplates: '[]', prompts: '[]' }
-const act = { tool: 's__act' }
+const act = { tool: 'act' }
 const chain = (length: number, step: object = act) =>
   Object.fromEntries(Array.from({ length }, (_, at) => [`s${at}`, { ...step, dependsOn: at ? [`s${at - 1}`] : [] }]))
 
 /** `peerRequests` counts the requests that leave their node. Each is answered, so it costs two frames. */
-function routedCluster(policy: object, { hosts = nodes, reasons = {} } = {}) {
-  const cluster = Object.assign(new SimulatedCluster(), { peerRequests: 0 })
-  const state = indexed({
-    catalogVersion: 1,
-    members: () => nodes.map((node) => member(node)),
-    replicas: () => hosts.map((node) => replica({ server: 's', node, offer, reason: reasons[node] })),
-  })
-  const routing = { ...defaultRoutingPolicy, ...policy }
-  for (const { id, process } of cluster.nodes) {
-    const { options } = process.services.runtime
-    options.refusesSteps = () => false
-    const view = new View({
-      self: id,
-      state,
-      reachable: options.isReachable,
-      draining: () => false,
-      liveness: () => null,
-    })
-    const tools = makeTools({
-      ...options,
-      catalog: () => ({ all: { tools: { find: () => ({ server: 's', own: 'act' }) } } }),
-      calls: new Dispatch({ ...options, ...routingOver(view, { policyOf: () => routing }) }),
-      isWorkflowServer: () => false,
-      nextCallId: () => 'c',
-    })
-    Object.assign(options.tools, { route: tools.route.bind(tools), track: tools.track.bind(tools) })
-    const { request } = options.rpc
-    options.rpc.request = (to, ...rest) => ((cluster.peerRequests += Number(to !== id)), request(to, ...rest))
+async function routedCluster(policy: object, { hosts = nodes, sick = '' } = {}) {
+  const checked = { url: 'http://tools/mcp', healthCheck: { method: 'http', path: '/health', intervalMs: 500 } }
+  const server = { ...(sick && checked), affinity: 'none', ...policy }
+  const config = { node: { capacity: { gpu: 4 } } }
+  const cluster = Object.assign(await startWorkflows({ nodes: 3, server, config }), { peerRequests: 0 })
+  await cluster.serveOn(hosts)
+  cluster.cluster.scripts.tools.check = ({ id }) => (id === sick ? 'status 500' : null)
+  if (sick) await cluster.advance(3000)
+  for (const { id, parts } of cluster.nodes) {
+    const { rpc } = parts.peers
+    const request = rpc.request.bind(rpc)
+    rpc.request = (to, ...rest) => ((cluster.peerRequests += Number(to !== id)), request(to, ...rest))
   }
   return cluster
 }
@@ -64,7 +41,7 @@ async function load(cluster, steps: object, { runs = 60, isSerial = false, meanw
     ids,
     shares: nodes.map((node) => effects.filter((effect) => effect.node === node).length / effects.length),
     framesPerStep: (2 * cluster.peerRequests) / effects.length,
-    entriesPerStep: cluster.log.slice(entriesBefore).filter(({ command }) => command).length / effects.length,
+    entriesPerStep: cluster.log.slice(entriesBefore).length / effects.length,
   }
 }
 
@@ -75,7 +52,7 @@ const effectsOf = (cluster, root: string) =>
 
 describe.each(['auto', 'none'])('runs of one client, with affinity %s', (affinity) => {
   it('spread over the nodes, execute on their owners and share log entries', async () => {
-    const { shares, framesPerStep, entriesPerStep } = await load(routedCluster({ affinity }), chain(10))
+    const { shares, framesPerStep, entriesPerStep } = await load(await routedCluster({ affinity }), chain(10))
     expect(Math.min(...shares)).toBeGreaterThan(0.2)
     // Only the first run, which an idle node keeps, may be away from its home.
     expect(framesPerStep).toBeLessThanOrEqual(2 / 60)
@@ -84,13 +61,13 @@ describe.each(['auto', 'none'])('runs of one client, with affinity %s', (affinit
   })
 
   it('spread their calls also when each run finds the node idle', async () => {
-    const { shares } = await load(routedCluster({ affinity }), chain(2), { isSerial: true })
+    const { shares } = await load(await routedCluster({ affinity }), chain(2), { isSerial: true })
     for (const share of shares) expect(Math.abs(share - 1 / 3)).toBeLessThan(0.25)
   })
 
   it('share the replicas evenly if a node has none, or an unhealthy one', async () => {
-    for (const setup of [{ hosts: ['n2', 'n3'] }, { reasons: { n1: 'its health check fails' } }]) {
-      const { shares } = await load(routedCluster({ affinity }, setup), chain(3))
+    for (const setup of [{ hosts: ['n2', 'n3'] }, { sick: 'n1' }]) {
+      const { shares } = await load(await routedCluster({ affinity }, setup), chain(3))
       expect(shares[0]).toBe(0)
       expect(Math.min(...shares.slice(1))).toBeGreaterThan(0.3)
     }
@@ -99,20 +76,20 @@ describe.each(['auto', 'none'])('runs of one client, with affinity %s', (affinit
 
 describe('steps without affinity', () => {
   it.each([
-    ['a chosen strategy', { hasChosenBalancing: true }, chain(6)],
+    ['a chosen strategy', { loadBalancing: { strategy: 'round_robin' } }, chain(6)],
     ['a concurrency limit', { concurrencyMax: 2 }, chain(6)],
     ['resources', {}, chain(6, { ...act, resources: { gpu: 1 } })],
     ['a fan-out', {}, { wide: { ...act, forEach: [1, 2, 3, 4, 5, 6] } }],
-    ['retries', {}, { again: { ...act, arguments: { fail: true }, retry: { maxAttempts: 6 } } }],
+    ['retries', {}, { again: { ...act, arguments: { fail: true }, retry: { maxAttempts: 6, delayMs: 10 } } }],
   ])('are balanced under %s', async (_, policy, steps) => {
-    const cluster = routedCluster(policy)
+    const cluster = await routedCluster(policy)
     const { ids } = await load(cluster, steps, { runs: 9, isSerial: true })
     for (const id of ids) expect(new Set(nodesOf(effectsOf(cluster, id))).size).toBe(3)
   })
 })
 
 it('keeps a run and its children on one replica, also after its owner is replaced', async () => {
-  const cluster = routedCluster({ affinity: 'auto' })
+  const cluster = await routedCluster({ affinity: 'auto' }, { hosts: ['n2', 'n3'] })
   await cluster.apply({ name: 'child', steps: chain(2, { ...act, arguments: { ms: 300 } }) })
   const steps = {
     first: { workflow: 'child', forEach: [1, 2, 3] },
@@ -122,9 +99,8 @@ it('keeps a run and its children on one replica, also after its owner is replace
   const { ids } = await load(cluster, steps, {
     runs: 12,
     async meanwhile() {
-      await cluster.until(() => cluster.effects.length > 0)
-      // The node gives up its runs, but its replica goes on.
-      cluster.node('n2').isDraining = true
+      await cluster.advance(200)
+      cluster.kill('n1')
     },
   })
   expect(ids.some((id) => cluster.tables.runs.get(id).epoch > 1)).toBe(true)

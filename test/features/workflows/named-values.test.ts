@@ -1,10 +1,10 @@
 import { beforeEach, describe, expect, it } from 'vitest'
 import { definitionJsonSchema } from '../../../src/features/workflows/definition/schema.ts'
-import { SimulatedCluster } from './simulated-cluster.ts'
+import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
 
 let cluster
-beforeEach(() => {
-  cluster = new SimulatedCluster()
+beforeEach(async () => {
+  cluster = await startWorkflows()
 })
 
 describe('a value step', () => {
@@ -28,9 +28,9 @@ describe('a value step', () => {
 
 describe('time', () => {
   it('gives now() the time of the log, also after a quiet wait', async () => {
-    const steps = { nap: { sleepMs: '10m' }, at: { value: '${{ int(now()) }}', dependsOn: 'nap' } }
+    const steps = { nap: { sleepMs: '2m' }, at: { value: '${{ int(now()) }}', dependsOn: 'nap' } }
     const { createdAt, steps: shown } = await cluster.run({ steps })
-    expect(Math.abs(shown.at.output - (createdAt / 1000 + 600))).toBeLessThan(2)
+    expect(Math.abs(shown.at.output - (createdAt / 1000 + 120))).toBeLessThan(2)
   })
 
   it('stores durations as milliseconds', async () => {
@@ -47,9 +47,9 @@ describe('time', () => {
   })
 
   it('sleeps for a duration that an expression yields', async () => {
-    const steps = { a: { sleepMs: 'inputs.wait' }, b: { sleepMs: 'duration("90s")' } }
-    const run = await cluster.run({ steps }, { wait: '2m' })
-    expect([run.steps.a.input, run.steps.b.input]).toEqual([120_000, 90_000])
+    const steps = { a: { sleepMs: 'inputs.wait' }, b: { sleepMs: 'duration("9s")' } }
+    const run = await cluster.run({ steps }, { wait: '0.2m' })
+    expect([run.steps.a.input, run.steps.b.input]).toEqual([12_000, 9000])
   })
 
   it.each([

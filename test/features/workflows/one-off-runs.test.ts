@@ -1,8 +1,9 @@
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { quota } from '../../../src/features/workflows/limits.ts'
 import { runExecute } from '../../../src/features/workflows/planning/operations.ts'
-import { SimulatedCluster } from './simulated-cluster.ts'
+import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
+import { quota } from '../../cluster-simulation/world/cluster.ts'
 
+const roles = { agent: 'client', other: 'client', ops: 'operator' }
 const principal = { id: 'key:agent', roles: ['client'] }
 const execute = (cluster, definition, { inputs = {}, ...options } = {}) =>
   cluster.call('run.execute', { definition, inputs }, { principal, ...options })
@@ -11,7 +12,7 @@ const step = { tool: 't', arguments: {} }
 
 describe('a one-off run', () => {
   it('runs the example of its description as the caller, and leaves nothing once it is deleted', async () => {
-    const cluster = new SimulatedCluster()
+    const cluster = await startWorkflows({ roles })
     cluster.serve = () => ({ structuredContent: { name: 'Oslo' } })
     const example = JSON.parse(/Example: (.*)/.exec(runExecute.description)[1])
     const run = await finish(cluster, example, { inputs: { city: 'o' } })
@@ -26,7 +27,7 @@ describe('a one-off run', () => {
   })
 
   it('survives the loss of its owner, and leaves a stored workflow of its name alone', async () => {
-    const cluster = new SimulatedCluster()
+    const cluster = await startWorkflows({ roles, nodes: 3 })
     const stored = await cluster.apply({ name: 'w', steps: { a: step } })
     const { id, owner } = await execute(cluster, 'name: w\nsteps:\n  a: {sleepMs: 5000}\n  b: {tool: t, dependsOn: a}')
     cluster.kill(owner)
@@ -35,7 +36,7 @@ describe('a one-off run', () => {
   })
 
   it('starts once for a key, and refuses the key for other steps', async () => {
-    const cluster = new SimulatedCluster()
+    const cluster = await startWorkflows({ roles })
     const options = { idempotencyKey: 'k' }
     const { id } = await execute(cluster, { steps: { a: step } }, options)
     expect((await execute(cluster, { steps: { a: step } }, options)).id).toBe(id)
@@ -55,7 +56,7 @@ describe('a one-off run', () => {
     [{ steps: { a: { value: 'x'.repeat(70_000) } } }, 'your limit is 65536'],
     [{ steps: Object.fromEntries(Array.from({ length: 201 }, (_, n) => [`s${n}`, step])) }, '201 steps'],
   ])('refuses a definition before any step runs (%#)', async (change, message) => {
-    const cluster = new SimulatedCluster()
+    const cluster = await startWorkflows({ roles })
     await expect(execute(cluster, { steps: { a: step }, ...change })).rejects.toThrow(message)
     expect([cluster.effects.length, cluster.tables.definitions.size]).toEqual([0, 0])
   })
@@ -63,17 +64,17 @@ describe('a one-off run', () => {
 
 describe('the quota of a client', () => {
   it('limits its unfinished runs, but not those of others', async () => {
-    const cluster = new SimulatedCluster()
+    const cluster = await startWorkflows({ roles })
     const long = { steps: { a: { sleepMs: 1e7 } } }
     for (let count = 0; count < quota.unfinishedRuns; count++) await execute(cluster, long)
     await expect(execute(cluster, long)).rejects.toMatchObject({ code: 'overloaded' })
-    await execute(cluster, long, { principal: { ...principal, id: 'key:other' } })
-    await execute(cluster, long, { principal: { ...principal, roles: ['operator'] } })
+    await execute(cluster, long, cluster.as('other'))
+    await execute(cluster, long, cluster.as('ops'))
     expect(cluster.tables.unfinished.size).toBe(quota.unfinishedRuns + 2)
   })
 
   it('keeps only its latest runs', async () => {
-    const cluster = new SimulatedCluster()
+    const cluster = await startWorkflows({ roles })
     const ids = []
     for (let n = 0; n < quota.retainedRuns + 3; n++)
       ids.push((await finish(cluster, { steps: { a: { value: n } } })).id)
@@ -89,7 +90,7 @@ describe('the quota of a client', () => {
     const { updates } = quota
     Object.assign(quota, { updates: 300 })
     onTestFinished(() => void Object.assign(quota, { updates }))
-    const cluster = new SimulatedCluster()
+    const cluster = await startWorkflows({ roles })
     const { id } = await execute(cluster, { steps }, { inputs: { text: 'x'.repeat(900_000) } })
     await cluster.until(() => !cluster.tables.unfinished.has(id))
     expect(cluster.tables.runs.get(id).progress).toMatchObject({
@@ -100,14 +101,14 @@ describe('the quota of a client', () => {
 })
 
 it('plans a definition without storing it, and keeps stored workflows from a client', async () => {
-  const cluster = new SimulatedCluster()
+  const cluster = await startWorkflows({ roles })
   const inputs = { type: 'object', required: ['hidden'] }
   await cluster.apply({ name: 'w', inputs, steps: { a: step } })
   const plan = (input, caller = principal) => cluster.call('workflow.preview', input, { principal: caller })
   const definition = { steps: { a: step, b: { workflow: 'w' }, c: { ...step, dependsOn: ['a', 'b'] } } }
   expect(await plan({ definition })).toMatchObject({ stages: [['a', 'b'], ['c']], warnings: [] })
-  expect((await plan({ definition }, null)).warnings.join()).toContain('hidden')
+  expect((await plan({ definition }, cluster.as('admin').principal)).warnings.join()).toContain('hidden')
   await expect(plan({ name: 'w' })).rejects.toMatchObject({ code: 'denied' })
-  expect(await plan({ name: 'w' }, null)).toMatchObject({ inputs })
+  expect(await plan({ name: 'w' }, cluster.as('admin').principal)).toMatchObject({ inputs })
   await expect(plan({})).rejects.toThrow('give either')
 })

@@ -1,44 +1,28 @@
 import { beforeEach, describe, expect, it } from 'vitest'
-import { StuckRuns } from '../../../src/features/observability/alerts/core/stuck-runs.ts'
-import { SimulatedCluster } from './simulated-cluster.ts'
+import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
+import { StuckRuns } from '../../cluster-simulation/world/cluster.ts'
+import { bySuite } from '../../suite.ts'
 
 let cluster
 /** The nodes on which a turn reached the tool `poison`. */
 let victims
 let harm
 
-/** A turn routes its calls, so the router stands in for whatever harms the node. */
-function infect(id) {
-  const { tools } = cluster.node(id).process.services.runtime.options
-  const { route } = tools
-  tools.route = (action, preferred) => {
-    if (
-      action.tool === 'poison' &&
-      harm !== null &&
-      cluster.node(id).process?.services.runtime.options.tools === tools
-    ) {
-      victims.push(id)
-      harm(id)
-    }
-    return route(action, preferred)
-  }
-}
-
-function restart(id) {
-  cluster.restart(id)
-  infect(id)
-}
-
 function crash(id) {
   cluster.kill(id)
-  cluster.after(5000, () => restart(id))
+  cluster.after(5000, () => cluster.restart(id))
 }
 
-beforeEach(() => {
-  cluster = new SimulatedCluster()
+beforeEach(async () => {
+  cluster = await startWorkflows({ nodes: 3 })
   victims = []
   harm = crash
-  for (const { id } of cluster.nodes) infect(id)
+  // A turn routes its calls, so the router stands in for whatever harms the node.
+  cluster.onRoute(({ tool, owner }) => {
+    if (tool !== 'poison' || harm === null) return
+    victims.push(owner)
+    harm(owner)
+  })
 })
 
 const poisoned = { name: 'bad', steps: { nap: { sleepMs: 1000 }, a: { tool: 'poison', dependsOn: ['nap'] } } }
@@ -50,7 +34,7 @@ describe('a run that kills its owner', () => {
     const id = await cluster.start(poisoned)
     await cluster.advance(30_000)
     expect(victims).toHaveLength(2)
-    for (const { id: node } of cluster.nodes) restart(node)
+    for (const { id: node } of cluster.nodes) cluster.restart(node)
     await cluster.advance(30_000)
     expect(victims).toHaveLength(2)
     const message = expect.stringContaining(`node ${victims[1]} died or stalled`)
@@ -83,7 +67,7 @@ describe('a run that kills its owner', () => {
     expect([(await cluster.reach(id)).status, victims.length]).toEqual(['cancelled', 2])
   })
 
-  it.each([5, 200])('is told apart from %i other runs', async (count) => {
+  it.each([5, bySuite(40, 200)])('is told apart from %i other runs', async (count) => {
     await cluster.apply({ name: 'good', steps: { nap: { sleepMs: 60_000 } } })
     for (let made = 0; made < count; made++) await cluster.call('workflow.run', { name: 'good', inputs: {} })
     const id = await cluster.start(poisoned)
@@ -98,7 +82,7 @@ describe('a power cut within a turn', () => {
   const cutPower = (returning) => () => {
     harm = null
     for (const { id } of cluster.nodes) cluster.kill(id)
-    cluster.after(5000, () => returning().forEach(restart))
+    cluster.after(5000, () => returning().forEach(cluster.restart))
   }
   const all = () => ['n1', 'n2', 'n3']
 
@@ -127,7 +111,8 @@ describe('a power cut within a turn', () => {
       for (const { id } of cluster.nodes) crash(id)
     }
     const id = await cluster.start(poisoned)
-    await cluster.advance(300_000)
+    await cluster.until(() => runOf(id).quarantine !== undefined)
+    await cluster.advance(60_000)
     expect(runOf(id).quarantine).toBeDefined()
     expect(victims.length).toBeLessThanOrEqual(5)
   })
@@ -136,11 +121,11 @@ describe('a power cut within a turn', () => {
 describe('a run that stalls its owner', () => {
   it('stays paused when the owner comes back', async () => {
     harm = (id) => {
-      const { clock } = cluster.node(id).process.services.runtime.options
+      const { clock } = cluster.node(id).process
       const { monotonic } = clock
       clock.monotonic = () => monotonic() + 10_000
-      cluster.node(id).isCut = true
-      cluster.after(10_000, () => (cluster.node(id).isCut = false))
+      cluster.cut(id)
+      cluster.after(10_000, () => cluster.connect(id))
     }
     const id = await cluster.start(poisoned)
     await cluster.advance(60_000)
@@ -172,8 +157,8 @@ describe('an ordinary fail-over', () => {
   it('continues a run whose owner was cut off within a turn', async () => {
     harm = (id) => {
       if (victims.length === 2) harm = null
-      cluster.node(id).isCut = true
-      cluster.after(10_000, () => (cluster.node(id).isCut = false))
+      cluster.cut(id)
+      cluster.after(10_000, () => cluster.connect(id))
     }
     const id = await cluster.start(poisoned)
     await cluster.until(() => runOf(id).quarantine !== undefined)

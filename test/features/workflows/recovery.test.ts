@@ -1,10 +1,10 @@
 import { beforeEach, describe, expect, it, onTestFinished } from 'vitest'
-import { limits } from '../../../src/features/workflows/limits.ts'
-import { SimulatedCluster } from './simulated-cluster.ts'
+import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
+import { limits } from '../../cluster-simulation/world/cluster.ts'
 
 let cluster
-beforeEach(() => {
-  cluster = new SimulatedCluster()
+beforeEach(async () => {
+  cluster = await startWorkflows()
 })
 
 const retry = { maxAttempts: 2 }
@@ -48,7 +48,7 @@ describe('a schedule at the limit of unfinished runs', () => {
     const original = { ...limits }
     onTestFinished(() => void Object.assign(limits, original))
     Object.assign(limits, { unfinishedRuns: 1 })
-    const tick = cluster.now + 60_000
+    const tick = Date.UTC(2030, 0, 1, 0, 1)
     for (const name of ['a', 'b']) await cluster.apply({ name, schedule: '1 * * * *', steps: { ok: { approval: {} } } })
     await cluster.advance(70_000)
     const [first] = cluster.tables.specs.values()
@@ -66,10 +66,11 @@ describe('the timeout of a run', () => {
     ['a pause', (id) => cluster.call('run.pause', { id })],
     ['a restore', () => cluster.restoreBackup()],
   ])('continues with the remaining time after %s', async (_, interrupt) => {
+    cluster = await startWorkflows({ nodes: 3 })
     const id = await cluster.start({ timeoutMs: 10_000, steps: { nap: { sleepMs: 4000 }, ok: { approval: {} } } })
     await cluster.advance(4100)
     await interrupt(id)
-    await cluster.advance(30_000)
+    await cluster.advance(11_000)
     await cluster.call('run.resume', { id })
     const resumedAt = cluster.now
     cluster.kill(cluster.tables.runs.get(id).owner.node)
@@ -87,12 +88,13 @@ describe('polled jobs', () => {
   })
 
   it('keep only their latest large result, even if results repeat or another step has the same', async () => {
+    cluster = await startWorkflows({ nodes: 3 })
     const log = (count) => String(count % 3).repeat(5000)
     cluster.serve = () => ({ structuredContent: { log: log(cluster.effects.length) } })
-    const until = { condition: 'false', maxPolls: 10, intervalMs: 20_000 }
+    const until = { condition: 'false', maxPolls: 10, intervalMs: 8000 }
     const { id } = await cluster.run({ steps: { a: { tool: 't' }, b: { tool: 't', dependsOn: 'a', until } } })
-    await cluster.advance(120_000)
-    expect([cluster.tables.blobs.size, ...cluster.nodes.map(({ disk }) => disk.size)]).toEqual([2, 2, 2, 2])
+    await cluster.advance(70_000)
+    expect([cluster.tables.blobs.size, ...cluster.blobs().map(({ length }) => length)]).toEqual([2, 2, 2, 2])
     const { steps } = await cluster.call('run.show', { id })
     expect([steps.a.output.log, steps.b.output.log]).toEqual([log(1), log(11)])
   })

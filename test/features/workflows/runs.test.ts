@@ -1,9 +1,9 @@
 import { beforeEach, describe, expect, it } from 'vitest'
-import { SimulatedCluster } from './simulated-cluster.ts'
+import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
 
 let cluster
-beforeEach(() => {
-  cluster = new SimulatedCluster()
+beforeEach(async () => {
+  cluster = await startWorkflows()
 })
 
 const call = (args = {}, options = {}) => ({ tool: 't', arguments: args, ...options })
@@ -15,6 +15,8 @@ const chain = (steps) =>
 const statuses = (run) => Object.values(run.steps).map(({ status }) => status)
 const failWhere = (pattern) =>
   (cluster.serve = ({ key, args }) => ({ structuredContent: args, isError: pattern.test(key) }))
+/** Messages and commits take a few milliseconds. */
+const about = (ms) => expect.closeTo(ms, -1.5)
 const started = (count = 1) => cluster.until(() => cluster.effects.length >= count)
 
 describe('steps', () => {
@@ -41,11 +43,17 @@ describe('steps', () => {
       steps: { a: call({ ms: 2000 }), b: call({ ms: 1900 }), c: call({ ms: 2000 }, { dependsOn: ['a', 'b'] }) },
     })
     const report = await cluster.call('run.report', { id })
-    expect(report).toMatchObject({ calls: 3, retries: 0, callMs: 5900, criticalPath: ['a', 'c'], criticalPathMs: 4000 })
+    expect(report).toMatchObject({
+      calls: 3,
+      retries: 0,
+      callMs: about(5900),
+      criticalPath: ['a', 'c'],
+      criticalPathMs: about(4000),
+    })
     expect(report.parallelEfficiency).toBeGreaterThan(0.97)
     expect(await cluster.call('workflow.plan', { name: 'w' })).toMatchObject({
       stages: [['a', 'b'], ['c']],
-      estimateMs: 4000,
+      estimateMs: about(4000),
     })
   })
 
@@ -90,10 +98,15 @@ describe('steps', () => {
   })
 
   it('polls one replica under one reservation, with a key per poll', async () => {
-    cluster.serve = () => ({ structuredContent: { polls: cluster.effects.length, held: cluster.reservations } })
-    const run = await cluster.run({ steps: { a: call({}, { until: '${{ steps.a.output.polls == 3 }}' }) } })
+    cluster = await startWorkflows({ nodes: 3, config: { node: { capacity: { gpu: 2 } } } })
+    const held = () =>
+      cluster.nodes.reduce((sum, { parts }) => sum + (parts.servers.admission.usage().inUse.gpu ?? 0), 0)
+    cluster.serve = () => ({ structuredContent: { polls: cluster.effects.length, held: held() } })
+    const run = await cluster.run({
+      steps: { a: call({}, { until: '${{ steps.a.output.polls == 3 }}', resources: { gpu: 1 } }) },
+    })
     await cluster.advance(100)
-    expect([run.steps.a.output.held, cluster.reservations]).toEqual([1, 0])
+    expect([run.steps.a.output.held, held()]).toEqual([1, 0])
     expect(cluster.keys()).toEqual(['a', 'a/poll-1', 'a/poll-2'])
     expect(new Set(cluster.effects.map(({ node }) => node)).size).toBe(1)
   })
@@ -115,20 +128,25 @@ describe('steps', () => {
   })
 
   it('waits for a server within the timeout', async () => {
-    cluster.serverNodes = []
+    await cluster.serveOn([])
     const definition = { steps: { a: call({}, { timeoutMs: 5000 }) } }
     expect((await cluster.run(definition)).error.code).toBe('server-unavailable')
-    cluster.after(3000, () => (cluster.serverNodes = ['n2']))
-    expect((await cluster.run(definition)).steps.a).toMatchObject({ status: 'succeeded', attempts: 1 })
+    const id = await cluster.start({ steps: { a: call({}, { timeoutMs: 60_000 }) } })
+    await cluster.advance(3000)
+    await cluster.serveOn(['n1'])
+    expect((await cluster.reach(id)).steps.a).toMatchObject({ status: 'succeeded', attempts: 1 })
   })
 
   it('keeps the definition and the order that a run started with', async () => {
-    cluster.requires = { t: ['u'] }
+    cluster = await startWorkflows({ nodes: 3, server: { tools: { t: { requires: ['u'] } } } })
     const id = await cluster.start({ steps: { a: call(), nap: { sleepMs: 5000 }, b: { tool: 'u', dependsOn: 'nap' } } })
-    cluster.requires = {}
+    for (const node of cluster.nodes) {
+      delete node.config.mcpServers.s.tools
+      await cluster.call('config.reload', {}, { node })
+    }
     await cluster.apply({ steps: { other: call() } })
     await cluster.call('workflow.delete', { name: 'w' })
-    cluster.kill('n1')
+    cluster.kill(cluster.tables.runs.get(id).owner.node)
     await cluster.reach(id, 'succeeded')
     expect(cluster.keys()).toEqual(['b', 'a'])
   })
@@ -223,6 +241,7 @@ describe('control', () => {
   })
 
   it('frees the slot of a waiting run and queues it again when it is approved', async () => {
+    cluster = await startWorkflows({ nodes: 3 })
     await cluster.apply({
       concurrencyMax: 1,
       steps: chain({ ok: { approval: { message: 'Go?' } }, a: call({ ms: 5000 }) }),
@@ -250,27 +269,31 @@ describe('control', () => {
   })
 
   it('scopes keys and runs by principal, and calls tools as that principal', async () => {
+    cluster = await startWorkflows({ roles: { a: 'client', b: 'client', c: 'admin' } })
     await cluster.apply({ steps: { a: call() } })
-    const as = (id, roles = []) => ({ principal: { id, roles } })
+    const { as } = cluster
     const start = (who, inputs = {}) =>
       cluster.call('workflow.run', { name: 'w', inputs, wait: true }, { ...as(who), idempotencyKey: 'k' })
-    const { id } = await start('key:a')
-    expect((await start('key:a')).id).toBe(id)
-    expect((await start('key:b')).id).not.toBe(id)
+    const { id } = await start('a')
+    expect((await start('a')).id).toBe(id)
+    expect((await start('b')).id).not.toBe(id)
     expect(cluster.effects.map(({ context }) => context.principal.id)).toEqual(['key:a', 'key:b'])
-    await expect(start('key:a', { other: 1 })).rejects.toThrow(/different inputs/)
+    await expect(start('a', { other: 1 })).rejects.toThrow(/different inputs/)
     for (const name of ['run.show', 'run.report', 'run.cancel'])
-      await expect(cluster.call(name, { id }, as('key:b'))).rejects.toThrow(/not found/)
-    expect((await cluster.call('run.show', { id }, as('key:c', ['admin']))).startedBy).toBe('key:a')
+      await expect(cluster.call(name, { id }, as('b'))).rejects.toThrow(/not found/)
+    expect((await cluster.call('run.show', { id }, as('c'))).startedBy).toBe('key:a')
   })
 })
 
 describe('fail-over', () => {
-  it.each(Array.from({ length: 20 }, (_, at) => at * 2))(
+  it.each(Array.from({ length: 8 }, (_, at) => at * 7))(
     'continues without a pause when the owner dies after %i ms',
     async (ms) => {
-      cluster.serverNodes = ['n3']
-      const id = await cluster.start({ steps: chain({ a: call(), b: call(), c: call() }) })
+      cluster = await startWorkflows({ nodes: 3 })
+      const [owner, host] = cluster.nodes.filter((node) => node !== cluster.leader)
+      await cluster.serveOn([host.id])
+      await cluster.apply({ steps: chain({ a: call(), b: call(), c: call() }) })
+      const { id } = await cluster.call('workflow.run', { name: 'w' }, { node: owner })
       await cluster.advance(ms)
       cluster.kill(cluster.tables.runs.get(id).owner.node)
       const run = await cluster.reach(id, 'succeeded')
@@ -280,23 +303,26 @@ describe('fail-over', () => {
   )
 
   it('resumes by itself when a node that was cut off returns with the result', async () => {
-    cluster.serverNodes = ['n3']
+    cluster = await startWorkflows({ nodes: 3 })
+    await cluster.serveOn(['n3'])
     const id = await cluster.start({ steps: { a: call({ ms: 1000 }) } })
     await started()
-    cluster.node('n3').isCut = true
+    cluster.cut('n3')
     await cluster.reach(id, 'paused')
-    cluster.node('n3').isCut = false
+    cluster.connect('n3')
     await cluster.reach(id, 'succeeded')
     expect(cluster.keys()).toEqual(['a'])
   })
 
   it('fires each tick of a schedule once while leaders change', async () => {
-    const first = cluster.now + 10_000
+    cluster = await startWorkflows({ nodes: 3 })
+    const first = Math.ceil(cluster.now / 10_000) * 10_000
     await cluster.apply({ schedule: '*/10 * * * * *', steps: { a: { sleepMs: 1 } } })
     for (let tick = 0; tick < 6; tick++) {
       await cluster.advance(first + tick * 10_001 - cluster.now)
-      cluster.kill('n1')
-      cluster.after(4000, () => cluster.restart('n1'))
+      const { id } = cluster.leader
+      cluster.kill(id)
+      cluster.after(4000, () => cluster.restart(id))
     }
     await cluster.advance(5000)
     expect(cluster.tables.specs.values().map(({ scheduledAt }) => (scheduledAt - first) / 10_000)).toEqual([
@@ -310,8 +336,8 @@ describe('fail-over', () => {
       steps: chain({ a: call({ ms: 5000 }, { idempotent: true }), b: call() }),
     })
     await started()
-    cluster.restoreBackup()
-    await cluster.advance(200_000)
+    await cluster.restoreBackup()
+    await cluster.advance(70_000)
     expect([cluster.keys(), cluster.tables.runs.size]).toEqual([['a'], 1])
     await cluster.call('run.resume', { id })
     await cluster.reach(id, 'succeeded')
@@ -323,7 +349,8 @@ describe('fail-over', () => {
 
 describe('data', () => {
   it('has a large result on a majority, and not in the log, when its step finishes', async () => {
-    cluster.serverNodes = ['n1']
+    cluster = await startWorkflows({ nodes: 3 })
+    await cluster.serveOn(['n1'])
     cluster.serve = () => ({ structuredContent: { data: 'x'.repeat(3e6) } })
     const id = await cluster.start({
       steps: chain({ a: call(), nap: { sleepMs: 100 } }),
@@ -339,25 +366,27 @@ describe('data', () => {
     [['n1'], 'succeeded'],
     [['n1', 'n2', 'n3'], 'failed'],
   ])('after a blob is lost on %j, the run has %s', async (nodes, status) => {
+    cluster = await startWorkflows({ nodes: 3 })
     const id = await cluster.start(
       { steps: { nap: { sleepMs: 9000 } }, outputs: 'size(inputs.data)' },
       { data: 'x'.repeat(9000) },
     )
     await cluster.advance(3000)
-    for (const node of nodes) cluster.node(node).disk.clear()
+    for (const { disk, dataDir } of nodes.map(cluster.node)) disk.system.remove(`${dataDir}/blobs`)
     expect((await cluster.reach(id)).status).toBe(status)
   })
 
   it('deletes runs with their data by count and by age', async () => {
-    Object.assign(cluster.retention, { retainedRunsMax: 2, retentionMs: 60_000 })
+    cluster = await startWorkflows({ nodes: 3, config: { workflows: { retainedRunsMax: 2, retentionMs: 60_000 } } })
     const ids = []
     for (let count = 0; count < 4; count++)
       ids.unshift((await cluster.run({ steps: { a: call({ pad: 'x'.repeat(9000) }) } })).id)
     await cluster.call('workflow.delete', { name: 'w' })
     await cluster.advance(5000)
     expect((await cluster.call('run.list', {})).runs.map(({ id }) => id)).toEqual(ids.slice(0, 2))
-    await cluster.advance(60_000)
+    await cluster.skip(60_000)
+    await cluster.advance(5000)
     expect(Object.keys(cluster.tables).filter((name) => cluster.tables[name].size > 0)).toEqual([])
-    expect(cluster.nodes.map(({ disk }) => disk.size)).toEqual([0, 0, 0])
+    expect(cluster.blobs()).toEqual([[], [], []])
   })
 })

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { SimulatedCluster } from './simulated-cluster.ts'
+import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
 
 const hour = 3_600_000
 const scheduled = (name, cron) => ({ name, schedule: { cron, overlap: 'allow' }, steps: { a: { tool: 't' } } })
@@ -7,15 +7,15 @@ const firingsOf = (cluster, name) =>
   cluster.tables.specs.values().flatMap(({ workflow, scheduledAt }) => (workflow === name ? [scheduledAt] : []))
 
 it('goes on after all clocks were an hour ahead, also for a new schedule and under another leader', async () => {
-  const cluster = new SimulatedCluster()
+  const cluster = await startWorkflows({ nodes: 3 })
   await cluster.apply(scheduled('old', '* * * * * *'))
-  cluster.aheadMs = hour
+  cluster.setClocksAhead(hour)
   await cluster.advance(3000)
-  cluster.aheadMs = 0
+  cluster.setClocksAhead(0)
   await cluster.apply(scheduled('new', '* * * * * *'))
   await cluster.advance(12_000)
-  cluster.kill('n1')
-  await cluster.advance(2000)
+  cluster.kill(cluster.leader.id)
+  await cluster.advance(5000)
   const from = cluster.now
   await cluster.advance(11_000)
   for (const name of ['old', 'new']) {
@@ -26,12 +26,12 @@ it('goes on after all clocks were an hour ahead, also for a new schedule and und
 })
 
 it('does not repeat a firing that a wrong clock brought forward', async () => {
-  const cluster = new SimulatedCluster()
-  const midnight = cluster.now
+  const cluster = await startWorkflows()
+  const midnight = Date.UTC(2030, 0, 1)
   await cluster.apply(scheduled('hourly', '30 * * * *'))
-  cluster.aheadMs = hour
+  cluster.setClocksAhead(hour)
   await cluster.advance(15_000)
-  cluster.aheadMs = 0
-  await cluster.advance(2 * hour)
+  cluster.setClocksAhead(0)
+  for (let quarter = 0; quarter < 8; quarter++) await cluster.skip(hour / 4)
   expect(firingsOf(cluster, 'hourly')).toEqual([midnight + hour / 2, midnight + 1.5 * hour])
 })

@@ -1,10 +1,10 @@
 import { beforeEach, describe, expect, it } from 'vitest'
 import { splitSecrets } from '../../../src/features/workflows/definition/secret-inputs.ts'
-import { SimulatedCluster } from './simulated-cluster.ts'
+import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
 
 let cluster
-beforeEach(() => {
-  cluster = new SimulatedCluster()
+beforeEach(async () => {
+  cluster = await startWorkflows()
 })
 
 const token = 'tok-4f9a1c77e2b0'
@@ -15,12 +15,13 @@ const given = { token, pin: 4711, user: 'ada' }
 /** Everything that the cluster stores, in its tables and on its disks. */
 function stored() {
   const records = Object.values(cluster.tables).map((table) => JSON.stringify(table.entries()))
-  const files = cluster.nodes.flatMap(({ disk }) => [...disk.values()])
-  return [...records, ...files.map((file) => file.toString())].join('\n')
+  const files = cluster.nodes.flatMap(({ disk, dataDir }) => [...disk.system.walk(dataDir)])
+  return [...records, ...files.map(([, { content }]) => String(content))].join('\n')
 }
 
 describe('a writeOnly input', () => {
   it('reaches the tool, also after a change of owner, but is neither stored nor shown', async () => {
+    cluster = await startWorkflows({ nodes: 3 })
     const padding = 'x'.repeat(10_000)
     const steps = {
       review: { approval: { message: 'Use ${{ inputs.token }}?' } },

@@ -1,9 +1,11 @@
 import { beforeEach, describe, expect, it } from 'vitest'
-import { SimulatedCluster } from './simulated-cluster.ts'
+import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
+import { injectLosses, runningMachines } from '../../cluster-simulation/world/cluster.ts'
+import { bySuite } from '../../suite.ts'
 
 let cluster
-beforeEach(() => {
-  cluster = new SimulatedCluster()
+beforeEach(async () => {
+  cluster = await startWorkflows({ config: { http: { publicUrl: 'https://quorate.test' } } })
 })
 
 const schema = { type: 'object', required: ['amount'], properties: { amount: { type: 'number' } } }
@@ -30,7 +32,8 @@ describe('a signal step', () => {
   })
 
   it('keeps a large early signal across the loss of the owner', async () => {
-    const id = await cluster.start({ ...payment, steps: { ...payment.steps, order: { sleepMs: '1m' } } })
+    cluster = await startWorkflows({ nodes: 3 })
+    const id = await cluster.start({ ...payment, steps: { ...payment.steps, order: { sleepMs: '15s' } } })
     const data = { amount: 3, note: 'x'.repeat(50_000) }
     expect((await signal(id, data)).steps.paid).toMatchObject({ status: 'pending', signalled: true })
     cluster.kill(cluster.tables.runs.get(id).owner.node)
@@ -62,8 +65,8 @@ describe('a signal step', () => {
   })
 
   it('refuses a signal after its timeout', async () => {
-    const { id, error } = await cluster.run({ steps: { paid: { signal: {}, timeoutMs: '2m' } } })
-    expect(error).toMatchObject({ code: 'timeout', message: 'the signal timed out after 120000 ms' })
+    const { id, error } = await cluster.run({ steps: { paid: { signal: {}, timeoutMs: '20s' } } })
+    expect(error).toMatchObject({ code: 'timeout', message: 'the signal timed out after 20000 ms' })
     await expect(signal(id, 1)).rejects.toMatchObject({ code: 'conflict' })
   })
 
@@ -81,25 +84,28 @@ describe('a signal step', () => {
     expect((await cluster.reach(id)).outputs).toEqual(['first', false])
   })
 
-  it.each([1, 2, 3, 4, 5, 6, 7, 8])('uses the one acknowledged signal despite faults (seed %i)', async (seed) => {
-    cluster = new SimulatedCluster(seed)
-    const id = await cluster.start({
-      steps: { nap: { sleepMs: cluster.random.below(3000) }, paid: { signal: {}, dependsOn: 'nap' } },
-    })
-    cluster.lossPercent = 15
-    const acknowledged = new Set()
-    for (let round = 0; round < 6 || acknowledged.size === 0; round++) {
-      for (const node of cluster.nodes)
-        cluster.invoke('run.signal', { id, data: node.id }, { node }).then(
-          () => acknowledged.add(node.id),
-          () => undefined,
-        )
-      await cluster.advance(cluster.random.below(1500))
-      if (round < 3) cluster.restart(cluster.tables.runs.get(id).owner.node)
-    }
-    cluster.lossPercent = 0
-    expect([(await cluster.reach(id)).steps.paid.output]).toEqual([...acknowledged])
-  })
+  it.each(Array.from({ length: bySuite(3, 100) }, (_, at) => at + 1))(
+    'uses the one acknowledged signal despite faults (seed %i)',
+    async (seed) => {
+      cluster = await startWorkflows({ seed, nodes: 3 })
+      const id = await cluster.start({
+        steps: { nap: { sleepMs: cluster.random.below(3000) }, paid: { signal: {}, dependsOn: 'nap' } },
+      })
+      const losses = Object.assign(injectLosses(cluster.cluster), { percent: 15 })
+      const acknowledged = new Set()
+      for (let round = 0; round < 6 || acknowledged.size === 0; round++) {
+        for (const node of runningMachines(cluster.cluster))
+          cluster.invoke('run.signal', { id, data: node.id }, { node }).then(
+            () => acknowledged.add(node.id),
+            () => undefined,
+          )
+        await cluster.advance(cluster.random.below(1500))
+        if (round < 3) cluster.restart(cluster.tables.runs.get(id).owner.node)
+      }
+      losses.percent = 0
+      expect([(await cluster.reach(id)).steps.paid.output]).toEqual([...acknowledged])
+    },
+  )
 })
 
 describe('an approval', () => {
@@ -142,10 +148,10 @@ describe('signalUrl()', () => {
   })
 
   it('is hidden from a reader who may not signal', async () => {
+    cluster = await startWorkflows({ roles: { viewer: 'viewer' } })
     const id = await cluster.start({ steps: { submit, done: { signal: {} } } })
     await cluster.reach(id, 'waiting')
-    const shown = (name, input, role) =>
-      cluster.call(name, input, { principal: { id: role, roles: [role] } }).then(JSON.stringify)
+    const shown = (name, input, role) => cluster.call(name, input, cluster.as(role)).then(JSON.stringify)
     for (const [name, input] of [
       ['run.show', { id }],
       ['run.step', { id, step: 'submit' }],

@@ -1,10 +1,10 @@
 import { beforeEach, describe, expect, it } from 'vitest'
-import { limits } from '../../../src/features/workflows/limits.ts'
-import { SimulatedCluster } from './simulated-cluster.ts'
+import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
+import { limits } from '../../cluster-simulation/world/cluster.ts'
 
 let cluster
-beforeEach(() => {
-  cluster = new SimulatedCluster()
+beforeEach(async () => {
+  cluster = await startWorkflows()
   answerPay(() => 'unknown')
 })
 
@@ -46,13 +46,14 @@ describe('rolling back a step of unknown outcome', () => {
   })
 
   it('completes when a node that was cut off reports that the call failed', async () => {
-    cluster.serverNodes = ['n3']
+    cluster = await startWorkflows({ nodes: 3 })
+    await cluster.serveOn(['n3'])
     answerPay(() => ({ isError: true }))
     const id = await cluster.start(saga({ arguments: { ms: 1000 } }))
     await cluster.until(() => cluster.effects.length === 2)
-    cluster.node('n3').isCut = true
+    cluster.cut('n3')
     await cluster.reach(id, 'paused')
-    cluster.node('n3').isCut = false
+    cluster.connect('n3')
     expect([(await cluster.reach(id)).status, undone()]).toEqual(['compensated', ['book']])
   })
 

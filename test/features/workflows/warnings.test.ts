@@ -3,8 +3,9 @@ import { parseDocument } from '../../../src/config/document/parse.ts'
 import { parseWorkflow } from '../../../src/features/workflows/definition/parse.ts'
 import { makeInspector } from '../../../src/features/workflows/service/inspector.ts'
 import { workflowWarnings } from '../../../src/features/workflows/warnings/warnings.ts'
+import { tasksOf } from '../../../src/features/workflows/state/records.ts'
 import { reportOf } from '../../../src/features/workflows/views/report.ts'
-import { SimulatedCluster } from './simulated-cluster.ts'
+import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
 import { scopedKey } from '../../../src/operations/scoped-key.ts'
 
 const tools = {
@@ -203,7 +204,7 @@ describe('obstacles in a plan', () => {
 })
 
 it('reports the time for which calls held resources', async () => {
-  const cluster = new SimulatedCluster()
+  const cluster = await startWorkflows({ config: { node: { capacity: { gpu: 4 } } } })
   const steps = {
     train: { tool: 't', arguments: { ms: 3000 }, resources: { gpu: 2 } },
     score: { tool: 't', arguments: { ms: 500 }, resources: { gpu: 1 }, forEach: [1, 2] },
@@ -211,16 +212,18 @@ it('reports the time for which calls held resources', async () => {
   }
   const { id } = await cluster.run({ steps })
   expect(await cluster.call('run.report', { id })).toMatchObject({
-    resourceSeconds: { gpu: 7 },
-    servers: [{ resourceSeconds: { gpu: 7 } }],
+    resourceSeconds: { gpu: expect.closeTo(7, 1) },
+    servers: [{ resourceSeconds: { gpu: expect.closeTo(7, 1) } }],
   })
 })
 
 it('counts the files of steps in the report', async () => {
-  const cluster = new SimulatedCluster()
-  const { id } = await cluster.run({ steps: { a: { tool: 't' }, b: { tool: 't' } } })
-  const { runs } = cluster.leader.process.services
-  const snapshot = runs.snapshot(id)
+  const cluster = await startWorkflows()
+  const steps = { a: { tool: 't' }, b: { tool: 't' } }
+  const { id } = await cluster.run({ steps })
+  const { tables } = cluster
+  const workflow = parseWorkflow(JSON.stringify({ name: 'w', steps }))
+  const snapshot = { spec: tables.specs.get(id), run: tables.runs.get(id), tasks: tasksOf(tables, id), workflow }
   const before = reportOf(snapshot, [], () => ({}), 0)
   const file = { name: 'f', id: 'f', bytes: 1e8 }
   snapshot.tasks.set('a', { ...snapshot.tasks.get('a'), files: [file] })
@@ -241,7 +244,7 @@ it('counts the files of steps in the report', async () => {
 })
 
 it('finds a run by the idempotency key of its start', async () => {
-  const cluster = new SimulatedCluster()
+  const cluster = await startWorkflows()
   await cluster.run({ steps: { a: { tool: 't' } } })
   const start = (idempotencyKey) => cluster.call('workflow.run', { name: 'w' }, { idempotencyKey })
   const [first, second] = [await start('order-1'), await start(scopedKey({ principal: null }, 'order-2'))]

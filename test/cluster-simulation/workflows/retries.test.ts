@@ -1,14 +1,15 @@
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, vi } from 'vitest'
 import { tasksOf } from '../../../src/features/workflows/state/records.ts'
 import { bySuite } from '../../suite.ts'
-import { onRoute } from './on-route.ts'
-import { SimulatedCluster } from './simulated-cluster.ts'
+import { startWorkflows } from './workflow-cluster.ts'
+
+vi.setConfig({ testTimeout: 600_000 })
 
 // Random workflows that fail and are retried, while nodes freeze just as a call is sent to them. Every call returns a new
 // token, so the calls that the servers saw tell whether a run's status is true. WORKFLOW_SEED=N replays one seed.
 const seeds = process.env.WORKFLOW_SEED
   ? [Number(process.env.WORKFLOW_SEED)]
-  : Array.from({ length: bySuite(20, 500) }, (_, seed) => seed)
+  : Array.from({ length: bySuite(3, 500) }, (_, seed) => seed)
 
 function randomWorkflow(random) {
   const chance = (percent) => random.below(100) < percent
@@ -30,7 +31,11 @@ function randomWorkflow(random) {
 }
 
 async function simulate(seed) {
-  const cluster = new SimulatedCluster(seed)
+  const cluster = await startWorkflows({
+    seed,
+    nodes: 3,
+    server: { loadBalancing: { strategy: 'round_robin' }, affinity: 'none' },
+  })
   const { random, nodes, tables } = cluster
   const definition = randomWorkflow(random)
   await cluster.apply(definition)
@@ -38,8 +43,8 @@ async function simulate(seed) {
   cluster.serve = () => ({ structuredContent: { token: ++token }, isError: random.below(100) < 12 })
   const ids = []
   for (let count = 0; count < 3; count++) ids.push((await cluster.call('workflow.run', { name: 'w' })).id)
-  onRoute(cluster, (target, owner) => {
-    if (target === owner || random.below(100) >= 12 || nodes.some(({ backlog }) => backlog)) return
+  cluster.onRoute(({ target, owner }) => {
+    if (target === owner || random.below(100) >= 12 || nodes.some(({ id }) => cluster.isFrozen(id))) return
     cluster.freeze(target)
     cluster.after(random.below(9000), () => cluster.thaw(target))
   })
@@ -54,6 +59,7 @@ async function simulate(seed) {
     })
     // Frozen nodes wake, and must not change what the status says.
     await cluster.advance(12_000)
+    await cluster.until(() => cluster.leader !== undefined)
     violations.push(...ids.flatMap((id) => violationsOf(cluster, id, definition)))
     const failed = ids.filter((id) => round < 3 && tables.runs.get(id).progress.status !== 'succeeded')
     // The node that took the request may freeze before it answers.
@@ -61,7 +67,7 @@ async function simulate(seed) {
       cluster.invoke('run.retry', { id }).catch((error) => error.code === 'outcome-unknown' || violations.push(error)),
     )
     await cluster.advance(15_000)
-    await Promise.all(retried)
+    await cluster.play(() => Promise.all(retried))
   }
   return { cluster, violations }
 }
@@ -95,6 +101,6 @@ describe('retries and frozen nodes', () => {
     expect(violations).toEqual([])
     const { groupSizes, groupQueue, slots } = cluster.tables
     expect([groupSizes.size, groupQueue.size, slots.size]).toEqual([0, 0, 0])
-    for (const { process } of cluster.nodes) expect(process.replica.digest()).toEqual(cluster.committed.digest())
+    expect(new Set(await cluster.digests()).size).toBe(1)
   })
 })

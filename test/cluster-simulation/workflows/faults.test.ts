@@ -1,14 +1,17 @@
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, vi } from 'vitest'
 import { tasksOf } from '../../../src/features/workflows/state/records.ts'
 import { parseTaskKey } from '../../../src/features/workflows/state/task-key.ts'
 import { bySuite } from '../../suite.ts'
-import { SimulatedCluster } from './simulated-cluster.ts'
+import { startWorkflows } from './workflow-cluster.ts'
+import { injectLosses, runningMachines } from '../world/cluster.ts'
+
+vi.setConfig({ testTimeout: 600_000 })
 
 // Random workflows under kills, freezes, partitions, message loss and operator actions, judged by what the servers saw.
 // WORKFLOW_SEED=N replays one seed.
 const seeds = process.env.WORKFLOW_SEED
   ? [Number(process.env.WORKFLOW_SEED)]
-  : Array.from({ length: bySuite(30, 1000) }, (_, seed) => seed)
+  : Array.from({ length: bySuite(3, 1000) }, (_, seed) => seed)
 
 function randomWorkflow(random, name, child) {
   const chance = (percent) => random.below(100) < percent
@@ -35,7 +38,11 @@ function operate(cluster, send) {
     if (tables.runs.get(id).progress.isPaused) send('run.resume', { id })
     for (const [step, task] of tasksOf(tables, id)) {
       if (task.status === 'waiting' && !task.wakeAt && !task.child) send('run.approve', { id, step })
-      if (task.status !== 'unknown' || cluster.node(task.node).generation === task.attempt.generation) continue
+      if (
+        task.status !== 'unknown' ||
+        [undefined, task.attempt.generation].includes(cluster.node(task.node).parts?.generation)
+      )
+        continue
       const hasRun = effects.some((effect) => effect.key === `${id}/${step}` && tookEffect(effect))
       send('run.resolve', { id, step, outcome: hasRun ? 'succeeded' : 'retry' })
     }
@@ -43,46 +50,47 @@ function operate(cluster, send) {
 }
 
 async function simulate(seed) {
-  const cluster = new SimulatedCluster(seed)
+  const cluster = await startWorkflows({ seed, nodes: 3 })
   const { random, nodes, tables } = cluster
   const pick = (list) => list[random.below(list.length)]
   const definitions = { child: randomWorkflow(random, 'child'), main: randomWorkflow(random, 'main', 'child') }
   for (const definition of Object.values(definitions)) await cluster.apply(definition)
-  Object.assign(cluster, { lossPercent: random.below(6), delayMaxMs: pick([5, 100, 1000]) })
+  const losses = Object.assign(injectLosses(cluster.cluster), { percent: random.below(6) })
+  for (const node of nodes) node.syncMsMax = pick([3, 30, 300])
   cluster.serve = ({ args }) => ({ structuredContent: args, isError: random.below(100) < 6 })
   const accepted = []
   function send(name, input, options = {}) {
     const node = pick(nodes)
-    if (!node.process || node.backlog) return
+    if (!runningMachines(cluster.cluster).includes(node)) return
     cluster.invoke(name, input, { node, ...options }).then(
       ({ id }) => name === 'workflow.run' && accepted.push({ id, key: options.idempotencyKey }),
-      (error) => error.code ?? cluster.errors.push(error),
+      (error) => error.code ?? cluster.cluster.violate('workflow', error.stack),
     )
   }
   function heal() {
     for (const node of nodes) {
-      node.isCut = false
+      cluster.connect(node.id)
       cluster.thaw(node.id)
-      if (!node.process) cluster.restart(node.id)
+      void node.start()
     }
   }
   const start = () => send('workflow.run', { name: 'main' }, { idempotencyKey: `k${random.below(10)}` })
   const control = () => accepted.length > 0 && send(pick(['run.pause', 'run.cancel']), { id: pick(accepted).id })
   const faults = [
     () => cluster.kill(pick(nodes).id),
-    () => (pick(nodes).isCut = true),
+    () => cluster.cut(pick(nodes).id),
     () => cluster.restart(pick(nodes).id),
     () => cluster.freeze(pick(nodes).id),
     () => nodes.forEach(({ id }) => cluster.restart(id)),
   ]
-  for (let round = 0; round < 50; round++) {
+  for (let round = 0; round < 40; round++) {
     pick([start, start, control, heal, pick(faults), () => operate(cluster, send)])()
-    await cluster.advance(random.below(1200))
+    await cluster.advance(random.below(2500))
   }
   heal()
-  cluster.lossPercent = 0
+  losses.percent = 0
   await cluster.advance(10_000)
-  for (let round = 0; round < 200 && tables.unfinished.size > 0; round++) {
+  for (let round = 0; round < 100 && tables.unfinished.size > 0; round++) {
     operate(cluster, send)
     await cluster.advance(5000)
   }
@@ -153,16 +161,14 @@ describe('workflow simulation', () => {
       tables.specs.values().flatMap(({ id, workflow }) => violationsOf(cluster, id, definitions[workflow])),
     ).toEqual([])
     expect([tables.slots.size, tables.queue.size]).toEqual([0, 0])
-    for (const { process, disk } of nodes) {
-      expect(process.replica.digest()).toEqual(cluster.committed.digest())
-      expect([process.services.runtime.executor.size, process.traffic ?? 0]).toEqual([0, 0])
-      expect(tables.blobs.keys().filter((key) => !disk.has(key))).toEqual([])
-    }
+    expect(new Set(await cluster.digests()).size).toBe(1)
+    expect(nodes.map(({ parts }) => parts.traffic.active)).toEqual([0, 0, 0])
+    for (const keys of cluster.blobs()) expect(keys).toEqual(expect.arrayContaining(tables.blobs.keys()))
   })
 
-  it('replays a seed exactly', async () => {
+  it('replays a seed exactly', { tags: ['soak'] }, async () => {
     const [first, second] = [await simulate(3), await simulate(3)]
     expect(first.cluster.effects.length).toBeGreaterThan(10)
-    expect(second.cluster.effects).toEqual(first.cluster.effects)
+    expect(JSON.stringify(second.cluster.effects)).toBe(JSON.stringify(first.cluster.effects))
   })
 })

@@ -1,0 +1,153 @@
+import { describe, expect, it } from 'vitest'
+import { crashing, echo, onThreeNodes } from './three-nodes.ts'
+
+it('rolls back a URL that is wrong or fails its health check', () =>
+  onThreeNodes(async ({ cluster, add, update, call }) => {
+    cluster.scripts.sick = Object.assign((process) => cluster.scripts.echo(process), { check: () => 'status 500' })
+    cluster.scripts.gone = () => Promise.reject(new Error('connection refused'))
+    await add('web', { command: undefined, url: 'http://echo/mcp', healthCheck: { method: 'http' } }, 3)
+    const unhealthy = await update('web', { url: 'http://sick/mcp' })
+    expect(unhealthy.rollout).toMatchObject({ status: 'rolled-back', reason: expect.stringContaining('health check') })
+    expect((await update('web', { url: 'http://gone/mcp' })).rollout.status).toBe('rolled-back')
+    expect((await call('web__read')).url).toBe('http://echo/mcp')
+  }))
+
+it('keeps the old process when a reloaded file cannot start, and replaces it when it can', () =>
+  onThreeNodes(async ({ cluster, api, call, hostsOf, serverWhen, underLoad }) => {
+    const reload = async (filed: object) => {
+      cluster.machine('n1').config.mcpServers = { filed }
+      expect((await api('POST /config/reload', {}, 'n1')).status).toBe(200)
+    }
+    await reload(echo)
+    for (const { id } of cluster.machines) await hostsOf('filed', 1, { node: id })
+    const pids = await underLoad('filed', async () => {
+      await reload({ ...echo, args: crashing })
+      const { rollout } = await serverWhen('filed', (server) => server.rollout.stderr, 'n2')
+      expect(rollout).toMatchObject({ status: 'failed', stderr: ['unknown flag --prot'] })
+    })
+    expect(pids.size).toBe(1)
+    await underLoad('filed', async () => {
+      await reload({ ...echo, env: { FIXED: '1' } })
+      await serverWhen('filed', ({ rollout }) => rollout.status === 'none', 'n2')
+    })
+    expect((await call('filed__read', 'n3')).env).toHaveProperty('FIXED')
+  }))
+
+describe('sessions', () => {
+  async function session(connect, name) {
+    const client = await connect()
+    const { pid: first, node: host } = await client.call(`${name}__read`)
+    return { first, host, end: client.end, pid: async () => (await client.call(`${name}__read`)).pid }
+  }
+
+  it('stay on the old process during an update until they end, or until drainMs', () =>
+    onThreeNodes(async ({ api, add, update, serverWhen, connect }) => {
+      await add('kept', { isolation: 'session', placement: { replicas: 1 } })
+      const old = await session(connect, 'kept')
+      await api('PATCH /servers/kept', { env: { A: '0' } })
+      await serverWhen('kept', ({ rollout }) => rollout.reason.includes('for sessions'))
+      await api('POST /servers/kept/rollback', {})
+      // The old process is current again, so nothing is left to wait for.
+      expect((await update('kept', { domains: ['undone'] })).rollout.status).toBe('complete')
+      expect(await old.pid()).toBe(old.first)
+
+      await api('PATCH /servers/kept', { env: { A: '1' } })
+      await serverWhen('kept', ({ rollout }) => rollout.reason.includes('for sessions'))
+      const fresh = await session(connect, 'kept')
+      expect(await old.pid()).toBe(old.first)
+      await old.end()
+      await serverWhen('kept', ({ rollout }) => rollout.status === 'complete')
+      expect(await fresh.pid()).toBe(fresh.first)
+
+      expect((await update('kept', { env: { A: '2' }, rollout: { drainMs: 300 } })).rollout.status).toBe('complete')
+      await expect(fresh.pid()).rejects.toThrow("lost this session's state")
+      expect(await fresh.pid()).not.toBe(fresh.first)
+    }))
+
+  it('outlive a rebalance and a drain, while new ones go to the replacement', () =>
+    onThreeNodes(async ({ add, drain, undrain, hostsOf, serverWhen, connect }) => {
+      await add('ballast', { placement: { replicas: 1, where: { node: 'n1' } } })
+      await drain('n3')
+      expect(await add('moved', { isolation: 'session', placement: { replicas: 2 } }, 2)).toEqual(['n1', 'n2'])
+      const sessions = []
+      while (new Set(sessions.map(({ host }) => host)).size < 2) sessions.push(await session(connect, 'moved'))
+      const expectIntact = async () => {
+        for (const { pid, first } of sessions) expect(await pid()).toBe(first)
+      }
+
+      await undrain('n3')
+      await hostsOf('moved', 3, { node: 'n1' })
+      for (let count = 0; count < 4; count += 1) sessions.push(await session(connect, 'moved'))
+      await expectIntact()
+      expect(sessions.slice(-4).map(({ host }) => host)).not.toContain('n1')
+
+      await drain('n2')
+      await expectIntact()
+      await undrain('n2')
+      // Once the planner has seen the node return, only the end of the sessions can finish the move.
+      await serverWhen('moved', ({ replicas }) => replicas.every(({ placement }) => !placement.includes('draining')))
+      for (const { end } of sessions) await end()
+      expect(await hostsOf('moved', 2, { except: 'n1' })).toEqual(['n2', 'n3'])
+    }))
+})
+
+it('forgets failed starts when the definition changes, so that a drain can move the replica', () =>
+  onThreeNodes(async ({ api, hostsOf, serverWhen }) => {
+    await api('POST /servers', { name: 'typo', ...echo, command: 'ecko', placement: { replicas: 1 } })
+    await serverWhen('typo', ({ replicas }) => replicas[0]?.placement.includes('no other node can take it'))
+    expect((await api('PATCH /servers/typo', { command: 'echo' })).status).toBe(200)
+    const [host] = await hostsOf('typo')
+    await api(`POST /nodes/${host}/drain`, {})
+    await hostsOf('typo', 1, { except: host })
+  }))
+
+it('moves an exclusive server without overlap, and back if it fails there', () =>
+  onThreeNodes(async ({ add, update, serverWhen, watchExclusive }) => {
+    const on = (node: string) => ({ exclusive: true, where: { node } })
+    const expectTurns = watchExclusive('lone')
+    await add('lone', { placement: on('n1') })
+    expect((await update('lone', { placement: on('n2') })).rollout.status).toBe('complete')
+    expect((await update('lone', { args: crashing, placement: on('n3') })).rollout.status).toBe('rolled-back')
+    await serverWhen('lone', ({ replicas }) => replicas.some(({ node, status }) => node === 'n2' && status === 'ready'))
+    expectTurns()
+  }))
+
+it('keeps the data of a volume through a good and a bad update', () =>
+  onThreeNodes(async ({ add, update, call }) => {
+    await add('memory', { volume: true })
+    await call('memory__write', 'n1', { note: 'kept' })
+    for (const [patch, status] of [
+      [{ env: { A: '1' } }, 'complete'],
+      [{ args: crashing }, 'rolled-back'],
+    ] as const) {
+      expect((await update('memory', patch)).rollout.status).toBe(status)
+      expect((await call('memory__read', 'n2')).notes).toEqual(['kept'])
+    }
+  }))
+
+it('verifies the update of a sleeping server', () =>
+  onThreeNodes(async ({ api, update, call, serverWhen }) => {
+    await api('POST /servers', { name: 'asleep', ...echo, placement: { replicas: 1, idleMs: 1000 } })
+    await serverWhen('asleep', ({ status }) => status === 'sleeping')
+    expect((await update('asleep', { args: crashing })).rollout.status).toBe('rolled-back')
+    const { rollout } = await update('asleep', { env: { AWAKE: '1' }, rollout: { healthyMs: 2000 } })
+    expect([rollout.status, (await call('asleep__read')).env.AWAKE]).toEqual(['complete', '1'])
+  }))
+
+it('replaces at once below feature level 3, and protects the same server after the upgrade', () =>
+  onThreeNodes(
+    async ({ api, add, update, call }) => {
+      await add('old', { rollout: undefined })
+      expect((await api('PATCH /servers/old', { env: { AT_ONCE: '1' } })).body.rolloutId).toBeNull()
+      expect((await call('old__read')).env).toHaveProperty('AT_ONCE')
+      for (const [route, body] of [
+        ['POST /servers/old/rollback', {}],
+        ['POST /servers/old/restart', { rolling: true }],
+        ['PATCH /servers/old', { rollout: {} }],
+      ] as const)
+        expect((await api(route, body)).body.error.code).toBe('upgrade-required')
+      expect((await api('POST /upgrade/finalize', {})).status).toBe(200)
+      expect(await update('old', { args: crashing })).toMatchObject({ version: 1, rollout: { status: 'rolled-back' } })
+    },
+    { nodes: 1, config: { cluster: { featureLevelMax: 2 } } },
+  ))

@@ -1,0 +1,85 @@
+/** For tests that look inside the nodes. They must use these copies of classes and tables, which are the ones that the nodes run. */
+import { operationContext } from '../../../src/operations/registry.ts'
+import type { Cluster } from './cluster.ts'
+import type { Machine } from './machine.ts'
+
+export { StuckRuns } from '../../../src/features/observability/alerts/core/stuck-runs.ts'
+export { openCall } from '../../../src/features/security/approvals/stored-call.ts'
+export { approvalsState } from '../../../src/features/security/approvals/state.ts'
+export { volumesState } from '../../../src/features/servers/volumes/state.ts'
+export { limits, quota } from '../../../src/features/workflows/limits.ts'
+export { workflowState } from '../../../src/features/workflows/state/module.ts'
+export { parseExact, stringifyExact } from '../../../src/std/exact-json.ts'
+
+/** The machines whose nodes have started and are not frozen. */
+export function runningMachines({ machines }: Cluster): Machine[] {
+  return machines.filter(({ node, process }) => node !== null && process.state === 'running')
+}
+
+/** The node that leads in the highest term. */
+export function leaderOf(cluster: Cluster): Machine | undefined {
+  const raftOf = ({ parts }: Machine) => parts.consensus.status().raft
+  const leaders = runningMachines(cluster).filter((machine) => raftOf(machine)?.role === 'leader')
+  return leaders.toSorted((a, b) => raftOf(b).term - raftOf(a).term)[0]
+}
+
+/** Returns a function that gives the parts of the node that has applied the most. They outlive a kill of all nodes. */
+export function newestParts(cluster: Cluster) {
+  let newest = null
+  return () => {
+    for (const { parts } of cluster.machines)
+      if (parts !== null && parts.cluster.state.appliedIndex >= (newest?.cluster.state.appliedIndex ?? 0))
+        newest = parts
+    return newest
+  }
+}
+
+/** Calls an operation as the library does, which takes no time to arrive. It never settles if the node is killed meanwhile. */
+export function invoke({ parts }: Machine, name: string, input: object, { principal = null, ...context } = {}) {
+  return parts.operations.invoke(
+    { name },
+    input,
+    operationContext({ request: { principal }, via: 'library', ...context }),
+  )
+}
+
+/** Calls the listener with the parts of every present and future run of a node. */
+export function onEveryRun(cluster: Cluster, listener: (parts, machine: Machine) => void): void {
+  cluster.onAttach.push(listener)
+  for (const machine of cluster.machines) if (machine.parts !== null) listener(machine.parts, machine)
+}
+
+/** Calls the listener once for each command of a module, when the first node has applied it. */
+export function onCommand(cluster: Cluster, { name: module }, listener): void {
+  let seen = 0
+  onEveryRun(cluster, (parts) => {
+    const { state } = parts.cluster
+    const apply = state.apply.bind(state)
+    state.apply = (entry) => {
+      const result = apply(entry)
+      const { index, command: envelope } = entry
+      if (index <= seen) return result
+      seen = index
+      if (envelope?.command.module !== module) return result
+      const { name, input } = envelope.command
+      listener({ name, input: JSON.parse(input), bytes: input.length, result: result.value, index })
+      return result
+    }
+  })
+}
+
+/** The keys of the blobs on a machine's disk. */
+export function blobsOn({ disk: { system }, dataDir }: Machine): string[] {
+  const files = system.find(`${dataDir}/blobs`) ? [...system.walk(`${dataDir}/blobs`)] : []
+  return files.flatMap(([key, { kind }]) => (kind === 'file' ? [key] : [])).sort()
+}
+
+/** Returns a list that gets the events of a machine's running node from now on. */
+export function eventsOn({ parts }: Machine): object[] {
+  const [events, feed] = [[], parts.events.open()]
+  const follow = async (): Promise<void> => {
+    for (let taken = await feed.take(); taken?.length > 0; taken = await feed.take()) events.push(...taken)
+  }
+  follow().catch(() => undefined)
+  return events
+}
