@@ -31,7 +31,7 @@ export async function addWithDefaults(invocation: Invocation, entry: Entry): Pro
   const flagged = answerOf(options)
   if (flagged !== null && !isCommand(entry))
     throw new OperatingError('bad-request', `--${flagged} is for a command; for a URL, use --set isolation=...`)
-  if (!isCommand(entry)) return client.call(serverAdd, withoutOptOut({ ...entry, name }))
+  if (!isCommand(entry)) return { ...(await client.call(serverAdd, withoutOptOut({ ...entry, name }))), defaults: [] }
   if (flagged !== null && entry['isolation'] !== undefined)
     throw new OperatingError('bad-request', `--${flagged} chooses the isolation, which the entry sets too; keep one`)
   const { authentication, operations } = await client.call(authWhoami, {})

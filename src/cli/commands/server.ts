@@ -151,8 +151,7 @@ async function headroom({ terminal, client, options }: Invocation): Promise<void
 async function add(invocation: Invocation): Promise<void> {
   const { terminal } = invocation
   const input = await withVolumeKey(invocation, await inputOf(invocation, 'add'), 'add')
-  // An older node's answer has no `defaults`.
-  const { defaults = [], ...added } = await addWithDefaults(invocation, input)
+  const { defaults, ...added } = await addWithDefaults(invocation, input)
   for (const note of defaults) say(terminal, note)
   await awaitStart(invocation, 'registered', added)
 }
