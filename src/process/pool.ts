@@ -123,7 +123,8 @@ export class Pool {
     // Processes exit slowly. Limit them, so that rapid opening and closing cannot pile them up.
     if (isNew && own.filter(({ phase }) => phase !== 'seated').length > quota.max)
       return this.#refusal(quota, 'isolatedMax')
-    while (isNew && weightOf(own) >= quota.max) {
+    const isFull = (): boolean => isNew && weightOf(own) >= quota.max
+    while (isFull()) {
       const [seat] = inEvictionOrder(own.filter((each) => each.member.weight > 0 && mayGo(each)))
       if (seat === undefined) return this.#refusal(quota, 'isolatedMax')
       this.#evict(seat, 'isolatedMax')

@@ -371,6 +371,8 @@ export class Lifecycle {
 
   #advanceSleep(instance: Instance): void {
     if (this.idleMs === null || instance.reason !== '') return
+    // The calls that a replaced instance still takes are about to come here.
+    if (this.draining.length > 0) instance.dueAt = this.#now + this.idleMs + sessionCheckMs
     const usage = this.#options.usageOf(instance)
     if (!this.#isDue(Math.max(instance.dueAt, usage.idleAt(this.idleMs)))) return
     if (!usage.isBusy) this.#effects.push({ kind: 'sleep', instance })

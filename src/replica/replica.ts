@@ -115,11 +115,18 @@ export class Replica {
 
   /** Starts a user's process in advance, if there is free room. Resolves with null once it is ready. */
   async startFor(user: ActiveUser): Promise<OperatingError | null> {
-    const { current } = this.state
-    if (current?.phase === 'sleeping') this.#observe({ kind: 'needed', instance: current })
-    while (current?.phase === 'sleeping' && current.isOpen) await this.#afterNextEvent()
-    const users = current !== null && isConnected(current) ? this.#usersOf(current) : undefined
-    if (users !== undefined) return users.start(user, new LightSignal())
+    for (let instance = this.state.current; instance !== null; instance = this.state.current) {
+      if (instance.phase === 'sleeping') {
+        if (instance.isOpen) await this.#afterNextEvent()
+        else this.#observe({ kind: 'needed', instance })
+        continue
+      }
+      const users = isConnected(instance) ? this.#usersOf(instance) : undefined
+      if (users === undefined) break
+      const failure = await this.trafficOf(instance).keepAwake(users.start(user, new LightSignal()))
+      // An update may have replaced the instance meanwhile.
+      if (instance === this.state.current) return failure
+    }
     const message = `server ${this.name} cannot start a user's process on this node now`
     return new OperatingError('server-unavailable', message, { retry: 'elsewhere' })
   }

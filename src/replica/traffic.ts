@@ -30,6 +30,7 @@ export class Traffic implements Usage {
   readonly #instance: Instance
   readonly #options: TrafficOptions
   #inFlight = 0
+  #startsInAdvance = 0
   #usedAt = -Infinity
   /** Work that outlives its call, such as a task, may go on until then. */
   #unfinishedUntil = -Infinity
@@ -53,7 +54,17 @@ export class Traffic implements Usage {
   }
 
   idleAt(idleMs: number): number {
-    return Math.max(this.#usedAt + idleMs, this.#unfinishedUntil)
+    const usedAt = this.#startsInAdvance > 0 ? this.#options.clock.monotonic() : this.#usedAt
+    return Math.max(usedAt + idleMs, this.#unfinishedUntil)
+  }
+
+  /** A start in advance counts as use, or the instance could fall asleep before the user's first call. */
+  keepAwake<Result>(starting: Promise<Result>): Promise<Result> {
+    this.#startsInAdvance += 1
+    return starting.finally(() => {
+      this.#startsInAdvance -= 1
+      this.#usedAt = this.#options.clock.monotonic()
+    })
   }
 
   call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {

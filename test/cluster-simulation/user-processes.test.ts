@@ -45,14 +45,14 @@ function scenario({ entry = spread, node = {}, users = 2 }, play) {
     }
     /** Every user writes again and again until the returned function is called, which yields each one's answers. */
     async function keepCalling(input = {}) {
-      let isOver = false
+      const calling = { isOver: false }
       await Promise.all(keys.map((_, user) => call(user, 'add', { text: user })))
       const loops = keys.map(async (_, user) => {
         const answers = []
-        for (; !isOver; await sleep(400)) answers.push(await call(user, 'add', { text: user, ...input }))
+        for (; !calling.isOver; await sleep(400)) answers.push(await call(user, 'add', { text: user, ...input }))
         return answers
       })
-      return () => ((isOver = true), Promise.all(loops))
+      return () => ((calling.isOver = true), Promise.all(loops))
     }
     const settled = () => cluster.serverWhen('notes', ({ rollout }) => rollout?.status !== 'running')
     const update = async (change) => {
@@ -138,6 +138,17 @@ describe('a planned change', () => {
       expect(t.pool().evictions.size).toBe(0)
     }),
   )
+
+  it('does not fall asleep while its users are still on the old version', () =>
+    scenario({ entry: { ...confined, placement: { idleMs: 2000 } } }, async (t) => {
+      const stop = await t.keepCalling()
+      await t.update({ env: { TAG: '2', START_MS: '5000' } })
+      await t.sleep(1000)
+      for (const [user, answers] of (await stop()).entries()) {
+        expect(versionsIn(answers, user)).toEqual(['1', '2'])
+        expect(Math.max(...answers.map(({ ms }) => ms))).toBeLessThan(500)
+      }
+    }))
 
   it('applies a new filter to every user at once', () =>
     scenario({ entry: { ...spread, env: { START_MS: '5000' } } }, async (t) => {
