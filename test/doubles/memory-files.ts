@@ -150,8 +150,8 @@ export class MemoryFileSystem {
 
 /** How one run of a node reaches the disk. Both functions throw or hang once that run has ended. */
 export type Access = {
-  now<Result>(act: () => Result): Result
-  later<Result>(act: () => Result): Promise<Result>
+  readonly now: <Result>(act: () => Result) => Result
+  readonly later: <Result>(act: () => Result) => Promise<Result>
 }
 
 export function memoryFiles(system: MemoryFileSystem, { now, later }: Access): Files {

@@ -28,7 +28,10 @@ export function volumeFiles(system: MemoryFileSystem, root: string) {
     read: (name: string): string | null => system.find(`${root}/${name}`)?.content.toString() ?? null,
     write: (name: string, data: string | Uint8Array) => void system.put(`${root}/${name}`, data),
     remove: (name: string) => system.remove(`${root}/${name}`),
-    names: (): string[] => [...system.walk(root)].flatMap(([name, { kind }]) => (kind === 'file' ? [name] : [])).sort(),
+    names: (): string[] =>
+      [...system.walk(root)]
+        .flatMap(([name, { kind }]) => (kind === 'file' ? [name] : []))
+        .sort((a, b) => (a < b ? -1 : 1)),
   }
 }
 

@@ -121,7 +121,10 @@ class Bank {
     const isInForce = async (machine) => {
       await cluster.send(adminKey, 'POST /config/reload', {}, { machine })
       const { body } = await cluster.send(adminKey, 'GET /policies', undefined, { machine })
-      return String(body.policies?.map(({ name }) => name).sort()) === String(policies.map(({ name }) => name).sort())
+      return (
+        String(body.policies?.map(({ name }) => name).sort((a, b) => (a < b ? -1 : 1))) ===
+        String(policies.map(({ name }) => name).sort((a, b) => (a < b ? -1 : 1)))
+      )
     }
     await Promise.all(cluster.machines.map((machine) => cluster.waitFor('the policies', () => isInForce(machine))))
     this.policy = { added, index: this.index }
@@ -295,7 +298,7 @@ it.each(seeds)(
       expect([...violationsOf(bank)]).toEqual([])
       for (const { status, decisions } of bank.approvals.values())
         seen.add(status === 'cancelled' ? decisions.at(-1).comment : status)
-      for (const { added } of bank.executions) seen.add(`ran under ${added}`)
+      for (const { added } of bank.executions) seen.add(`ran under ${String(added)}`)
       if (bank.cancellations.some(({ isUndisturbed }) => isUndisturbed)) seen.add('a binding cancellation')
       if (bank.received.some(({ answer }) => answer.result?.structuredContent?.id)) seen.add('an answer')
     }),

@@ -227,7 +227,7 @@ it.each(seeds(4000))('says what it does through crashes of processes and nodes (
     }
     await cluster.waitFor('every replica to accept calls', () => accepting().length === placement.replicas)
     const { result } = load
-    await cluster.waitFor('an answer', () => load.result > result)
+    expect(await cluster.waitFor('an answer', () => load.result > result)).toBe(true)
   }),
 )
 

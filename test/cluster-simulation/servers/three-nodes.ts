@@ -31,7 +31,7 @@ export const onThreeNodes = (scenario, { config = {}, nodes = 3 } = {}) =>
 
 function helpersOf(cluster) {
   /** Without `node`, the running nodes take turns. */
-  const api = (route, body?, node?) => cluster.send(null, route, body, node && { machine: cluster.machine(node) })
+  const api = (route, body?, node?) => cluster.send(null, route, body, node ? { machine: cluster.machine(node) } : {})
 
   async function serverWhen(name, condition, node?) {
     let view
@@ -42,7 +42,7 @@ function helpersOf(cluster) {
   }
 
   /** Waits until the server has exactly `count` replicas, all ready and none on `except`. Returns their nodes. */
-  async function hostsOf(name, count = 1, { except = '', node = undefined } = {}) {
+  async function hostsOf(name, count = 1, { except = '', node = '' } = {}) {
     const isGood = (replica) => replica.status === 'ready' && replica.node !== except
     const { replicas } = await serverWhen(
       name,

@@ -126,7 +126,10 @@ function faultsOf(cluster, world) {
     // The server exits by itself, perhaps while its node has no majority.
     ({ id, children }) => {
       if (random.below(2) === 0) time.after(random.below(3000), isolate(cluster, id))
-      for (const process of children) (process.save?.(), process.exit(0))
+      for (const process of children) {
+        process.save?.()
+        process.exit(0)
+      }
     },
     // All nodes stop together, so the last checkpoint finds no majority. Then the machines lose power.
     async () => {

@@ -155,7 +155,11 @@ class WorkflowCluster {
     for (const process of this.#processes) if (!ids.includes(process.machine.id)) process.exit(1)
     const isKnownTo = ({ parts }) => {
       const replicas = [...(parts.servers.replicas().get('s')?.values() ?? [])]
-      return String(replicas.flatMap(({ node, status }) => (status === 'ready' ? [node] : [])).sort()) === String(ids)
+      return (
+        String(
+          replicas.flatMap(({ node, status }) => (status === 'ready' ? [node] : [])).sort((a, b) => (a < b ? -1 : 1)),
+        ) === String(ids)
+      )
     }
     return this.until(() => runningMachines(this.cluster).every(isKnownTo))
   }

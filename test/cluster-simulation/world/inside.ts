@@ -71,7 +71,7 @@ export function onCommand(cluster: Cluster, { name: module }, listener): void {
 /** The keys of the blobs on a machine's disk. */
 export function blobsOn({ disk: { system }, dataDir }: Machine): string[] {
   const files = system.find(`${dataDir}/blobs`) ? [...system.walk(`${dataDir}/blobs`)] : []
-  return files.flatMap(([key, { kind }]) => (kind === 'file' ? [key] : [])).sort()
+  return files.flatMap(([key, { kind }]) => (kind === 'file' ? [key] : [])).sort((a, b) => (a < b ? -1 : 1))
 }
 
 /** Returns a list that gets the events of a machine's running node from now on. */

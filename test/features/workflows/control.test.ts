@@ -33,7 +33,8 @@ describe('a frozen node', () => {
     const a = { tool: 'a', idempotent: true, compensate, dependsOn: 'nap' }
     await cluster.apply({ steps: { nap: { sleepMs: 100 }, ...failsAfter(compensate), a } })
     let run
-    for (let tries = 0; tries < 10 && frozen === undefined; tries++) {
+    for (let tries = 0; tries < 10; tries++) {
+      if (frozen !== undefined) break
       cluster.effects.length = 0
       run = await cluster.reach((await cluster.call('workflow.run', { name: 'w' })).id)
     }
