@@ -48,7 +48,7 @@ const table: Record<string, Folder> = {
   'mcp/routing': { imports: [...base, 'mcp/protocol'], pure: true },
   'mcp/calls': { imports: [...base, 'mcp/protocol', 'mcp/routing'] },
   'mcp/forwarding': { imports: [...base, ...net, 'cluster/gossip-driver', 'mcp/protocol', 'mcp/calls'] },
-  process: { imports: [...base, 'net/http-client'], packages: ['smol-toml'] },
+  process: { imports: [...base, 'net/http-client'], packages: ['smol-toml', 'proxy-chain', 'dns-packet'] },
   'mcp/upstream': { imports: [...base, 'net/http-client', 'process', 'mcp/protocol', 'mcp/routing', 'mcp/calls'] },
   'mcp/gateway': { imports: [...base, 'mcp/protocol', 'mcp/calls', 'mcp/routing'] },
   replica: { imports: [...base, 'process', 'mcp/protocol', 'mcp/routing', 'mcp/calls', 'mcp/upstream'], packages: [] },

@@ -39,11 +39,11 @@ function failureOf({ troubles, plan }: Stage, call, previous): string | null {
   return `a call failed with ${call.error.code} (${call.error.message})`
 }
 
-/** An exclusive server must stop before it starts, and a first call or a waking one starts a process. */
+/** A server that is exclusive or holds a device must stop before it starts, and a first call or a waking one starts a process. */
 function waitOf(stage: Stage, call, previous): string | null {
-  const { exclusive, volume, sleep, start } = stage.server(call.client.server)
+  const { exclusive, volume, device, sleep, start } = stage.server(call.client.server)
   const isActive = previous !== undefined && call.began - previous.ended < (sleep ? 4000 : 30_000)
-  if (exclusive || volume || start !== 'slow' || !isActive) return null
+  if (exclusive || volume || device || start !== 'slow' || !isActive) return null
   const ms = call.ended - call.began
   return ms >= slowStartMs ? `a call waited ${ms} ms for a start` : null
 }
