@@ -73,6 +73,8 @@ describe('access', () => {
     await viewer.goto(`${url}/#/audit`)
     await expectText(viewer.locator('main'), 'Not permitted')
     const client = await visit('', 'client')
+    await expectText(client.locator('h1'), 'Set up a client')
+    await link(client, 'Tools').click()
     await expectText(client.locator('main'), 'sql__query')
     expect(await client.locator('nav a').allTextContents()).toEqual(expect.arrayContaining(['Tools', 'Resources']))
     expect(await client.locator('nav').textContent()).not.toMatch(/Overview|Nodes|Servers|Runs|Sessions|keys|tokens/)

@@ -131,7 +131,7 @@ async function caOf(terminal: Terminal, { urls, pin, isPublic }: ClusterLink): P
       const { ca } = objectOf(await response.json().catch(() => null))
       if (typeof ca === 'string' && pinOf(ca) === pin) return ca
       // Nothing else of an unverified response is shown.
-      failure = [200, 401].includes(response.status)
+      failure = [200, 404].includes(response.status)
         ? new OperatingError(
             'unauthenticated',
             `${url} lacks the CA that the link pins: the link is old or damaged, or another machine answers there; ask for a new one`,

@@ -116,12 +116,16 @@ it('leaves no operation open to a request without a credential or without a role
     return routes.filter((route, at) => answers[at].status !== (signed.includes(route) ? 404 : status)).sort()
   }
   const signIn = ['GET /v1/login', 'POST /v1/login', 'POST /v1/login/end', 'POST /v1/login/refresh', 'PUT /v1/login']
-  const open = ['GET /oauth/client.json', 'GET /readyz', ...signIn]
+  const withLink = ['GET /v1/invitation/ca/x', 'POST /v1/invitation/accept', 'POST /v1/invitation/preview']
+  const open = ['GET /oauth/client.json', 'GET /readyz', ...signIn, ...withLink].sort()
   expect(await notRefused(null, 401)).toEqual(open)
   expect(await notRefused('wrong', 401)).toEqual(open)
   expect(await notRefused('nobody', 403)).toEqual([...open, 'GET /v1/whoami'].sort())
   expect((await send('nobody', 'GET /v1/whoami')).body.operations.sort()).toEqual([
     'auth.whoami',
+    'invitation.accept',
+    'invitation.ca',
+    'invitation.preview',
     'login.begin',
     'login.end',
     'login.finish',

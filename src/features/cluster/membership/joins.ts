@@ -113,7 +113,7 @@ export class Joins {
 
   /** Exempts a learner that has not started yet: this same join has admitted it, or `node replace` has. */
   #refuseKnown(node: NodeId, wasUsed: boolean): void {
-    const { cluster, isAlive } = this.#options
+    const { cluster, isAlive, clock } = this.#options
     const { voters, votersOutgoing, learners } = this.#configuration()
     const isListed = cluster.state.members().some((member) => member.node === node)
     const isVoter = voters.includes(node) || votersOutgoing.includes(node)
@@ -121,7 +121,16 @@ export class Joins {
       if (!isListed) return
       throw new OperatingError('change-under-way', `node ${node} was just removed; try again`)
     }
-    if (!isVoter && !isListed && !isAlive(node)) return
+    if (!isVoter && !isListed && !isAlive(node)) {
+      const earlier = cluster.state
+        .tokens()
+        .find(({ usedBy, isRevoked, expiresAt }) => usedBy.includes(node) && !isRevoked && expiresAt > clock.now())
+      if (wasUsed || earlier === undefined) return
+      throw new OperatingError(
+        'wiped-node',
+        `another token has admitted a node ${node}, which has not started: use that token, revoke it (quorate token revoke ${earlier.id}), or use another node.id`,
+      )
+    }
     if (wasUsed && !isVoter && !isListed) {
       // The joiner has not started, so this is another node, or an earlier process that gossip will soon report dead.
       throw new OperatingError(

@@ -102,7 +102,7 @@ export function handleInvitations(operations: OperationRegistry, ports: Invitati
         .filter((ca) => ca !== null)
         .find((ca) => pinOf(ca) === pin)
     const ca = known() ?? (await state.barrier(timeoutMs).then(known))
-    if (ca === undefined) throw refusal('unknown')
+    if (ca === undefined) throw new OperatingError('not-found', 'no link of this cluster has this pin')
     return { ca }
   })
 

@@ -311,13 +311,13 @@ describe('a join is refused, with advice on both sides,', () => {
     })
   })
 
-  it('with the id of an unresponsive node, which may have lost its disk and must be removed first', async () => {
+  it('with the id of an unresponsive node, which may have lost its disk and must be replaced first', async () => {
     const asked = new Asked()
     const token = asked.token()
     asked.alive.delete(n2)
     const outcome = await ask(asked, token, { node: n2 })
     expect(outcome).toMatchObject({ code: 'wiped-node', isProven: true })
-    expect(outcome.message).toContain('quorate node remove n2')
+    expect(outcome.message).toContain('quorate node replace n2')
     expect(asked.done).toEqual([])
   })
 
