@@ -12,6 +12,7 @@ import { loginShow } from '../../features/security/sign-in/operations.ts'
 import { parseLink, type ClusterLink } from '../../model/cluster-link.ts'
 import { describeError, OperatingError } from '../../model/operating-error.ts'
 import { fetchOnce } from '../../net/http-client/fetch-once.ts'
+import { assert } from '../../std/assert.ts'
 import { clientNames, installedClients, type ClientName } from '../client-install/clients.ts'
 import { makeClient, objectOf, trustedCa } from '../client.ts'
 import { argumentText, printsJson, type CommandContext } from '../command.ts'
@@ -143,6 +144,7 @@ async function caOf(terminal: Terminal, { urls, pin, isPublic }: ClusterLink): P
       failure ??= error
     }
   }
+  assert(failure !== undefined, 'a link has a URL')
   throw failure
 }
 

@@ -54,7 +54,8 @@ beforeAll(async () => {
   for (const url of urls.split(','))
     await until(url, async () => (await operator(`kv put up true --url ${url}`)).code === 0)
   const { command, args } = fixture('echo')
-  expect(await operator('server add echo --stateless --replicas 3 --', command, ...args)).toMatchObject({ code: 0 })
+  const { code, stderr } = await operator('server add echo --stateless --replicas 3 --', command, ...args)
+  if (code !== 0) throw new Error(stderr)
 }, 180_000)
 
 afterAll(async () => {
