@@ -37,7 +37,8 @@ export function InvitationPage(): VNode {
                 {createdBy} invites you as <strong>{name}</strong> ({roles.join(', ')}). The link works once, until{' '}
                 {formatDate(expiresAt)}.
               </p>
-              <Code label="Set up all your clients with one command" value={`quorate connect ${location.href}`} />
+              <p>Set up all your clients with one command:</p>
+              <Code value={`quorate connect ${location.href}`} />
               <p>Or get your key here, with the steps for each client.</p>
               {!isSecureContext && (
                 <Notice tone="warn">This connection is not encrypted. Others on the network can read the key.</Notice>
