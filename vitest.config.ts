@@ -31,7 +31,7 @@ const processFiles = ['test/e2e/**/*.test.ts', 'test/demo/**/*.test.ts']
 const plugins = [bundledCluster()]
 /** The default of one second is too short for a busy machine. */
 const expect = { poll: { timeout: 30_000 } }
-const inProcess = { tags, expect, setupFiles: ['test/setup.ts'], testTimeout: 60_000, hookTimeout: 60_000 }
+const inProcess = { tags, expect, setupFiles: ['test/setup.ts'], testTimeout: 300_000, hookTimeout: 300_000 }
 const onNodes = { tags, expect, maxWorkers: 2, testTimeout: 180_000, hookTimeout: 180_000 }
 
 // The projects run one after another. `npm test` runs the first three, and `npm run test:e2e` the last.

@@ -187,8 +187,6 @@ async function underFaults(cluster, steps = 500) {
   loseFiles(last)
   world.saved = null
   await cluster.start()
-  // An update is rolled back while the leader does not count the node as responding.
-  await time.sleep(3000)
   await cluster.waitFor('the move', async () => (await world.place(last)).status === 200)
   await cluster.serverWhen('s', ({ replicas, rollout }) => {
     return rollout.status !== 'running' && replicas.some(({ node, isServing }) => isServing && node === last.id)

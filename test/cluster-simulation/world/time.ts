@@ -9,6 +9,8 @@ type Entry = { readonly at: number; readonly order: number; fire: (() => void) |
 /** Wall time at the start of every simulation. */
 const epochMs = Date.UTC(2030, 0, 1)
 
+let latestRun = {}
+
 export class Time {
   /** Milliseconds since the start. */
   elapsed = 0
@@ -50,9 +52,11 @@ export class Time {
    */
   run<Value>(work: () => Promise<Value>, { isSealed = false } = {}): Promise<Value> {
     let isOver = false
+    // A test that has timed out must not keep the next one's time from moving.
+    const own = (latestRun = {})
     const usual = isSealed ? process.getActiveResourcesInfo() : null
     const step = (): void => {
-      if (isOver) return
+      if (isOver || latestRun !== own) return
       const resources = process.getActiveResourcesInfo()
       if (!resources.includes('Immediate')) {
         if (usual !== null && resources.length > usual.length && this.crashes.length === 0)

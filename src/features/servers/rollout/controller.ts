@@ -42,6 +42,12 @@ export class RolloutController {
       const key = `${entry.name}/${rollout.revision}`
       const seenAt = seenBefore.get(key) ?? clock.monotonic()
       this.#seenAt.set(key, seenAt)
+      const patienceMs =
+        placed.targets.length === 0 && placed.hasSuspect ? seenAt + suspectWaitMs - clock.monotonic() : 0
+      if (patienceMs > 0) {
+        recheckInMs = Math.min(recheckInMs, patienceMs)
+        return null
+      }
       const leftMs = seenAt + stepLimitMs(entry) + handoverMs(entry, rollout) - clock.monotonic()
       if (leftMs > 0) recheckInMs = Math.min(recheckInMs, leftMs)
       return decide(rollout, {
@@ -96,4 +102,6 @@ function handoverMs({ policy }: RegistryEntry, { steps }: Rollout): number {
     : 0
 }
 
+/** How long a rollout without a target waits to learn whether a node is up. */
+const suspectWaitMs = 5000
 const reportMarginMs = 30_000

@@ -44,6 +44,7 @@ export function observer(input: PlanInput): (subject: Subject) => Placed {
         return { node, replica: status === 'ready' || status === 'failed' ? status : 'none' }
       }),
       whyNoTarget: reason,
+      hasSuspect: input.nodes.some((node) => node.status === 'suspect' && next.exclusion(node) === null),
       isSettled: isRestart || (isAssigned && others.length === 0),
     }
   }
@@ -58,5 +59,8 @@ export type Subject = {
   readonly replicas: ReadonlyMap<string, Replica['status']>
 }
 
-export type Placed = Pick<Observed, 'targets' | 'whyNoTarget' | 'isSettled'>
+export type Placed = Pick<Observed, 'targets' | 'whyNoTarget' | 'isSettled'> & {
+  /** An eligible node is neither up nor down yet, as just after its start. */
+  readonly hasSuspect: boolean
+}
 type Choice = { readonly nodes: readonly string[]; readonly reason: string }
