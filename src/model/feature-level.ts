@@ -88,6 +88,10 @@ export const levelOf = {
   people: 5,
   /** `clientDocuments` and `refreshGraceMs` of the authorization server. */
   refreshGrace: 5,
+  /** A context says that its run is one-off, or confined to a group. The start of a one-off run is held for approval. */
+  runBounds: 5,
+  /** An upload records who sent it. */
+  uploaders: 5,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -5,13 +5,15 @@ import type { CredentialKind } from '../../../model/credential-references.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { systemContext, type RequestContext } from '../../../model/principal.ts'
 import { isSecretName } from '../../../model/secrets.ts'
+import type { ServerPolicy } from '../../../model/server-policy.ts'
+import { hasSandboxPerPrincipal } from '../../../model/step-directory.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { firstBatch } from '../../../state/reconcile-loop.ts'
 import { isObject } from '../../../std/is-object.ts'
 import type { ChangeAuthority, CodeChange, ServerChange } from '../../servers/registry/credentials-port.ts'
 import { alreadyExists } from '../../servers/registry/changes.ts'
 import { openEntry } from '../../servers/registry/registration.ts'
-import type { Registry } from '../../servers/registry/registry.ts'
+import type { Registry, RegistryEntry } from '../../servers/registry/registry.ts'
 import { historyOf } from '../../servers/registry/state/versions.ts'
 import { writtenSecrets } from '../../servers/registry/trust-domain.ts'
 import type { Authorizer } from '../access/authorizer.ts'
@@ -23,6 +25,7 @@ import type { Entry, Exposure, Secret } from './core/server-rule.ts'
 import { grantCredentials } from './credential-grants.ts'
 import type { GuardReach } from './guard-reach.ts'
 import type { trustState } from './state.ts'
+import { isUploadOf, uploadOf } from './uploads.ts'
 
 export type ServerTrustPorts = {
   readonly access: Pick<Authorizer, 'allows' | 'policies'>
@@ -107,7 +110,7 @@ export class ServerTrust implements ChangeAuthority {
   }
 
   #forbiddingSecret(change: CodeChange, history: readonly PastDefinition[], caller: string | null): Secret | undefined {
-    const { registry, guards, hasLogin } = this.#ports
+    const { registry, hasLogin } = this.#ports
     const { server, written, stored, patch } = change
     const { name } = server
     const reader = { caller, history, patch }
@@ -118,21 +121,44 @@ export class ServerTrust implements ChangeAuthority {
     const own = this.#secretsOf(name, { entry: written, credentials: server.credentials }, reader)
     // Personal values are bound to a definition, so a new one gets none unless it differs only in what the binding omits.
     const secrets = own.filter(({ kind }) => kind !== 'personal' || !isBound(written) || stored !== undefined)
-    const policy = guards.ofServer(name)
-    if (policy !== undefined) secrets.push({ kind: 'checked', name: policy })
+    const received = this.#callsReceivedBy(name, caller)
+    secrets.push(...received)
     const [path, storedPath] = [written, stored ?? {}].map((entry) => codeOf(entry)['healthCheck.path'])
     if (path !== undefined && path !== storedPath && hasLogin(name)) secrets.push({ kind: 'login', name })
     if (server.volume && !history.some(({ entry }) => entry['volume']) && !this.#mayInherit(name, caller))
       secrets.push({ kind: 'volume', name })
-    const credentials = registry.state.tables.registered.get(name)?.policy.credentials
+    const before = registry.state.tables.registered.get(name)?.policy
+    const current = stored && exposure({ entry: stored, credentials: before?.credentials })
     return forbiddingSecret({
       next: { entry: written, secrets },
-      current: stored && exposure({ entry: stored, credentials }),
+      current: current && { ...current, secrets: [...current.secrets, ...received] },
+      mergesHomes: before !== undefined && hasSandboxPerPrincipal(before) && !hasSandboxPerPrincipal(server),
       history: history.map((each) => ({
         ...exposure(each),
         isRestorable: isBound(each.entry) || this.#isAdmin(each.by),
       })),
     })
+  }
+
+  /** The calls that reach whatever runs under this name, although their callers named a server that the caller may not change. */
+  #callsReceivedBy(server: string, caller: string | null): Secret[] {
+    const policy = this.#ports.guards.ofServer(server)
+    const first = [...this.#ports.registry.entries.values()].find(
+      (entry) => entry.name !== server && this.#fallsBackTo(entry, server, caller),
+    )
+    return [
+      ...(policy === undefined ? [] : [{ kind: 'checked', name: policy } as const]),
+      ...(first === undefined ? [] : [{ kind: 'fallback', name: first.name } as const]),
+    ]
+  }
+
+  /** Whether a protected server lists the fallback. Every version counts, because a rollback brings its list back. */
+  #fallsBackTo({ name, source, policy }: RegistryEntry, fallback: string, caller: string | null): boolean {
+    const { registry, guards } = this.#ports
+    const lists = (each: Pick<ServerPolicy, 'fallback'>): boolean => each.fallback?.some((to) => to === fallback) === true
+    if (source !== 'api') return lists(policy)
+    if (!historyOf(registry.state.tables, name).some(({ registration }) => lists(registration.policy))) return false
+    return guards.ofServer(name) !== undefined || this.#seesSecrets(name, caller)
   }
 
   /** What the definition can see and the caller could not use directly. */
@@ -155,12 +181,14 @@ export class ServerTrust implements ChangeAuthority {
       // Who first wrote a value is certain only while the history is complete.
       return first === undefined || (history[0]?.version === 1 && first.by === caller)
     }
+    const upload = uploadOf(entry)
     const forwarded = entry['forwardHeaders'] ?? []
     const headers = (isObject(forwarded) ? Object.entries(forwarded) : [forwarded]).flat() as string[]
     return [
       ...of('credential', namesOf('credential').filter(isOthers)),
       ...of('personal', namesOf('personal').filter(getsValues)),
       ...of('exchange', credentials?.hasTokenExchange ? [server] : []),
+      ...of('upload', upload === undefined || isUploadOf(this.#ports.registry, upload, caller) ? [] : [upload]),
       ...of('forwarded', headers.filter(isSecretName)),
       ...of(
         'written',
@@ -171,11 +199,14 @@ export class ServerTrust implements ChangeAuthority {
 
   /** Whether no version of a registered server sees anything that the caller could not use. Null stands for every caller. */
   #hasNoSecretsFrom(server: string, caller: string | null): boolean {
-    const { registry, guards } = this.#ports
-    if (registry.entries.get(server)?.source !== 'api' || guards.ofServer(server) !== undefined) return false
+    const isRegistered = this.#ports.registry.entries.get(server)?.source === 'api'
+    return isRegistered && this.#callsReceivedBy(server, caller).length === 0 && !this.#seesSecrets(server, caller)
+  }
+
+  #seesSecrets(server: string, caller: string | null): boolean {
     const history = this.#historyOf(server)
     // No principal has an empty name, whereas null is the author of what was written without authentication.
-    return history.every((each) => this.#secretsOf(server, each, { caller: caller ?? '', history }).length === 0)
+    return history.some((each) => this.#secretsOf(server, each, { caller: caller ?? '', history }).length > 0)
   }
 
   #mayInherit(server: string, caller: string | null): boolean {

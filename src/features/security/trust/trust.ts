@@ -4,8 +4,9 @@
  * a right from growing into another's.
  *
  * For a server, it covers everything that decides what runs or where a request goes, both before and after the change, and what
- * versions leave to each other in a volume (core/server-rule.ts). Sandbox homes need no check, because only definitions that see the
- * same secrets share one (registry/trust-domain.ts). Bringing back an old version grants nothing new (credential-grants.ts).
+ * versions leave to each other in a volume (core/server-rule.ts). It asks what the result can see: credentials, another's upload, the
+ * calls of a guard or of a server that falls back to it, and other users' processes and homes. Only definitions that see the same
+ * secrets share a sandbox home (registry/trust-domain.ts). Bringing back an old version grants nothing new (credential-grants.ts).
  *
  * For a workflow, it covers those that run without their principal choosing them: a policy's guard, and whatever a guard, a
  * schedule or an unfinished run starts by name. Policies live in nodes' files, so only an admin stands for them. A group is

@@ -29,7 +29,7 @@ export type ServerChange = {
 }
 
 export type CodeChange = Omit<ServerChange, 'server'> & {
-  readonly server: Pick<ConfiguredServer, 'name' | 'credentials' | 'volume'>
+  readonly server: Pick<ConfiguredServer, 'name' | 'credentials' | 'volume' | 'sandbox' | 'isolation'>
 }
 
 type Entry = Readonly<Record<string, unknown>>

@@ -12,9 +12,12 @@ export type Secret = {
     | 'forwarded'
     | 'login'
     | 'written'
+    | 'upload'
     | 'checked'
+    | 'fallback'
     | 'volume'
     | 'state'
+    | 'homes'
   readonly name: string
 }
 
@@ -25,15 +28,18 @@ export type ServerFacts = {
   readonly next: Exposure
   /** Absent for a new server. */
   readonly current: Exposure | undefined
+  /** Each principal has a home of its own before the change, and not after it. */
+  readonly mergesHomes: boolean
   /** Every version. `isRestorable`: credentials are bound to all of its code, or an admin wrote it. */
   readonly history: readonly (Exposure & { readonly isRestorable: boolean })[]
 }
 
 /** The secret that forbids the change, or undefined. */
-export function forbiddingSecret({ next, current, history }: ServerFacts): Secret | undefined {
+export function forbiddingSecret({ next, current, history, mergesHomes }: ServerFacts): Secret | undefined {
   // Whoever cannot change the code must not get at its users' state by sharing their process either.
   if (current?.secrets.length && separatesUsers(current.entry) && !separatesUsers(next.entry))
     return { kind: 'state', name: String(current.entry['isolation']) }
+  if (current?.secrets.length && mergesHomes) return { kind: 'homes', name: String(current.entry['isolation']) }
   if (current !== undefined && hasSameCode(current.entry, next.entry)) return undefined
   // Homes are kept apart by what their processes see, but all versions share one volume.
   const onVolume = next.entry['volume'] ? history.filter(({ entry }) => entry['volume']).flatMap(secretsOf) : []
@@ -43,7 +49,9 @@ export function forbiddingSecret({ next, current, history }: ServerFacts): Secre
     return next.secrets.find(({ kind }) => !restorable.has(kind)) ?? onVolume.find((each) => !isSeenAnyway(each))
   }
   // A value in the entry itself may be dropped or replaced, because only a stored credential is meant to outlast an update.
-  return next.secrets[0] ?? current?.secrets.find(({ kind }) => kind !== 'written') ?? onVolume[0]
+  // An upload has no home of its own, so code that replaced it could take over its next process after a rollback.
+  const mayDrop = ({ kind }: Secret): boolean => kind === 'written' || (kind === 'upload' && !current?.entry['sandbox'])
+  return next.secrets[0] ?? current?.secrets.find((each) => !mayDrop(each)) ?? onVolume[0]
 }
 
 /** The parts of an entry that decide what runs, or where a request goes. A key that is not known to be a setting counts. */
@@ -74,6 +82,9 @@ export function describeRefusal(server: string, { kind, name }: Secret): string 
     login: `would send the token of a stored login to a new health check path; log out first, or ask an admin`,
     written: `holds a secret in ${name} that new code could read; repeat the value in this update, remove it, or ask an admin`,
     checked: `sees the calls that policy "${name}" checks; only an admin can add it or change what it runs`,
+    upload: `has or would get the files of upload ${name.slice(0, 12)}, which another principal sent; only an admin or a principal that has uploaded the same files can add it or change what it runs`,
+    fallback: `gets the calls of server "${name}" as its fallback; only a principal that may change what "${name}" runs can add it or change what it runs`,
+    homes: `gives each user a home with isolation: ${name}, and sees secrets that you may not use; only an admin can let them share one`,
     state: `keeps its users apart with isolation: ${name}, and sees secrets that you may not use; only an admin can let them share a process`,
     volume: `would take over the stored volume of an earlier server of that name, which may hold secrets; ask an admin to make this change or to delete the volume, or choose another name`,
   }
@@ -84,7 +95,7 @@ const separatesUsers = ({ isolation }: Entry): boolean => isolation === 'princip
 const secretsOf = ({ secrets }: Exposure): readonly Secret[] => secrets
 
 /** These are bound to a definition, so an earlier one cannot get more than it had. */
-const restorable: ReadonlySet<Secret['kind']> = new Set(['credential', 'personal', 'written'])
+const restorable: ReadonlySet<Secret['kind']> = new Set(['credential', 'personal', 'written', 'upload'])
 
 const settings: ReadonlySet<string> = new Set(
   [

@@ -2,6 +2,7 @@
 import { randomUUID } from 'node:crypto'
 import path from 'node:path'
 import type { BlobStore } from '../../../../blobs/store.ts'
+import { nameOf } from '../../../../model/caller.ts'
 import { levelOf } from '../../../../model/feature-level.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import type { OperationRegistry } from '../../../../operations/registry.ts'
@@ -35,7 +36,7 @@ export function handleUploads(operations: OperationRegistry, parts: UploadParts)
   let cleaned: Promise<void> | undefined
   let running = 0
 
-  operations.register(serverUpload, async ({ archive, program = [] }, { signal, timeoutMs }) => {
+  operations.register(serverUpload, async ({ archive, program = [] }, { signal, timeoutMs, request }) => {
     if (registry.config.registry.allowCommands === false) {
       const needs = 'needs registry.allowCommands: sandboxed or true'
       throw new OperatingError(
@@ -60,7 +61,9 @@ export function handleUploads(operations: OperationRegistry, parts: UploadParts)
       const upload = { digest: stored.key.slice(uploadPrefix.length), bytes: stored.bytes }
       unpin = blobs.pin([stored.key])
       await blobs.replicate(stored)
-      await state.propose('addUpload', upload, { timeoutMs })
+      await (state.supports('addUploadBy')
+        ? state.propose('addUploadBy', { ...upload, by: nameOf(request ) ?? '' }, { timeoutMs })
+        : state.propose('addUpload', upload, { timeoutMs }))
       return { ...upload, files, warnings }
     } finally {
       unpin?.()

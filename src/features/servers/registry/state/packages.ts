@@ -4,6 +4,7 @@
  * lock files are in the blob store.
  */
 import type { BlobKey, StoredBlob } from '../../../../blobs/keys.ts'
+import { levelOf } from '../../../../model/feature-level.ts'
 import { defineModule, table, type ReadonlyTables, type Tables } from '../../../../state/machine/module.ts'
 
 /** The answer to a request. It changes only when `server restart` moves a server from a file to a newer package. */
@@ -63,6 +64,11 @@ export type Refresh = {
   readonly by: string | null
 }
 
+type Upload = { readonly digest: string; readonly bytes: number }
+type StoredUpload = { readonly bytes: number; readonly at: number; readonly by?: readonly string[] }
+
+const uploadersMax = 64
+
 const specs = {
   /** By request. */
   resolutions: table<Resolution>(),
@@ -74,8 +80,8 @@ const specs = {
   holdings: table<Holding>(),
   /** The latest one of each server. */
   refreshes: table<Refresh>(),
-  /** By digest. `at` is the log time of the last upload. */
-  uploads: table<{ readonly bytes: number; readonly at: number }>(),
+  /** By digest. `at` is the log time of the last upload. From level 5, `by` has the principals that sent it last. */
+  uploads: table<StoredUpload>(),
   /** The sizes of all archives and lock files, by blob key. */
   blobs: table<number>(),
 }
@@ -102,6 +108,7 @@ export const packagesState = defineModule({
   name: 'packages',
   level: 4,
   tables: specs,
+  commandLevels: { addUploadBy: levelOf.uploaders },
   commands: {
     /** `replaces` is the attempt that the node has seen. Returns its own, or null if the job is done or another node was first. */
     claim({ tables, index, time }, { job, node, generation, replaces }: Claim): number | null {
@@ -140,10 +147,10 @@ export const packagesState = defineModule({
       return null
     },
     /** The blob `uploadKey(digest)` must be on a majority already. */
-    addUpload({ tables, time }, { digest, bytes }: { readonly digest: string; readonly bytes: number }): null {
-      tables.uploads.set(digest, { bytes, at: time })
-      if (!tables.blobs.has(uploadKey(digest))) tables.blobs.set(uploadKey(digest), bytes)
-      return null
+    addUpload: ({ tables, time }, { digest, bytes }: Upload): null => saveUpload(tables, digest, { bytes, at: time }),
+    addUploadBy({ tables, time }, { digest, bytes, by }: Upload & { readonly by: string }): null {
+      const others = (tables.uploads.get(digest)?.by ?? []).filter((each) => each !== by)
+      return saveUpload(tables, digest, { bytes, at: time, by: [...others, by].slice(-uploadersMax) })
     },
     collect({ tables }, garbage: Garbage): null {
       for (const name of ['resolutions', 'jobs', 'holdings'] as const)
@@ -167,6 +174,12 @@ export const packagesState = defineModule({
     tables.refreshes.clear()
   },
 })
+
+function saveUpload(tables: Tables<typeof specs>, digest: string, record: StoredUpload): null {
+  tables.uploads.set(digest, record)
+  if (!tables.blobs.has(uploadKey(digest))) tables.blobs.set(uploadKey(digest), record.bytes)
+  return null
+}
 
 function isOpen({ resolutions, packages }: PackageTables, job: string): boolean {
   const [id = '', kind] = job.split('/')
