@@ -29,13 +29,17 @@ export type RequestContext = {
   readonly tracestate?: string
   /** The remote address of the client connection. */
   readonly address?: string
-  /** The grant of the client's token, if the cluster has issued it. A held call ends with it. */
+  /** The grant of the client's token, if the cluster has issued it. A held call or a run ends with it. */
   readonly grant?: string
   /**
    * The group at whose endpoint the request arrived, if a role of the principal is held to it. A run that a tool of the group
    * starts keeps it. A built-in tool does not, because its caller chooses what it calls.
    */
   readonly group?: string
+  /** Level 5. A token for this group has called a built-in tool. What that tool calls, or a run that it starts, stays in the group. */
+  readonly confinedTo?: string
+  /** Level 5. Set on a one-off run and on the runs that it starts. They end with the principal's key. */
+  readonly isOneOff?: true
   /** Set on the calls of a workflow step. `depth` is the nesting level of its run; absent means 0. */
   readonly workflow?: { readonly run: string; readonly step: string; readonly depth?: number }
   /** Set on the calls of a run with secret inputs. The node that makes them may not have applied the run yet. */

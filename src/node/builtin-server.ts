@@ -2,6 +2,7 @@ import { BuiltinServer, type BuiltinOptions } from '../api/mcp-tools/server.ts'
 import { parseObject } from '../mcp/protocol/json-rpc.ts'
 import { builtinServerName } from '../model/builtin-server.ts'
 import type { NodeParts, Parts } from './parts.ts'
+import { runBoundsOf } from './run-bounds.ts'
 import { SuspendedCalls } from '../mcp/upstream/eras/suspended-calls.ts'
 import { resumingAnywhere } from '../api/mcp-tools/stateless-calls.ts'
 import type { Stage } from '../std/stage.ts'
@@ -10,14 +11,25 @@ import type { Receive } from '../mcp/calls/stages.ts'
 /** Offers the operations as the server `quorate`. Call `publish` after all operations are registered. */
 export function wireBuiltinServer(
   parts: Parts<
-    'catalog' | 'sessions' | 'traffic' | 'reloader' | 'operations' | 'servers' | 'peers' | 'sessionSettings'
+    | 'access'
+    | 'cluster'
+    | 'catalog'
+    | 'sessions'
+    | 'traffic'
+    | 'reloader'
+    | 'operations'
+    | 'servers'
+    | 'peers'
+    | 'sessionSettings'
   >,
 ): { serveBuiltinTools: Stage<Receive>; publish(): void } {
   const { node, catalog, sessions, reloader } = parts
   const { resumableCalls } = parts.servers
   const requests = parts.sessionSettings.clients
+  const bounds = runBoundsOf(parts)
   const options: BuiltinOptions = {
     ...parts,
+    confine: (request) => bounds.confine(request),
     requests,
     catalog: () => catalog.current(),
     capabilitiesOf: ({ origin, client }) =>

@@ -26,6 +26,7 @@ import type { Invoke } from '../operations/registry.ts'
 import type { Stage } from '../std/stage.ts'
 import type { Parts } from './parts.ts'
 import { connectLinkPorts, loadListingsFirst } from './stored-credentials.ts'
+import { runBoundsOf } from './run-bounds.ts'
 import { startRecentCalls } from './recent-calls.ts'
 import { addCallMetrics } from '../features/observability/metrics/call-metrics.ts'
 import { serveSessionServers } from '../mcp/calls/session-servers.ts'
@@ -94,6 +95,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     countCalls(traffic),
     // A call that is refused here uses up no rate limit.
     guarding(sessionSettings.refuseUnmounted, waiting),
+    // A step of a run whose key or grant has ended.
+    guarding(runBoundsOf(parts).refuseEndedSteps, waiting),
     // Roles, then rate limits. Before deduplication, so that an answer is replayed only to a caller who is still allowed.
     guarding(authorizeCalls(access, limiter, servers.policyOf), waiting),
     // A guard's call passes no policy, so it must reach only the servers that the policy's author chose.

@@ -31,7 +31,7 @@ export async function maskArguments(
 ): Promise<MaskedArguments> {
   const { server, params, inputSchema, context } = call
   const own = String(jsonScalarAt(params, 'name'))
-  const ofTool = await (call.startsRun
+  const ofTool = await (call.startsRun && server !== builtinServerName
     ? maskedInputs(sources, own, given)
     : maskedForTool(sources, { server, own, inputSchema }, given))
   const run = context?.workflow?.run

@@ -23,7 +23,9 @@ import { toJsonText } from '../std/json-text.ts'
 import { memberIds } from './history.ts'
 import type { Parts } from './parts.ts'
 
-type InboxParts = Parts<'access' | 'cluster' | 'consensus' | 'operations' | 'peers' | 'servers' | 'storedCredentials'>
+type InboxParts = Parts<
+  'access' | 'cluster' | 'consensus' | 'operations' | 'peers' | 'policies' | 'servers' | 'storedCredentials'
+>
 
 const askTimeoutMs = 1000
 
@@ -47,7 +49,11 @@ export function wireInbox(parts: InboxParts, loadWorkflows: () => Promise<Workfl
     },
   }
   const [state, { sealer }] = [cluster.module(approvalsState), consensus]
-  handleInbox(operations, { state, steps, access, sealer, secrets, askAwaited: () => askAwaited(parts) })
+  const approversOf = (policy: string): readonly string[] | undefined => {
+    const approval = parts.policies.declared.current.find(({ name }) => name === policy)?.approval
+    return approval ? (approval.roles ?? []) : undefined
+  }
+  handleInbox(operations, { state, steps, access, approversOf, sealer, secrets, askAwaited: () => askAwaited(parts) })
 }
 
 /** A node that is out of reach has no callers that could get an outcome. */

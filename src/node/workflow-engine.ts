@@ -6,11 +6,13 @@ import { makeTools } from '../features/workflows/driver/tools.ts'
 import { turnMarkFiles } from '../features/workflows/driver/turn-marks.ts'
 import { StepDirectories } from '../features/workflows/files/directory.ts'
 import { startServices, type WorkflowServices } from '../features/workflows/service/index.ts'
+import { answersAlike } from '../features/workflows/service/private-values.ts'
 import type { RunAccess } from '../features/workflows/service/runs.ts'
 import { callerKeys } from '../model/caller.ts'
 import type { NodeId, ServerName } from '../model/ids.ts'
 import { hasSandboxPerPrincipal } from '../model/step-directory.ts'
 import type { Parts } from './parts.ts'
+import { runBoundsOf } from './run-bounds.ts'
 import { exposeWorkflows } from './workflow-tools.ts'
 import { RunSpans } from '../features/observability/tracing/run-spans.ts'
 import { wireInspector } from './workflow-inspector.ts'
@@ -80,6 +82,9 @@ export function startWorkflowEngine(
       await pacer.run(() => definitions.prepareRun(workflow, inputs))
     },
     start: (...start) => services.runs.start(...start),
+    validateOneOff: ({ definition, inputs }, { request }) =>
+      services.planner.validate(definition, inputs ?? {}, request),
+    execute: ({ definition, inputs }, context) => services.planner.execute(definition, inputs ?? {}, context),
     onDecision: parts.policies.onDecision,
     calls,
     nextCallId,
@@ -105,6 +110,8 @@ export function startWorkflowEngine(
       spans.committed(spec, update)
     },
     awaitsApproval: (run, task) => parts.policies.approvals.isStepPending(run, task),
+    bounds: runBoundsOf(parts),
+    answersAlike: (server) => answersAlike(servers.policyOf, server),
     admitStart: (...start) => starts.admit(...start),
     newRunId: () => runIds.generateOrResetCore(Math.floor(clock.now()), 10_000).toString(),
     defer: (work) => void setImmediate(work),

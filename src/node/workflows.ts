@@ -53,7 +53,7 @@ export function wireWorkflows(
     load().catch((error: unknown) => stops.isRunning || log.error('workflow-engine-failed', { error }))
   }
 
-  handleWorkflows(operations, state, load, async (...start) => (await loadEngine()).starts.start(...start))
+  handleWorkflows(operations, state, load, async () => (await loadEngine()).starts)
   parts.policies.startRunsWith(async (call) => (await loadEngine()).starts.serve(call))
   handleWorkflowFiles({ operations, rpc: peers.rpc }, state, load)
   serveWorkflowRpc(peers.rpc, async () => (await load()).runtime)

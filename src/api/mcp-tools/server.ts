@@ -106,7 +106,8 @@ export class BuiltinServer implements Upstreams {
       const input = operationInput(operation, call.params)
       const isRelay = operation.name === toolCall.name
       if (isRelay) this.#refuseRecursion(input['name'])
-      const output = await operations.invoke(operation, input, context)
+      const request = this.#options.confine?.(context.request) ?? context.request
+      const output = await operations.invoke(operation, input, { ...context, request })
       const result = isRelay ? (output as View<typeof toolCall.output>).result.text : toolResult(output)
       return { kind: 'result', result }
     } catch (error) {
@@ -168,6 +169,8 @@ export type BuiltinOptions = {
   readonly operations: OperationRegistry
   readonly catalog: () => Catalog
   readonly requests: ClientRequests
+  /** Adds the bounds of the caller's token. */
+  readonly confine?: (request: RequestContext) => RequestContext
   readonly capabilitiesOf: (call: Call) => McpCaller['capabilities']
   readonly clock: Clock
   readonly log: Log

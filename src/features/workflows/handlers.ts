@@ -11,13 +11,19 @@ import { invalidSignalUrl, isRestrictedRun, isRunOf, runNotFound } from './run-o
 import type { WorkflowServices } from './service/index.ts'
 import type { WorkflowState } from './state/module.ts'
 
+type Starts = Pick<WorkflowServices['runs'], 'start'> & {
+  execute(
+    oneOff: Omit<z.output<typeof runExecute.input>, 'wait'>,
+    context: OperationContext,
+  ): ReturnType<WorkflowServices['planner']['execute']>
+}
+
 export function handleWorkflows(
   operations: OperationRegistry,
   state: WorkflowState,
   load: () => Promise<WorkflowServices>,
-  /** Starts a run once the policies allow it. */
-  startRun: (name: string, inputs: unknown, context: OperationContext) => Promise<string> = async (...start) =>
-    (await load()).runs.start(...start),
+  /** Starts runs once the policies allow it. */
+  loadStarts: () => Promise<Starts>,
 ): void {
   async function catchUp(input: unknown, { timeoutMs }: OperationContext): Promise<void> {
     if ((input as { consistency?: Consistency }).consistency !== 'stale') await state.barrier(timeoutMs)
@@ -56,7 +62,7 @@ export function handleWorkflows(
   })
   operations.register(declared.runList, async (input, context) => {
     await catchUp(input, context)
-    return state.tables.runs.size === 0 ? { runs: [] } : (await load()).runs.list(input, context.isVisible)
+    return state.tables.runs.size === 0 ? { runs: [] } : (await load()).runs.list(input, context)
   })
   operations.register(declared.workflowSchema, async () =>
     (await import('./definition/schema.ts')).definitionJsonSchema(),
@@ -68,20 +74,21 @@ export function handleWorkflows(
     const { runs } = await load()
     const expired = runs.expired(workflow, context)
     if (expired !== undefined) return expired
-    if (!wait) return runs.summary(id)
+    if (!wait) return runs.summary(id, context.request)
     await runs.settled(id, context, { untilHeld })
-    return runs.show(id, { values: true }).catch((error: unknown) => {
+    return runs.show(id, { values: true, reader: context.request }).catch((error: unknown) => {
       if (!(error instanceof OperatingError)) throw error
       // A refusal would tell the caller that it is safe to start the workflow again.
       const message = `run ${id} has started, but its result cannot be read (${error.message}); look it up by its id`
       throw new OperatingError('outcome-unknown', message, { details: { run: id } })
     })
   }
-  operations.register(declared.workflowRun, async ({ name, inputs, wait }, context) =>
-    viewOfStarted({ id: await startRun(name, inputs ?? {}, context), workflow: name, wait }, context),
-  )
+  operations.register(declared.workflowRun, async ({ name, inputs, wait }, context) => {
+    const id = await (await loadStarts()).start(name, inputs ?? {}, context)
+    return viewOfStarted({ id, workflow: name, wait }, context)
+  })
   operations.register(runExecute, async ({ definition, inputs, wait }, context) => {
-    const { warnings, ...started } = await (await load()).planner.execute(definition, inputs ?? {}, context)
+    const { warnings, ...started } = await (await loadStarts()).execute({ definition, inputs }, context)
     return { ...(await viewOfStarted({ ...started, wait, untilHeld: true }, context)), warnings }
   })
   handle(workflowPreview, ({ planner }, input, { request }) => planner.plan(input, request))
@@ -99,7 +106,10 @@ export function handleWorkflows(
 
   handle(declared.runShow, ({ runs }, { id, values }, { request }) => runs.show(id, { values, reader: request }))
   handle(declared.runStep, ({ runs }, { id, step }, { request }) => runs.step(id, step, request))
-  handle(declared.runReport, ({ runs, inspector }, { id }) => runs.report(id, (tool) => inspector.resourcesOf(tool)))
+  handle(declared.runReport, ({ runs, inspector }, { id }, { request }) => ({
+    ...runs.report(id, (tool) => inspector.resourcesOf(tool)),
+    error: runs.summary(id, request).error,
+  }))
   handle(declared.runCancel, ({ controls }, { id }, context) => controls.cancel(id, context))
   handle(declared.runTerminate, ({ controls }, { id }, context) => controls.terminate(id, context))
   handle(declared.runPause, ({ controls }, { id }, context) => controls.request(id, { kind: 'pause' }, context))

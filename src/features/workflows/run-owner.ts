@@ -1,11 +1,17 @@
 import { callerKeys } from '../../model/caller.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { isGuardCall, type Principal } from '../../model/principal.ts'
-import type { RunSpec } from './state/records.ts'
+import { isGuardCall, type Principal, type RequestContext } from '../../model/principal.ts'
+import { isOneOff, type RunSpec } from './state/records.ts'
 
 /** A run belongs to the principal that its steps act as. Undefined if there is no such run. */
 export function isRunOf(spec: RunSpec | undefined, principal: Principal): boolean | undefined {
   return spec && callerKeys.run(spec.context) === callerKeys.run({ principal })
+}
+
+/** A one-off run from before feature level 5 has no mark in its context. One that a step has started has the bounds of that step. */
+export function boundsOf(spec: RunSpec): RequestContext {
+  const { context } = spec
+  return isOneOff(spec) && context.workflow === undefined ? { ...context, isOneOff: true } : context
 }
 
 /** The run of a guard holds other principals' arguments and results, and decides about their calls. */

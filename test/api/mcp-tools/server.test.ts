@@ -56,7 +56,12 @@ it('run_workflow does not report a run that has started as refused', async () =>
     show: () => Promise.reject(new OperatingError('no-quorum', 'cannot fetch the stored value', { retry: 'after' })),
   }
   const operations = new OperationRegistry()
-  handleWorkflows(operations, {}, () => Promise.resolve({ runs }))
+  handleWorkflows(
+    operations,
+    {},
+    () => Promise.resolve({ runs }),
+    () => Promise.resolve(runs),
+  )
   expect(await use(operations, 'run_workflow', { name: 'w', wait: true })).toMatchObject({
     kind: 'unknown',
     error: { code: 'outcome-unknown', details: { run: 'r1' } },

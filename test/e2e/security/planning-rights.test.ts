@@ -35,7 +35,7 @@ beforeAll(async () => {
       auth: { roles, apiKeys: apiKeysOf({ admin: 'admin', agent: 'client', narrow: 'narrow' }) },
       mcp: { builtinTools: 'all', planningTools: true },
       policies: [
-        { name: 'ask', tools: ['quorate__execute_workflow'], approval: {} },
+        { name: 'ask', tools: ['quorate__execute_workflow'], when: 'has(arguments.inputs)', approval: {} },
         { name: 'hold', tools: ['stubborn__held'], approval: {} },
         { name: 'never', tools: ['second__guarded'], deny: 'no' },
       ],

@@ -1,6 +1,7 @@
 import type { Call, QueuedNotification } from '../../../mcp/calls/call.ts'
 import type { GatewayAccess } from '../../../mcp/gateway/shared/access-port.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
+import { isWork } from '../../../mcp/routing/demand.ts'
 import { splitQualifiedUri } from '../../../mcp/routing/links.ts'
 import type { ListKind } from '../../../mcp/routing/listing.ts'
 import type { UnknownName } from '../../../mcp/routing/unknown-names.ts'
@@ -102,7 +103,15 @@ export class Authorizer implements GatewayAccess {
     const grants = this.grantsOf(call.context)
     const isGranted =
       grants === allGrants || this.#view(grants, call.context).allowsCall(call) || this.#mayCallInGroup(grants, call)
-    return isGranted && !this.isFilteredOut(call)
+    return isGranted && !this.isFilteredOut(call) && this.#staysInGroup(grants, call)
+  }
+
+  /** Such a call has not passed the group's endpoint, so it would lack the arguments that the group fixes. */
+  #staysInGroup(grants: Grants, call: Pick<Call, 'server' | 'method' | 'params' | 'context'>): boolean {
+    const { context, method } = call
+    if (context?.confinedTo === undefined || !isWork(method)) return true
+    const group = new GroupView(this.#view(grants, context), context.confinedTo)
+    return group.allowsCall(call) && !group.fixesArguments(call)
   }
 
   /** A workflow that a group serves is part of it: its steps call what its author chose, within the role's patterns. */

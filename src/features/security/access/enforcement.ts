@@ -36,6 +36,7 @@ export const freeMethods: ReadonlySet<string> = new Set([
 ])
 
 const startRun = { name: 'workflow.run', permission: 'use' } as const
+const startOneOff = { name: 'run.execute', permission: 'use' } as const
 
 export function authorizeOperations(access: Authorizer, limiter: Limiter): Stage<Invoke> {
   const authorize = async (invocation: Invocation, next: Invoke): Promise<unknown> => {
@@ -71,8 +72,10 @@ export function authorizeCalls(access: Authorizer, limiter: Limiter, policyOf: P
   return (call) => {
     const { server, method, params, context } = call
     // The right to start a run is that of its operation. It is checked again here, because the call may have been held.
-    if (call.startsRun)
-      return context && access.mayInvoke(context, startRun) ? null : denial(context, `invoke ${startRun.name}`)
+    if (call.startsRun) {
+      const start = server === builtinServerName ? startOneOff : startRun
+      return context && access.mayInvoke(context, start) ? null : denial(context, `invoke ${start.name}`)
+    }
     if (access.isFilteredOut(call))
       return new OperatingError('denied', `${describeRequest(method, params)} is not available to this caller`)
     if (call.isMediated && method === 'resources/list' && access.grantsOf(context).role.resources.length > 0)
@@ -80,7 +83,8 @@ export function authorizeCalls(access: Authorizer, limiter: Limiter, policyOf: P
     if (!access.mayCall(call)) {
       // A resource's server is not named, because it would reveal that the resource exists.
       const place = method.startsWith('resources/') ? '' : ` on server ${server}`
-      const action = `use ${describeRequest(method, params)}${place}`
+      const bound = context?.confinedTo === undefined ? '' : ` with a token for group ${context.confinedTo}`
+      const action = `use ${describeRequest(method, params)}${place}${bound}`
       return call.isMediated ? denial(context, action) : chargedDenial(access, limiter, context, action)
     }
     // A built-in tool is charged as its operation.

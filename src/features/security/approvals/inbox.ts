@@ -33,6 +33,8 @@ export type InboxOptions = {
   readonly state: ModuleHandle<typeof approvalsState>
   readonly steps: StepApprovals
   readonly access: Pick<Authorizer, 'isEnabled' | 'allows'>
+  /** The roles that a policy names as approvers now. Undefined if it is gone, or asks for no approval any more. */
+  readonly approversOf: (policy: string) => readonly string[] | undefined
   readonly sealer: Pick<Sealer, 'open'>
   readonly secrets: CallSecrets
   /** Asks all nodes for which approvals a caller waits. */
@@ -53,7 +55,8 @@ export function handleInbox(operations: OperationRegistry, options: InboxOptions
 
   async function find(id: string, { request, timeoutMs }: OperationContext): Promise<Approval | ApprovalView> {
     await state.barrier(timeoutMs)
-    const approval = approvals.get(id)
+    const stored = approvals.get(id)
+    const approval = stored && withCurrentApprovers(options, stored)
     if (approval !== undefined && rightsOf(options, approval, request).maySee) return approval
     const step = (await steps.waiting(request)).find((each) => each.id === id)
     if (step !== undefined) return step.view()
@@ -87,7 +90,7 @@ export function handleInbox(operations: OperationRegistry, options: InboxOptions
     const after = approvals.get(id) ?? found
     if (!counted)
       throw new OperatingError('conflict', `approval ${id} was already decided; its status is ${after.status}`)
-    return viewOf(options, after, { request })
+    return viewOf(options, withCurrentApprovers(options, after), { request })
   }
 
   operations.register(approvalList, async ({ status, ...page }, { request, timeoutMs }) => {
@@ -95,6 +98,7 @@ export function handleInbox(operations: OperationRegistry, options: InboxOptions
     const viewing = { request, lengthMax: listedLengthMax }
     const calls = approvals
       .values()
+      .map((each) => withCurrentApprovers(options, each))
       .filter((each) => (status === 'all' || each.status === status) && rightsOf(options, each, request).maySee)
       .map((each): InboxEntry => ({ ...each, view: () => viewOf(options, each, viewing) }))
     const waiting = status === 'all' || status === 'pending' ? await steps.waiting(request) : []
@@ -108,6 +112,16 @@ export function handleInbox(operations: OperationRegistry, options: InboxOptions
   })
   operations.register(approvalApprove, (input, context) => decide('approve', input, context))
   operations.register(approvalReject, (input, context) => decide('reject', input, context))
+}
+
+/** An approval that was given stands. One that is still missing takes the roles that its policy names now. */
+function withCurrentApprovers({ approversOf }: InboxOptions, approval: Approval): Approval {
+  if (approval.status !== 'pending') return approval
+  const unmet = unmetRequirements(approval)
+  const requirements = approval.requirements.map((each) =>
+    unmet.includes(each) ? { ...each, roles: approversOf(each.policy) ?? each.roles } : each,
+  )
+  return { ...approval, requirements }
 }
 
 type Rights = Record<'isOwn' | 'maySee' | 'mayApprove' | 'mayReject', boolean> & {

@@ -112,7 +112,7 @@ export class Enforcer {
       if (typeof name !== 'string') return nameError
       if (name.length > nameLengthMax) return nameLimitError
       rules = startsRun
-        ? policies().forStart(name, listing, { canWait: true })
+        ? policies().forStart(name, listing, { canWait: true, server })
         : policies().forTool(server, name, listing)
       if (rules.rules.some(({ policy }) => policy.mode === 'enforce')) break
     }

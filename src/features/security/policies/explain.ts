@@ -3,13 +3,12 @@ import type { z } from 'zod'
 import { principalVariable } from '../../../expressions/principal.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import { placeholdersIn } from '../../../mcp/routing/personal-servers.ts'
-import { workflowServerName } from '../../../model/builtin-server.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Principal } from '../../../model/principal.ts'
 import type { View } from '../../../operations/operation.ts'
 import { quoted } from '../../../operations/validation.ts'
 import { asJsonText } from '../../../std/json-text.ts'
-import type { KnownKey } from '../access/core/policy.ts'
+import { principalOf, type KnownKey } from '../access/core/policy.ts'
 import { judge, type Finding } from './core/judge.ts'
 import type { PolicySet } from './core/policy-set.ts'
 import { findTool } from './guards.ts'
@@ -24,7 +23,7 @@ export function toolCounts(policies: PolicySet, catalog: Catalog, workflows: rea
     for (const { own } of tools.entries)
       for (const { policy } of policies.forTool(server, own, tools).rules)
         counts.set(policy.name, (counts.get(policy.name) ?? 0) + 1)
-  for (const rules of policies.forUnexposed(workflows, catalog.servers.get(workflowServerName)?.tools))
+  for (const rules of policies.forUnexposed(workflows, catalog))
     for (const { policy } of rules.rules) counts.set(policy.name, (counts.get(policy.name) ?? 0) + 1)
   return counts
 }
@@ -33,8 +32,10 @@ export function toolCounts(policies: PolicySet, catalog: Catalog, workflows: rea
 export function testedPrincipal(given: NonNullable<TestInput['principal']>, keys: readonly KnownKey[]): Principal {
   const { id, roles, claims = {}, data = {} } = typeof given === 'string' ? { id: given, roles: undefined } : given
   if (roles !== undefined) return { id, roles, claims, data }
-  const key = keys.find(({ name, status }) => status === 'active' && (id === name || id === `key:${name}`))
-  if (key !== undefined) return { id: `key:${key.name}`, roles: key.roles, data }
+  const key = keys.find(
+    (each) => each.status === 'active' && [each.name, `key:${each.name}`, principalOf(each).id].includes(id),
+  )
+  if (key !== undefined) return { id: principalOf(key).id, roles: key.roles, data }
   if (id.startsWith('key:')) throw new OperatingError('not-found', `no active key is ${quoted(id)}; see "key list"`)
   return { id, roles: [], claims, data }
 }
@@ -48,7 +49,7 @@ export function explain(
   const entry = findTool(catalog, input.tool)
   const rules =
     entry === undefined
-      ? policies.forUnexposed(workflows, undefined).find(({ tool }) => tool === input.tool)
+      ? policies.forUnexposed(workflows, { servers: new Map() }).find(({ tool }) => tool === input.tool)
       : policies.forTool(entry.server, entry.own, catalog.servers.get(entry.server)?.tools)
   if (rules === undefined) {
     const personal = placeholdersIn(catalog).find((server) => input.tool.startsWith(`${server}__`))

@@ -5,6 +5,8 @@
  * of the tool would be. The stage that follows the policies starts the run. A `workflow` step and a schedule start their runs
  * within one decision of the engine and cannot wait, so any policy that applies to them denies.
  *
+ * The policies on `quorate__execute_workflow` bind the operation `run.execute` in the same way.
+ *
  * A workflow that no policy names starts as it does without policies.
  */
 import { setImmediate as afterIo } from 'node:timers/promises'
@@ -12,11 +14,11 @@ import type { Call, Calls, Outcome } from '../../../mcp/calls/call.ts'
 import { textAt } from '../../../mcp/protocol/modern.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import { levelOf } from '../../../model/feature-level.ts'
-import type { CallId } from '../../../model/ids.ts'
+import type { CallId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { refusingOverBudget } from '../../../model/over-budget.ts'
 import { isGuardCall, type RequestContext } from '../../../model/principal.ts'
-import { workflowServerName } from '../../../model/builtin-server.ts'
+import { builtinServerName, workflowServerName } from '../../../model/builtin-server.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { operationContext } from '../../../operations/registry.ts'
 import { parseExact } from '../../../std/exact-json.ts'
@@ -24,7 +26,7 @@ import { stringifyJson } from '../../../std/json-budget.ts'
 import { asJsonText, jsonScalarAt, toJsonText } from '../../../std/json-text.ts'
 import { keyMember } from '../../clients/idempotency/key.ts'
 import { denialAmong, judge, policyDenial } from './core/judge.ts'
-import { PolicySet, type ToolRules } from './core/policy-set.ts'
+import { oneOffTool, PolicySet, type ToolRules } from './core/policy-set.ts'
 import type { DeclaredPolicies } from './declared-policies.ts'
 import type { PolicyDecision } from './enforcer.ts'
 
@@ -38,9 +40,20 @@ export type RunStartsOptions = {
   readonly validate: (workflow: string, inputs: unknown, context: OperationContext) => Promise<void>
   /** Resolves to the id of the run. */
   readonly start: (workflow: string, inputs: unknown, context: OperationContext) => Promise<string>
+  readonly validateOneOff: (oneOff: OneOffStart, context: OperationContext) => Promise<void>
+  readonly execute: (oneOff: OneOffStart, context: OperationContext) => Promise<StartedOneOff>
   readonly onDecision: (decision: PolicyDecision) => void
   readonly nextCallId: () => CallId
 }
+
+type OneOffStart = { readonly definition: string | Readonly<Record<string, unknown>>; readonly inputs?: unknown }
+type StartedOneOff = { readonly id: string; readonly workflow: string; readonly warnings: string[] }
+
+/** The tool whose policies bind a start. */
+type Tool = { readonly server: ServerName; readonly own: string }
+
+const toolOf = (workflow: string): Tool => ({ server: workflowServerName, own: workflow })
+const executeTool: Tool = { server: builtinServerName, own: oneOffTool }
 
 /** An exposed workflow's result has this member too, so a repeat may collect a held call that was made either way. */
 const runMember = 'quorate/runId'
@@ -54,34 +67,61 @@ export class RunStarts {
 
   /** For the operation. Resolves to the id of the run. */
   async start(workflow: string, inputs: unknown, context: OperationContext): Promise<string> {
-    const { declared, calls, hasUncollected, validate, start } = this.#options
-    const { request, signal, idempotencyKey, timeoutMs, mcp } = context
-    if (!this.#isBound(workflow, request) && !hasUncollected(`${workflowServerName}__${workflow}`))
+    const { validate, start } = this.#options
+    const tool = toolOf(workflow)
+    if (this.#passesAtOnce(tool, inputs, context.request, levelOf.heldRunStarts))
       return start(workflow, inputs, context)
-    // An older node would send an approved stand-in call to a server.
-    if (declared.state.featureLevel < levelOf.heldRunStarts) {
-      this.admit(workflow, inputs, request)
-      return start(workflow, inputs, context)
-    }
     // Nobody is asked to approve a run that cannot start.
     await validate(workflow, inputs, context)
-    const call: Call = {
-      ...this.#callOf(workflow, inputs, request, idempotencyKey),
-      timeoutMs: mcp === undefined ? timeoutMs : null,
-      ...(request.workflow !== undefined && idempotencyKey !== null && { inheritsKey: true }),
-    }
-    await yieldIfLarge(call)
-    const outcome = await calls.call(call, { onEvent: () => undefined, cancelled: signal, left: null })
+    const outcome = await this.#send(tool, inputs, context)
     const run = outcome.kind === 'result' ? jsonScalarAt(outcome.result, '_meta', runMember) : undefined
     if (typeof run === 'string') return run
-    throw failureOf(workflow, outcome)
+    throw failureOf(`workflow ${workflow}`, outcome)
+  }
+
+  /** For the operation that starts a one-off run. A call of its built-in tool has passed the policies already. */
+  async execute(oneOff: OneOffStart, context: OperationContext): Promise<StartedOneOff> {
+    const { validateOneOff, execute } = this.#options
+    const given = oneOff.inputs === undefined ? { definition: oneOff.definition } : oneOff
+    if (context.mcp !== undefined || this.#passesAtOnce(executeTool, given, context.request, levelOf.runBounds))
+      return execute(oneOff, context)
+    await validateOneOff(oneOff, context)
+    const outcome = await this.#send(executeTool, given, context)
+    const text = outcome.kind === 'result' ? textAt(outcome.result, 'structuredContent') : undefined
+    const { id, workflow, warnings = [] } = JSON.parse(text ?? '{}') as Partial<StartedOneOff>
+    if (id !== undefined && workflow !== undefined) return { id, workflow, warnings }
+    throw failureOf('the one-off run', outcome)
   }
 
   /** For a start that cannot wait. Throws `denied`. */
   admit(workflow: string, inputs: unknown, context: RequestContext): void {
-    if (!this.#isBound(workflow, context)) return
-    const rules = this.#rulesOf(workflow)
-    const call = this.#callOf(workflow, inputs, context, null)
+    this.#admit(toolOf(workflow), inputs, context)
+  }
+
+  /** Whether the start needs no stand-in call. Below `level`, an older node could not serve an approved one. */
+  #passesAtOnce(tool: Tool, given: unknown, request: RequestContext, level: number): boolean {
+    const { declared, hasUncollected } = this.#options
+    if (!this.#isBound(tool, request) && !hasUncollected(`${tool.server}__${tool.own}`)) return true
+    if (declared.state.featureLevel >= level) return false
+    this.#admit(tool, given, request)
+    return true
+  }
+
+  async #send(tool: Tool, given: unknown, context: OperationContext): Promise<Outcome> {
+    const { request, signal, idempotencyKey, timeoutMs, mcp } = context
+    const call: Call = {
+      ...this.#callOf(tool, given, request, idempotencyKey),
+      timeoutMs: mcp === undefined ? timeoutMs : null,
+      ...(request.workflow !== undefined && idempotencyKey !== null && { inheritsKey: true }),
+    }
+    await yieldIfLarge(call)
+    return this.#options.calls.call(call, { onEvent: () => undefined, cancelled: signal, left: null })
+  }
+
+  #admit(tool: Tool, given: unknown, context: RequestContext): void {
+    if (!this.#isBound(tool, context)) return
+    const rules = this.#rulesOf(tool)
+    const call = this.#callOf(tool, given, context, null)
     const findings = judge(rules, call.params, context.principal)
     const denial = denialAmong(findings)
     for (const finding of findings)
@@ -100,6 +140,11 @@ export class RunStarts {
     try {
       const inputs = parseExact(textAt(params, 'arguments') ?? '{}')
       await yieldIfLarge(call)
+      if (call.server === builtinServerName) {
+        const structuredContent = await this.#options.execute(inputs as OneOffStart, started)
+        const text = JSON.stringify(structuredContent)
+        return { kind: 'result', result: toJsonText({ content: [{ type: 'text', text }], structuredContent }) }
+      }
       const run = await this.#options.start(String(jsonScalarAt(params, 'name')), inputs, started)
       const content = [{ type: 'text', text: `run ${run} has started` }]
       return { kind: 'result', result: toJsonText({ content, _meta: { [runMember]: run } }) }
@@ -109,26 +154,24 @@ export class RunStarts {
     }
   }
 
-  #isBound(workflow: string, context: RequestContext): boolean {
-    return (
-      this.#options.declared.current.length > 0 && !isGuardCall(context) && this.#rulesOf(workflow).rules.length > 0
-    )
+  #isBound(tool: Tool, context: RequestContext): boolean {
+    return this.#options.declared.current.length > 0 && !isGuardCall(context) && this.#rulesOf(tool).rules.length > 0
   }
 
-  #rulesOf(workflow: string): ToolRules {
+  #rulesOf({ server, own }: Tool): ToolRules {
     const { declared, catalog } = this.#options
-    const listing = catalog().servers.get(workflowServerName)?.tools
-    return PolicySet.of(declared.current).forStart(workflow, listing, { canWait: false })
+    const listing = catalog().servers.get(server)?.tools
+    return PolicySet.of(declared.current).forStart(own, listing, { canWait: false, server })
   }
 
-  #callOf(workflow: string, inputs: unknown, context: RequestContext, key: string | null): Call {
+  #callOf({ server, own }: Tool, inputs: unknown, context: RequestContext, key: string | null): Call {
     const given = refusingOverBudget('inputs', () => stringifyJson(inputs))
     const meta = key === null ? '' : `,"_meta":${toJsonText({ [keyMember]: key })}`
     return {
       id: this.#options.nextCallId(),
-      server: workflowServerName,
+      server,
       method: 'tools/call',
-      params: asJsonText(`{"name":${toJsonText(workflow)},"arguments":${given}${meta}}`),
+      params: asJsonText(`{"name":${toJsonText(own)},"arguments":${given}${meta}}`),
       timeoutMs: null,
       origin: null,
       context,
@@ -143,10 +186,10 @@ function yieldIfLarge({ params }: Call): Promise<void> | undefined {
   return params.length > 256 * 1024 ? afterIo() : undefined
 }
 
-function failureOf(workflow: string, outcome: Outcome): OperatingError {
+function failureOf(subject: string, outcome: Outcome): OperatingError {
   if (outcome.kind === 'cancelled' || outcome.kind === 'left')
-    return new OperatingError('cancelled', `the client stopped waiting for the start of workflow ${workflow}`)
+    return new OperatingError('cancelled', `the client stopped waiting for the start of ${subject}`)
   if (outcome.kind !== 'result' && outcome.kind !== 'error') return outcome.error
   const text = outcome.kind === 'result' ? outcome.result : outcome.error
-  return new OperatingError('conflict', `workflow ${workflow} has not started: ${text.slice(0, 1000)}`)
+  return new OperatingError('conflict', `${subject} has not started: ${text.slice(0, 1000)}`)
 }

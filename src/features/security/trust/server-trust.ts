@@ -155,7 +155,8 @@ export class ServerTrust implements ChangeAuthority {
   /** Whether a protected server lists the fallback. Every version counts, because a rollback brings its list back. */
   #fallsBackTo({ name, source, policy }: RegistryEntry, fallback: string, caller: string | null): boolean {
     const { registry, guards } = this.#ports
-    const lists = (each: Pick<ServerPolicy, 'fallback'>): boolean => each.fallback?.some((to) => to === fallback) === true
+    const lists = (each: Pick<ServerPolicy, 'fallback'>): boolean =>
+      each.fallback?.some((to) => to === fallback) === true
     if (source !== 'api') return lists(policy)
     if (!historyOf(registry.state.tables, name).some(({ registration }) => lists(registration.policy))) return false
     return guards.ofServer(name) !== undefined || this.#seesSecrets(name, caller)

@@ -52,6 +52,13 @@ export type RuntimeOptions = {
   readonly contextOf?: (spec: RunSpec, task?: string) => RunSpec['context']
   /** Throws `denied` if a policy forbids a step or a schedule to start the workflow. */
   readonly admitStart?: (workflow: string, inputs: unknown, context: RunSpec['context']) => void
+  readonly bounds: {
+    /** What has ended that a run with this context depends on, or null. */
+    endOf(context: RunSpec['context']): 'key' | 'grant' | null
+    hasKeyEnded(principal: RunSpec['context']['principal']): boolean
+  }
+  /** Whether a server is known to have no account or process for each user. */
+  readonly answersAlike: (server: string) => boolean
   /** Called on the owner. */
   readonly committed: (spec: RunSpec, update: RunUpdate) => void
   readonly clock: Clock

@@ -18,6 +18,7 @@ import type { RuntimeOptions } from './options.ts'
 import { OwnedRun, type RunServices } from './owned-run.ts'
 import { Probation } from './probation.ts'
 import { deleteExpiredRuns } from './retention.ts'
+import { RevokedRuns } from './revoked-runs.ts'
 import { RunMasks } from './run-masks.ts'
 import { RunWatchers } from './run-watchers.ts'
 import { Schedules } from './schedules.ts'
@@ -26,6 +27,7 @@ import { ValueCache } from './value-cache.ts'
 
 const tickMs = 250
 const reloadMs = 1000
+const revocationsMs = 1000
 
 export class WorkflowRuntime implements RunServices {
   readonly options: RuntimeOptions
@@ -43,7 +45,7 @@ export class WorkflowRuntime implements RunServices {
   readonly masks = new RunMasks(this)
   readonly schedules = new Schedules(this)
   readonly #assignments: Assignments
-  readonly #jobs: Record<'tick' | 'assignments' | 'schedules' | 'retention', Job>
+  readonly #jobs: Record<'tick' | 'assignments' | 'schedules' | 'retention' | 'revocations', Job>
   readonly #owned = new ChurningMap<string, OwnedRun>()
   /** Runs whose first turn is being committed together with their start. */
   readonly #prepared = new ChurningMap<string, OwnedRun>()
@@ -65,11 +67,13 @@ export class WorkflowRuntime implements RunServices {
     this.watchers = new RunWatchers(state.tables)
     this.executor = new Executor(options, this.blobs)
     this.#assignments = new Assignments(options, this.liveness)
+    const revoked = new RevokedRuns(options)
     this.#jobs = {
       tick: new Job('tick', options, () => this.#tick()),
       assignments: new Job('assignments', options, () => this.#assignments.reassign()),
       schedules: new Job('schedules', options, () => this.schedules.fireDue()),
       retention: new Job('retention', options, () => deleteExpiredRuns(options)),
+      revocations: new Job('revocations', options, () => revoked.cancel()),
     }
     this.#unwatch = state.watch(({ keys, restored }) => {
       if (restored) this.executor.stateReplaced()
@@ -136,7 +140,10 @@ export class WorkflowRuntime implements RunServices {
       return null
     }
     for (const part of [this.liveness, this.attempts, this.executor, this.probation]) part.tick()
-    if (this.options.isLeader()) this.#jobs.assignments.runWithin(0)
+    if (this.options.isLeader()) {
+      this.#jobs.assignments.runWithin(0)
+      this.#jobs.revocations.runWithin(revocationsMs)
+    }
     return tickMs
   }
 

@@ -19,9 +19,11 @@ export function handleWorkflowFiles(
     return (await load()).runtime.options
   }
 
-  operations.register(runDownload, async (input, { timeoutMs }) => {
+  operations.register(runDownload, async (input, { timeoutMs, request }) => {
     if (input.consistency !== 'stale') await state.barrier(timeoutMs)
-    return download((await load()).runtime.options, input)
+    const { runs, runtime } = await load()
+    runs.authorizeValues(input.id, request)
+    return download(runtime.options, input)
   })
   operations.register(stepFileGet, async (input, { timeoutMs }) => readStepFile(await signedOptions(timeoutMs), input))
   operations.register(stepFilePut, async (input, { timeoutMs }) => writeStepFile(await signedOptions(timeoutMs), input))

@@ -97,21 +97,34 @@ export class Planner {
       'a run of a definition that is not stored',
       timeoutMs,
     )
-    const parsed = await this.#parse(definition, request)
+    const parsed = await this.#admit(definition, inputs, request)
     const { compiled, written, hasQuota } = parsed
-    const restrictions = this.#restrictions(parsed, request)
-    if (restrictions.length > 0) throw invalidDefinition(restrictions, written)
-    if (hasQuota) checkQuota('the inputs have', textWithinBudget('inputs', inputs), quota.inputBytes)
     const warnings = await workflows.warningsOf(compiled, request, written)
     await workflows.prepareKey(compiled)
     const workflow = oneOffPrefix + compiled.definition.name
-    const id = await runs.start(workflow, inputs, context, {
+    // A step passes on the bounds of its own run.
+    const isMarked = request.workflow === undefined && runtime.options.state.featureLevel >= levelOf.runBounds
+    const bound: OperationContext = isMarked ? { ...context, request: { ...request, isOneOff: true } } : context
+    const id = await runs.start(workflow, inputs, bound, {
       compiled,
       text: JSON.stringify(compiled.definition),
       quota: hasQuota ? hashOf(JSON.stringify(callerKeys.run(request))) : undefined,
       check: () => this.#checkTools(parsed, request),
     })
     return { id, workflow, warnings }
+  }
+
+  /** Throws what `execute` would say about the definition. */
+  async validate(definition: Given, inputs: unknown, caller: RequestContext): Promise<void> {
+    this.#checkTools(await this.#admit(definition, inputs, caller), caller)
+  }
+
+  async #admit(definition: Given, inputs: unknown, caller: RequestContext): Promise<Parsed> {
+    const parsed = await this.#parse(definition, caller)
+    const restrictions = this.#restrictions(parsed, caller)
+    if (restrictions.length > 0) throw invalidDefinition(restrictions, parsed.written)
+    if (parsed.hasQuota) checkQuota('the inputs have', textWithinBudget('inputs', inputs), quota.inputBytes)
+    return parsed
   }
 
   async #parse(given: Given, caller: RequestContext): Promise<Parsed> {

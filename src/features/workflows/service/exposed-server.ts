@@ -112,7 +112,9 @@ export class ExposedServer {
       if (progressToken !== undefined)
         send(client, { method: 'notifications/progress', params: { progressToken, ...update } }, id)
     }
-    const context = operationContext({ request: call?.context ?? anonymousContext, via: 'mcp', signal, progress })
+    // A workflow that a group serves is part of the group, with all that its author chose to call.
+    const { confinedTo: _, ...request } = call?.context ?? anonymousContext
+    const context = operationContext({ request, via: 'mcp', signal, progress })
     const asTask = supportsTasks(call?.client?.capabilities ?? emptyObject)
     return this.#run(params?.name ?? '', params?.arguments ?? {}, context, asTask).catch((error: unknown) => ({
       isError: true,

@@ -43,6 +43,7 @@ export class McpTasks {
   async get(id: string, context: OperationContext, canElicit: boolean): Promise<object> {
     const { runs } = this.#services
     await this.#authorize(id, context)
+    runs.authorizeValues(id, context.request)
     const { run } = runs.find(id)
     const task = this.#working(id)
     if (run.progress.status === 'cancelled') return { ...task, status: 'cancelled' }

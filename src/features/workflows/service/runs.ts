@@ -8,7 +8,6 @@ import { checkValue as checkBudget, stringifyJson } from '../../../std/json-budg
 import type { OperationContext } from '../../../operations/operation.ts'
 import { hashOf } from '../../../blobs/keys.ts'
 import { runTraceId } from '../../observability/tracing/run-spans.ts'
-import type { Mask } from '../core/mask.ts'
 import { checkNesting } from '../core/nesting.ts'
 import type { WorkflowRuntime } from '../driver/runtime.ts'
 import { collectProgress } from '../driver/tool-progress.ts'
@@ -20,8 +19,9 @@ import { isFinished, tasksOf, type Run, type RunSpec, type RunStatus } from '../
 import { parseTaskKey } from '../state/task-key.ts'
 import { needsAttention } from '../views/attention.ts'
 import { reportOf, type ResourcesOf } from '../views/report.ts'
-import { maskedRun, maskedTask } from '../views/masked.ts'
+import { maskedRun, maskedTask, type ViewMask } from '../views/masked.ts'
 import { loadValues, openOrOmit, payloadsOf, runView, summaryOf, taskView, type RunSnapshot } from '../views/run.ts'
+import { isPrivateFrom, withholding } from './private-values.ts'
 import { printExact } from '../../../std/exact-json.ts'
 import { scopedKey } from '../../../operations/scoped-key.ts'
 
@@ -227,6 +227,18 @@ export class RunService {
     if (principal !== null && !isRunOf(spec, principal) && !this.#access(principal, needed)) throw runNotFound(id)
   }
 
+  withholdsValues(id: string, reader: RequestContext | undefined): boolean {
+    const principal = reader?.principal
+    if (!principal || this.#access(principal, 'operate')) return false
+    return isPrivateFrom(this.#runtime.options, this.find(id).spec, principal)
+  }
+
+  /** For a response that is nothing but values. */
+  authorizeValues(id: string, reader: RequestContext): void {
+    if (this.withholdsValues(id, reader))
+      throw new OperatingError('denied', `the results and files of run ${id} need the "operate" permission`)
+  }
+
   /** Steps act as the principal that started the run, so nobody else may choose new steps for it, except an admin. */
   authorizeRedefinition(spec: RunSpec, { principal }: RequestContext): void {
     if (principal === null || isRunOf(spec, principal) || this.#access(principal, 'admin')) return
@@ -249,13 +261,15 @@ export class RunService {
     return { spec, run, tasks: tasksOf(tables, id), workflow: definitions.compiled(spec) }
   }
 
-  summary(id: string): RunSummary {
-    return summaryOf(this.find(id))
+  summary(id: string, reader?: RequestContext): RunSummary {
+    const summary = summaryOf(this.find(id))
+    const isWithheld = summary.error !== undefined && this.withholdsValues(id, reader)
+    return isWithheld ? { ...summary, error: withholding.failure(summary.error) } : summary
   }
 
   list(
     { workflow, status, attention, key, after, limit }: RunFilter,
-    isVisible?: (id: string) => boolean,
+    { isVisible, request }: Pick<OperationContext, 'isVisible' | 'request'>,
   ): { runs: RunSummary[]; next: string | undefined } {
     const { specs, runs } = this.#runtime.tables
     const isFiltered = [isVisible, workflow, status, attention, key].some((filter) => filter !== undefined)
@@ -268,7 +282,7 @@ export class RunService {
       .filter((id) => attention === undefined || needsAttention(attention, runs.get(id), now))
       .filter((id) => key === undefined || wasStartedWith(specs.get(id), key))
     return {
-      runs: ids.slice(0, limit).map((id) => this.summary(id)),
+      runs: ids.slice(0, limit).map((id) => this.summary(id, request)),
       next: ids.length > limit ? ids[limit - 1] : undefined,
     }
   }
@@ -283,7 +297,7 @@ export class RunService {
   async #prepareView(
     snapshot: RunSnapshot,
     reader: RequestContext | undefined,
-  ): Promise<{ snapshot: RunSnapshot; mask: Mask | null }> {
+  ): Promise<{ snapshot: RunSnapshot; mask: ViewMask | null }> {
     const { options, masks, blobs } = this.#runtime
     const { spec, tasks } = snapshot
     const principal = reader?.principal ?? null
@@ -292,7 +306,10 @@ export class RunService {
       collectProgress(options, spec.id, tasks),
       masks.of(spec, { hidesSignalUrls }),
     ])
-    return { snapshot: { ...snapshot, progress, open: (stored) => openOrOmit(blobs, stored) }, mask }
+    return {
+      snapshot: { ...snapshot, progress, open: (stored) => openOrOmit(blobs, stored) },
+      mask: this.withholdsValues(spec.id, reader) ? withholding : mask,
+    }
   }
 
   async step(id: string, key: string, reader?: RequestContext): Promise<TaskView & { result: unknown }> {

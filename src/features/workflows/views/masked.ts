@@ -4,7 +4,9 @@ import type { Definition } from '../definition/schema.ts'
 import { splitSecrets } from '../definition/secret-inputs.ts'
 import type { RunView, TaskView } from '../schemas.ts'
 
-export function maskedRun(run: RunView, definition: Definition, mask: Mask): RunView {
+export type ViewMask = Pick<Mask, 'value' | 'text' | 'message' | 'failure'>
+
+export function maskedRun(run: RunView, definition: Definition, mask: ViewMask): RunView {
   const steps = Object.entries(run.steps).map(([name, step]) => {
     const items = step.items?.map((item) => maskedTask(item, mask))
     return [name, { ...maskedTask(step, mask), items }] as const
@@ -18,7 +20,7 @@ export function maskedRun(run: RunView, definition: Definition, mask: Mask): Run
   }
 }
 
-export function maskedTask<View extends TaskView>(task: View, mask: Mask): View {
+export function maskedTask<View extends TaskView>(task: View, mask: ViewMask): View {
   const { input, output, message, error, progress, compensation } = task
   return {
     ...task,

@@ -43,6 +43,16 @@ export class GroupView {
     return this.#serves(subject.list, server, subject.name)
   }
 
+  /** Whether the group serves the tool only with fixed arguments. */
+  fixesArguments(call: Pick<Call, 'server' | 'method' | 'params'>): boolean {
+    const subject = subjectOf(call)
+    if (!subject || subject.list !== 'tools') return false
+    const entries = this.#scope.tools.entries.filter(
+      ({ server, own }) => server === call.server && own === subject.name,
+    )
+    return entries.length > 0 && entries.every(({ fixed = {} }) => Object.keys(fixed).length > 0)
+  }
+
   #serves(list: ListKind, server: ServerName, own: string): boolean {
     const served =
       this.#served.get(list) ?? new Set(this.#scope[list].entries.map((entry) => `${entry.server} ${entry.own}`))

@@ -3,11 +3,12 @@ import type { PolicyConfig } from '../../../../config/sections/policies.ts'
 import { ValueError } from '../../../../expressions/budget.ts'
 import { compileExpression, type Expression } from '../../../../expressions/expression.ts'
 import { parseObject } from '../../../../mcp/protocol/json-rpc.ts'
+import type { Catalog } from '../../../../mcp/routing/catalog.ts'
 import type { Listing, ListingEntry } from '../../../../mcp/routing/listing.ts'
 import { connectTool } from '../../../../mcp/routing/personal-servers.ts'
 import { literalName, publicName } from '../../../../mcp/routing/public-name.ts'
 import type { ServerName } from '../../../../model/ids.ts'
-import { workflowServerName } from '../../../../model/builtin-server.ts'
+import { builtinServerName, workflowServerName } from '../../../../model/builtin-server.ts'
 import { isObject } from '../../../../std/is-object.ts'
 import { matchesWildcard, wildcardMatcher } from '../../../../std/wildcard.ts'
 import { namesServer } from '../../access/core/patterns.ts'
@@ -34,6 +35,12 @@ export type ToolRules = {
   readonly resembles?: string
 }
 
+/** `server` is that of the tool which would start the same run: an exposed workflow, or the built-in tool for one-off runs. */
+type Start = { readonly canWait: boolean; readonly server?: ServerName }
+
+/** The built-in tool that starts a one-off run. */
+export const oneOffTool = 'execute_workflow'
+
 /** Compiled policies. Patterns are matched once per listed tool, so a call costs the same however many policies there are. */
 export class PolicySet {
   readonly rules: readonly Rule[]
@@ -55,24 +62,28 @@ export class PolicySet {
    * The rules for a start of a workflow by another way than its tool. A policy for all tools is left out, because it judges the
    * run's steps. Where a start cannot do what a policy asks for, the policy denies it.
    */
-  forStart(workflow: string, listing: Listing | undefined, { canWait }: { readonly canWait: boolean }): ToolRules {
-    const entry = listing?.find(workflow)
-    const { tool, inputSchema, annotations } = this.forTool(workflowServerName, workflow, entry && listing)
-    const names = namesOf(workflowServerName, workflow)
-    const rules = this.#naming(workflowServerName, workflow).filter(({ policy: { tools, when } }) => {
+  forStart(own: string, listing: Listing | undefined, { canWait, server = workflowServerName }: Start): ToolRules {
+    const entry = listing?.find(own)
+    const { tool, inputSchema, annotations } = this.forTool(server, own, entry && listing)
+    const names = namesOf(server, own)
+    const isTool = entry !== undefined || server !== workflowServerName
+    const rules = this.#naming(server, own).filter(({ policy: { tools, when } }) => {
       if (when?.includes(tool)) return true
       const isMeant = (pattern: string): boolean =>
-        pattern.startsWith(`${workflowServerName}__`) || (entry !== undefined && /[^*_]/.test(pattern))
+        pattern.startsWith(`${server}__`) || (isTool && /[^*_]/.test(pattern))
       return tools.some((pattern) => isMeant(pattern) && names.some((name) => matchesWildcard(pattern, name)))
     })
     return { tool, inputSchema, annotations: annotations ?? {}, rules: rules.map((rule) => atStart(rule, canWait)) }
   }
 
-  /** The rules of each workflow that `exposed` does not list. */
-  forUnexposed(workflows: readonly string[], exposed: Listing | undefined): ToolRules[] {
-    return workflows
-      .filter((name) => exposed?.find(name) === undefined)
-      .map((name) => this.forStart(name, undefined, { canWait: true }))
+  /** The rules of each start that no listed tool stands for: of a workflow, or of a one-off run if a policy names it. */
+  forUnexposed(workflows: readonly string[], { servers }: Pick<Catalog, 'servers'>): ToolRules[] {
+    const unlisted = (server: ServerName, names: readonly string[]): ToolRules[] =>
+      names
+        .filter((name) => servers.get(server)?.tools.find(name) === undefined)
+        .map((name) => this.forStart(name, undefined, { canWait: true, server }))
+    const oneOff = unlisted(builtinServerName, [oneOffTool]).filter(({ rules }) => rules.length > 0)
+    return [...unlisted(workflowServerName, workflows), ...oneOff]
   }
 
   /** `listing` holds the server's tools under their own names. */

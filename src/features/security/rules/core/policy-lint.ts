@@ -36,8 +36,7 @@ function targetsOf(policies: PolicySet, { catalog, workflows }: Subject): Target
   const tools = [...catalog.servers.values()].flatMap(({ server, tools: listing }) =>
     listing.entries.map(({ own }) => ({ names: namesOf(server, own), rules: policies.forTool(server, own, listing) })),
   )
-  const exposed = catalog.servers.get(workflowServerName)?.tools
-  const starts = policies.forUnexposed(workflows?.map(({ name }) => name) ?? [], exposed)
+  const starts = policies.forUnexposed(workflows?.map(({ name }) => name) ?? [], catalog)
   return [...tools, ...starts.map((rules) => ({ names: [rules.tool], rules }))]
 }
 

@@ -62,7 +62,7 @@ export function handleUploads(operations: OperationRegistry, parts: UploadParts)
       unpin = blobs.pin([stored.key])
       await blobs.replicate(stored)
       await (state.supports('addUploadBy')
-        ? state.propose('addUploadBy', { ...upload, by: nameOf(request ) ?? '' }, { timeoutMs })
+        ? state.propose('addUploadBy', { ...upload, by: nameOf(request) ?? '' }, { timeoutMs })
         : state.propose('addUpload', upload, { timeoutMs }))
       return { ...upload, files, warnings }
     } finally {

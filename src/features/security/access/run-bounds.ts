@@ -1,0 +1,76 @@
+/**
+ * The bounds that a run takes from the request that started it. They are part of its context, which every step, compensation,
+ * retry and child run inherits, so one check in the call pipeline covers them all.
+ *
+ * - The grant: a run that a client's token has started ends with that token's grant.
+ * - The key: a one-off run ends with its key. The run of a stored workflow belongs to the key's name (`Policy.refresh`).
+ * - The endpoint: what a token for one group does through a built-in tool stays within that group (`Authorizer.mayCall`).
+ */
+import type { CallGuard } from '../../../mcp/calls/stages.ts'
+import { scopeOfPath } from '../../../mcp/gateway/shared/scope.ts'
+import { credentialKey, credentialKeyOf } from '../../../model/caller.ts'
+import { levelOf } from '../../../model/feature-level.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { Principal, RequestContext } from '../../../model/principal.ts'
+import type { ModuleHandle } from '../../../state/module-handle.ts'
+import type { Clock } from '../../../std/clock.ts'
+import type { authorizationState } from '../authorization-server/state.ts'
+import { principalOf } from './core/policy.ts'
+import type { PolicyStore } from './policy-store.ts'
+
+export type RunBoundsPorts = {
+  readonly policies: Pick<PolicyStore, 'current'>
+  readonly authorization: ModuleHandle<typeof authorizationState>
+  readonly clock: Clock
+}
+
+export class RunBounds {
+  readonly #ports: RunBoundsPorts
+
+  constructor(ports: RunBoundsPorts) {
+    this.#ports = ports
+  }
+
+  /** The context in which a built-in tool acts. The author of a stored workflow has chosen its steps, so those gain no bound. */
+  confine(context: RequestContext): RequestContext {
+    const { tables, featureLevel } = this.#ports.authorization
+    if (context.grant === undefined || context.workflow !== undefined || featureLevel < levelOf.runBounds)
+      return context
+    const grant = tables.grants.get(context.grant)
+    if (grant === undefined) throw new OperatingError('denied', "the token's grant has ended; connect the client again")
+    const group = scopeOfPath(grant.endpoint)?.group
+    return group ? { ...context, confinedTo: group } : context
+  }
+
+  /** What has ended that a run with this context depends on, or null. */
+  endOf(context: RequestContext): 'key' | 'grant' | null {
+    if (context.isOneOff && this.hasKeyEnded(context.principal)) return 'key'
+    return this.#hasGrantEnded(context) ? 'grant' : null
+  }
+
+  /** A key that has left the files lives on in another file key of its name, unless it was revoked. */
+  hasKeyEnded(principal: Principal | null): boolean {
+    const { activeKeys, keys, isEnabled } = this.#ports.policies.current
+    const credential = credentialKeyOf({ principal }) ?? ''
+    if (!isEnabled || principal?.keyId === undefined || activeKeys.has(credential)) return false
+    const named = keys.filter((key) => principalOf(key).id === principal.id)
+    if (named.some((key) => credentialKey(principalOf(key)) === credential)) return true
+    return !named.some(({ source, status }) => source === 'file' && status === 'active')
+  }
+
+  /** Following or cancelling a server's task starts nothing new. */
+  readonly refuseEndedSteps: CallGuard = ({ context, method }) => {
+    const ended = context?.workflow === undefined || method.startsWith('tasks/') ? null : this.endOf(context)
+    return ended === null ? null : new OperatingError('denied', `the ${ended} that started this run is no longer valid`)
+  }
+
+  #hasGrantEnded({ grant: id, principal, isOneOff }: RequestContext): boolean {
+    const { authorization, policies, clock } = this.#ports
+    if (id === undefined) return false
+    const grant = authorization.tables.grants.get(id)
+    if (grant !== undefined)
+      return grant.login === undefined && policies.current.grantor(grant.owner, grant.createdAt) === undefined
+    // A grant may lapse with the issuer's token, and the run of a stored workflow outlasts that token.
+    return isOneOff === true || (principal?.expiresAt ?? Infinity) > clock.now()
+  }
+}

@@ -1,0 +1,42 @@
+/** On the leader: cancels the runs whose key or grant has ended. The call pipeline already denies their steps. */
+import { boundsOf } from '../run-owner.ts'
+import type { RuntimeOptions } from './options.ts'
+
+/** A key that is new in another node's file may not have been replicated yet. */
+const graceMs = 2000
+const batchMax = 200
+
+export class RevokedRuns {
+  readonly #options: RuntimeOptions
+  /** When each run was first found to be revoked, in monotonic time. */
+  #since = new Map<string, number>()
+
+  constructor(options: RuntimeOptions) {
+    this.#options = options
+  }
+
+  async cancel(): Promise<null> {
+    const { state, isLeader, clock, log } = this.#options
+    const now = clock.monotonic()
+    const revoked = isLeader() ? state.tables.unfinished.keys().filter((id) => this.#endOf(id) !== null) : []
+    this.#since = new Map(revoked.map((id) => [id, this.#since.get(id) ?? now]))
+    const due = revoked.filter((id) => now - (this.#since.get(id) ?? now) >= graceMs).slice(0, batchMax)
+    if (due.length > 0) await state.barrier()
+    const cancel = async (run: string): Promise<void> => {
+      const ended = this.#endOf(run)
+      if (ended !== null && (await state.propose('request', { run, request: { kind: 'cancel' } })) === 'accepted')
+        log.info('run-revoked', { run, ended })
+    }
+    await Promise.all(due.map(cancel))
+    return null
+  }
+
+  /** Null also for a run that is stopping already, and for a child, which its parent cancels. */
+  #endOf(id: string): 'key' | 'grant' | null {
+    const { specs, runs } = this.#options.state.tables
+    const [spec, run] = [specs.get(id), runs.get(id)]
+    if (spec === undefined || spec.parent !== undefined || run?.progress.phase !== 'steps') return null
+    if (run.progress.stop !== undefined || run.controls.some(({ kind }) => kind === 'cancel')) return null
+    return this.#options.bounds.endOf(boundsOf(spec))
+  }
+}
