@@ -20,6 +20,13 @@ import { Stage } from './stage.ts'
 import { defineSagas, lookAround, startSagas, startUsers } from './users.ts'
 import { SeededRandom } from './world/time.ts'
 
+/** Web Crypto works in a thread pool, which the list of active resources does not show. */
+Object.defineProperty(globalThis.crypto, 'subtle', {
+  get() {
+    throw new TypeError('Web Crypto would make the run depend on the machine')
+  },
+})
+
 export async function play(plan: Plan) {
   const stage = new Stage(plan)
   const { cluster, calls } = stage

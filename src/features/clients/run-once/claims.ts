@@ -18,6 +18,7 @@ import { pause } from '../../../std/pause.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import type { Random } from '../../../std/random.ts'
+import { acrossElection } from '../../../state/across-election.ts'
 
 /** `claim` and `settle` propose commands, and must be safe to repeat with the same token. */
 export type Claimable<Answer> = {
@@ -73,7 +74,7 @@ export class Claims {
     this.#held.set(token, released.promise)
     let settled: Promise<unknown> = Promise.resolve()
     try {
-      const claimed = await call.claim(token).catch(operatingErrorOf)
+      const claimed = await acrossElection(() => call.claim(token), { clock }).catch(operatingErrorOf)
       if (claimed === false) return { kind: 'unclaimed' }
       if (claimed !== true) {
         if (claimed.code === 'outcome-unknown') settled = this.#undo(call, token)

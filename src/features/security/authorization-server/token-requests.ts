@@ -1,10 +1,10 @@
+import { hash } from 'node:crypto'
 import {
   InvalidGrantError,
   InvalidTargetError,
   UnsupportedGrantTypeError,
 } from '@modelcontextprotocol/sdk/server/auth/errors.js'
 import type { OAuthTokens } from '@modelcontextprotocol/sdk/shared/auth.js'
-import { calculatePKCECodeChallenge } from 'oauth4webapi'
 import { refreshGraceDefaultMs, type AuthorizationServerConfig } from '../../../config/sections/authorization-server.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { parameter, required } from './authorization-request.ts'
@@ -42,7 +42,7 @@ export class TokenRequests {
     const grant = state.tables.grants.get(id)
     if (grant === undefined || !holders.isLive(id, grant)) throw ended(`the ${name} has expired or was revoked`)
     if (grant.client.key !== client) throw new InvalidGrantError(`the ${name} was issued to another client`)
-    if (isCode) await checkProof(form, grant)
+    if (isCode) checkProof(form, grant)
     checkResource(request, grant)
     if (redirectProblem(grant.redirectUri, settings.allowRedirects) !== null) {
       await log.end(id, grant, 'redirect-not-allowed', address)
@@ -144,8 +144,8 @@ function ended(reason: string): InvalidGrantError {
 }
 
 /** Someone who has only seen a code can neither redeem it nor end its grant. */
-async function checkProof(form: URLSearchParams, { challenge, redirectUri }: StoredGrant): Promise<void> {
-  if ((await calculatePKCECodeChallenge(required(form, 'code_verifier'))) !== challenge)
+function checkProof(form: URLSearchParams, { challenge, redirectUri }: StoredGrant): void {
+  if (hash('sha256', required(form, 'code_verifier'), 'base64url') !== challenge)
     throw new InvalidGrantError('code_verifier does not match the code_challenge')
   if ((parameter(form, 'redirect_uri') ?? redirectUri) !== redirectUri)
     throw new InvalidGrantError('redirect_uri differs from that of the authorization request')

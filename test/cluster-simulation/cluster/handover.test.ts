@@ -1,0 +1,14 @@
+import { expect, it } from 'vitest'
+import { adminKey, simulate } from '../world/cluster.ts'
+
+it('fails no call with an idempotency key while leadership is handed over', () =>
+  simulate({ scripts: { echo: () => ({ tools: { say: () => 'said' } }) } }, async (cluster) => {
+    await cluster.admin('POST /servers', { name: 'echo', command: 'echo' })
+    await cluster.serverWhen('echo', ({ replicas }) => replicas.filter(({ isServing }) => isServing).length === 3)
+    const calls = Array.from({ length: 30 }, async (_, index) => {
+      await cluster.time.sleep(index)
+      return (await cluster.send(adminKey, 'POST /tools/echo__say/call', { idempotencyKey: `key-${index}` })).status
+    })
+    await cluster.admin('POST /raft/transfer', { forward: true })
+    expect(new Set(await Promise.all(calls))).toEqual(new Set([200]))
+  }))
