@@ -5,13 +5,15 @@
 import { Command, CommanderError } from 'commander'
 import { createColors } from 'picocolors'
 import { describeError, OperatingError } from '../model/operating-error.ts'
-import { objectOf } from './client.ts'
-import { jsonOption, urlOption, type CommandContext, type Work } from './command.ts'
+import { objectOf, urlsOf } from './client.ts'
+import { jsonOption, urlOption, type CommandContext, type NodeOptions, type Work } from './command.ts'
 import { exitCodeOf, exitCodes, type ExitCode } from './exit-codes.ts'
 import { loadAllCommands, loadCommand } from './commands.ts'
 import type { StartNode } from './commands/start.ts'
 import { commandAt } from './help/examples.ts'
+import { loginAdvice } from './login-advice.ts'
 import { hasColour, harmless, textOnly, writeStyled, type Terminal } from './printers/terminal.ts'
+import { SavedLogins } from './saved-logins.ts'
 
 export type ProgramOptions = {
   /** The arguments after the program's name. */
@@ -99,8 +101,17 @@ function wasRequested(error: CommanderError, args: readonly string[]): boolean {
 }
 
 async function suggestion(terminal: Terminal, command: Command, error: unknown): Promise<string> {
-  if (!(error instanceof OperatingError) || error.code !== 'not-found') return ''
+  if (!(error instanceof OperatingError)) return ''
+  if (error.code === 'unauthenticated') return usesSavedKey(terminal, command) ? `; ${loginAdvice}` : ''
+  if (error.code !== 'not-found') return ''
   return (await import('./help/suggestions.ts')).suggestionFor(terminal, command, error.message)
+}
+
+/** `connect` and `login` bring a credential of their own. */
+function usesSavedKey(terminal: Terminal, command: Command): boolean {
+  if (terminal.env['QUORATE_API_KEY']?.trim() || ['connect', 'login'].includes(command.name())) return false
+  const { url } = command.optsWithGlobals<NodeOptions>()
+  return urlsOf(terminal, url).some((each) => SavedLogins.of(terminal.env)?.find(each)?.isKey)
 }
 
 function printError(terminal: Terminal, error: unknown, advice: string): void {

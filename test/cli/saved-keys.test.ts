@@ -3,8 +3,10 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
 import { exchange } from '../../src/cli/saved-keys.ts'
-import { SavedLogins } from '../../src/cli/saved-logins.ts'
+import { keyFields, SavedLogins } from '../../src/cli/saved-logins.ts'
+import { authWhoami } from '../../src/features/security/access/operations.ts'
 import { OperatingError } from '../../src/model/operating-error.ts'
+import { FakeNode, runAgainst } from './fake-node.ts'
 
 it.each([
   [['outcome-unknown'], 'done', 'a b', true],
@@ -24,4 +26,23 @@ it.each([
     throw new OperatingError(code, 'failed')
   }).catch(({ code }) => code)
   expect([outcome, nodes.join(' '), store.pendingKey('the link').key === pending.key]).toEqual([end, asked, isKept])
+})
+
+it.each([
+  ['whoami', {}, /revoked; if you have been given a new key, run "quorate login"/],
+  ['connect', {}, /refuses your saved key; if you have been given a new key, run "quorate login"/],
+  ['whoami', { QUORATE_API_KEY: 'other' }, /revoked\n$/],
+])('"%s" with %j names the way out only if the saved key was refused', async (command, env, message) => {
+  const home = mkdtempSync(path.join(tmpdir(), 'quorate-keys-'))
+  const node = new FakeNode()
+  onTestFinished(() => node.close().then(() => rmSync(home, { recursive: true })))
+  const url = await node.open()
+  const error = { code: 'unauthenticated', message: 'the API key is unknown, expired or revoked', retry: 'never' }
+  node.answers.set(`GET ${authWhoami.path}`, { status: 401, body: { error } })
+  const login = { urls: [url], members: [], principal: 'key:ada', isDefault: true, ...keyFields('qk1.old') }
+  await SavedLogins.require({ HOME: home }).update(url, () => login)
+  expect(await runAgainst(url, [command], { env: { HOME: home, ...env } })).toMatchObject({
+    code: 6,
+    stderr: expect.stringMatching(message),
+  })
 })

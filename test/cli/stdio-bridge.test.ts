@@ -275,7 +275,7 @@ describe('failover', () => {
     await under.bridge.take(call('1'))
     expect((await answered(under, 2))[1]).toEqual({ jsonrpc: '2.0', id: 1, result: {} })
     expect(named(second, 'tools/call')[0]?.headers['mcp-session-id']).toBe('session-1')
-    expect(under.said.at(-1)).toMatch(/is unavailable \((?:ECONNREFUSED|UND_ERR_SOCKET)\); switching to http/)
+    expect(under.said.at(-1)).toMatch(/(?:is unavailable \(ECONNREFUSED|broke \(UND_ERR_SOCKET)\); switching to http/)
   })
 
   it('resends a request that provably never reached the first node', async () => {
@@ -462,6 +462,53 @@ describe('failover', () => {
     expect(await answered(under)).toMatchObject([
       { id: 1, error: { code: rpcCodes.unavailable, message: `cannot connect to ${node.url.href}` } },
     ])
+  })
+})
+
+describe('a saved key that has ended', () => {
+  it('is named as the cause, and the next key brings back calls and notifications', async () => {
+    let [saved, valid] = ['old', 'old']
+    const node = await startNode(({ method, headers, response }) => {
+      if (headers.authorization !== `Bearer ${valid}`) response.writeHead(401, { 'www-authenticate': 'Bearer' }).end()
+      else if (method === 'GET') sendEvent(response, null)
+      else return false
+      return true
+    })
+    const [lines, said] = [[], []]
+    const bridge = new StdioBridge({
+      urls: [node.url],
+      tokensFor: () => ({ current: () => saved, replace: async () => null, secrets: () => [] }),
+      random: new Random(1),
+      deliveryTimeoutMs: 3000,
+      silence: silenceDefaults,
+      write: (line) => void lines.push(line),
+      say: (text) => void said.push(text),
+    })
+    onTestFinished(() => bridge.stop())
+    await bridge.take(initialize)
+    await bridge.take(initialized)
+    const stream = await waitFor('the stream', () => named(node, 'HTTP GET')[0])
+    valid = 'new'
+    stream.response.end()
+    await waitFor('the refusal of the stream', () => said.find((text) => text.includes('401')))
+    await bridge.take(call('1'))
+    expect((await answered({ bridge, lines, said }, 2))[1]).toMatchObject({
+      error: { message: expect.stringContaining('"quorate login"'), data: { code: 'unauthenticated', retry: 'never' } },
+    })
+
+    saved = 'new'
+    await bridge.take(call('2'))
+    expect((await answered({ bridge, lines, said }, 3))[2]).toMatchObject({ id: 2, result: {} })
+    const again = await waitFor('a new stream', () => named(node, 'HTTP GET')[2])
+    sendEvent(again.response, null, { method: 'notifications/tools/list_changed' })
+    expect((await answered({ bridge, lines, said }, 4))[3]).toMatchObject({ method: 'notifications/tools/list_changed' })
+  })
+
+  it('does not make the node that cuts its stream "unavailable"', async () => {
+    const first = await startNode(({ method, response }) => method === 'GET' && (sendEvent(response, null), true))
+    const under = await open([first, await startNode()])
+    ;(await waitFor('the stream', () => named(first, 'HTTP GET')[0])).response.destroy()
+    expect(await waitFor('the switch', () => under.said[0])).toMatch(/^the connection to \S+ broke .*switching/)
   })
 })
 

@@ -18,6 +18,7 @@ import { makeClient, objectOf, trustedCa } from '../client.ts'
 import { argumentText, printsJson, type CommandContext } from '../command.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { withExamples } from '../help/examples.ts'
+import { loginAdvice } from '../login-advice.ts'
 import { printJson } from '../printers/printers.ts'
 import { say, warn, type Terminal } from '../printers/terminal.ts'
 import { callOnce, exchange, holderOf, keyFromUser, type Destination } from '../saved-keys.ts'
@@ -95,7 +96,7 @@ async function saveLogin(terminal: Terminal, store: SavedLogins, link: ClusterLi
     )
   const pending = token === null ? null : { ...store.pendingKey(token), token }
   const { key, principal } = await (pending === null
-    ? typedKey(terminal, { urls, ca }, options)
+    ? typedKey(terminal, { urls, ca }, options, saved !== undefined)
     : exchange(urls, pending, (order) =>
         callOnce(terminal, { urls: order, ca }, invitationAccept, { token: pending.token, newKey: pending.key }),
       ))
@@ -107,8 +108,11 @@ async function typedKey(
   terminal: Terminal,
   to: Destination,
   { keyFile }: Options,
+  wasRefused: boolean,
 ): Promise<{ key: string; principal: string }> {
   const key = await keyFromUser(terminal, keyFile)
+  if (key === null && wasRefused)
+    throw new OperatingError('unauthenticated', `the cluster refuses your saved key; ${loginAdvice}`)
   if (key === null)
     throw new OperatingError(
       'bad-request',

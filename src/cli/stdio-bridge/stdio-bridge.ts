@@ -94,6 +94,8 @@ export class StdioBridge {
   #session: Session | null = null
   /** The session whose stream is open or being reopened. */
   #listensTo: Session | null = null
+  /** The session whose stream was refused for its credential. It is opened again once a message gets through. */
+  #awaitsCredential: Session | null = null
   #renewal: Promise<JsonText | null> | null = null
   #renewals = 0
   #oneWayQueue: Promise<void> = Promise.resolve()
@@ -246,6 +248,10 @@ export class StdioBridge {
   async #deliver(parcel: Omit<OutgoingMessage, 'headers'>): Promise<Delivered> {
     const session = this.#session
     const delivered = await this.#deliveries.deliver({ ...parcel, headers: headersOf(session) })
+    if (delivered.kind === 'delivered' && session !== null && this.#awaitsCredential === session) {
+      this.#awaitsCredential = this.#listensTo = null
+      void this.#listen(session)
+    }
     if (delivered.kind !== 'session-lost' || session === null) return delivered
     const error = await this.#renew(session)
     if (error !== null) return { kind: 'failed', error }
@@ -323,6 +329,7 @@ export class StdioBridge {
         if ((await this.#renew(session)) === null) return
       } else if (end.kind === 'refused' && !passing.includes(end.status) && end.status < 500) {
         this.#options.say(`cannot open the notification stream (HTTP status ${end.status})`)
+        if (end.status === 401) this.#awaitsCredential = session
         return
       } else if (end.kind !== 'done') this.#deliveries.turn(answer)
       await this.#deliveries.wait(answer, backoff)

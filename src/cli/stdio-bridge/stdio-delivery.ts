@@ -5,6 +5,7 @@ import { pause } from '../../std/pause.ts'
 import type { Random } from '../../std/random.ts'
 import type { ExchangeEnd } from '../../mcp/upstream/http/http-exchange.ts'
 import { rpcCodes } from '../../mcp/protocol/json-rpc.ts'
+import { loginAdvice } from '../login-advice.ts'
 import { isReadOnlyTool } from './read-only-tools.ts'
 import { errorIn, readNodeLine, type NodeLine } from './stdio-lines.ts'
 import type { BridgedNodes, NodeAnswer, NodeExchange } from './stdio-nodes.ts'
@@ -127,7 +128,10 @@ export class Deliveries {
     const next = this.#nodes.turn(node)
     if (next === undefined) return
     const why = end.kind === 'refused' ? `HTTP status ${end.status}` : 'reason' in end ? end.reason : 'it ended'
-    this.#options.say(`${this.#nodes.names[node] ?? ''} is unavailable (${why}); switching to ${next}`)
+    const name = this.#nodes.names[node] ?? ''
+    // A healthy node also cuts a stream, when the stream's credential ends.
+    const what = end.kind === 'broken' ? `the connection to ${name} broke` : `${name} is unavailable`
+    this.#options.say(`${what} (${why}); switching to ${next}`)
   }
 
   async wait({ end, retryMs }: NodeAnswer, backoff: Backoff): Promise<void> {
@@ -173,6 +177,8 @@ export class Deliveries {
     // The error concerns the resumption, and says nothing about what the original request did.
     if (at.isResumption && status < 500) return { kind: 'failed', error: unknown('the call can no longer be resumed') }
     if (status === 404 && at.parcel.headers[sessionHeader] !== undefined) return { kind: 'session-lost' }
+    // After a saved credential that could not be replaced, the exchange has read no body.
+    if (status === 401 && body === '') return { kind: 'failed', error: credentialEnded(), isFinal: true }
     if (theirs !== undefined && !at.isResumption) return { kind: 'failed', error: theirs, isFinal: true }
     if (status < 500) return { kind: 'failed', error: unavailable(`HTTP status ${status}: ${isItOne}`) }
     return this.#unfinished(`the node returned HTTP status ${status}`, {
@@ -221,6 +227,11 @@ export function listening(
 function unavailable(clause: string): JsonText {
   const data = { code: 'server-unavailable', retry: 'after' }
   return toJsonText({ code: rpcCodes.unavailable, message: clause, data })
+}
+
+function credentialEnded(): JsonText {
+  const message = `the cluster refuses your key or sign-in; ${loginAdvice}`
+  return toJsonText({ code: rpcCodes.refusedRequest, message, data: { code: 'unauthenticated', retry: 'never' } })
 }
 
 function unknown(clause: string): JsonText {
