@@ -24,16 +24,20 @@ export type DataWarningParts = {
 /** How the warning of data that a newer package would not get begins. */
 export const besideCode = 'it writes files beside its code'
 
+/** Replaces the advice to add a volume, where following it would show each user the others' data. */
+const volumeJoinsUsers = 'only a volume would keep them, but all users would then share one process and its files'
+
 /** Null if there is no evidence, or the node does not answer. */
 export async function dataWarning(parts: DataWarningParts, server: ServerName, node: NodeId): Promise<string | null> {
   const { rpc, registry, replicas, volumes } = parts
   const policy = registry.entries.get(server)?.policy
   if (policy?.transport !== 'stdio' || registry.state.featureLevel < levelOf.dataWarnings) return null
   const isVolumeUsed = Boolean(policy.volume) && (volumes.get(server)?.entries ?? 0) > 0
+  const caveat = ['principal', 'session'].includes(policy.isolation) ? volumeJoinsUsers : undefined
   const beside =
     policy.package && (await rpc.request(node, readFilesBesideCode, { server }, { timeoutMs }).catch(asNull))
   if (beside && beside.length > 0) {
-    const cure = policy.volume ? `tell it to keep its data in ${volumeReference}` : 'give it a volume'
+    const cure = policy.volume ? `tell it to keep its data in ${volumeReference}` : (caveat ?? 'give it a volume')
     return `${besideCode} (${beside.join(', ')}), which stay on ${node} when it moves, and which a version with another package, command or environment does not get; ${cure}`
   }
   const seen = await rpc.request(node, readFiles, { server, isVolumeUsed }, { timeoutMs }).catch(asNull)
@@ -41,7 +45,7 @@ export async function dataWarning(parts: DataWarningParts, server: ServerName, n
   const remedy = `tell it to keep its data in ${volumeReference}, in an argument or a variable${policy.volume?.home ? '' : ', or set volume.home if it writes to its home'}`
   if (seen.files.length > 0) {
     const where = `it writes files outside ${policy.volume ? 'its' : 'a'} volume, which stay on ${node} when it moves (${seen.files.join(', ')})`
-    return `${where}; ${policy.volume ? remedy : `give it a volume and ${remedy}`}`
+    return `${where}; ${policy.volume ? remedy : (caveat ?? `give it a volume and ${remedy}`)}`
   }
   if (!policy.volume || isVolumeUsed || seen.defaults === null) return null
   if (writingToolsOf(policy, replicas().get(server)?.values() ?? []).length === 0) return null

@@ -1,0 +1,20 @@
+import { expect, it } from 'vitest'
+import { dataWarning } from '../../../../src/features/servers/management/data-warnings.ts'
+
+function warningFor(policy, answer) {
+  const entries = new Map([['s', { policy: { transport: 'stdio', ...policy } }]])
+  const parts = { rpc: { request: async () => answer }, registry: { entries, state: { featureLevel: 5 } } }
+  return dataWarning(parts, 's', 'n1')
+}
+
+it.each([
+  ['beside its code', { package: true }, ['data']],
+  ['elsewhere', {}, { files: ['/srv/data'], defaults: null }],
+])('advises a volume for files %s only if the users share a process anyway', async (_, policy, answer) => {
+  expect(await warningFor({ ...policy, isolation: 'shared' }, answer)).toContain('; give it a volume')
+  for (const isolation of ['principal', 'session']) {
+    const warning = await warningFor({ ...policy, isolation }, answer)
+    expect(warning).toContain('all users would then share one process and its files')
+    expect(warning).not.toContain('give it a volume')
+  }
+})
