@@ -501,7 +501,9 @@ describe('a saved key that has ended', () => {
     expect((await answered({ bridge, lines, said }, 3))[2]).toMatchObject({ id: 2, result: {} })
     const again = await waitFor('a new stream', () => named(node, 'HTTP GET')[2])
     sendEvent(again.response, null, { method: 'notifications/tools/list_changed' })
-    expect((await answered({ bridge, lines, said }, 4))[3]).toMatchObject({ method: 'notifications/tools/list_changed' })
+    expect((await answered({ bridge, lines, said }, 4))[3]).toMatchObject({
+      method: 'notifications/tools/list_changed',
+    })
   })
 
   it('does not make the node that cuts its stream "unavailable"', async () => {
