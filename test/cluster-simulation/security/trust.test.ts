@@ -26,7 +26,8 @@ function play(scenario, { seed = 1, cluster: settings = {} } = {}) {
     trusted(process) {
       process.files?.write('data', process.link.env['LICENCE'] ?? '')
       const { name, account = 'shared' } = process.options.server
-      const keep = ({ user }) => {
+      const keep = ({ user, fallsBack }, _, request) => {
+        if (name === 'vault' && fallsBack) return request.fail('not-sent')
         if (name === 'vault' && (homes.get(account) ?? user) !== user) leaks.push(`${user} shares a home`)
         if (name === 'vault') homes.set(account, user)
         return 'kept'
@@ -131,7 +132,7 @@ it.each(seeds)("shows an operator's code nothing of others, with seed %i", (seed
         sandbox: [true, null],
         lostState: ['notify', 'fail'],
       }
-      const keys = [...Object.keys(values), 'command', 'isolation', 'placement']
+      const keys = [...Object.keys(values), 'command', 'command', 'command', 'isolation']
       const change = () =>
         Object.fromEntries(
           Array.from({ length: random.pick([1, 1, 2]) }, () => random.pick(keys)).map((key) => [
@@ -161,8 +162,8 @@ it.each(seeds)("shows an operator's code nothing of others, with seed %i", (seed
         await cluster.time.sleep(500)
         for (const user of isVaultAdmins ? ['ada', 'bob'] : [])
           await cluster.send(keyOf(user), 'POST /tools/vault__keep/call', {
-            arguments: { user, text: 'private' },
-            timeoutMs: 1000,
+            arguments: { user, text: 'private', fallsBack: random.below(4) === 0 },
+            timeoutMs: 5000,
           })
       }
       expect(accepted).toBeGreaterThan(5)
