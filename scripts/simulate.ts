@@ -10,10 +10,11 @@
  *   simulate --json                  ends with a line of JSON
  *   simulate --report                also reports the speed and statistics of the runs
  *
- * Exits with 1 if an invariant was violated.
+ * Exits with 1 if an invariant was violated, and with 2 for a mistaken option.
  */
 import { readFileSync } from 'node:fs'
 import { parseArgs } from 'node:util'
+import { describeError } from '../src/model/operating-error.ts'
 import { drawJoiningPlan } from '../test/simulation/autopilot-plan.ts'
 import { drawPlan as drawChangingPlan } from '../test/simulation/plan.ts'
 import type { Plan } from '../test/simulation/plan.ts'
@@ -22,22 +23,51 @@ import { simulate } from '../test/simulation/simulation.ts'
 import type { Outcome } from '../test/simulation/simulation.ts'
 import { bundleSimulator } from './lib/bundle-simulator.ts'
 
-const { values } = parseArgs({
-  options: {
-    seeds: { type: 'string', default: '200' },
-    from: { type: 'string', default: '1' },
-    seed: { type: 'string' },
-    plan: { type: 'string' },
-    shrink: { type: 'string' },
-    report: { type: 'boolean', default: false },
-    lines: { type: 'string', default: '150' },
-    'keep-going': { type: 'boolean', default: false },
-    cluster: { type: 'boolean', default: false },
-    joins: { type: 'boolean', default: false },
-    json: { type: 'boolean', default: false },
-  },
-})
+const options = {
+  seeds: { type: 'string', default: '200' },
+  from: { type: 'string', default: '1' },
+  seed: { type: 'string' },
+  plan: { type: 'string' },
+  shrink: { type: 'string' },
+  report: { type: 'boolean', default: false },
+  lines: { type: 'string', default: '150' },
+  'keep-going': { type: 'boolean', default: false },
+  cluster: { type: 'boolean', default: false },
+  joins: { type: 'boolean', default: false },
+  json: { type: 'boolean', default: false },
+} as const
 
+/** Exits on a mistake, because a count that is no number would play no seed and pass. */
+function readOptions(): ReturnType<typeof parseArgs<{ options: typeof options }>>['values'] {
+  try {
+    const { values: given } = parseArgs({ options })
+    for (const [name, min] of [
+      ['seeds', 1],
+      ['from', 0],
+      ['seed', 0],
+      ['shrink', 0],
+    ] as const) {
+      const text = given[name]
+      if (text !== undefined && !(/^\d+$/.test(text) && Number(text) >= min))
+        throw new Error(`--${name} takes a whole number from ${min}`)
+    }
+    if (given.plan !== undefined) checkPlan(given.plan)
+    return given
+  } catch (error) {
+    console.error(`error: ${describeError(error)}`)
+    return process.exit(2)
+  }
+}
+
+function checkPlan(file: string): void {
+  try {
+    JSON.parse(readFileSync(file, 'utf8'))
+  } catch (cause) {
+    throw new Error(`--plan: cannot read a plan from ${file}; save only the plan's JSON there`, { cause })
+  }
+}
+
+const values = readOptions()
 const drawPlan = values.joins ? drawJoiningPlan : drawChangingPlan
 
 /** Replays the plan with tracing, and prints the end of the trace. */
