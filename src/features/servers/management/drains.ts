@@ -43,7 +43,7 @@ export class ServerDrains {
     for (const { server, kind, reason } of effects) {
       if (kind === 'moves') plan.moves.push({ server, reason: reason + this.#caveatOfMove(server, node) })
       if (kind === 'shrinks' && this.#spreadsUsers(server))
-        plan.moves.push({ server, reason: `its users move to its other nodes${this.#caveatOfMove(server, node)}` })
+        plan.moves.push({ server, reason: `its users to its other nodes${this.#caveatOfMove(server, node)}` })
       if (kind === 'stops') plan.unavailable.push({ server, reason })
       if (kind === 'blocks') plan.unavailable.push({ server, reason: `${reason}; only a forced drain would finish` })
       const loss = written.get(server) ?? (kind === 'stops' ? null : this.#lossOfUsers(server, node))
