@@ -88,7 +88,7 @@ export function startAlerts(
         ...resourcesExhausted(node, observeResources(parts, processes.total, limits), rules.resource_exhaustion),
       ]
       const { pool } = parts.servers.upstreams
-      const evicted = processesEvicted(node, pool.evictions, clock.monotonic() - rules.processes_evicted.windowMs)
+      const evicted = processesEvicted(node, pool, clock.monotonic() - rules.processes_evicted.windowMs)
       // An older node does not know the rule.
       const told = cluster.state.featureLevel >= levelOf.userProcesses ? [...own, ...evicted] : own
       const others = memberIds(parts).filter((id) => id !== node && peers.reachable(id))

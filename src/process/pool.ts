@@ -52,6 +52,8 @@ export class Pool {
   readonly budgetBytes: number
   /** By server, since the node started. Only the end of a process that its owner could still use counts. */
   readonly evictions = new Map<string, Evictions>()
+  /** By server, the monotonic time at which a call last found no room in the budget. */
+  readonly refusedAt = new Map<string, number>()
   readonly #options: PoolOptions
   readonly #seats = new Set<Seat>()
   /** What a new process of each server is expected to need. */
@@ -87,6 +89,7 @@ export class Pool {
   /** The server is no longer defined. */
   forget(server: string): void {
     this.evictions.delete(server)
+    this.refusedAt.delete(server)
     this.#typicalBytes.delete(server)
   }
 
@@ -137,6 +140,7 @@ export class Pool {
     const restedBefore = this.clock.monotonic() - inUseMs
     const isAtWork = ({ member, usedAt }: Seat): boolean => rankOf(member) >= stateRank && usedAt > restedBefore
     const { seats, isEnough } = this.#victims(neededBytes, (seat) => mayGo(seat) && !isAtWork(seat))
+    if (!isEnough && claim === 'any') this.refusedAt.set(quota.server, this.clock.monotonic())
     if (!isEnough) return this.#refusal(quota, 'processMemory')
     for (const seat of seats) this.#evict(seat, 'processMemory')
     return null

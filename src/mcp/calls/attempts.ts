@@ -165,7 +165,7 @@ export function isFailure(outcome: Outcome): outcome is Failure {
 
 function noRoom({ error }: Failure, nodes: readonly NodeId[]): Failure {
   const tried = [...new Set(nodes)].sort().join(', ')
-  const message = `no node has room for another user's process (tried ${tried}): ${error.message}; it would help to add a node, to raise node.processMemory, or to share one process with --stateless if the server keeps no state`
+  const message = `no node has room for another user's process (tried ${tried}): ${error.message}, or share one process with --stateless if the server keeps no state`
   const { retryAfterMs = 1000, details } = error
   return {
     kind: 'rejected',

@@ -76,6 +76,11 @@ it('fills every node before it refuses a user, and then says what would help', (
         code: 'overloaded',
         message: expect.stringMatching(/n1, n2, n3.*node\.processMemory/),
       })
+      expect(error.message.match(/node\.processMemory/g)).toHaveLength(1)
+      await cluster.time.sleep(5000)
+      expect((await cluster.admin('GET /alerts?rule=processes_evicted')).alerts).toMatchObject([
+        { rule: 'processes_evicted', subject: 's', message: expect.stringContaining('has had no room for a user') },
+      ])
       expect((await cluster.admin('GET /servers/s')).processes).toEqual({
         running: 12,
         memoryBytes: 12 * 30 * 2 ** 20,

@@ -1,7 +1,7 @@
 /** The alert rules, as functions from observations to the conditions that hold. */
 import type { AlertRules } from '../../../../config/sections/alerts.ts'
 import type { Amounts } from '../../../../model/routing-policy.ts'
-import type { Evictions } from '../../../../process/pool.ts'
+import type { Pool } from '../../../../process/pool.ts'
 import { percentile, type Cell } from '../../history/core/frame.ts'
 import type { ServerView } from '../../../servers/management/operations.ts'
 import type { Condition } from './tracker.ts'
@@ -67,16 +67,23 @@ export function highLatency(
   })
 }
 
+/** A node whose processes are all in use evicts none, and refuses the next user instead. That is the worse news. */
 export function processesEvicted(
   node: string,
-  evictions: ReadonlyMap<string, Evictions>,
+  { evictions, refusedAt }: Pick<Pool, 'evictions' | 'refusedAt'>,
   sinceMs: number,
 ): Condition[] {
-  return [...evictions].flatMap(([server, { last, lastAt }]): Condition[] => {
-    const remedy = last === 'isolatedMax' ? 'raise its isolatedMax' : 'raise node.processMemory or add a node'
-    const message = `node ${node} has ended idle users' processes of server ${server} to make room; ${remedy}`
-    return lastAt < sinceMs ? [] : [{ rule: 'processes_evicted', subject: server, message }]
-  })
+  const moreMemory = 'raise node.processMemory or add a node'
+  const messages = new Map<string, string>()
+  for (const [server, { last, lastAt }] of evictions) {
+    const remedy = last === 'isolatedMax' ? 'raise its isolatedMax' : moreMemory
+    if (lastAt >= sinceMs)
+      messages.set(server, `node ${node} has ended idle users' processes of server ${server} to make room; ${remedy}`)
+  }
+  for (const [server, at] of refusedAt)
+    if (at >= sinceMs)
+      messages.set(server, `node ${node} has had no room for a user of server ${server}; ${moreMemory}`)
+  return [...messages].map(([subject, message]) => ({ rule: 'processes_evicted', subject, message }))
 }
 
 export type ResourceObservation = {
