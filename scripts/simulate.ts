@@ -12,6 +12,7 @@
  *
  * Exits with 1 if an invariant was violated, and with 2 for a mistaken option.
  */
+import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { parseArgs } from 'node:util'
 import { describeError } from '../src/model/operating-error.ts'
@@ -145,8 +146,15 @@ function describe(seed: number, outcome: Outcome): string {
   return `seed ${seed}: ${violation.claim}: ${violation.detail} (${at})`
 }
 
+/** In a process of its own, because the loader of this one would compile the bundle again. */
+async function simulateCluster(): Promise<boolean> {
+  const bundle = JSON.stringify(await bundleSimulator('main.ts'))
+  const program = `process.exitCode = (await (await import(${bundle})).main(${JSON.stringify(values)})) ? 0 : 1`
+  return spawnSync(process.execPath, ['--input-type=module', '-e', program], { stdio: 'inherit' }).status === 0
+}
+
 async function main(): Promise<boolean> {
-  if (values.cluster) return (await import(await bundleSimulator('main.ts'))).main(values)
+  if (values.cluster) return simulateCluster()
   if (values.shrink !== undefined) return printShrunk(Number(values.shrink))
   if (values.plan !== undefined) return replay(JSON.parse(readFileSync(values.plan, 'utf8')) as Plan)
   if (values.seed !== undefined) return replay(drawPlan(Number(values.seed)))

@@ -41,6 +41,7 @@ async function playMany(options): Promise<boolean> {
     const outcome = await play(drawPlan(seed))
     hashes.push(outcome.hash)
     for (const [name, value] of Object.entries(outcome.counts)) add(totals, name, value)
+    for (const what of outcome.knownFaults) console.log(`seed ${seed}: known: ${what}`)
     for (const pair of outcome.pairs) add(seedsByPair, pair, 1)
     for (const failure of failuresOf(seed, outcome)) console.log(describe((failed[failed.length] = failure)))
   }

@@ -21,6 +21,7 @@ export class Stage {
   readonly effects: string[] = []
   /** What was shown to whom. */
   readonly sights: { mark: string; text: string }[] = []
+  readonly knownFaults = new Set<string>()
   readonly bookings = new Set<string>()
   /** The nodes that a load balancer would avoid. */
   readonly away = new Map<Machine, number>()

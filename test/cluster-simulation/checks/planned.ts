@@ -1,4 +1,5 @@
 /** A planned change makes no call wait for a start, and fails none but for one notice of lost state. */
+import { knownInPlannedChanges } from '../known.ts'
 import { slowStartMs } from '../scripts.ts'
 import type { Stage } from '../stage.ts'
 import { isLossNotice } from './promises.ts'
@@ -10,12 +11,16 @@ const replacements = ['update', 'bad-update', 'reload', 'drain', 'members']
 export function checkPlanned(stage: Stage): void {
   for (const client of new Set(stage.calls.map((call) => call.client))) {
     const server = stage.server(client.server)
-    const wasUnproven = server.sleep && stage.troubles.within(Infinity, ['unproven'], server.name)
-    if (server.start === 'one-machine' || wasUnproven) continue
+    if (server.start === 'one-machine') continue
     const calls = client.calls.filter(({ ended }) => ended < (client.person.revokedAt ?? Infinity))
     for (const [index, call] of calls.entries()) {
       const problem = failureOf(stage, call, calls[index - 1]) ?? waitOf(stage, call, calls[index - 1])
       if (problem === null) continue
+      const known = knownInPlannedChanges.find(({ matches }) => matches(stage, call))
+      if (known !== undefined) {
+        stage.knownFaults.add(known.what)
+        continue
+      }
       const who = `a ${client.kind} client with ${client.state} state`
       stage.cluster.violate(
         'planned',

@@ -77,3 +77,16 @@ it.each([1, 2, 3])('shows nothing false while a cluster forms slowly (seed %i)',
     expect([seen.flatMap(({ warnings }) => warnings), led.flatMap(({ alerts }) => alerts)]).toEqual([[], []])
   }),
 )
+
+it('expires no key on a node that starts alone with a clock that is ahead', () =>
+  simulate({}, async (cluster) => {
+    const { key } = await cluster.admin('POST /keys', { name: 'brief', roles: ['viewer'], expiresInMs: 5 * minute })
+    const [first] = cluster.machines
+    await cluster.time.sleep(3000)
+    for (const machine of cluster.machines) await machine.terminate()
+    first.clockOffsetMs = hour
+    await first.start()
+    await cluster.send(key, 'GET /whoami', undefined, { machine: first })
+    await cluster.start()
+    expect((await cluster.send(key, 'GET /whoami', undefined, { machine: first })).status).toBe(200)
+  }))

@@ -38,8 +38,10 @@ export class PolicyStore {
   get current(): Policy {
     const { clock } = this.#options
     const policy = this.#policy
-    if (policy !== null && (policy.validUntil === Infinity || clock.now() < policy.validUntil)) return policy
-    return (this.#policy = new Policy(this.state.tables, this.#ownInForce(), clock.now()))
+    if (policy?.validFrom === -Infinity && policy.validUntil === Infinity) return policy
+    const now = clock.now()
+    if (policy !== null && policy.validFrom <= now && now < policy.validUntil) return policy
+    return (this.#policy = new Policy(this.state.tables, this.#ownInForce(), now))
   }
 
   /** Puts into force the keys that waited for the level. */

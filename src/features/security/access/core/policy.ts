@@ -23,6 +23,8 @@ export class Policy {
   readonly keys: readonly KnownKey[]
   /** 0 means no limit. */
   readonly staleMaxMs: number
+  /** When the last key expired, or the last overlap ended. A corrected clock may go back before that. */
+  readonly validFrom: number = -Infinity
   /** When the next key expires, or the next overlap ends. */
   readonly validUntil: number = Infinity
   readonly #principalByHash = new Map<string, Principal>()
@@ -49,6 +51,9 @@ export class Policy {
     for (const key of tables.keys.values())
       keys.set(key.hash, { ...key, source: 'api', status: (key.expiresAt ?? Infinity) > now ? 'active' : 'expired' })
     this.keys = [...keys.values()]
+    for (const { expiresAt, rotation } of this.keys)
+      for (const end of [expiresAt ?? Infinity, rotation?.outgoing?.until ?? Infinity])
+        if (end <= now) this.validFrom = Math.max(this.validFrom, end)
     for (const key of this.keys.filter(({ status }) => status === 'active')) {
       const { hash, roles, expiresAt, rotation } = key
       const principal = principalOf(key)
