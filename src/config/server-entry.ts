@@ -33,11 +33,7 @@ export type ServerEntry = {
 export function parseServerEntry(name: string, entry: unknown, options: ServerEntryOptions = {}): ServerEntry {
   const { env = {}, allowEnv = [], orchestration = orchestrationSection.parse({}) } = options
   const source = new Source({ kind: 'object' }, { env, allowed: allowEnv })
-  const isWellFormed = source.read(treeOf({ mcpServers: { [name]: entry ?? {} } }), (root) => {
-    const server = root.child('mcpServers')?.child(name)
-    if (server !== undefined) normalizeServer(server)
-  })
-  const [config] = isWellFormed ? Object.values(validateServers(source) ?? {}) : []
+  const [config] = readEntry(source, name, entry) ? Object.values(validateServers(source) ?? {}) : []
   if (config !== undefined) {
     if (config.envFile !== null)
       source.reject(['mcpServers', name, 'envFile'], 'only allowed in a configuration file; use env')
@@ -54,4 +50,20 @@ export function parseServerEntry(name: string, entry: unknown, options: ServerEn
   const written = valueAt(source.written, ['mcpServers', name]) as ServerEntry['written']
   omitUnsetVariables(config, written, env)
   return { server: resolveServer(name, config, orchestration), config, written, warnings: source.warnings }
+}
+
+/** What an entry runs, in whichever client's spelling it says so. Nothing is validated. */
+export function commandOf(entry: unknown): Readonly<Record<string, unknown>> {
+  const source = new Source({ kind: 'object' }, { env: {}, allowed: [] })
+  readEntry(source, 'server', entry)
+  const keys = ['command', 'args', 'cwd'].map((key) => [key, valueAt(source.written, ['mcpServers', 'server', key])])
+  return Object.fromEntries(keys.filter(([, value]) => value !== undefined))
+}
+
+/** Returns whether the entry is well-formed. */
+function readEntry(source: Source, name: string, entry: unknown): boolean {
+  return source.read(treeOf({ mcpServers: { [name]: entry ?? {} } }), (root) => {
+    const server = root.child('mcpServers')?.child(name)
+    if (server !== undefined) normalizeServer(server)
+  })
 }

@@ -59,3 +59,17 @@ it('warns of lost data in a drain only for a stateful server that has been writt
     await cluster.waitFor('a warning', async () => (await losses()).length > 0)
     expect(await losses()).toEqual(['stateful'])
   }))
+
+it('gives the same defaults to every spelling of a command', () =>
+  simulate({ nodes: 1, scripts }, async (cluster) => {
+    const spellings = [
+      { command: 'npx', args: ['-y', 'notes'] },
+      { command: 'npx -y notes' },
+      { command: ['npx', '-y', 'notes'] },
+      { transport: { type: 'stdio', command: 'npx', args: ['-y', 'notes'] } },
+    ]
+    for (const [at, entry] of spellings.entries()) {
+      const { definition } = await cluster.admin('POST /servers', { name: `s${at}`, state: 'unknown', ...entry })
+      expect(definition, JSON.stringify(entry)).toMatchObject({ command: 'npx', package: true, isolation: 'principal' })
+    }
+  }))
