@@ -45,11 +45,11 @@ function withUsers({ users: count, entry = {}, config = {}, replicas = 3 }, scen
     async function callDuring(avoided, work) {
       gateways.splice(0, Infinity, ...cluster.machines.filter(({ id }) => id !== avoided))
       const calls = []
-      let isOver = false
+      const progress = { isOver: false }
       const loops = names.map(async (user) => {
-        while (!isOver) calls.push(...(await Promise.all([call(user), cluster.time.sleep(700)])).slice(0, 1))
+        while (!progress.isOver) calls.push(...(await Promise.all([call(user), cluster.time.sleep(700)])).slice(0, 1))
       })
-      await work().finally(() => cluster.time.sleep(2000).then(() => (isOver = true)))
+      await work().finally(() => cluster.time.sleep(2000).then(() => (progress.isOver = true)))
       await Promise.all(loops)
       return calls
     }
@@ -58,7 +58,7 @@ function withUsers({ users: count, entry = {}, config = {}, replicas = 3 }, scen
 }
 
 const hindered = (calls) => calls.filter(({ error, tookMs }) => error !== undefined || tookMs > startMs / 3)
-const nodesOf = (calls) => [...new Set(calls.map(({ node }) => node))].sort()
+const nodesOf = (calls) => [...new Set(calls.map(({ node }) => node))].sort((a, b) => a.localeCompare(b))
 const drain = async (cluster, node) => {
   await cluster.admin(`POST /nodes/${node}/drain`, {})
   await cluster.waitFor('the drain', () => cluster.machine(node).parts.draining.phase === 'drained')

@@ -47,7 +47,8 @@ export function handleServerChanges(
   operations.register(serverAdd, async ({ name, state, ...entry }, context) => {
     const answer = state ?? (context.via === 'mcp' ? 'unknown' : undefined)
     const facts = { featureLevel: views.registry.state.featureLevel, authentication: hasAuthentication() }
-    const { keys = {}, notes = [] } = answer === undefined ? {} : newServerDefaults({ ...entry, ...commandOf(entry) }, answer, facts)
+    const { keys = {}, notes = [] } =
+      answer === undefined ? {} : newServerDefaults({ ...entry, ...commandOf(entry) }, answer, facts)
     const warnings = await changes.add(name, { ...entry, ...keys }, context)
     // An agent's next step is to call the new tools.
     if (context.via === 'mcp') await until(() => hasSettled(queries.view(name)), startWaitMs, context)
