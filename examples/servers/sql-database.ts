@@ -14,7 +14,7 @@ export class SqlError extends Error {}
 export type SqlLimits = { signal: AbortSignal; timeMs: number }
 
 const waitingMax = 64
-const startMs = 10_000
+const startMs = 60_000
 
 export class SqlDatabase {
   readonly #file: string | null

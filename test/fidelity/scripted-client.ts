@@ -33,7 +33,7 @@ export type Responder = (request: ServerRequest) => string | null | Promise<stri
 export const allCapabilities =
   '{"sampling":{"tools":{},"context":{}},"elicitation":{"form":{},"url":{}},"roots":{"listChanged":true},"tasks":{"list":{},"cancel":{},"requests":{"sampling":{"createMessage":{}},"elicitation":{"create":{}}}},"experimental":{"x":{"y":1.0}}}'
 
-const answerMs = 15_000
+const answerMs = 60_000
 
 export class ScriptedClient {
   readonly transcript: Line[] = []

@@ -153,7 +153,7 @@ it('after a rotation, status and the snapshot commands name the secret that a re
   expect(refused).toMatchObject({ code: 6, stderr: expect.stringContaining(`fingerprint ${secretId}`) })
   expect(await quorate('snapshot inspect', at('backup'), '--secret-file', at('new-secret'))).toMatchObject({ code: 0 })
 
-  copyFileSync(at('new-secret'), at('n1/secret'))
+  for (const node of ['n1', 'n2']) copyFileSync(at('new-secret'), at(`${node}/secret`))
   await until('the warning to end', async () => !(await warnings()).includes('rotation'))
 }, 120_000)
 
