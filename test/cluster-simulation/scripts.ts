@@ -23,7 +23,7 @@ export function boxes(stage: Stage) {
     if (given.includes('bad')) throw new Error('unknown version')
     if (options.start === 'one-machine' && !installedOn.has(name)) installedOn.set(name, machine.id)
     if ((installedOn.get(name) ?? machine.id) !== machine.id) throw new Error('this machine lacks the program')
-    if (options.exclusive || options.volume) requireAlone(stage, process)
+    if (process.server === name && (options.exclusive || options.volume)) requireAlone(stage, process)
     await process.sleep(options.start === 'slow' ? slowStartMs : 100)
 
     const memory = link.kind === 'http' ? remote : new Map()
