@@ -158,7 +158,8 @@ export const shrink = (context: EventContext) =>
     }
     stage.inTransit.add(machine)
     await stage.troubles.during('members', [machine.id], async () => {
-      await stage.insist(adminKey, `POST /nodes/${machine.id}/leave`, {})
+      const { status } = await stage.insist(adminKey, `POST /nodes/${machine.id}/leave`, {})
+      if (status !== 200 && (await memberOf(stage, machine.id))?.draining === 'no') return admit(stage, machine)
       await cluster.waitFor(() => `${machine.id} to leave: ${JSON.stringify(member)}`, isOver, 300_000)
       const isKept =
         member !== null && (await stage.insist(adminKey, `DELETE /nodes/${machine.id}/drain`)).status === 200
