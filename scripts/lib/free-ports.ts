@@ -22,12 +22,13 @@ export async function freePorts(count: number): Promise<number[]> {
     const port = lowest + Math.floor(Math.random() * (highest - lowest))
     if (given.has(port)) continue
     given.add(port)
-    if (await claim(port)) ports.push(port)
+    if (await reservePort(port)) ports.push(port)
   }
   return ports
 }
 
-async function claim(port: number): Promise<boolean> {
+/** False if the port is in use or reserved. */
+export async function reservePort(port: number): Promise<boolean> {
   const held = await listen(port, claimHost)
   if (held === 'EADDRINUSE') return false
   const found = await listen(port, '127.0.0.1')

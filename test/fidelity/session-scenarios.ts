@@ -232,6 +232,8 @@ export const sessionScenarios: readonly Scenario[] = [
     async run(open) {
       const client = await open({ capabilities: '{"roots":{"conditional":true}}' })
       await client.listen()
+      // A list waits only a second for the session's process, and a call for as long as it takes to start.
+      await call(client, '"0"', [answer('{}')])
       await client.request('1', 'tools/list')
       await client.request('2', 'tools/list', '{"cursor":"p/\\"é\\" 2","x":1.0}')
       await client.request('3', 'tools/list', '{"cursor":"nobody gave this"}')

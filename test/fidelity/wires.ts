@@ -147,7 +147,12 @@ export class SseWire implements Wire {
     this.#events = events
   }
 
-  async send(text: string): Promise<void> {
+  /** `close` may cut off a message whose effect the scenario has already seen. */
+  send(text: string): Promise<void> {
+    return this.#post(text).catch((error) => (this.#stop.signal.aborted ? undefined : Promise.reject(error)))
+  }
+
+  async #post(text: string): Promise<void> {
     this.#endpoint ??= this.#open()
     const headers = { 'content-type': 'application/json' }
     const response = await request(await this.#endpoint, {

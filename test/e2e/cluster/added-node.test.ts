@@ -142,7 +142,7 @@ it('after a rotation, status and the snapshot commands name the secret that a re
   expect(await quorate('secret rotate', at('new-secret'))).toMatchObject({ code: 0 })
   const { secretId } = await json('secret status')
   await until('the warning', async () =>
-    (await warnings()).includes('the configuration of n1 still has the cluster secret'),
+    (await warnings()).includes('the configuration of n1, n2 still has the cluster secret'),
   )
   expect(await warnings()).toContain(secretId)
 

@@ -5,7 +5,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import type { LocalCluster, LocalNode } from '../../../scripts/lib/local-cluster.ts'
 import { waitFor } from '../../wait.ts'
-import { errorCode, getJson, putUntilDone, request } from '../http-json.ts'
+import { errorCode, getJson, putRepeatedly, putUntilDone, request } from '../http-json.ts'
 import { connectClient, fixture, textOf } from '../mcp-client.ts'
 
 // Three real processes over real sockets and disks: the fixture `echo` on n1 and n2, `slow` on n3.
@@ -234,7 +234,7 @@ describe('a cluster without its leader', () => {
     const acknowledged = new Map<string, number>()
     for (let n = 0; n < 20; n += 1) {
       const node = cluster.nodes[n % 3]
-      const answer = await putUntilDone(`${node?.url}/v1/kv/all/${n}`, n)
+      const answer = await putRepeatedly(`${node?.url}/v1/kv/all/${n}`, n)
       expect(answer.status).toBe(200)
       acknowledged.set(`all/${n}`, n)
     }
@@ -246,7 +246,7 @@ describe('a cluster without its leader', () => {
   it('distinguishes 503 from 504, and serves stale reads, without a majority', async () => {
     const [alone, ...others] = cluster.nodes
     if (alone === undefined) throw new Error('no node')
-    const put = await putUntilDone(`${alone.url}/v1/kv/minority`, 'before')
+    const put = await putRepeatedly(`${alone.url}/v1/kv/minority`, 'before')
     expect(put.status).toBe(200)
     await Promise.all(others.map((node) => node.kill('SIGKILL')))
     const refused = await waitFor('a refusal that says no leader', async () => {
@@ -269,7 +269,7 @@ describe('a cluster without its leader', () => {
     const stale = await getJson(`${alone.url}/v1/kv/minority?consistency=stale`)
     expect(stale['value']).toBe('before')
     await Promise.all(others.map((node) => node.restart()))
-    expect((await putUntilDone(`${alone.url}/v1/kv/minority`, 'again')).status).toBe(200)
+    expect((await putRepeatedly(`${alone.url}/v1/kv/minority`, 'again')).status).toBe(200)
   })
 })
 

@@ -24,6 +24,7 @@ export function connect(world, { key, token }, kind: string, index: number) {
     })
     session ??= response.headers.get('mcp-session-id') ?? undefined
     const text = await response.text()
+    if (text.startsWith('id:') && !/^data: \{/m.test(text)) throw new Error('the stream ended before its response')
     return JSON.parse(text.match(/(?<=^data: )\{.*$/gm)?.at(-1) ?? text)
   }
 

@@ -123,12 +123,13 @@ describe('quorate stdio', () => {
     const client = await connect(stdio(first.url, second.url))
     const seen: number[] = []
     const killed: Promise<void>[] = []
-    const result = await client.callTool({ name: 'slow__count', arguments: { steps: 100, delayMs: 20 } }, undefined, {
-      onprogress({ progress }) {
-        seen.push(progress)
-        if (progress === 10) killed.push(first.kill('SIGKILL'))
-      },
+    // The client's own handler drops progress that it reads in one piece with the result.
+    client.setNotificationHandler(ProgressNotificationSchema, ({ params: { progress } }) => {
+      seen.push(progress)
+      if (progress === 10) killed.push(first.kill('SIGKILL'))
     })
+    const counting = { name: 'slow__count', arguments: { steps: 100, delayMs: 20 } }
+    const result = await client.callTool(counting, undefined, { onprogress: () => undefined })
     expect(textOf(result)).toBe('counted to 100')
     expect(seen.slice(0, 99)).toEqual(Array.from({ length: 99 }, (_, at) => at + 1))
     expect((await client.listTools()).tools.length).toBeGreaterThan(1)
@@ -138,10 +139,11 @@ describe('quorate stdio', () => {
 })
 
 describe('HTTP+SSE', () => {
-  const count = (client: Client, onprogress: (progress: number) => void): Promise<unknown> =>
-    client.callTool({ name: 'slow__count', arguments: { steps: 100, delayMs: 20 } }, undefined, {
-      onprogress: ({ progress }) => onprogress(progress),
-    })
+  const count = (client: Client, onprogress: (progress: number) => void): Promise<unknown> => {
+    client.setNotificationHandler(ProgressNotificationSchema, ({ params }) => onprogress(params.progress))
+    const counting = { name: 'slow__count', arguments: { steps: 100, delayMs: 20 } }
+    return client.callTool(counting, undefined, { onprogress: () => undefined })
+  }
 
   it('completes a call although the node that took its messages is killed, with each event once and in order', async () => {
     const [first, second] = [cluster.node('n1'), cluster.node('n2')]
