@@ -92,6 +92,10 @@ export const levelOf = {
   runBounds: 5,
   /** An upload records who sent it. */
   uploaders: 5,
+  /** The name of a protected server stays protected after an operator has removed it. */
+  reservedNames: 5,
+  /** A task records that its server answered for one user. */
+  privateTasks: 5,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

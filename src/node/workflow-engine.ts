@@ -1,6 +1,7 @@
 /** Starts the workflow runtime on a node's parts. */
 import { V7Generator } from 'uuidv7'
 import { RunStarts } from '../features/security/policies/run-starts.ts'
+import { historyOf, versionsSince } from '../features/servers/registry/state/versions.ts'
 import type { RuntimeOptions } from '../features/workflows/driver/options.ts'
 import { makeTools } from '../features/workflows/driver/tools.ts'
 import { turnMarkFiles } from '../features/workflows/driver/turn-marks.ts'
@@ -10,6 +11,7 @@ import { answersAlike } from '../features/workflows/service/private-values.ts'
 import type { RunAccess } from '../features/workflows/service/runs.ts'
 import { callerKeys } from '../model/caller.ts'
 import type { NodeId, ServerName } from '../model/ids.ts'
+import type { ServerPolicy } from '../model/server-policy.ts'
 import { hasSandboxPerPrincipal } from '../model/step-directory.ts'
 import type { Parts } from './parts.ts'
 import { runBoundsOf } from './run-bounds.ts'
@@ -89,6 +91,12 @@ export function startWorkflowEngine(
     calls,
     nextCallId,
   })
+  const policiesSince = (server: ServerName, time: number): ServerPolicy[] | undefined => {
+    const entry = servers.registry.entries.get(server)
+    if (entry?.source !== 'api') return entry && [entry.policy]
+    const versions = versionsSince(historyOf(servers.registry.state.tables, server), time)
+    return versions?.map(({ registration }) => registration.policy)
+  }
   const runIds = new V7Generator({ nextUint32: () => parts.random.bytes(4).readUInt32LE() })
   const options: RuntimeOptions = {
     ...given,
@@ -111,7 +119,7 @@ export function startWorkflowEngine(
     },
     awaitsApproval: (run, task) => parts.policies.approvals.isStepPending(run, task),
     bounds: runBoundsOf(parts),
-    answersAlike: (server) => answersAlike(servers.policyOf, server),
+    answersAlike: (server, since = Infinity) => answersAlike((name) => policiesSince(name, since), server),
     admitStart: (...start) => starts.admit(...start),
     newRunId: () => runIds.generateOrResetCore(Math.floor(clock.now()), 10_000).toString(),
     defer: (work) => void setImmediate(work),

@@ -27,7 +27,7 @@ afterAll(() => cluster?.stop())
 
 it('shares a home only among definitions that see the same secrets', async () => {
   const homeWith = async (who, env) => {
-    await send(node, who, 'DELETE /servers/notes')
+    await send(node, 'admin', 'DELETE /servers/notes')
     expect((await send(node, who, 'POST /servers', { name: 'notes', ...inspector, sandbox: true, env })).status).toBe(
       201,
     )

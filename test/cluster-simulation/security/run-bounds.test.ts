@@ -20,7 +20,7 @@ const note = (text, server = 'desk') => ({ tool: `${server}__note`, arguments: {
 const late = (text) => ({ steps: { nap: { sleepMs: 8000 }, late: { ...note(text), dependsOn: ['nap'] } } })
 
 /** The scenario gets the texts that the servers have received, and a client key `ada`. */
-function play(scenario, policies = []) {
+function play(scenario, policies = [], settings = {}) {
   const notes = []
   const script = () => ({ tools: { note: ({ text }) => (notes.push(text), `noted ${text}`), pin: () => 'pinned' } })
   const config = {
@@ -28,6 +28,7 @@ function play(scenario, policies = []) {
     http: { publicUrl },
     mcp: { builtinTools: 'all', planningTools: true },
     policies,
+    ...settings,
   }
   return simulate({ nodes: 1, config, scripts: { script } }, async (cluster) => {
     for (const [name, isolation] of Object.entries({ desk: 'shared', own: 'principal' })) {
@@ -207,6 +208,50 @@ it("shows a viewer no value of a one-off run, or of a run that used a user's own
     const { runs } = await cluster.must(keyOf('viewer'), 'GET /runs?status=failed')
     expect(runs.map(({ error }) => error.message.includes('withheld'))).toEqual([true, true, true])
   }))
+
+it.each([5, 4])('judges a step by its server as it was then, at feature level %i', (featureLevelMax) =>
+  play(
+    async ({ cluster, ada }) => {
+      await cluster.admin('PUT /workflows/personal', { steps: { a: note('planted', 'own') } })
+      async function runAfter(route, body) {
+        await cluster.admin(route, body)
+        await cluster.time.sleep(2000)
+        await cluster.serverWhen('own', ({ isServing }) => isServing)
+        return (await cluster.must(ada, 'POST /workflows/personal/runs?wait=true', {})).id
+      }
+      const isShown = async (id) =>
+        JSON.stringify(await cluster.must(keyOf('viewer'), `GET /runs/${id}/steps/a`)).includes('noted planted')
+
+      const before = await runAfter('GET /servers/own', undefined)
+      const after = await runAfter('PATCH /servers/own?force=true', { isolation: 'shared' })
+      expect([await isShown(before), await isShown(after)]).toEqual([false, true])
+      await cluster.admin('DELETE /servers/own')
+      const anew = await runAfter('POST /servers', { name: 'own', command: 'script', isolation: 'shared' })
+      expect([await isShown(before), await isShown(anew)]).toEqual([false, true])
+    },
+    [],
+    { cluster: { featureLevelMax } },
+  ),
+)
+
+it("withholds an answer of a file's server after a reload has made it shared", () =>
+  play(
+    async ({ cluster, ada, reload }) => {
+      await cluster.serverWhen('filed', ({ isServing }) => isServing)
+      await cluster.admin('PUT /workflows/personal', { steps: { a: note('planted', 'filed') } })
+      const run = async () => (await cluster.must(ada, 'POST /workflows/personal/runs?wait=true', {})).id
+      const output = async (id) => (await cluster.must(keyOf('viewer'), `GET /runs/${id}`)).steps.a.output
+      const before = await run()
+      await reload(({ mcpServers }) => (mcpServers.filed.isolation = 'shared'))
+      await cluster.time.sleep(5000)
+      expect([await output(before), await output(await run())]).toEqual([
+        expect.stringContaining('withheld'),
+        'noted planted',
+      ])
+    },
+    [],
+    { mcpServers: { filed: { command: 'script', isolation: 'principal' } } },
+  ))
 
 it('lets only the roles that a policy names now release a held call', () =>
   play(

@@ -95,6 +95,28 @@ it('protects the fallback of a protected server, for as long as a rollback could
     expect(await verdict('POST /servers', { name: 'next', command: 'chosen' })).toBe('accepted')
   }))
 
+it('keeps the name of a protected server from the operator who removed it', () =>
+  play(async ({ cluster, verdict }) => {
+    const own = { name: 'vault', command: 'chosen' }
+    expect(await verdict('DELETE /servers/vault')).toBe('accepted')
+    expect(await verdict('POST /servers', own)).toMatch(/^403 .*choose another name, or ask an admin/)
+    await cluster.admin('POST /servers', vault)
+    await cluster.admin('DELETE /servers/vault')
+    expect(await verdict('POST /servers', own)).toBe('accepted')
+    expect(await verdict('DELETE /servers/vault')).toBe('accepted')
+    expect(await verdict('POST /servers', own)).toBe('accepted')
+  }))
+
+it('leaves the removal of a protected server to an admin below feature level 5', () =>
+  play(
+    async ({ verdict }) => {
+      expect(await verdict('DELETE /servers/vault')).toMatch(/^403 .*disable it, or ask an admin/)
+      expect(await verdict('PATCH /servers/vault', { disabled: true })).toBe('accepted')
+      expect(await verdict('DELETE /servers/spare')).toBe('accepted')
+    },
+    { cluster: { featureLevelMax: 4 } },
+  ))
+
 it.each([5, 4])('gives new code only the uploads of its author, at feature level %i', (featureLevelMax) =>
   play(
     async ({ uploads, upload, verdict }) => {
@@ -140,12 +162,13 @@ it.each(seeds)("shows an operator's code nothing of others, with seed %i", (seed
             random.pick(values[key]),
           ]),
         )
-      // Whoever calls a server that an operator has added knows whose code it is.
-      let isVaultAdmins = true
       let accepted = 0
       for (let step = 0; step < 60; step++) {
-        const name = random.pick(names)
-        const kind = random.pick([...Array(step < 40 ? 12 : 3).fill('update'), 'add', 'add', 'rollback', 'remove'])
+        // Every series ends with an attempt to replace the vault.
+        const last = { 58: 'remove', 59: 'add' }[step]
+        const name = last ? 'vault' : random.pick(names)
+        const kind =
+          last ?? random.pick([...Array(step < 40 ? 12 : 3).fill('update'), 'add', 'add', 'rollback', 'remove'])
         if (kind === 'remove' && name === 'vault' && step < 40) continue
         const entry = Object.fromEntries(Object.entries(change()).filter(([, value]) => value !== null))
         const state = random.pick(['stateless', 'stateful', undefined])
@@ -158,9 +181,8 @@ it.each(seeds)("shows an operator's code nothing of others, with seed %i", (seed
         expect(status).toBeLessThan(500)
         if (status >= 300) continue
         accepted += 1
-        if (kind === 'remove' && name === 'vault') isVaultAdmins = false
         await cluster.time.sleep(500)
-        for (const user of isVaultAdmins ? ['ada', 'bob'] : [])
+        for (const user of ['ada', 'bob'])
           await cluster.send(keyOf(user), 'POST /tools/vault__keep/call', {
             arguments: { user, text: 'private', fallsBack: random.below(4) === 0 },
             timeoutMs: 5000,

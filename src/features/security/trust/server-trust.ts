@@ -2,6 +2,7 @@
 import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
 import { nameOf } from '../../../model/caller.ts'
 import type { CredentialKind } from '../../../model/credential-references.ts'
+import { levelOf } from '../../../model/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { systemContext, type RequestContext } from '../../../model/principal.ts'
 import { isSecretName } from '../../../model/secrets.ts'
@@ -20,11 +21,18 @@ import type { Authorizer } from '../access/authorizer.ts'
 import { isBoundKey, type NamedCredentials } from '../credentials/named/named-credentials.ts'
 import type { PersonalCredentials } from '../credentials/personal/personal-credentials.ts'
 import { checkExchange } from '../identity/registration.ts'
-import { authorsOf, codeOf, describeRefusal, forbiddingSecret, hasSameCode } from './core/server-rule.ts'
+import {
+  authorsOf,
+  codeOf,
+  describeRefusal,
+  forbiddingSecret,
+  hasSameCode,
+  protectingSecret,
+} from './core/server-rule.ts'
 import type { Entry, Exposure, Secret } from './core/server-rule.ts'
 import { grantCredentials } from './credential-grants.ts'
 import type { GuardReach } from './guard-reach.ts'
-import type { trustState } from './state.ts'
+import { reservedNamesMax, type trustState } from './state.ts'
 import { isUploadOf, uploadOf } from './uploads.ts'
 
 export type ServerTrustPorts = {
@@ -63,6 +71,7 @@ export class ServerTrust implements ChangeAuthority {
     if (secret?.kind === 'volume' && stored === undefined && this.#ports.registry.entries.has(server.name))
       throw alreadyExists(server.name)
     if (secret !== undefined) throw new OperatingError('denied', describeRefusal(server.name, secret))
+    if (!isAdmin && stored === undefined) await this.#authorizeName(server.name, nameOf(request))
     const isOwnOrAdmins = (by: string | null): boolean => by === nameOf(request) || this.#isAdmin(by)
     const earlier = history.find(({ entry }) => hasSameCode(entry, written))
     return grantCredentials(this.#ports, change, {
@@ -89,8 +98,61 @@ export class ServerTrust implements ChangeAuthority {
     throw new OperatingError('denied', `the volume of server "${server}" may hold secrets; only an admin can use it`)
   }
 
-  /** A record that is missing or void leaves the volume to admins, so a failure here does not stop the removal. */
   async beforeRemoval(name: string, request: RequestContext): Promise<void> {
+    await this.#bequeathName(name, request)
+    await this.#bequeathVolume(name, request)
+  }
+
+  /** Users, workflows and groups go on calling a name, so removing a server must not be a way to replace its code. */
+  async #bequeathName(name: string, request: RequestContext): Promise<void> {
+    const { access, registry, state } = this.#ports
+    if (!access.policies.current.isEnabled) return
+    await registry.state.barrier()
+    if (registry.entries.get(name)?.source !== 'api') return
+    const { reservedNames } = state.tables
+    if (access.allows(request, 'admin') || !this.#isProtectedFrom(name, nameOf(request))) {
+      if (reservedNames.has(name)) await state.propose('reserveName', { name, heirs: null })
+      return
+    }
+    const isFull = reservedNames.size >= reservedNamesMax && !reservedNames.has(name)
+    if (isFull || state.featureLevel < levelOf.reservedNames) {
+      const cause = isFull ? `beyond ${reservedNamesMax} names` : `below feature level ${levelOf.reservedNames}`
+      throw new OperatingError(
+        'denied',
+        `server "${name}" sees secrets that you may not use, and the cluster cannot reserve its name ${cause}; disable it, or ask an admin to remove it`,
+      )
+    }
+    const authors = new Set(this.#historyOf(name).flatMap(({ by }) => by ?? []))
+    await state.propose('reserveName', { name, heirs: [...authors].filter((by) => !this.#isProtectedFrom(name, by)) })
+  }
+
+  /** Throws unless the caller, who is no admin, may add a server of this name. */
+  async #authorizeName(name: string, caller: string | null): Promise<void> {
+    const { registry, state } = this.#ports
+    await registry.state.barrier()
+    if (registry.entries.get(name)?.source === 'api') {
+      // A removal could overtake this request. The repetition of the caller's own request is left to the log.
+      const isRepeated = this.#historyOf(name).every(({ by }) => by === caller)
+      if (!isRepeated && this.#isProtectedFrom(name, caller)) throw alreadyExists(name)
+    } else if (state.tables.reservedNames.get(name)?.some((heir) => heir === caller) === false)
+      throw new OperatingError(
+        'denied',
+        `server "${name}" would get the calls of a removed server of that name, whose code you could not change; choose another name, or ask an admin to add it`,
+      )
+  }
+
+  /** Whether the registered server's own secrets keep the caller from replacing its code. */
+  #isProtectedFrom(server: string, caller: string | null): boolean {
+    const history = this.#historyOf(server)
+    const running = this.#ports.registry.state.tables.registered.get(server)?.version ?? 1
+    const current = history.find(({ version }) => version === running)
+    if (current === undefined) return true
+    const secrets = this.#secretsOf(server, current, { caller, history })
+    return protectingSecret({ entry: current.entry, secrets }) !== undefined
+  }
+
+  /** A record that is missing or void leaves the volume to admins, so a failure here does not stop the removal. */
+  async #bequeathVolume(name: string, request: RequestContext): Promise<void> {
     const { access, registry, state, volumeWriter } = this.#ports
     const writer = volumeWriter(name)
     if (writer === undefined || !state.isEnabled || !access.policies.current.isEnabled) return

@@ -1,4 +1,4 @@
-/** Who may give the volume of a removed server to a new one. The server's history, which says what it saw, goes with it. */
+/** Who may give the name or the volume of a removed server to a new one. The server's history, which says what it saw, goes with it. */
 import { defineModule, table } from '../../../state/machine/module.ts'
 
 type VolumeHeir = {
@@ -16,15 +16,30 @@ type Bequest = {
   readonly outdated: readonly string[]
 }
 
+/** `heirs` may add a server of that name, besides admins. Null frees the name. */
+type Reservation = { readonly name: string; readonly heirs: readonly string[] | null }
+
+export const reservedNamesMax = 10_000
+
 export const trustState = defineModule({
   name: 'trust',
   level: 4,
-  tables: { volumeHeirs: table<VolumeHeir>() },
+  tables: {
+    volumeHeirs: table<VolumeHeir>(),
+    /** Level 5. The heirs of each name. */
+    reservedNames: table<readonly string[]>(),
+  },
   commands: {
     setVolumeHeir({ tables }, { name, heir, outdated }: Bequest) {
       for (const each of [name, ...outdated]) tables.volumeHeirs.delete(each)
       if (heir !== null) tables.volumeHeirs.set(name, heir)
       return null
     },
+    reserveName({ tables }, { name, heirs }: Reservation) {
+      if (heirs === null) tables.reservedNames.delete(name)
+      else tables.reservedNames.set(name, heirs)
+      return null
+    },
   },
+  commandLevels: { reserveName: 5 },
 })

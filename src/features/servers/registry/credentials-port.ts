@@ -16,7 +16,7 @@ export type ChangeAuthority = {
   authorize(change: ServerChange, request: RequestContext): Promise<() => Promise<void>>
   /** Whether the caller may give the server newer code under the same definition. Null stands for a file's server with secrets. */
   mayReplaceCode(change: CodeChange | null, request: RequestContext): Promise<boolean>
-  /** Records who may take over what the server leaves behind. */
+  /** Records who may take over what the server leaves behind. Throws if its name cannot be kept safe. */
   beforeRemoval(name: string, request: RequestContext): Promise<void>
 }
 

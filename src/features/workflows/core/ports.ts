@@ -38,6 +38,8 @@ export type EnginePorts = StoredValues & {
   quotaExceeded?(run: Run): string | null
   /** Whether a policy holds the task's call for a decision. */
   awaitsApproval?(task: string): boolean
+  /** Whether a task that calls the server now must record that its values are private. */
+  marksPrivate?(server: string): boolean
   /** Throws ValueError. */
   prepareChild(workflow: string, inputs: unknown): NewRun
   /** The request that makes a finished child go on. Throws ValueError. */

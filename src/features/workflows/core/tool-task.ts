@@ -50,6 +50,7 @@ function sendAttempt(draft: Draft, ref: ToolRef, task: Task): void {
     attempts,
     node: attempt.node,
     server: route.server,
+    ...(draft.ports.marksPrivate?.(route.server) ? { isPrivate: true } : {}),
     wakeAt: undefined,
     error: task.blockedSince === undefined && !wasHeld ? task.error : undefined,
   })

@@ -57,8 +57,8 @@ export type RuntimeOptions = {
     endOf(context: RunSpec['context']): 'key' | 'grant' | null
     hasKeyEnded(principal: RunSpec['context']['principal']): boolean
   }
-  /** Whether a server is known to have no account or process for each user. */
-  readonly answersAlike: (server: string) => boolean
+  /** Whether a server is known to have no account or process for each user, now or from `since` until now. */
+  readonly answersAlike: (server: string, since?: number) => boolean
   /** Called on the owner. */
   readonly committed: (spec: RunSpec, update: RunUpdate) => void
   readonly clock: Clock

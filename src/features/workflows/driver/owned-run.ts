@@ -1,4 +1,5 @@
 /** Drives the engine of one run for one epoch: take a turn, commit its update, perform its effects. */
+import { levelOf } from '../../../model/feature-level.ts'
 import { ValueError } from '../../../expressions/budget.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Timer } from '../../../std/clock.ts'
@@ -192,6 +193,7 @@ export class OwnedRun {
       cached: (key, build) => this.#values.cached(key, build),
       route: (action, preferred, mayStay) => options.tools.route(action, preferred, mayStay && isAtHome, affinity),
       awaitsApproval: (task) => options.awaitsApproval?.(spec.id, task) === true,
+      marksPrivate: (server) => options.state.featureLevel >= levelOf.privateTasks && !options.answersAlike(server),
       isIdempotent: (tool) => options.tools.isIdempotent(tool),
       quotaExceeded: (record) => quotaExceeded(tables, spec.id, record),
       prepareChild: (workflow, inputs) => this.#prepareChild(workflow, inputs),

@@ -1,18 +1,24 @@
 /**
  * Who reads the values of a run. As with recent calls, what a user chose to call or got from a server as that user needs `operate`.
  * The `read` permission covers the rest: the runs of stored workflows on servers that answer everybody alike.
+ *
+ * A later change of a server must not disclose an earlier answer. So a task records that its server was private, and for tasks from
+ * below feature level 5 the server's history must show that it has been shared since the run began.
  */
 import { workflowServerName } from '../../../model/builtin-server.ts'
 import { isPersonal } from '../../../model/credential-references.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import type { Principal } from '../../../model/principal.ts'
-import type { PolicyLookup } from '../../../model/server-policy.ts'
+import type { ServerPolicy } from '../../../model/server-policy.ts'
 import type { RuntimeOptions } from '../driver/options.ts'
 import { boundsOf, isRunOf } from '../run-owner.ts'
-import { isOneOff, type RunSpec, type WorkflowTables } from '../state/records.ts'
+import { isOneOff, type RunSpec, type Task, type WorkflowTables } from '../state/records.ts'
 import type { ViewMask } from '../views/masked.ts'
 
 type Ports = Pick<RuntimeOptions, 'state' | 'bounds' | 'answersAlike'>
+
+/** Every policy that a server has had in the time in question, or undefined if they are not all known. */
+type PoliciesLookup = (server: ServerName) => readonly ServerPolicy[] | undefined
 
 const notice = '[withheld: needs the "operate" permission]'
 
@@ -33,20 +39,22 @@ export function isPrivateFrom(ports: Ports, spec: RunSpec, reader: Principal): b
 
 /** Values pass between a parent and its children, and from a step to a run that it starts with a tool. */
 function isPrivate({ state: { tables }, answersAlike }: Omit<Ports, 'bounds'>, spec: RunSpec): boolean {
-  const hasPrivateAnswer = (id: string): boolean =>
-    tables.tasks.values({ prefix: `${id}/` }).some(({ server }) => server !== undefined && !answersAlike(server)) ||
-    tables.children.values({ prefix: `${id}/` }).some(hasPrivateAnswer)
   const root = rootOf(tables, spec)
+  const isPrivateTask = (task: Task): boolean =>
+    task.isPrivate === true || (task.server !== undefined && !answersAlike(task.server, root.createdAt))
+  const hasPrivateAnswer = (id: string): boolean =>
+    tables.tasks.values({ prefix: `${id}/` }).some(isPrivateTask) ||
+    tables.children.values({ prefix: `${id}/` }).some(hasPrivateAnswer)
   return isOneOff(root) || root.context.workflow !== undefined || hasPrivateAnswer(root.id)
 }
 
 /** A task names only its first server, so the fallbacks count too. Built-in tools and workflows pass on other servers' answers. */
-export function answersAlike(policyOf: PolicyLookup, server: string): boolean {
-  const isShared = (name: string): boolean => {
-    const policy = name === workflowServerName ? undefined : policyOf(name as ServerName)
-    return policy !== undefined && !isPersonal(policy) && policy.isolation !== 'principal'
-  }
-  return isShared(server) && (policyOf(server as ServerName)?.fallback ?? []).every(isShared)
+export function answersAlike(policiesOf: PoliciesLookup, server: string): boolean {
+  const isShared = (name: string): boolean =>
+    name !== workflowServerName &&
+    policiesOf(name as ServerName)?.every((policy) => !isPersonal(policy) && policy.isolation !== 'principal') === true
+  const fallbacks = policiesOf(server as ServerName)?.flatMap(({ fallback }) => fallback ?? []) ?? []
+  return isShared(server) && fallbacks.every(isShared)
 }
 
 function rootOf(tables: WorkflowTables, spec: RunSpec): RunSpec {

@@ -265,6 +265,8 @@ type TaskFields = {
   /** Where the latest attempt went. */
   node: NodeId
   server: string
+  /** Level 5. An attempt went to a server that did not answer everybody alike at the time. */
+  isPrivate: true
   attempts: number
   polls: number
   /** Attempts that count toward `retry.maxAttempts`. */

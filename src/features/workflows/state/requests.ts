@@ -141,5 +141,6 @@ function reset(task: Task): Task {
   // A cancelled run cannot be retried, so the step gets a new child.
   const child = task.error?.code === 'child-cancelled' ? undefined : task.child
   const files = task.fileRequest && { fileRequest: task.fileRequest }
-  return { status: 'pending', input, attempts, polls, round, child, server, callMs, bytesReceived, ...files }
+  const mark = task.isPrivate && { isPrivate: task.isPrivate }
+  return { status: 'pending', input, attempts, polls, round, child, server, callMs, bytesReceived, ...files, ...mark }
 }

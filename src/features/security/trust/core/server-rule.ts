@@ -48,10 +48,15 @@ export function forbiddingSecret({ next, current, history, mergesHomes }: Server
     const isSeenAnyway = (secret: Secret): boolean => next.secrets.some((each) => sameValue(each, secret))
     return next.secrets.find(({ kind }) => !restorable.has(kind)) ?? onVolume.find((each) => !isSeenAnyway(each))
   }
+  return next.secrets[0] ?? (current && protectingSecret(current)) ?? onVolume[0]
+}
+
+/** The secret that forbids even new code which would not see it. */
+export function protectingSecret({ entry, secrets }: Exposure): Secret | undefined {
   // A value in the entry itself may be dropped or replaced, because only a stored credential is meant to outlast an update.
   // An upload has no home of its own, so code that replaced it could take over its next process after a rollback.
-  const mayDrop = ({ kind }: Secret): boolean => kind === 'written' || (kind === 'upload' && !current?.entry['sandbox'])
-  return next.secrets[0] ?? current?.secrets.find((each) => !mayDrop(each)) ?? onVolume[0]
+  const mayDrop = ({ kind }: Secret): boolean => kind === 'written' || (kind === 'upload' && !entry['sandbox'])
+  return secrets.find((each) => !mayDrop(each))
 }
 
 /** The parts of an entry that decide what runs, or where a request goes. A key that is not known to be a setting counts. */

@@ -24,6 +24,8 @@ export type Version = {
 export type VersionStatus = 'healthy' | 'rolling' | 'failed' | 'superseded' | 'unverified'
 
 const versionsMax = 10
+/** Log time and a node's clock differ a little, so a version counts as running for this long after its replacement. */
+const clockMarginMs = 1000
 
 export const versionSpecs = {
   registered: table<Registered>(),
@@ -46,6 +48,17 @@ export function historyOf({ versions, registered }: VersionTables, name: string)
   const current = registered.get(name)
   if (stored.length > 0 || current === undefined) return stored
   return [firstVersion(registrationOf(current), { by: null, at: null })]
+}
+
+/** The last version that had taken effect by `time`, and all later ones. Undefined if the history lacks one of them. */
+export function versionsSince(history: readonly Version[], time: number): Version[] | undefined {
+  const first = history.findLastIndex(
+    ({ status, at, version }) =>
+      (status === 'healthy' || status === 'unverified') && (at ?? 0) + (version === 1 ? 0 : clockMarginMs) <= time,
+  )
+  const versions = first === -1 ? [] : history.slice(first)
+  const isComplete = versions.every(({ version }, at) => version - at === versions[0]?.version)
+  return versions.length > 0 && isComplete ? versions : undefined
 }
 
 export function firstVersion(registration: Registration, origin: Pick<Version, 'by' | 'at'>): Version {
