@@ -217,6 +217,12 @@ alerts:
       enabled: true # default: true
       forMs: 0 # default: 0; unit: ms
       ignore: [] # default: []
+    # A node has ended a user's process to make room, or has had no room for one, within windowMs.
+    processes_evicted:
+      enabled: true # default: true
+      forMs: 0 # default: 0; unit: ms
+      ignore: [] # default: []
+      windowMs: 600000 # default: 600000; unit: ms
     # A node's clock is more than 5 s from the cluster's time.
     clock_skew:
       enabled: true # default: true
