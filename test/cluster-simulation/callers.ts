@@ -41,7 +41,9 @@ export function connect(stage: Stage, { person, server, kind, index }) {
       if (answer.error) return outcomeOf(answer)
       session = answer.headers['mcp-session-id']
     }
-    const answer = await post('tools/call', paramsOf(tool, input), { 'mcp-session-id': session })
+    // A call that asks for progress gets a stream, and outlives its connection.
+    const progress = kind === 'editor' && { _meta: { progressToken: requests } }
+    const answer = await post('tools/call', { ...paramsOf(tool, input), ...progress }, { 'mcp-session-id': session })
     if (answer.status !== 404) return outcomeOf(answer)
     session = undefined
     return { ...outcomeOf(answer), isNotice: true }

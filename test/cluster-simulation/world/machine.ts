@@ -18,7 +18,7 @@ import type { SeededRandom, Time } from './time.ts'
 import { SimulatedTransport } from './transport.ts'
 
 /** A process must exit this soon after its node has stopped. */
-const exitMsMax = 5000
+const exitMsMax = 2500
 
 export class Machine {
   readonly id: string

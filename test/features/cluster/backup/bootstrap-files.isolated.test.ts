@@ -167,6 +167,7 @@ describe('a bootstrapped data directory', () => {
     await bootstrapCluster({ ...founding(), aside: 'before-recover' })
     expect(await readMembership(realFiles, dataDir())).toEqual({
       node: 'n1',
+      tokenClusterId: 'c1',
       joined: { ...joined, clusterId },
       addresses,
     })
