@@ -125,7 +125,7 @@ describe('the blob store', () => {
     const cluster = blobCluster(['n1'])
     const [{ store, fileOf }] = cluster.nodes
     const source = withSource(cluster, { graceMs: 300_000, graceBytesMax: 25 })
-    const blobs = await Promise.all([...'abcd'].map((letter) => store.write('g/', letter.repeat(10))))
+    const blobs = await Promise.all(['a', 'b', 'c', 'd'].map((letter) => store.write('g/', letter.repeat(10))))
     for (const blob of blobs) source.refer(blob)
     store.pin([blobs[0].key])
     for (const blob of blobs) source.release(blob)

@@ -57,7 +57,7 @@ export async function play(plan: Plan) {
 
   const hash = createHash('sha256')
   for (const { at, node, event } of cluster.lines) hash.update(`${at} ${node} ${event}\n`)
-  for (const { text, error } of calls) hash.update(`${text ?? error.code}\n`)
+  for (const { text, error } of calls) hash.update(`${String(text ?? error.code)}\n`)
   const counts = {
     'simulated s': cluster.time.elapsed / 1000,
     calls: calls.length,

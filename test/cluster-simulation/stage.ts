@@ -66,10 +66,9 @@ export class Stage {
     Object.assign(this.cluster.scripts, { boxes: boxes(this), 'ledger.test': ledger(this) })
     this.cluster.scripts['boxes.test'] = this.cluster.scripts['boxes']
     this.troubles = new Troubles(this.cluster.time)
-    const { onEnding } = Cluster.prototype
     this.cluster.onEnding = (machine, why) =>
       (this.inTransit.has(machine) && ['removed', 'clock-skew', 'token-refused'].includes(why.code)) ||
-      onEnding.call(this.cluster, machine, why)
+      Cluster.prototype.onEnding.call(this.cluster, machine, why)
   }
 
   server(name: string) {

@@ -89,7 +89,9 @@ export async function defineSagas({ cluster }: Stage): Promise<void> {
 
 /** Some users open the lists that could show another's calls. Runs belong to a name, so only a first holder lists those. */
 export async function lookAround(stage: Stage): Promise<void> {
-  for (const { key, mark, isSuccessor } of Object.values<any>(stage.people).slice(0, 4))
+  for (const { key, mark, isSuccessor } of Object.values<{ key: string; mark: string; isSuccessor: boolean }>(
+    stage.people,
+  ).slice(0, 4))
     for (const list of ['calls', 'approvals', 'credentials', 'tools', ...(isSuccessor ? [] : ['runs'])])
       stage.sights.push({ mark, text: (await stage.send(key, `GET /${list}`)).text })
 }

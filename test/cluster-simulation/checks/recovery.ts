@@ -63,7 +63,7 @@ export async function checkRuns(stage: Stage): Promise<void> {
 async function mayStayOpen(stage: Stage, { id, workflow, status }): Promise<boolean> {
   if (workflow === 'tick') return status !== 'paused'
   if (workflow === 'saga' || workflow === 'leg') return false
-  const steps = Object.values<any>((await get(stage, `/runs/${id}`)).steps ?? {})
+  const steps = Object.values<{ status: string; tool: string }>((await get(stage, `/runs/${id}`)).steps ?? {})
   const lacksProgram = ({ tool }) => stage.server(tool[0]).start === 'one-machine'
   return steps.some((step) => step.status === 'unknown' || lacksProgram(step))
 }

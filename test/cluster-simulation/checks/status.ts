@@ -44,7 +44,7 @@ function checkServer(stage: Stage, { name, isServing, problem }, lastExcuses: Ma
     const claim = isServing ? 'claims to serve' : 'gives no reason'
     cluster.violate(
       'status',
-      `server ${name} ${claim}, but a ${kind} client gets ${JSON.stringify(counted.at(-1).error)}`,
+      `server ${name} ${claim}, but a ${String(kind)} client gets ${JSON.stringify(counted.at(-1).error)}`,
     )
     lastExcuses.set(name, Infinity)
   }
@@ -56,7 +56,7 @@ function checkClaims(stage: Stage, { node, alerts = [], warnings = [] }): void {
       stage.cluster.violate('false-alert', `${node} shows the alert ${alert.rule}: ${alert.message}`)
   for (const warning of warnings)
     if (!warningGrounds.some(([pattern, holds]) => pattern.test(warning) && holds(stage)))
-      stage.cluster.violate('false-alert', `${node} warns: ${warning}`)
+      stage.cluster.violate('false-alert', `${node} warns: ${String(warning)}`)
 }
 
 const recently = ({ troubles }: Stage, kinds: string[], node?: string): boolean => troubles.within(lagMs, kinds, node)

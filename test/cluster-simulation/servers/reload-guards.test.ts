@@ -51,5 +51,6 @@ it('does not keep such a server as a fallback', () =>
     state.failsToStart = true
     await reload({ allowPaths: ['/srv/a'] })
     await cluster.waitFor('the old process to end', () => !pidsOf('reader').includes(old), 10_000)
-    await cluster.serverWhen('reader', ({ status }) => status === 'failed')
+    const { isServing } = await cluster.serverWhen('reader', ({ status }) => status === 'failed')
+    expect(isServing).toBe(false)
   }))

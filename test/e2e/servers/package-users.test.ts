@@ -54,9 +54,10 @@ it.runIf(hasSandbox)(
     const copies = readdirSync(root).filter((name) => name.includes('@') && !name.endsWith('@base'))
     const filesIn = (name) =>
       readdirSync(`${root}/${name}/code`, { recursive: true, withFileTypes: true }).filter((each) => each.isFile())
-    if (readdirSync(root).some((name) => name.endsWith('@base')))
-      expect(copies.map((name) => filesIn(name).length).toSorted()).toEqual([0, 0, 2])
-    else expect(execFileSync('bwrap', ['--help'], { encoding: 'utf8' })).not.toContain('--overlay')
+    const counts = copies.map((name) => filesIn(name).length).toSorted((a, b) => a - b)
+    // Without overlays, every user gets a whole copy.
+    const hasOverlays = execFileSync('bwrap', ['--help'], { encoding: 'utf8' }).includes('--overlay')
+    expect(counts).toEqual(hasOverlays ? [0, 0, 2] : Array(3).fill(counts.at(-1)))
   },
 )
 

@@ -460,7 +460,7 @@ describe('spread users', () => {
       for (const user of users) expect(await call(null, by(user))).toEqual([node])
     await callAs('g')
     expect(evicted).toHaveLength(1)
-    expect(outcomes).toEqual(Array(13).fill(done))
+    expect(outcomes).toEqual(Array.from({ length: 13 }, () => done))
   })
 
   it('move to a node with room once their own process is gone', async () => {

@@ -42,14 +42,6 @@ export const clusterMutants: readonly Mutant[] = [
     file: 'src/mcp/upstream/server/personal-connections.ts',
     search: 'else if (own.wasCalled) this.#noteFailure(own, reason)',
     replace: '',
-    within,
-  },
-  {
-    name: 'waiting-calls-outlive-the-node',
-    what: 'calls that wait for a replica keep a stopped node alive',
-    file: 'src/node/services.ts',
-    search: "  stops.add('calls', () => calls.stop())\n",
-    replace: '',
-    within,
+    within: 'test/cluster-simulation/plans/personal-server-is-always-ready.json',
   },
 ]

@@ -79,7 +79,7 @@ async function bySeeds(copy: string, seeds: Exclude<Mutant['within'], string>): 
 
 async function byFile(copy: string, file: string): Promise<Hunt['caught']> {
   if (!file.endsWith('.json')) return byTest(copy, file)
-  const [first] = await simulated(copy, ['--plan', file])
+  const [first] = await simulated(copy, [...(file.includes('cluster-simulation') ? ['--cluster'] : []), '--plan', file])
   return first === undefined ? null : { by: first.claim, after: 'its plan' }
 }
 
