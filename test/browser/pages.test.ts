@@ -161,7 +161,7 @@ describe('servers', () => {
     await expectText(dialog.getByRole('alert'), 'url')
     await expectAccessible(page, 'add-server')
     await button(dialog, 'stdio').click()
-    await dialog.getByLabel('Command').fill(files.command)
+    await dialog.getByLabel('Command', { exact: true }).fill(files.command)
     await dialog.getByLabel('Arguments').fill(['--require', banner, ...files.args].join('\n'))
     await button(dialog, 'Add server').click()
     await expectText(card(page, 'Replicas'), /n1 ready closed/)

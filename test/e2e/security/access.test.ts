@@ -198,7 +198,8 @@ it('binds a session to its principal on every node', async () => {
   expect((await send('admin', 'POST /mcp', echoCall, options)).status).toBe(404)
   for (const method of ['GET', 'DELETE'])
     expect((await send('admin', `${method} /mcp`, undefined, options)).status).toBe(404)
-  expect((await send('client', 'POST /mcp', echoCall, options)).body).toHaveProperty('result')
+  // A slow answer comes as an event stream.
+  expect((await send('client', 'POST /mcp', echoCall, options)).text).toContain('"result":')
 })
 
 it('carries the principal with an HTTP+SSE message that arrives at another node', async () => {
