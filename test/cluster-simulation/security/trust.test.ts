@@ -193,3 +193,11 @@ it.each(seeds)("shows an operator's code nothing of others, with seed %i", (seed
     { seed },
   ),
 )
+
+it('does not let an operator roll a protected server back to a version whose code they could replace', () =>
+  play(async ({ cluster, verdict }) => {
+    await cluster.admin('POST /servers', { name: 'later', command: 'trusted' })
+    await cluster.admin('PATCH /servers/later?force=true', { env: licence })
+    expect(await verdict('POST /servers/later/rollback', { version: 1 })).toMatch(/^403 .*licence/)
+    expect(await verdict('PATCH /servers/later', { env: null })).toMatch(/^403 .*licence/)
+  }))

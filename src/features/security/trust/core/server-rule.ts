@@ -44,6 +44,9 @@ export function forbiddingSecret({ next, current, history, mergesHomes }: Server
   // Homes are kept apart by what their processes see, but all versions share one volume.
   const onVolume = next.entry['volume'] ? history.filter(({ entry }) => entry['volume']).flatMap(secretsOf) : []
   if (history.some(({ entry, isRestorable }) => isRestorable && hasSameCode(entry, next.entry))) {
+    // Anyone could replace the code of a version without secrets, and so get the calls of this one's users.
+    const dropped = protectingSecret(next) === undefined ? current && protectingSecret(current) : undefined
+    if (dropped !== undefined) return dropped
     // An earlier version gets back only what it was given then.
     const isSeenAnyway = (secret: Secret): boolean => next.secrets.some((each) => sameValue(each, secret))
     return next.secrets.find(({ kind }) => !restorable.has(kind)) ?? onVolume.find((each) => !isSeenAnyway(each))
