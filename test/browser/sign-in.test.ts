@@ -51,7 +51,9 @@ it('returns to the page, renews the token across a reload, and revokes it at sig
   issuer.tokenSeconds = 600
   const before = refreshes()
   await expect.poll(refreshes).toBeGreaterThan(before)
-  await page.waitForFunction('JSON.parse(sessionStorage["quorate:/gw:renewal"]).renewAt > Date.now() + 60000')
+  // The page's content security policy stops `waitForFunction` at its second try.
+  const isRenewed = 'JSON.parse(sessionStorage["quorate:/gw:renewal"]).renewAt > Date.now() + 60000'
+  await expect.poll(() => page.evaluate(isRenewed)).toBe(true)
   await page.reload()
   await expectText(page.locator('.account'), 'jwt:ada')
   expect(issuer.grantErrors).toEqual([])
