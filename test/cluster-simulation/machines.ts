@@ -160,9 +160,11 @@ export const shrink = (context: EventContext) =>
     stage.inTransit.add(machine)
     await stage.troubles.during('members', [machine.id], async () => {
       const { status } = await stage.insist(adminKey, `POST /nodes/${machine.id}/leave`, {})
-      if (status !== 200 && (await memberOf(stage, machine.id))?.draining === 'no')
-        return admit(stage, machine, { isMember: true })
-      await cluster.waitFor(() => `${machine.id} to leave: ${JSON.stringify(member)}`, isOver, 300_000)
+      // An earlier attempt may have been accepted. A node that is stopping drains too, so only its next state shows whether one was.
+      const isRefused = () => status !== 200 && member?.draining === 'no'
+      const what = () => `${machine.id} to leave: ${JSON.stringify(member)}`
+      await cluster.waitFor(what, async () => (await isOver()) || isRefused(), 300_000)
+      if (isRefused()) return admit(stage, machine, { isMember: true })
       const isKept =
         member !== null && (await stage.insist(adminKey, `DELETE /nodes/${machine.id}/drain`)).status === 200
       if (isKept) return admit(stage, machine, { isMember: true })
