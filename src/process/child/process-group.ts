@@ -96,15 +96,21 @@ async function isGoneWithin({ group, clock }: { group: number; clock: Clock }, m
   const deadline = clock.monotonic() + ms
   let member: number | null = group
   for (let pollMs = pollMinMs; ; pollMs = Math.min(pollMaxMs, pollMs * 2)) {
-    member = livingMember(group, member)
-    if (member === null) return true
     const left = deadline - clock.monotonic()
+    if (left <= 0 || !isAboutToBeReaped(member)) member = livingMember(group, member)
+    if (member === null) return true
     if (left <= 0) return false
     await pause(Math.min(pollMs, left), { clock })
   }
 }
 
-type Stat = { readonly group: number; readonly startTime: string; readonly isZombie: boolean }
+/** Its group usually ends with it, so waiting for that spares a scan of all processes, which grows with the number of users. */
+function isAboutToBeReaped(pid: number): boolean {
+  const stat = onLinux ? readStat(pid) : undefined
+  return stat?.isZombie === true && stat.parent === process.pid && pid === stat.group
+}
+
+type Stat = { readonly parent: number; readonly group: number; readonly startTime: string; readonly isZombie: boolean }
 
 function readStat(pid: number): Stat | undefined {
   let text: string
@@ -115,10 +121,10 @@ function readStat(pid: number): Stat | undefined {
   }
   // The second field is the command in parentheses and may contain anything, so split after the last parenthesis.
   const fields = text.slice(text.lastIndexOf(')') + 2).split(' ')
-  const [state, , group] = fields
+  const [state, parent, group] = fields
   const startTime = fields[19]
   if (state === undefined || group === undefined || startTime === undefined) return undefined
-  return { group: Number(group), startTime, isZombie: state === 'Z' || state === 'X' }
+  return { parent: Number(parent), group: Number(group), startTime, isZombie: state === 'Z' || state === 'X' }
 }
 
 function ps(args: readonly string[]): string {

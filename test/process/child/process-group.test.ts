@@ -1,5 +1,5 @@
 import { spawn } from 'node:child_process'
-import type fs from 'node:fs'
+import fs from 'node:fs'
 import { expect, it, vi } from 'vitest'
 import { realClock } from '../../../src/std/clock.ts'
 import { defaultLimits } from '../../../src/mcp/upstream/limits.ts'
@@ -25,3 +25,15 @@ it('polling a group that outlives its leader does not scan all processes each ti
   // Once for the grace period, once for SIGTERM, and once after the process that was found has exited.
   expect(scans.count).toBeLessThanOrEqual(3)
 })
+
+it.runIf(process.platform === 'linux')(
+  'waits for an exited child to be reaped instead of scanning all processes',
+  async () => {
+    const { pid: group } = spawn('true', { detached: true, stdio: 'ignore' })
+    // Without a turn of the event loop, the child stays a zombie.
+    while (!fs.readFileSync(`/proc/${group}/stat`, 'utf8').includes(') Z '));
+    scans.count = 0
+    expect(await endGroup({ group, clock: realClock, limits: defaultLimits, graceMs: 30_000 })).toBe(true)
+    expect(scans.count).toBe(0)
+  },
+)
