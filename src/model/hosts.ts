@@ -31,7 +31,8 @@ export function splitHostPattern(pattern: string): HostAndPort {
 /** Null for a host name. An IPv4 address that is embedded in IPv6 is returned as IPv4. */
 export function parseIp(host: string): ipaddr.IPv4 | ipaddr.IPv6 | null {
   const text = host.replaceAll(/^\[|\]$|%.*$/g, '')
-  if (!ipaddr.isValid(text)) return null
+  // The library rejects a name by throwing, which is slow. Every form of an address starts with a digit or has a colon.
+  if (!/^\d|:/.test(text) || !ipaddr.isValid(text)) return null
   const address = ipaddr.process(text)
   return address.range() === 'rfc6052' ? ipaddr.fromByteArray(address.toByteArray().slice(12)) : address
 }
