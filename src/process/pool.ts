@@ -10,6 +10,7 @@
 import { OperatingError } from '../model/operating-error.ts'
 import type { Clock, Timer } from '../std/clock.ts'
 import type { Log } from '../std/log/log.ts'
+import { AdvanceStarts } from './advance-starts.ts'
 import { stakes, type Seat } from './seats.ts'
 
 /** The limits of one definition of a server on this node. Seats that share the object share its `max`. */
@@ -40,6 +41,7 @@ export type PoolOptions = {
     readonly records: { readonly running: ReadonlyMap<number, string> }
     memoryOf(pid: number): number
     machineMemory(): number
+    cpuWaitMs(): number
   }
   /** The retry hint of a refusal. */
   readonly retryAfterMs: number
@@ -50,6 +52,7 @@ export type PoolOptions = {
 export class Pool {
   readonly clock: Clock
   readonly budgetBytes: number
+  readonly advanceStarts: AdvanceStarts
   /** By server, since the node started. Only the end of a process that its owner could still use counts. */
   readonly evictions = new Map<string, Evictions>()
   /** By server, the monotonic time at which a call last found no room in the budget. */
@@ -58,13 +61,12 @@ export class Pool {
   readonly #seats = new Set<Seat>()
   /** What a new process of each server is expected to need. */
   readonly #typicalBytes = new Map<string, number>()
-  readonly #advanceQueue: (() => void)[] = []
-  #advancing = 0
   #timer: Timer | null = null
 
   constructor(options: PoolOptions) {
     this.#options = options
     this.clock = options.clock
+    this.advanceStarts = new AdvanceStarts(options.clock, () => options.machine.cpuWaitMs())
     this.budgetBytes = options.processMemory ?? Math.floor(options.machine.machineMemory() / 2)
   }
 
@@ -91,19 +93,6 @@ export class Pool {
     this.evictions.delete(server)
     this.refusedAt.delete(server)
     this.#typicalBytes.delete(server)
-  }
-
-  /** Runs a start that no call waits for. Only a few run at a time, so that they leave the CPU to calls. */
-  async inAdvance<Result>(start: () => Promise<Result>): Promise<Result> {
-    if (this.#advancing < advanceStartsMax) this.#advancing += 1
-    else await new Promise<void>((resolve) => this.#advanceQueue.push(resolve))
-    try {
-      return await start()
-    } finally {
-      const next = this.#advanceQueue.shift()
-      if (next === undefined) this.#advancing -= 1
-      else next()
-    }
   }
 
   add(seat: Seat): void {
@@ -280,7 +269,6 @@ const stateRank = stakes.indexOf('state')
 const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0)
 const mebibytes = (bytes: number): number => Math.ceil(bytes / 2 ** 20)
 
-const advanceStartsMax = 4
 /** A process with state is not evicted for a new one until it has been idle for this long. */
 const inUseMs = 10_000
 /** What a process counts as where nothing can be measured. */

@@ -40,6 +40,11 @@ export function treeBytes(root: number): number {
   return sizes.reduce((total, [, kibibytes]) => total + Number(kibibytes) * 1024, 0)
 }
 
+/** How long this thread has waited in the kernel's run queue. */
+export function cpuWaitMs(): number {
+  return Number(readProc('thread-self/schedstat').split(' ')[1] ?? 0) / 1e6
+}
+
 /** Linux reports CPU time at 100 ticks a second, whatever the kernel's own rate. */
 const msPerTick = 10
 

@@ -107,6 +107,27 @@ describe('a planned change', () => {
       expect(started.map((at) => Math.round((at - started[0]) / 2000))).toEqual([0, 0, 0, 0, 1, 1, 1, 1, 2, 2])
     }))
 
+  it('slows its starts while the node waits for a CPU, and still moves every user', () =>
+    scenario({ entry: { ...confined, env: { START_MS: '1000' } }, users: 12 }, async (t) => {
+      const { time, machines } = t.cluster
+      const started = []
+      t.cluster.scripts.counted = (process) => {
+        if (process.options.server.account) started.push(time.elapsed)
+        return scripts.notes(process)
+      }
+      // The machine is busy until the fourth start.
+      machines[0].cpuWaitMs = () => (started[3] ?? time.elapsed) / 2
+      const stop = await t.keepCalling()
+      await t.update({ command: 'counted', env: { TAG: '2' } })
+      await t.sleep(1000)
+      const gaps = started.slice(1).map((at, index) => Math.round((at - started[index]) / 250) * 250)
+      expect(gaps.slice(0, 6)).toEqual([2000, 2000, 2000, 250, 250, 250])
+      for (const [user, answers] of (await stop()).entries()) {
+        expect(versionsIn(answers, user)).toEqual(['1', '2'])
+        expect(answers.filter(({ ms }) => ms >= 1000)).toEqual([])
+      }
+    }))
+
   it('returns users who were not switched yet to their own processes on a rollback', () =>
     scenario({ entry: confined, users: 6 }, async (t) => {
       const stop = await t.keepCalling()

@@ -31,6 +31,8 @@ export type Programs = {
   usageOf(pid: number): { readonly cpuMs: number; readonly bytes: number }
   /** The memory of the machine, or of the node's cgroup if that is less. */
   machineMemory(): number
+  /** How long the node has been ready to run without getting a CPU, since it started. 0 if that is unknown. */
+  cpuWaitMs(): number
   probeSandbox(): SandboxSupport
   /** Resolves with the `confine` of a sandboxed program. */
   confinement(settings: SandboxSettings, host: SandboxHost): Promise<Program['confine']>

@@ -7,7 +7,7 @@ import { StartQueue } from '../../process/child/start-queue.ts'
 import { homeOf, removeEndedHomes } from '../../process/sandbox/homes.ts'
 import { probeSandbox } from '../../process/sandbox/support.ts'
 import { assert } from '../../std/assert.ts'
-import { treeBytes, treeUsage } from '../../std/process-tree.ts'
+import { cpuWaitMs, treeBytes, treeUsage } from '../../std/process-tree.ts'
 import { httpLinks } from './http/http-links.ts'
 import type { Programs } from './programs.ts'
 import { stdioLinks } from './stdio/stdio-link.ts'
@@ -26,6 +26,7 @@ export function realPrograms(dataDir: string | null): Programs {
     memoryOf: treeBytes,
     usageOf: treeUsage,
     machineMemory: () => Math.min(totalmem(), process.constrainedMemory() || Infinity),
+    cpuWaitMs,
     probeSandbox: () => probeSandbox(),
     async confinement(settings, host) {
       const { Sandbox } = await import('../../process/sandbox/sandbox.ts')

@@ -48,6 +48,7 @@ export class Machine {
   /** Machines of different kinds need different builds of a package. */
   kind = 'x64'
   memoryBytes = 16 * 2 ** 30
+  cpuWaitMs = () => 0
   heapBytes = 2 ** 31
   readonly #cluster: Cluster
   readonly #random: SeededRandom

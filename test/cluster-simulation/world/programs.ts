@@ -49,6 +49,7 @@ export function programsOf(machine: Machine): Programs {
     memoryOf,
     usageOf: (pid) => ({ cpuMs: 0, bytes: memoryOf(pid) }),
     machineMemory: () => machine.memoryBytes,
+    cpuWaitMs: () => machine.cpuWaitMs(),
     probeSandbox: () => ({ bubblewrap, problem: null }),
     confinement: () => Promise.resolve(() => undefined),
     homeOf: ({ name, account = 'shared' }) => `${machine.dataDir}/homes/${name}/${account}`,

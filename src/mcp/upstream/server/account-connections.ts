@@ -143,7 +143,7 @@ export class AccountUsers implements Users {
 
   async start(user: ActiveUser, cancelled: Signal): Promise<OperatingError | null> {
     const { pool, server } = this.#options
-    const own = await pool.inAdvance(() => this.#open(user, cancelled))
+    const own = await pool.advanceStarts.run(() => this.#open(user, cancelled))
     if (own instanceof OperatingError) return own
     const hasOwn = user.owner !== undefined || server.isolation === 'principal'
     return hasOwn && own.users !== undefined ? own.users.start(user, cancelled) : null

@@ -114,7 +114,7 @@ export class OwnConnections implements Users {
 
   start({ key, context, owner }: ActiveUser, cancelled: Signal): Promise<OperatingError | null> {
     const { server, version, pool } = this.#options
-    return pool.inAdvance(async () => {
+    return pool.advanceStarts.run(async () => {
       const isKnown = (owner === undefined) === (server.isolation === 'principal')
       if (cancelled.aborted || !isKnown) return notSent(server.name, 'does not need the process').error
       const own = this.#use(owner ? { ...owner, key } : callerOwner(server, key, version), true, 'free')
@@ -189,7 +189,7 @@ export class OwnConnections implements Users {
     const { server, version, pool } = this.#options
     if (!keepsSpare(server) || this.#isAddingSpare) return
     this.#isAddingSpare = true
-    void pool.inAdvance(async () => {
+    void pool.advanceStarts.run(async () => {
       this.#isAddingSpare = false
       if (this.#seats.get(spareKey) !== undefined || !this.open.some(({ pid }) => pid !== null)) return
       const spare = this.#use(spareOwner(server, version), false, 'free')
