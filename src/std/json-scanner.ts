@@ -2,7 +2,8 @@
  * Checks the syntax of one JSON object as its bytes arrive, and finds its bulky values. It reads each byte once and builds nothing.
  * It skips whatever precedes the first brace, such as a byte order mark, and does not check UTF-8.
  */
-import { backslash, closeBrace, closeBracket, comma, openBrace, openBracket, quote } from './json-syntax.ts'
+import * as grammar from './json-grammar.ts'
+import { backslash, openBrace, openBracket, quote } from './json-syntax.ts'
 import type { JsonRange } from './json-text.ts'
 
 /**
@@ -17,50 +18,23 @@ const bulkCountMax = 20_000
 const depthMax = 1024
 const nameBytesMax = 32
 
-// What the next byte may be.
-const beforeObject = 0
-const value = 1
-const valueOrEnd = 2
-const name = 3
-const nameOrEnd = 4
-const colon = 5
-const commaOrEnd = 6
-const inString = 7
-const inEscape = 8
-const inHex = 9
-const inWord = 10
-const failed = 11
-// Within a number, by what came last. It may end in the states from `zero` on.
-const minus = 12
-const point = 13
-const exponentMark = 14
-const exponentSign = 15
-const zero = 16
-const integer = 17
-const fraction = 18
-const exponent = 19
-
-const words = new Map(['true', 'false', 'null'].map((word) => [word.charCodeAt(0), word]))
 const isShortEscape = byteSet('"\\/bfnrt')
-const isHex = byteSet('0123456789abcdefABCDEF')
 
 export class JsonScanner {
   readonly #bulk: JsonRange[] = []
-  #state = beforeObject
+  #state = grammar.document.first
   /** The position of the current chunk in the whole. */
   #offset = 0
-  /** The closing bytes of the open objects and arrays. */
-  readonly #closers = new Uint8Array(depthMax)
+  /** By depth, the state that follows a value. */
+  readonly #afterValue = new Uint16Array(depthMax + 1).fill(grammar.document.afterValue, 0, 1)
   #depth = 0
   /** The shapes of the outermost open objects and arrays, as far as they have one. */
   readonly #shapes: BulkShape[] = []
   readonly #rootShape: BulkShape
-  #isName = false
   /** The start of the latest name in an object that has a shape. */
   #name = ''
-  #word = ''
-  /** The letters of the word, or the hex digits of the escape, that were read. */
-  #read = 0
+  /** Within a string of an object or array that has a shape. */
+  #isInString = false
   #bulkStart = 0
   /** The depth at which the current candidate ends, or -1. */
   #bulkDepth = -1
@@ -71,66 +45,80 @@ export class JsonScanner {
 
   /** The bulky values, none of which has a line break. Null unless the bytes so far are one valid object within `depthMax`. */
   get bulk(): readonly JsonRange[] | null {
-    return this.#state === commaOrEnd && this.#depth === 0 ? this.#bulk : null
+    return this.#state === grammar.document.afterValue ? this.#bulk : null
   }
 
   push(chunk: Buffer): void {
     const view = new DataView(chunk.buffer, chunk.byteOffset, chunk.length)
-    let at = this.#state === beforeObject ? chunk.indexOf(openBrace) : 0
-    if (at === -1) at = chunk.length
-    else if (this.#state === beforeObject) this.#state = value
-    while (at < chunk.length && this.#state !== failed) {
-      const state = this.#state
-      const byte = chunk[at] as number
-      if (state === inString) at = this.#string(chunk, view, at)
-      else if (state >= minus) at = this.#number(chunk, at)
-      else {
-        if (state > inString) this.#inToken(byte, at)
-        else if (byte > 0x20) this.#token(byte, at)
-        else if (byte === 0x0a || byte === 0x0d) this.#bulkDepth = -1
-        else if (byte !== 0x20 && byte !== 0x09) this.#state = failed
-        at += 1
-      }
+    for (let at = 0; at < chunk.length && this.#state !== grammar.invalid; at += 1) {
+      if (this.#shapes.length < this.#depth) at = this.#skipToEvent(chunk, view, at)
+      else if (this.#state <= grammar.lastStringState) at = this.#readString(chunk, view, at)
+      if (at < chunk.length) this.#step(chunk[at] as number, at)
     }
     this.#offset += chunk.length
   }
 
-  #token(byte: number, at: number): void {
-    const state = this.#state
-    const isCloser = this.#depth > 0 && byte === this.#closers[this.#depth - 1]
-    if (isCloser && (state === commaOrEnd || state === valueOrEnd || state === nameOrEnd)) {
-      if (this.#shapes.length === this.#depth) this.#shapes.pop()
-      this.#depth -= 1
-      this.#endValue(at + 1)
-    } else if (state === commaOrEnd) {
-      if (byte !== comma || this.#depth === 0) this.#state = failed
-      else this.#state = this.#closers[this.#depth - 1] === closeBrace ? name : value
-    } else if (state === colon) this.#state = byte === 0x3a ? value : failed
-    else if (state === name || state === nameOrEnd) {
-      this.#isName = true
-      this.#name = ''
-      this.#state = byte === quote ? inString : failed
-    } else this.#startValue(byte, at)
+  /** Where no shape applies, only brackets and line breaks need more than the table. */
+  #skipToEvent(chunk: Buffer, view: DataView, from: number): number {
+    const [table, lastEvent, lastStringState] = [grammar.transitions, grammar.lineBreak, grammar.lastStringState]
+    let state = this.#state
+    let at = from
+    for (; at < chunk.length; at += 1) {
+      if (state <= lastStringState && (at = skipPlain(chunk, view, at)) === chunk.length) break
+      const next = table[state + (chunk[at] as number)] as number
+      if (next <= lastEvent) break
+      state = next
+    }
+    this.#state = state
+    return at
   }
 
-  #startValue(byte: number, at: number): void {
-    if (this.#shapes.length === this.#depth) this.#followShape(byte, at)
+  /** Reads up to the end of the string or of the chunk, or up to an escape that is not a short one. */
+  #readString(chunk: Buffer, view: DataView, from: number): number {
+    const at = skipPlain(chunk, view, from)
+    const byte = chunk[at]
+    if (this.#state === grammar.inName && this.#name.length < nameBytesMax)
+      this.#name += chunk.toString('latin1', from, Math.min(byte === backslash ? at + 1 : at, from + nameBytesMax))
     if (byte === quote) {
-      this.#isName = false
-      this.#state = inString
-    } else if (byte >= 0x30 && byte <= 0x39) this.#state = byte === 0x30 ? zero : integer
-    else if ((byte === openBrace || byte === openBracket) && this.#depth < depthMax) {
-      this.#closers[this.#depth] = byte === openBrace ? closeBrace : closeBracket
-      this.#depth += 1
-      this.#state = byte === openBrace ? nameOrEnd : valueOrEnd
-    } else if (byte === 0x2d) this.#state = minus
-    else {
-      this.#word = words.get(byte) ?? ''
-      this.#read = 1
-      this.#state = this.#word === '' ? failed : inWord
+      this.#isInString = false
+      this.#endValue(at + 1)
+    }
+    return at
+  }
+
+  #step(byte: number, at: number): void {
+    const next = grammar.transitions[this.#state + byte] as number
+    if (next === grammar.opens) this.#open(byte, at)
+    else if (next === grammar.closes) this.#close(at)
+    else if (next === grammar.lineBreak) {
+      this.#bulkDepth = -1
+      this.#step(0x20, at)
+    } else {
+      this.#state = next
+      if (next === grammar.invalid || next > grammar.lastStringState || this.#isInString) return
+      this.#isInString = true
+      if (next === grammar.inName) this.#name = ''
+      else this.#followShape(byte, at)
     }
   }
 
+  #open(byte: number, at: number): void {
+    if (this.#depth === depthMax) return void (this.#state = grammar.invalid)
+    if (this.#shapes.length === this.#depth) this.#followShape(byte, at)
+    const { first, afterValue } = byte === openBrace ? grammar.object : grammar.array
+    this.#depth += 1
+    this.#afterValue[this.#depth] = afterValue
+    this.#state = first
+  }
+
+  #close(at: number): void {
+    if (this.#shapes.length === this.#depth) this.#shapes.pop()
+    this.#depth -= 1
+    this.#state = this.#afterValue[this.#depth] as number
+    this.#endValue(at + 1)
+  }
+
+  /** At the first byte of a string, an object or an array. No other value is bulky. */
   #followShape(byte: number, at: number): void {
     const parent = this.#shapes.at(-1)
     const shape = parent === undefined ? this.#rootShape : childOf(parent, this.#name)
@@ -142,51 +130,11 @@ export class JsonScanner {
   }
 
   #endValue(at: number): void {
-    this.#state = commaOrEnd
     if (this.#depth !== this.#bulkDepth) return
     this.#bulkDepth = -1
     const end = this.#offset + at
     if (end - this.#bulkStart >= bulkBytesMin && this.#bulk.length < bulkCountMax)
       this.#bulk.push({ start: this.#bulkStart, end })
-  }
-
-  /** Reads to the end of the string or of the chunk, or into an escape that is not a short one. */
-  #string(chunk: Buffer, view: DataView, from: number): number {
-    const at = skipPlain(chunk, view, from)
-    const byte = chunk[at]
-    if (this.#isName && this.#shapes.length === this.#depth && this.#name.length < nameBytesMax)
-      this.#name += chunk.toString('latin1', from, Math.min(byte === backslash ? at + 1 : at, from + nameBytesMax))
-    if (byte === undefined) return at
-    if (byte !== quote) this.#state = byte === backslash ? inEscape : failed
-    else if (this.#isName) this.#state = colon
-    else this.#endValue(at + 1)
-    return at + 1
-  }
-
-  #inToken(byte: number, at: number): void {
-    if (this.#state === inEscape) {
-      this.#read = 0
-      this.#state = byte === 0x75 ? inHex : isShortEscape[byte] === 1 ? inString : failed
-    } else if (this.#state === inHex) {
-      this.#read += 1
-      this.#state = isHex[byte] === 0 ? failed : this.#read === 4 ? inString : inHex
-    } else if (byte !== this.#word.charCodeAt(this.#read)) this.#state = failed
-    else if ((this.#read += 1) === this.#word.length) this.#endValue(at + 1)
-  }
-
-  #number(chunk: Buffer, from: number): number {
-    let state = this.#state
-    for (let at = from; at < chunk.length; at += 1) {
-      const next = nextInNumber(state, chunk[at] as number)
-      if (next === failed) {
-        if (state >= zero) this.#endValue(at)
-        else this.#state = failed
-        return at
-      }
-      state = next
-    }
-    this.#state = state
-    return chunk.length
   }
 }
 
@@ -198,19 +146,6 @@ function childOf(parent: BulkShape, member: string): BulkShape | undefined {
 
 function isList(shape: BulkShape): shape is readonly [BulkShape] {
   return Array.isArray(shape)
-}
-
-/** `failed` if the byte does not continue the number. */
-function nextInNumber(state: number, byte: number): number {
-  if (byte >= 0x30 && byte <= 0x39) {
-    if (state === minus) return byte === 0x30 ? zero : integer
-    if (state === zero) return failed
-    if (state === integer) return integer
-    return state === point || state === fraction ? fraction : exponent
-  }
-  if (byte === 0x2e) return state === zero || state === integer ? point : failed
-  if (byte === 0x65 || byte === 0x45) return state >= zero && state !== exponent ? exponentMark : failed
-  return (byte === 0x2b || byte === 0x2d) && state === exponentMark ? exponentSign : failed
 }
 
 /** Skips the bytes of a string that stand for themselves, and short escapes that lie whole in the chunk. */

@@ -245,19 +245,34 @@ it('the scanner accepts exactly the objects that JSON.parse does, in chunks of a
     const scanner = new JsonScanner({ a: 'value' })
     const size = 1 + random.below(12)
     for (let at = 0; at < bytes.length; at += size) scanner.push(bytes.subarray(at, at + size))
-    let isValid = true
-    try {
-      JSON.parse(bytes.toString())
-      accepted += 1
-    } catch {
-      isValid = false
-    }
+    const isValid = parses(bytes.toString())
+    if (isValid) accepted += 1
     if ((scanner.bulk !== null) !== isValid) misjudged.push(`seed ${seed}: ${bytes.toString()}`)
   }
   expect(misjudged).toEqual([])
   expect(accepted).toBeGreaterThan(15_000)
   expect(accepted).toBeLessThan(25_000)
 })
+
+it('the scanner judges every short text as JSON.parse does, in an object and in an array', () => {
+  const texts = ['']
+  for (const text of texts) if (text.length < 4) texts.push(...'01-+.e",:[]{}\\\n'.split('').map((next) => text + next))
+  const messages = texts.flatMap((text) => [`{"a":${text}}`, `{"a":[${text}]}`])
+  const misjudged = messages.filter((message) => {
+    const scanner = new JsonScanner({ a: 'value' })
+    scanner.push(Buffer.from(message))
+    return (scanner.bulk !== null) !== parses(message)
+  })
+  expect(misjudged).toEqual([])
+})
+
+function parses(text) {
+  try {
+    return JSON.parse(text) !== undefined
+  } catch {
+    return false
+  }
+}
 
 it('a secret in the bulk of a failed result is masked', () => {
   const failed = {
