@@ -33,6 +33,7 @@ export class Budget {
 
   /** Never refuses, so that what was stored under other limits can be counted. */
   charge(holder: string, amount = 1): void {
+    if (amount === 0) return
     const held = this.heldBy(holder) + amount
     assert(held >= 0, 'a holder releases no more than it was charged')
     if (held === 0) this.#held.delete(holder)

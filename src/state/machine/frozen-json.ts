@@ -18,8 +18,10 @@ export function freezeJson(value: unknown, depth = 0): unknown {
   assert(Object.getPrototypeOf(value) === Object.prototype, 'a replicated object is a plain object')
   const object = value as Record<string, unknown>
   for (const key of Object.keys(object)) {
-    if (object[key] === undefined) Reflect.deleteProperty(object, key)
-    else object[key] = freezeJson(object[key], depth + 1)
+    const part = object[key]
+    const frozen = freezeJson(part, depth + 1)
+    if (part === undefined) Reflect.deleteProperty(object, key)
+    else if (!Object.is(frozen, part)) object[key] = frozen
   }
   return Object.freeze(object)
 }

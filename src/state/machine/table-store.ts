@@ -1,6 +1,6 @@
 import { assert } from '../../std/assert.ts'
 import { Budget } from '../../std/budget.ts'
-import { heapBytes } from '../../std/heap-bytes.ts'
+import { heapBytes, heapGrowth } from '../../std/heap-bytes.ts'
 import { freezeJson } from './frozen-json.ts'
 import type { KeyRange, Table, TableSpec, Usage } from './module.ts'
 import { OrderedSet } from './ordered-set.ts'
@@ -26,8 +26,7 @@ export class IndexedRows {
     const [oldExpiry, newExpiry] = [this.#expiryOf(before), this.#expiryOf(row)]
     if (oldExpiry !== null) this.#expiries.delete(oldExpiry)
     if (newExpiry !== null) this.#expiries.add(newExpiry)
-    if (before !== undefined) this.#charge(before, -1)
-    if (row !== undefined) this.#charge(row, 1)
+    this.#recharge(before, row)
     if (row === undefined) {
       this.rows.delete(key)
       this.keys.delete(key)
@@ -42,9 +41,15 @@ export class IndexedRows {
     return first !== undefined && Number(first.slice(0, timeDigits)) <= time ? first.slice(timeDigits) : undefined
   }
 
-  #charge({ key, value }: Row, sign: 1 | -1): void {
-    const holder = this.#spec.holderOf?.(key, value)
-    if (holder === undefined) return
+  #recharge(before: Row | undefined, after: Row | undefined): void {
+    const from = before && this.#spec.holderOf?.(before.key, before.value)
+    const to = after && this.#spec.holderOf?.(after.key, after.value)
+    if (to !== undefined && from === to) return this.usage.bytes.charge(to, heapGrowth(before?.value, after?.value))
+    if (before && from !== undefined) this.#charge(from, before, -1)
+    if (after && to !== undefined) this.#charge(to, after, 1)
+  }
+
+  #charge(holder: string, { key, value }: Row, sign: 1 | -1): void {
     this.usage.records.charge(holder, sign)
     this.usage.bytes.charge(holder, sign * (rowBytes + heapBytes(key) + heapBytes(value)))
   }
@@ -56,6 +61,7 @@ export class IndexedRows {
   }
 }
 
+const noKeys: ReadonlySet<string> = new Set()
 const timeDigits = 16
 /** A row and its entries in the indexes. */
 const rowBytes = 160
@@ -148,6 +154,7 @@ export class TableStore implements Table<unknown> {
 
   takeChanged(): ReadonlySet<string> {
     const changed = this.#changed
+    if (changed.size === 0) return noKeys
     this.#changed = new Set()
     return changed
   }

@@ -5,7 +5,7 @@ import { table, type ApplyContext, type ReadonlyTables } from '../../../state/ma
 import type { Requirements } from '../definition/graph.ts'
 
 /** The records of a run are charged to it, and `RunRoom` charges each run to its principal. */
-const ofRun = { holderOf: (key: string): string => key.split('/', 1)[0] ?? key }
+const ofRun = { holderOf: (key: string): string => (key.includes('/') ? key.slice(0, key.indexOf('/')) : key) }
 
 export const tables = {
   workflows: table<Workflow>(),
