@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { heapBytes, heapGrowth } from '../../src/std/heap-bytes.ts'
 
