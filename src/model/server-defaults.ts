@@ -61,8 +61,9 @@ export function newServerDefaults(
   if (dependsOnAnswer(entry)) {
     const perPrincipal = 'gets one process for each principal'
     if (state === 'stateless') offer('isolation', 'shared', 'keeps no state, so all principals share its process')
-    else if (state === 'stateful') offer('isolation', 'principal', perPrincipal)
-    else if (authentication && offer('isolation', 'principal', `${perPrincipal}; to share one, use --stateless`))
+    else if (state === 'stateful') {
+      if (offer('isolation', 'principal', perPrincipal)) offer('lostState', 'fail')
+    } else if (authentication && offer('isolation', 'principal', `${perPrincipal}; to share one, use --stateless`))
       offer(
         'lostState',
         'notify',

@@ -23,6 +23,13 @@ const scripts = {
       methods: { 'resources/read': () => ({ contents: [] }) },
     }
   },
+  thinks() {
+    let thoughts = 0
+    return {
+      tools: { think: () => String((thoughts += 1)) },
+      listings: { think: { annotations: { readOnlyHint: true } } },
+    }
+  },
 }
 const spread = { command: 'notes', isolation: 'principal', lostState: 'notify', placement: { users: 'spread' } }
 /** A sandbox rules out a spare, so the server has exactly its users' processes. */
@@ -201,6 +208,43 @@ describe('lost state', () => {
       expect(await t.call(0, 'read')).toMatchObject({ text: '1:b', isTold: false })
       expect(await t.call(1, 'read')).toMatchObject({ text: '1:', isTold: false })
     }))
+
+  it.each([
+    [{ lostState: 'notify' }, 'noted'],
+    [{ lostState: 'fail' }, 'failed'],
+    [{ lostState: 'fail', tools: { think: { readOnly: true } } }, 'silent'],
+    [{ lostState: null }, 'silent'],
+  ])('of a tool that remembers despite its readOnlyHint is, with %j, %s', (keys, expected) =>
+    scenario({ entry: { ...spread, command: 'thinks', ...keys } }, async (t) => {
+      const told = async () => {
+        const { isTold, error } = await t.call(0, 'think')
+        return error?.details.stateLost ? 'failed' : isTold ? 'noted' : (error?.message ?? 'silent')
+      }
+      expect(await told()).toBe('silent')
+      await t.update({ env: { TAG: '2' } })
+      expect([await told(), await told()]).toEqual([expected, 'silent'])
+    }),
+  )
+
+  it.each([
+    ['notify', 'succeeded'],
+    ['fail', 'failed'],
+  ])('between two hinted steps, with %s, leaves the run %s', (lostState, status) =>
+    scenario({ entry: { ...spread, command: 'thinks', lostState } }, async (t) => {
+      const think = { tool: 'notes__think' }
+      const steps = {
+        first: think,
+        wait: { sleepMs: 30_000, dependsOn: ['first'] },
+        last: { ...think, dependsOn: ['wait'] },
+      }
+      await t.cluster.admin('PUT /workflows/w', { steps })
+      const { id } = await t.cluster.admin('POST /workflows/w/runs', {})
+      await t.sleep(1000)
+      await t.update({ env: { TAG: '2' } })
+      await t.sleep(40_000)
+      expect(await t.cluster.admin(`GET /runs/${id}`)).toMatchObject({ status })
+    }),
+  )
 
   it('is still told after a call that got no result', () =>
     scenario({ entry: { ...spread, timeoutMs: 1000 } }, async (t) => {

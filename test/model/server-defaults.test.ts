@@ -9,7 +9,7 @@ const spread = { placement: { replicas: 1, users: 'spread' } }
 
 it.each([
   ['stateless', { isolation: 'shared', ...one }],
-  ['stateful', { isolation: 'principal', ...spread }],
+  ['stateful', { isolation: 'principal', lostState: 'fail', ...spread }],
   ['unknown', { isolation: 'principal', lostState: 'notify', ...spread }],
 ])('lets the answer %s decide', (state, keys) => {
   expect(keysOf(command, state)).toEqual(keys)

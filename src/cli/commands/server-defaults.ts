@@ -74,11 +74,12 @@ async function ask(terminal: Terminal, name: string): Promise<StateAnswer> {
 }
 
 /** The patch with the keys that `--stateless` and `--stateful` stand for. */
-export function withAnswer({ options }: Invocation, patch: Entry): Entry {
+export async function withAnswer({ client, options }: Invocation, patch: Entry): Promise<Entry> {
   const answer = answerOf(options)
-  return answer === null
-    ? patch
-    : { isolation: answer === 'stateless' ? 'shared' : 'principal', lostState: null, ...patch }
+  if (answer === null) return patch
+  if (answer === 'stateless') return { isolation: 'shared', lostState: null, ...patch }
+  const hasKey = (await factsOf(client)).featureLevel >= levelOf.userProcesses
+  return { isolation: 'principal', lostState: hasKey ? 'fail' : null, ...patch }
 }
 
 /** A volume has one process, so giving a server one removes the isolation that `server add` wrote. */

@@ -165,7 +165,10 @@ async function add(invocation: Invocation): Promise<void> {
 async function update(invocation: Invocation): Promise<void> {
   const { terminal, client, options, name } = invocation
   const { dryRun, force } = options
-  const input = withAnswer(invocation, await withVolumeKey(invocation, await inputOf(invocation, 'update'), 'update'))
+  const input = await withAnswer(
+    invocation,
+    await withVolumeKey(invocation, await inputOf(invocation, 'update'), 'update'),
+  )
   const isolation = await isolationWithVolume(invocation, input)
   const unpackaged = await packageWithCommand(invocation, input)
   const flags = { dryRun, force, ...(await namedHostsFlag(invocation, input)) }

@@ -108,6 +108,14 @@ export function hasReader({ context, approval }: Call): boolean {
   return context?.workflow === undefined && approval === undefined && !isGuardCall(context)
 }
 
+/**
+ * `readOnlyHint` speaks of a tool's environment, so the tool may still remember its calls. An entry with `lostState` therefore does not
+ * rely on it, except where `notify` would have to fail a call on mere suspicion.
+ */
+export function trustsReadOnlyHints({ lostState: policy }: ConfiguredServer, call: Call): boolean {
+  return !policy || (policy === 'notify' && !hasReader(call))
+}
+
 /** Whether somebody waits for the call's outcome now. */
 export function isAttended({ isUnattended }: Call, { hasCaller }: CallListener): boolean {
   return hasCaller && isUnattended !== true

@@ -31,6 +31,7 @@ import {
   sessionKeyOf,
   type Continuity,
   type ProcessRecords,
+  trustsReadOnlyHints,
 } from '../connection/lost-state.ts'
 import type { McpConnection } from '../connection/mcp-connection.ts'
 import type { ServerRequests } from '../connection/server-requests.ts'
@@ -339,12 +340,12 @@ export class ServerUpstreams implements Connections {
 
   /**
    * Nearly every HTTP server issues sessions, and few keep anything in them, so there the operator has to say so. A process may keep
-   * anything, unless all its tools are read-only.
+   * anything, unless all its tools are read-only and the entry takes their word for it.
    */
-  readonly #keepsState = ({ hasSession }: McpConnection): boolean => {
+  readonly #keepsState = ({ hasSession }: McpConnection, trustsHints = !this.#options.server.lostState): boolean => {
     const { link, isolation } = this.#options.server
     if (link.kind !== 'stdio') return isolation !== 'auto' && (hasSession || link.kind === 'in-process')
-    return this.#isOfSessions || this.#writingTools.size > 0
+    return !trustsHints || this.#isOfSessions || this.#writingTools.size > 0
   }
 
   get #writingTools(): ReadonlySet<string> {
@@ -359,7 +360,17 @@ export class ServerUpstreams implements Connections {
     if (processes === undefined || (server.isolation !== 'session' && effectiveAffinity(server) === 'none'))
       return undefined
     const use = { server: server.name, owner, client: clientKeyOf(call) }
-    return callerContinuity(processes, use, { appliesTo: this.#keepsState, mayWrite: () => this.mayWrite(call) })
+    const trustsHints = trustsReadOnlyHints(server, call)
+    return callerContinuity(processes, use, {
+      appliesTo: (connection) => this.#keepsState(connection, trustsHints),
+      mayWrite: () => this.mayWrite(call) || (!trustsHints && this.#isUnmarkedTool(call)),
+    })
+  }
+
+  /** A tool that the operator has not marked as read-only. */
+  #isUnmarkedTool(call: Call): boolean {
+    const tool = toolNameOf(call)
+    return tool !== null && this.#options.server.tools[tool]?.readOnly !== true
   }
 
   #noteUser(call: Call): void {
