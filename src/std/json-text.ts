@@ -36,6 +36,11 @@ export function jsonMembers(text: string, names?: ReadonlySet<string>, from = 0)
   return members
 }
 
+/** A quick test before a look-up. False only if the text cannot hold this word of ASCII letters and `_`, even with escapes. */
+export function mayContain(text: string, word: string | RegExp): boolean {
+  return (typeof word === 'string' ? text.includes(word) : word.test(text)) || /\\u00[4-7]/.test(text)
+}
+
 /** Finds one member. Cheaper than `jsonMembers` on a large object. */
 export function jsonMember(text: string, name: string, from = 0): JsonRange | undefined {
   let found: JsonRange | undefined

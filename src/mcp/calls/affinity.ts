@@ -2,7 +2,7 @@ import { callerKeys } from '../../model/caller.ts'
 import type { Affinity } from '../routing/choose.ts'
 import type { ServerRoute } from '../routing/router.ts'
 import type { View } from '../routing/view.ts'
-import { jsonMember } from '../../std/json-text.ts'
+import { jsonMember, mayContain } from '../../std/json-text.ts'
 import type { NodeId, ServerName, SessionId } from '../../model/ids.ts'
 import { isIsolated } from '../../model/isolation.ts'
 import type { Isolation } from '../../model/isolation.ts'
@@ -119,7 +119,7 @@ function isolationFor(
 export function isBound({ method, params }: Call): boolean {
   if (method === 'resources/subscribe' || method === 'resources/unsubscribe' || method.startsWith('tasks/')) return true
   // A call that creates a task, which later requests refer to.
-  return params.includes('"task"') && jsonMember(params, 'task') !== undefined
+  return mayContain(params, '"task"') && jsonMember(params, 'task') !== undefined
 }
 
 /** Whether the request refers to one specific task of a server. */

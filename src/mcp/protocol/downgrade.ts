@@ -6,6 +6,7 @@ import {
   sliceJson,
   toJsonText,
   withJsonMember,
+  mayContain,
 } from '../../std/json-text.ts'
 import type { JsonRange, JsonText } from '../../std/json-text.ts'
 import { outlineOf, wholeText, type Json } from '../../std/large-json.ts'
@@ -20,7 +21,7 @@ export function downgradeResult(result: Json, revision: string): Json {
 }
 
 function downgradeText(result: JsonText, revision: string): JsonText {
-  if (revision >= '2025-06-18' || !/"(?:resource_link|audio|structuredContent)"/.test(result)) return result
+  if (revision >= '2025-06-18' || !mayContain(result, /"(?:resource_link|audio|structuredContent)"/)) return result
   const content = elementsOf(result, 'content')
   const structured = jsonMember(result, 'content') === undefined ? jsonMember(result, 'structuredContent') : undefined
   if (structured !== undefined)

@@ -7,6 +7,7 @@ import {
   jsonScalarAt,
   sliceJson,
   toJsonText,
+  mayContain,
   type JsonText,
 } from '../../std/json-text.ts'
 import { rpcError } from './json-rpc.ts'
@@ -87,7 +88,7 @@ export function objectAt(text: string, ...path: readonly string[]): JsonText | u
 }
 
 export function resultTypeOf(result: JsonText): unknown {
-  return (result.includes('"resultType"') ? jsonScalarAt(result, 'resultType') : undefined) ?? 'complete'
+  return (mayContain(result, '"resultType"') ? jsonScalarAt(result, 'resultType') : undefined) ?? 'complete'
 }
 
 export function supportsTasks(capabilities: JsonText): boolean {

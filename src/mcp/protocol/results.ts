@@ -1,5 +1,5 @@
 /** Lets the stages of a call read and edit a result without decoding its bulk. See std/large-json.ts. */
-import { jsonScalarAt, type JsonText } from '../../std/json-text.ts'
+import { jsonScalarAt, mayContain, type JsonText } from '../../std/json-text.ts'
 import { editOutline, type Json, type LargeJson } from '../../std/large-json.ts'
 
 export type ResultOutcome = {
@@ -43,5 +43,5 @@ export function editResult(outcome: ResultOutcome, edit: (outline: JsonText) => 
 export function isToolError(outcome: ResultOutcome): boolean {
   const outline = resultOutline(outcome)
   // Many servers write `"isError":false` into every result, so the pattern spares most of them a parse.
-  return /isError"\s*:\s*true/.test(outline) && jsonScalarAt(outline, 'isError') === true
+  return mayContain(outline, /isError"\s*:\s*true/) && jsonScalarAt(outline, 'isError') === true
 }

@@ -1,4 +1,4 @@
-import { asJsonText, jsonElements, jsonScalarAt, sliceJson, type JsonText } from '../../std/json-text.ts'
+import { asJsonText, jsonElements, jsonScalarAt, sliceJson, mayContain, type JsonText } from '../../std/json-text.ts'
 import { objectText, patched, textAt } from './modern.ts'
 
 /**
@@ -20,7 +20,7 @@ export function withWrappedOutput(result: JsonText): JsonText {
 /** A legacy client rejects a whole page of tools if one output schema does not describe an object. */
 export function withObjectSchemasOnly(page: JsonText): JsonText {
   const list = textAt(page, 'tools')
-  if (list === undefined || !list.includes('"outputSchema"')) return page
+  if (list === undefined || !mayContain(list, '"outputSchema"')) return page
   const tools = jsonElements(list)
     .map((range) => sliceJson(list, range))
     .map((tool) =>

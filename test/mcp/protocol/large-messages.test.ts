@@ -8,6 +8,7 @@ import { readServerMessages } from '../../../src/mcp/protocol/server-messages.ts
 import { maskMessage } from '../../../src/mcp/upstream/connection/mask-message.ts'
 import { makeBody } from '../../../src/mcp/upstream/http/http-body.ts'
 import { resultBulk } from '../../../src/mcp/protocol/bulk.ts'
+import { isToolError } from '../../../src/mcp/protocol/results.ts'
 import { LineSplitter } from '../../../src/process/child/line-splitter.ts'
 import { JsonScanner } from '../../../src/std/json-scanner.ts'
 import { KnownSecrets } from '../../../src/std/log/known-secrets.ts'
@@ -286,3 +287,12 @@ it('a secret in the bulk of a failed result is masked', () => {
   const masked = maskMessage(seen[0], secrets)
   expect([seen[0].large !== undefined, masked.large, masked.result.includes(secret)]).toEqual([true, undefined, false])
 })
+
+it.each(['"is\\u0045rror":true', '"result":{"isErro\\u0072":true}', '"status":"\\u0066ailed"'])(
+  'a result that fails with %s is masked',
+  (member) => {
+    const [message] = readServerMessages(`{"id":1,"result":{"content":[{"text":"${secret}"}],${member}}}`)
+    expect(maskMessage(message, secrets).result).not.toContain(secret)
+    expect(isToolError(message)).toBe(JSON.parse(message.result).isError === true)
+  },
+)

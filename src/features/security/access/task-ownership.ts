@@ -3,7 +3,7 @@ import { rpcCodes, rpcError } from '../../../mcp/protocol/json-rpc.ts'
 import { withTasks } from '../../../mcp/upstream/connection/task-list.ts'
 import { callerKeys } from '../../../model/caller.ts'
 import { sha256Hex } from '../../../std/hash.ts'
-import { isUnambiguous, jsonScalarAt } from '../../../std/json-text.ts'
+import { isUnambiguous, jsonScalarAt, mayContain } from '../../../std/json-text.ts'
 import type { Stage } from '../../../std/stage.ts'
 import type { Execute } from '../../../mcp/calls/stages.ts'
 import { resultOutline } from '../../../mcp/protocol/results.ts'
@@ -17,7 +17,7 @@ export function checkTaskOwnership(): Stage<Execute> {
   return (next) => (call, listener, cancelled) => {
     const { server, method, params, origin, context } = call
     const isAboutTask = method.startsWith('tasks/')
-    if (!context?.principal || origin === null || !(isAboutTask || params.includes('"task"')))
+    if (!context?.principal || origin === null || !(isAboutTask || mayContain(params, '"task"')))
       return next(call, listener, cancelled)
     const keyOf = (taskId: unknown): string => sha256Hex(JSON.stringify([callerKeys.task(context), server, taskId]))
     const isOwned = (taskId: unknown): boolean => owned.has(keyOf(taskId))

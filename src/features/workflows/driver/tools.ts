@@ -10,7 +10,7 @@ import type { RequestContext } from '../../../model/principal.ts'
 import type { ToolPolicy } from '../../../model/configured-server.ts'
 import type { CallId, NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { asJsonText, jsonScalarAt, toJsonText } from '../../../std/json-text.ts'
+import { asJsonText, jsonScalarAt, toJsonText, mayContain } from '../../../std/json-text.ts'
 import { LightSignal, type Signal } from '../../../std/signal.ts'
 import type { AttemptOutcome, StepCall } from '../core/ports.ts'
 import { limits } from '../limits.ts'
@@ -187,7 +187,7 @@ export function makeTools(options: ToolsOptions): Tools {
       if (entry === undefined) return notListedHere(step)
       const attempt = { argumentsText, cancelled, observer }
       const { text } = entry
-      const isTask = text.includes('"taskSupport"') && jsonScalarAt(text, 'execution', 'taskSupport') === 'required'
+      const isTask = mayContain(text, '"taskSupport"') && jsonScalarAt(text, 'execution', 'taskSupport') === 'required'
       if (step.toolTask !== undefined) return callAsTask(step, entry.server, step.toolTask.era, attempt)
       const outcome = await (isTask ? callAsTask(step, entry.server, 'legacy', attempt) : callTool(step, attempt))
       return needsTasksExtension(outcome) ? callAsTask(step, entry.server, 'modern', attempt) : outcome

@@ -5,6 +5,7 @@ import {
   jsonScalarAt,
   sliceJson,
   toJsonText,
+  mayContain,
   type JsonText,
 } from '../../../std/json-text.ts'
 import { continuationMember, continuationOf } from '../../calls/stateless.ts'
@@ -77,7 +78,7 @@ export class Results {
   }
 
   #complete(result: JsonText): JsonText {
-    if (result[1] === '"' && !result.includes('"_meta"') && !result.includes('"resultType"'))
+    if (result[1] === '"' && !mayContain(result, '"_meta"') && !mayContain(result, '"resultType"'))
       return asJsonText(this.#head + result.slice(1))
     const typed =
       jsonScalarAt(result, 'resultType') === 'complete'

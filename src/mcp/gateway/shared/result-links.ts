@@ -1,13 +1,21 @@
 /** Rewrites the resource URIs in what a server sends through a combined endpoint. See `routing/links.ts`. */
 import type { ServerName } from '../../../model/ids.ts'
-import { editJson, jsonAt, jsonElements, jsonScalar, jsonScalarAt, toJsonText } from '../../../std/json-text.ts'
+import {
+  editJson,
+  jsonAt,
+  jsonElements,
+  jsonScalar,
+  jsonScalarAt,
+  toJsonText,
+  mayContain,
+} from '../../../std/json-text.ts'
 import type { JsonEdit, JsonRange, JsonText } from '../../../std/json-text.ts'
 import { labelFor, linkTo, qualifiedUri, withViewLinks, type Endpoint } from '../../routing/links.ts'
 import { MatchBudget } from '../../routing/resource-template.ts'
 
 /** Takes the result of a tool, a prompt or a task. `endpointOf` is called only if the result may hold a URI. */
 export function withLinks(server: ServerName, result: JsonText, endpointOf: () => Endpoint): JsonText {
-  if (!/"uri"|resourceUri|outputTemplate/.test(result)) return result
+  if (!mayContain(result, /"uri"|resourceUri|outputTemplate/)) return result
   const endpoint = { ...endpointOf(), budget: new MatchBudget() }
   const blocks = [
     ...elementsAt(result, ['content']),

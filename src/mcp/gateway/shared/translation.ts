@@ -1,4 +1,12 @@
-import { asJsonText, editJson, jsonAt, jsonElements, sliceJson, toJsonText } from '../../../std/json-text.ts'
+import {
+  asJsonText,
+  editJson,
+  jsonAt,
+  jsonElements,
+  sliceJson,
+  toJsonText,
+  mayContain,
+} from '../../../std/json-text.ts'
 import type { JsonEdit, JsonRange, JsonText } from '../../../std/json-text.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import { withQualifiedContents } from './result-links.ts'
@@ -18,7 +26,7 @@ export function splitTaskId(id: string): { readonly server: string; readonly own
 
 /** Translates a server's notification or request. `tasks/*` requests concern the client's tasks and are left alone. */
 export function messageToClient(server: ServerName, message: JsonText): JsonText {
-  if (!mayNameTask(message)) return message
+  if (!mayContain(message, 'taskId')) return message
   const method = stringAt(message, ['method'])?.value ?? ''
   if (method.startsWith('tasks/')) return message
   return withPrefix(server, message, [
@@ -41,7 +49,7 @@ export function isResultKind(text: string): text is ResultKind {
 export function resultToClient(server: ServerName, kind: ResultKind, result: JsonText): JsonText {
   if (kind === 'linked') return resultToClient(server, 'task-made', withQualifiedContents(server, result))
   if (kind === 'skills') return skillsToClient(server, result)
-  if (!mayNameTask(result)) return result
+  if (!mayContain(result, 'taskId')) return result
   if (kind === 'task-list') return editJson(result, taskListEdits(server, result))
   return withPrefix(server, result, [...pathsOfTask[kind], ['_meta', relatedTask, 'taskId']])
 }
@@ -54,19 +62,14 @@ export function paramsToServer(
   params: JsonText,
   { method }: { readonly method: string },
 ): JsonText {
-  if (!mayNameTask(params)) return params
+  if (!mayContain(params, 'taskId')) return params
   const paths = [['_meta', relatedTask, 'taskId'], ...(method.startsWith('tasks/') ? [['taskId']] : [])]
   return withoutPrefix(params, paths, (name) => name === server)
 }
 
 /** Translates a client's result for a server-initiated request. */
 export function answerToServer(result: JsonText, isServer: (name: string) => boolean): JsonText {
-  return mayNameTask(result) ? withoutPrefix(result, [['_meta', relatedTask, 'taskId']], isServer) : result
-}
-
-/** A cheap filter without false negatives. The member name may also be written with escapes. */
-function mayNameTask(text: string): boolean {
-  return text.includes('taskId') || /\\u00[467]/.test(text)
+  return mayContain(result, 'taskId') ? withoutPrefix(result, [['_meta', relatedTask, 'taskId']], isServer) : result
 }
 
 function withPrefix(server: ServerName, text: JsonText, paths: readonly (readonly string[])[]): JsonText {

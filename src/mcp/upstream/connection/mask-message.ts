@@ -1,5 +1,13 @@
 import { OperatingError } from '../../../model/operating-error.ts'
-import { editJson, jsonScalarAt, jsonStrings, replaceJson, sliceJson, toJsonText } from '../../../std/json-text.ts'
+import {
+  editJson,
+  jsonScalarAt,
+  jsonStrings,
+  replaceJson,
+  sliceJson,
+  toJsonText,
+  mayContain,
+} from '../../../std/json-text.ts'
 import type { JsonEdit, JsonText } from '../../../std/json-text.ts'
 import type { KnownSecrets } from '../../../std/log/known-secrets.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
@@ -57,8 +65,8 @@ const diagnostics: ReadonlySet<string> = new Set([
 
 /** A failed tool result, or a task that failed or holds such a result. */
 function isFailure(result: JsonText): boolean {
-  if (result.includes('"failed"') && jsonScalarAt(result, 'status') === 'failed') return true
-  if (!result.includes('"isError"')) return false
+  if (mayContain(result, '"failed"') && jsonScalarAt(result, 'status') === 'failed') return true
+  if (!mayContain(result, '"isError"')) return false
   return jsonScalarAt(result, 'isError') === true || jsonScalarAt(result, 'result', 'isError') === true
 }
 
