@@ -15,8 +15,8 @@ import { accessState } from '../features/security/access/state.ts'
 import { handleSignIn } from '../features/security/sign-in/handlers.ts'
 import type { NodeId } from '../model/ids.ts'
 import type { Principal } from '../model/principal.ts'
-import { ReconcileLoop } from '../state/reconcile-loop.ts'
 import { wireAuthorizationServer } from './authorization-server.ts'
+import { wireFileSection } from './file-sections.ts'
 import type { NodeBase, Parts } from './parts.ts'
 import type { AuditRecorder } from '../features/security/audit/recorder.ts'
 
@@ -118,26 +118,10 @@ function wireStartGate(parts: Parts<'consensus' | 'catchUp' | 'access' | 'peers'
 }
 
 function replicateSettings(parts: Parts<'consensus' | 'catchUp' | 'reloader' | 'events' | 'access'>): void {
-  const { access, consensus, catchUp, reloader, events, stops } = parts
-  const { policies } = access
-  const loop = new ReconcileLoop(async () => {
-    if (!catchUp.isDone) return loop.trigger(500)
-    await policies.publish()
-    const { voters = [], votersOutgoing = [], learners = [] } = consensus.status().raft?.configuration ?? {}
-    await policies.forgetDeparted([...voters, ...votersOutgoing, ...learners])
-  }, parts)
-  stops.add('access-settings', () => loop.stop())
-  consensus.onNews(() => loop.trigger(500))
-  consensus.levels.onRaised(() => {
-    policies.levelRaised()
-    loop.trigger()
-  })
-  consensus.sealer.onUnlocked(() => loop.trigger())
-  policies.onChanged(() => loop.trigger())
+  const { access, consensus, reloader, events } = parts
+  const replicateAgain = wireFileSection(parts, 'auth', access.policies)
+  consensus.sealer.onUnlocked(replicateAgain)
   const announce = (): void => void (access.isEnabled && events.publish('access-changed', {}))
-  policies.state.watch(announce)
-  reloader.handle(['auth'], (config) => () => {
-    policies.reload(config.auth)
-    announce()
-  })
+  access.policies.state.watch(announce)
+  reloader.handle(['auth'], () => announce)
 }

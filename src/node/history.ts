@@ -1,4 +1,5 @@
 /** Wires metric history into a node. */
+import { memberIdsOf } from '../cluster/raft/quorum.ts'
 import path from 'node:path'
 import { handleHistory } from '../features/observability/history/handlers.ts'
 import type { ProcessUsage } from '../features/observability/history/process-usage.ts'
@@ -32,8 +33,7 @@ export function startHistory(
 
 /** This node and every node in the Raft configuration, sorted. */
 export function memberIds({ node, consensus }: Parts<'consensus'>): NodeId[] {
-  const { voters = [], votersOutgoing = [], learners = [] } = consensus.status().raft?.configuration ?? {}
-  return [...new Set([node, ...voters, ...votersOutgoing, ...learners])].sort(compareIds)
+  return [...new Set([node, ...memberIdsOf(consensus.status().raft?.configuration)])].sort(compareIds)
 }
 
 function* nodeGauges({ consensus, servers }: Parts<'consensus' | 'servers'>): Generator<Gauge> {

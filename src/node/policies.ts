@@ -8,9 +8,9 @@ import { policiesState } from '../features/security/policies/state.ts'
 import { policyList, policyTest } from '../features/security/policies/operations.ts'
 import type { Call, Outcome } from '../mcp/calls/call.ts'
 import type { Receive } from '../mcp/calls/stages.ts'
-import { ReconcileLoop } from '../state/reconcile-loop.ts'
 import { deferred } from '../std/deferred.ts'
 import type { Stage } from '../std/stage.ts'
+import { configuredMembers, wireFileSection } from './file-sections.ts'
 import type { Parts } from './parts.ts'
 import type { PolicyEngine, PolicyEngineParts, PolicyEnginePorts } from './policy-engine.ts'
 import { watchRules } from './rule-warnings.ts'
@@ -63,7 +63,11 @@ export function wirePolicies(
     if (loading === undefined && isUsed())
       load().catch((error: unknown) => log.error('policy-engine-failed', { error }))
   }
-  replicatePolicies(parts, policies, loadIfUsed)
+  policies.onChanged(() => {
+    loadIfUsed()
+    if (policies.current.length > 0) events.publish('policies-changed', {})
+  })
+  wireFileSection(parts, 'policies', policies)
   stops.add('approval-blobs', registerApprovalBlobs(parts.blobs, state))
   state.watch(({ keys }) => {
     loadIfUsed()
@@ -101,39 +105,4 @@ export function wirePolicies(
     onDecision,
     warnings,
   }
-}
-
-function replicatePolicies(
-  parts: Parts<'catchUp' | 'consensus' | 'events' | 'reloader'>,
-  policies: DeclaredPolicies,
-  onChanged: () => void,
-): void {
-  const { catchUp, consensus, reloader, events, stops } = parts
-  const loop = new ReconcileLoop(async () => {
-    if (policies.isPublished) return
-    if (catchUp.isDone) await policies.publish(configuredMembers(parts))
-    if (!policies.isPublished) loop.trigger(500)
-  }, parts)
-  stops.add('policies', () => loop.stop())
-  const changed = (): void => {
-    loop.runNow()
-    onChanged()
-    if (policies.current.length > 0) events.publish('policies-changed', {})
-  }
-  consensus.onNews(() => policies.isPublished || loop.trigger())
-  policies.state.watch(changed)
-  consensus.levels.onRaised(() => {
-    policies.levelRaised()
-    changed()
-  })
-  reloader.handle(['policies'], (config) => () => {
-    policies.reload(config.policies)
-    changed()
-  })
-  loop.trigger()
-}
-
-function configuredMembers({ consensus }: Parts<'consensus'>): string[] {
-  const { voters = [], votersOutgoing = [], learners = [] } = consensus.status().raft?.configuration ?? {}
-  return [...voters, ...votersOutgoing, ...learners]
 }

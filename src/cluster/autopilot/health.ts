@@ -1,6 +1,6 @@
 import type { NodeId } from '../../model/ids.ts'
 import type { Term } from '../raft/entry.ts'
-import type { Configuration } from '../raft/configuration.ts'
+import { memberIdsOf } from '../raft/quorum.ts'
 import { observationGapMsMax, lagEntriesMax } from './limits.ts'
 import type { Observation } from './observation.ts'
 
@@ -30,7 +30,7 @@ export class HealthHistory {
     if (raft.term !== this.#term || nowMs - this.#observedAtMs > observationGapMsMax) this.forget()
     this.#term = raft.term
     this.#observedAtMs = nowMs
-    const members = membersOf(raft.configuration)
+    const members = memberIdsOf(raft.configuration)
     for (const since of [this.#healthySinceMs, this.#deadSinceMs]) {
       for (const node of since.keys()) if (!members.includes(node)) since.delete(node)
     }
@@ -53,10 +53,6 @@ export class HealthHistory {
       deadMs: lasting(this.#deadSinceMs, { node, holds: isDead, nowMs }),
     }
   }
-}
-
-export function membersOf({ voters, votersOutgoing, learners }: Configuration): readonly NodeId[] {
-  return [...new Set([...voters, ...votersOutgoing, ...learners])]
 }
 
 type Lasting = { readonly node: NodeId; readonly holds: boolean; readonly nowMs: number }

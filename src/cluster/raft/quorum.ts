@@ -32,6 +32,12 @@ export function isMember(configuration: Configuration, id: NodeId): boolean {
   return isVoter(configuration, id) || configuration.learners.includes(id)
 }
 
+/** All voters and learners, each once. */
+export function memberIdsOf(configuration: Configuration | null | undefined): NodeId[] {
+  const { voters = [], votersOutgoing = [], learners = [] } = configuration ?? {}
+  return [...new Set([...voters, ...votersOutgoing, ...learners])]
+}
+
 /** All voters except `self`, unique and sorted. */
 export function otherVoters(configuration: Configuration, self: NodeId): readonly NodeId[] {
   return sortedOthers([...configuration.voters, ...configuration.votersOutgoing], self)

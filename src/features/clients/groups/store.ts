@@ -1,4 +1,5 @@
 import type { GroupDefinition } from '../../../model/group.ts'
+import { FileSection } from '../../../state/file-section.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import { hasDefaults, type groupsState } from './state.ts'
@@ -16,36 +17,26 @@ type FileGroups = Readonly<Record<string, GroupDefinition>>
  * Decides which definition of each group is in force, and replicates those of this node's file. A file wins over the API,
  * and among files the last change wins. This node's own change applies here even before it is replicated.
  */
-export class GroupStore {
+export class GroupStore extends FileSection<FileGroups, ReadonlyMap<string, DefinedGroup>> {
   readonly state: ModuleHandle<typeof groupsState>
   readonly #node: string
-  readonly #changed: () => void
   #own: FileGroups
-  #current: ReadonlyMap<string, DefinedGroup> | null = null
 
-  constructor(state: GroupStore['state'], { node, groups }: { node: string; groups: FileGroups }, changed: () => void) {
+  constructor(state: GroupStore['state'], { node, groups }: { node: string; groups: FileGroups }) {
+    super()
     this.state = state
     this.#node = node
     this.#own = groups
-    this.#changed = () => {
-      this.#current = null
-      changed()
-    }
-    state.watch(this.#changed)
-  }
-
-  get current(): ReadonlyMap<string, DefinedGroup> {
-    return (this.#current ??= this.#resolve())
+    state.watch(() => this.changed())
   }
 
   reload(groups: FileGroups): void {
     this.#own = groups
-    this.#changed()
+    this.changed()
   }
 
-  /** Puts into force the tools that waited for the level. */
-  levelRaised(): void {
-    if (Object.values(this.#own).some((definition) => hasDefaults(definition))) this.#changed()
+  protected dependsOnLevel(): boolean {
+    return Object.values(this.#own).some((definition) => hasDefaults(definition))
   }
 
   warnings(): string[] {
@@ -59,7 +50,7 @@ export class GroupStore {
   }
 
   /** Also withdraws the declarations of nodes that are no longer members. */
-  async publish(members: readonly string[]): Promise<void> {
+  async replicate(members: readonly string[]): Promise<void> {
     const [state, self] = [this.state, this.#node]
     if (!state.isEnabled || !members.includes(self)) return
     for (const [name, definition] of this.#unpublished())
@@ -81,7 +72,7 @@ export class GroupStore {
     return node === this.#node && !Object.hasOwn(this.#own, name)
   }
 
-  #resolve(): Map<string, DefinedGroup> {
+  protected merge(): Map<string, DefinedGroup> {
     const { registered, declared } = this.state.tables
     const groups = new Map<string, DefinedGroup>()
     for (const name of registered.keys()) {

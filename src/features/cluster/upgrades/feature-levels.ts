@@ -1,3 +1,4 @@
+import { memberIdsOf } from '../../../cluster/raft/quorum.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { supportedFeatureLevel } from '../../../model/feature-level.ts'
 import type { LevelSupport } from '../../../model/feature-level.ts'
@@ -41,15 +42,16 @@ export class FeatureLevels {
   /** All voters and learners, sorted by id. */
   nodes(): NodeLevel[] {
     const { cluster, self } = this.#options
-    const { voters = [], votersOutgoing = [], learners = [] } = cluster.position?.configuration ?? {}
-    return [...new Set([...voters, ...votersOutgoing, ...learners])].sort(compareIds).map((id) => {
-      const support = id === self ? this.support : this.#peers.get(id)
-      return {
-        id,
-        supports: support === undefined ? null : (support.featureLevel ?? 1),
-        heldAt: support?.featureLevelMax ?? null,
-      }
-    })
+    return memberIdsOf(cluster.position?.configuration)
+      .sort(compareIds)
+      .map((id) => {
+        const support = id === self ? this.support : this.#peers.get(id)
+        return {
+          id,
+          supports: support === undefined ? null : (support.featureLevel ?? 1),
+          heldAt: support?.featureLevelMax ?? null,
+        }
+      })
   }
 
   warnings(): string[] {

@@ -2,6 +2,7 @@ import { hasAuthentication, type AuthConfig, type JwtConfig, type LoginConfig } 
 import { declaredSettings } from '../../../config/sections/authorization-server.ts'
 import { levelOf } from '../../../model/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { FileSection } from '../../../state/file-section.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Sealer } from '../../../state/sealer.ts'
 import type { Clock } from '../../../std/clock.ts'
@@ -11,15 +12,14 @@ import { isReplicated, Policy, type OwnDeclaration } from './core/policy.ts'
 import type { accessState, Declaration } from './state.ts'
 
 /** Keeps the current policy, and replicates this node's `auth` section. */
-export class PolicyStore {
+export class PolicyStore extends FileSection<AuthConfig, Policy> {
   readonly state: ModuleHandle<typeof accessState>
   readonly #options: PolicyStoreOptions
-  readonly #listeners = new Set<() => void>()
   #own: OwnDeclaration
   #login: LoginConfig | null
-  #policy: Policy | null = null
 
   constructor(options: PolicyStoreOptions) {
+    super()
     const { node, auth, hasHook, state } = options
     this.#options = options
     this.state = state
@@ -34,28 +34,33 @@ export class PolicyStore {
     this.#own = { node, declaration: isEmpty ? null : declaration }
     state.watch(({ keys, restored }) => {
       const mayBeAddition = !restored && keys.flags.size + keys.declarations.size + keys.revoked.size === 0
-      if (!mayBeAddition || ![...keys.keys].every((name) => this.#tryAdd(name))) this.#changed()
+      if (!mayBeAddition || ![...keys.keys].every((name) => this.#tryAdd(name))) this.changed()
     })
   }
 
+  /** A new key or an invitation takes nothing from anybody, and is no change. */
   #tryAdd(name: string): boolean {
     const key = this.state.tables.keys.get(name)
-    return key !== undefined && this.#policy?.tryAdd(key, this.#options.clock.now()) === true
+    return key !== undefined && this.merged?.tryAdd(key, this.#options.clock.now()) === true
   }
 
-  get current(): Policy {
+  /** Also changes when a key expires. */
+  override get current(): Policy {
     const { clock } = this.#options
-    const policy = this.#policy
+    const policy = this.merged
     if (policy?.validFrom === -Infinity && policy.validUntil === Infinity) return policy
     const now = clock.now()
     if (policy !== null && policy.validFrom <= now && now < policy.validUntil) return policy
-    return (this.#policy = new Policy(this.state.tables, this.#ownInForce(), now))
+    return (this.merged = this.merge(now))
   }
 
-  /** Puts into force the keys that waited for the level. */
-  levelRaised(): void {
+  protected merge(now = this.#options.clock.now()): Policy {
+    return new Policy(this.state.tables, this.#ownInForce(), now)
+  }
+
+  protected dependsOnLevel(): boolean {
     const { declaration } = this.#own
-    if (declaration !== null && extendedKeysIn(declaration).length > 0) this.#changed()
+    return declaration !== null && extendedKeysIn(declaration).length > 0
   }
 
   #ownInForce(): OwnDeclaration {
@@ -67,19 +72,13 @@ export class PolicyStore {
     return this.#options.hasHook
   }
 
-  /** A new key or an invitation takes nothing from anybody, and is no change. Returns a function that unsubscribes. */
-  onChanged(listener: () => void): () => void {
-    this.#listeners.add(listener)
-    return () => void this.#listeners.delete(listener)
-  }
-
   reload(auth: AuthConfig): void {
     const declaration = { ...declarationOf(auth, this.#options.hasHook) }
     // Below feature level 2 nothing else remembers that authentication is on.
     declaration.enablesAuthentication ||= this.current.isEnabled && !this.state.tables.flags.has('enabled')
     this.#own = { ...this.#own, declaration }
     this.#login = auth.login
-    this.#changed()
+    this.changed()
   }
 
   /** Null if sign-in is not configured. This node's own client applies until it is replicated. */
@@ -97,6 +96,11 @@ export class PolicyStore {
       if (error instanceof OperatingError) return null
       throw error
     }
+  }
+
+  async replicate(members: readonly string[]): Promise<void> {
+    await this.publish()
+    await this.forgetDeparted(members)
   }
 
   async publish(): Promise<void> {
@@ -120,7 +124,7 @@ export class PolicyStore {
     const login = await sealer.seal(JSON.stringify(this.#login), loginContext)
     if (declaration !== this.#own.declaration) return this.#sealLogin()
     this.#own = { node, declaration: { ...declaration, login } }
-    this.#changed()
+    this.changed()
   }
 
   /** Drops the declarations of former members, provided that this node's file has credentials to take their place. */
@@ -146,11 +150,6 @@ export class PolicyStore {
     const stored = this.state.tables.declarations.get(this.#own.node)?.declaration
     if (stored?.enablesAuthentication !== true) return []
     return ['this node has no auth section, but its earlier keys, issuer and roles still apply; see "quorate key list"']
-  }
-
-  #changed(): void {
-    this.#policy = null
-    for (const listener of this.#listeners) listener()
   }
 }
 

@@ -1,5 +1,6 @@
 import type { PolicyConfig } from '../../../config/sections/policies.ts'
 import { levelOf } from '../../../model/feature-level.ts'
+import { FileSection } from '../../../state/file-section.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import type { policiesState } from './state.ts'
@@ -11,32 +12,26 @@ export type DeclaredPolicy = PolicyConfig & { readonly nodes: readonly string[] 
  * The policies in force on this node. Those of all nodes' files add up, and for one name the file that changed last wins.
  * This node's own file applies even before it is replicated.
  */
-export class DeclaredPolicies {
+export class DeclaredPolicies extends FileSection<readonly PolicyConfig[] | null, readonly DeclaredPolicy[]> {
   readonly state: ModuleHandle<typeof policiesState>
   readonly #node: string
   #own: readonly PolicyConfig[] | null
-  #current: readonly DeclaredPolicy[] | null = null
 
   constructor(node: string, own: readonly PolicyConfig[] | null, state: ModuleHandle<typeof policiesState>) {
+    super()
     this.#node = node
     this.#own = own
     this.state = state
-    state.watch(() => (this.#current = null))
+    state.watch(() => this.changed())
   }
 
-  /** The same array until a policy changes. */
-  get current(): readonly DeclaredPolicy[] {
-    return (this.#current ??= this.#merge())
-  }
-
-  get isPublished(): boolean {
+  get #isPublished(): boolean {
     const own = this.#ownInForce()
     return own === null || sameValue(this.state.tables.declarations.get(this.#node)?.policies, own)
   }
 
-  /** Puts into force the policies that waited for the level. */
-  levelRaised(): void {
-    this.#current = null
+  protected dependsOnLevel(): boolean {
+    return this.#own?.some(readsClaims) === true
   }
 
   /** Below level 4 no node has claims, and a condition such as `has(principal.claims.x)` would let every call pass. */
@@ -47,13 +42,13 @@ export class DeclaredPolicies {
 
   reload(policies: readonly PolicyConfig[] | null): void {
     this.#own = policies ?? []
-    this.#current = null
+    this.changed()
   }
 
-  async publish(members: readonly string[]): Promise<void> {
+  async replicate(members: readonly string[]): Promise<void> {
     const node = this.#node
     const policies = this.#ownInForce()
-    if (policies === null || this.isPublished || !this.state.isEnabled || !members.includes(node)) return
+    if (policies === null || this.#isPublished || !this.state.isEnabled || !members.includes(node)) return
     await this.state.propose('declare', { node, policies, members })
   }
 
@@ -76,7 +71,7 @@ export class DeclaredPolicies {
     return warnings
   }
 
-  #merge(): DeclaredPolicy[] {
+  protected merge(): DeclaredPolicy[] {
     const files = new Map(
       this.state.tables.declarations
         .entries()
@@ -84,7 +79,7 @@ export class DeclaredPolicies {
         .map(([node, { policies }]) => [node, policies]),
     )
     const own = this.#ownInForce()
-    if (own !== null && !this.isPublished) {
+    if (own !== null && !this.#isPublished) {
       files.delete(this.#node)
       files.set(this.#node, own)
     }

@@ -8,17 +8,17 @@ const members = ['n1', 'n2']
 
 it('applies the last change of any file, and forgets a group with its last file', async () => {
   const { handle: state } = memoryState(groupsState)
-  const start = (node, groups) => new GroupStore(state, { node, groups }, () => undefined)
+  const start = (node, groups) => new GroupStore(state, { node, groups })
   await state.propose('register', { name: 'g', definition: saying('api'), ifRevision: 0 })
   const [n1, n2] = [start('n1', { g: saying('old') }), start('n2', { g: saying('old') })]
-  for (const store of [n1, n2]) await store.publish(members)
+  for (const store of [n1, n2]) await store.replicate(members)
 
   n1.reload({ g: saying('new') })
   expect([n1, n2].map(({ current }) => current.get('g').definition.instructions)).toEqual(['new', 'old'])
-  await n1.publish(members)
+  await n1.replicate(members)
   // A restart with an unchanged file is no change.
   const restarted = start('n2', { g: saying('old') })
-  await restarted.publish(members)
+  await restarted.replicate(members)
   expect(restarted.current.get('g')).toEqual({
     source: 'file',
     node: 'n1',
@@ -27,7 +27,7 @@ it('applies the last change of any file, and forgets a group with its last file'
   })
 
   n1.reload({})
-  await n1.publish(['n1'])
+  await n1.replicate(['n1'])
   expect(n1.current.size).toBe(0)
 })
 
@@ -35,13 +35,13 @@ it('leaves out a tool with defaults until every node can apply them', async () =
   const state = memoryState(groupsState)
   const find = { tool: 'tracker__search', arguments: { project: 'SUP' }, defaults: { limit: 50 } }
   const g = { ...saying(null), include: ['*'], tools: { find } }
-  const store = new GroupStore(state.handle, { node: 'n1', groups: { g } }, () => undefined)
+  const store = new GroupStore(state.handle, { node: 'n1', groups: { g } })
   const definitions = () => [store.current.get('g').definition, state.tables.declared.get('g/n1').definition]
-  await store.publish(members)
+  await store.replicate(members)
   const reduced = { ...g, tools: {}, exclude: ['tracker__search'] }
   expect([...definitions(), store.warnings().length]).toEqual([reduced, reduced, 1])
   state.raiseLevel(4)
   store.levelRaised()
-  await store.publish(members)
+  await store.replicate(members)
   expect([...definitions(), store.warnings().length]).toEqual([g, g, 0])
 })

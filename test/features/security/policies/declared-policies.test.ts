@@ -17,7 +17,7 @@ async function setUp() {
     handle,
   )
   const n2 = new DeclaredPolicies('n2', null, handle)
-  await n1.publish(members)
+  await n1.replicate(members)
   return { handle, n1, n2 }
 }
 
@@ -25,16 +25,16 @@ it('adds up the files, and prefers the one that changed last', async () => {
   const { n1, n2 } = await setUp()
   n2.reload([{ name: 'a', deny: 'new' }])
   expect(summary(n2)).toEqual(['b old n1', 'a new n1,n2'])
-  await n2.publish(members)
+  await n2.replicate(members)
   expect(summary(n1)).toEqual(summary(n2))
   n1.reload(null)
-  await n1.publish(members)
+  await n1.replicate(members)
   expect(summary(n2)).toEqual(['a new n2'])
 })
 
 it('keeps the policies of a node that restarts without the section', async () => {
   const restarted = new DeclaredPolicies('n1', null, (await setUp()).handle)
-  await restarted.publish(members)
+  await restarted.replicate(members)
   expect([restarted.current.length, restarted.warnings(members)]).toEqual([
     2,
     [expect.stringContaining('policies: []')],
@@ -43,17 +43,17 @@ it('keeps the policies of a node that restarts without the section', async () =>
 
 it("keeps a former member's policies until the next change", async () => {
   const { n2 } = await setUp()
-  await n2.publish(['n2'])
+  await n2.replicate(['n2'])
   expect(n2.warnings(['n2'])).toHaveLength(2)
   n2.reload([])
-  await n2.publish(['n2'])
+  await n2.replicate(['n2'])
   expect(n2.current).toEqual([])
 })
 
 it('enforces its own file, warns and proposes nothing while older nodes are members', async () => {
   const { handle } = memoryState(policiesState)
   const own = new DeclaredPolicies('n1', [{ name: 'a', deny: 'own' }], { ...handle, isEnabled: false })
-  await own.publish(members)
+  await own.replicate(members)
   expect([summary(own), handle.tables.declarations.size]).toEqual([['a own n1'], 0])
   expect(own.warnings(members)).toEqual([expect.stringContaining('feature level 3')])
 })
@@ -65,11 +65,11 @@ it('denies with a policy that reads claims until every node has them', async () 
     { name: 'b', when: 'has(arguments.principal.claims)', deny: 'No' },
   ]
   const [n1, n2] = [new DeclaredPolicies('n1', own, state.handle), new DeclaredPolicies('n2', null, state.handle)]
-  await n1.publish(members)
+  await n1.replicate(members)
   expect(n2.current.map(({ when }) => when)).toEqual([null, own[1].when])
   expect(n2.warnings(members)).toEqual([expect.stringMatching(/"a" denies every call.*feature level 4/)])
   state.raiseLevel(4)
   n1.levelRaised()
-  await n1.publish(members)
+  await n1.replicate(members)
   expect(n2.current).toMatchObject(own)
 })

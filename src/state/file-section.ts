@@ -1,0 +1,44 @@
+import type { NodeId } from '../model/ids.ts'
+
+/**
+ * A section of the configuration file that binds the whole cluster, such as `auth`. Each node replicates its own file's section, and
+ * merges those of all nodes into what is in force. Its own section applies on it at once, also without a quorum.
+ *
+ * A subclass has the rules of its merge and its commands, which are released formats. `node/file-sections.ts` decides when to replicate.
+ */
+export abstract class FileSection<Section, InForce> {
+  readonly #listeners = new Set<() => void>()
+  /** Null after a change, until `current` is read. */
+  protected merged: InForce | null = null
+
+  /** The same object until something changes. */
+  get current(): InForce {
+    return (this.merged ??= this.merge())
+  }
+
+  /** Returns a function that unsubscribes. */
+  onChanged(listener: () => void): () => void {
+    this.#listeners.add(listener)
+    return () => void this.#listeners.delete(listener)
+  }
+
+  /** Puts into force what waited for the level. */
+  levelRaised(): void {
+    if (this.dependsOnLevel()) this.changed()
+  }
+
+  abstract reload(section: Section): void
+
+  /** Proposes what the replicated state lacks of this node's section, and settles what former members have left. */
+  abstract replicate(members: readonly NodeId[]): Promise<void>
+
+  protected abstract merge(): InForce
+
+  /** Whether this node's section has a setting that a lower feature level holds back. */
+  protected abstract dependsOnLevel(): boolean
+
+  protected changed(): void {
+    this.merged = null
+    for (const listener of this.#listeners) listener()
+  }
+}
