@@ -3,7 +3,7 @@ import { refreshOwners } from '../features/clients/tools/list-refresh.ts'
 import { awaitStartingOwners, type WaitLimits } from '../features/clients/tools/starting-owners.ts'
 import { serverView } from '../features/servers/management/views.ts'
 import { ignoreRefusal } from '../mcp/calls/ignore-refusal.ts'
-import type { UnknownName } from '../mcp/routing/unknown-names.ts'
+import type { UnknownName } from '../mcp/routing/name-lookup.ts'
 import type { ServerName } from '../model/ids.ts'
 import { serverViewParts } from './servers.ts'
 

@@ -7,8 +7,7 @@ import type { Offer } from '../../model/offer.ts'
 import { jsonScalarAt, toJsonText, type JsonText } from '../../std/json-text.ts'
 import { withMeta } from '../protocol/modern.ts'
 import { latestSessionRevision } from '../protocol/revisions.ts'
-import type { Catalog, CatalogScope } from './catalog.ts'
-import type { ListingEntry } from './listing.ts'
+import type { Catalog } from './catalog.ts'
 
 export const connectTool = 'connect_account'
 
@@ -43,29 +42,6 @@ export function isPlaceholder(listings: { readonly initialize: JsonText | null }
 /** The personal servers whose tools this catalog does not know. */
 export function placeholdersIn({ servers }: Pick<Catalog, 'servers'>): ServerName[] {
   return [...servers.values()].filter((each) => isPlaceholder(each)).map(({ server }) => server)
-}
-
-/**
- * Finds a tool or prompt by its public name. Any `server__name` of a personal server is found, listed or not, so that a
- * caller who has not connected learns how to. A curated group serves only what it lists.
- */
-export function findEntry(
-  { servers }: Pick<Catalog, 'servers'>,
-  scope: CatalogScope,
-  { list, name }: { readonly list: 'tools' | 'prompts'; readonly name: string },
-): ListingEntry | undefined {
-  const listed = scope[list].find(name)
-  if (listed !== undefined || scope.curation !== undefined) return listed
-  const [, prefix, own] = /^(.+?)__(.+)$/s.exec(name) ?? []
-  const owner = servers.get(prefix as ServerName)
-  if (own === undefined || owner === undefined || !scope.servers.has(owner.server)) return undefined
-  if (instanceOf(owner.initialize) === undefined) return undefined
-  const text = toJsonText({ name, inputSchema: { type: 'object' } })
-  return { server: owner.server, name, own, priority: owner.priority, text }
-}
-
-export function findTool(catalog: Catalog, name: string): ListingEntry | undefined {
-  return findEntry(catalog, catalog.all, { list: 'tools', name })
 }
 
 const marker = 'quorate/personal'

@@ -1,6 +1,6 @@
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import type { ListingEntry } from '../../../mcp/routing/listing.ts'
-import { unavailableOwnerHint } from '../../../mcp/routing/unknown-names.ts'
+import { unavailableOwnerHint } from '../../../mcp/routing/name-lookup.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import type { OperationContext, View } from '../../../operations/operation.ts'

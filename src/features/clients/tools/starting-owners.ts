@@ -1,6 +1,6 @@
 /** Lets a call wait for a server whose tools are not listed yet. */
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
-import type { UnknownName } from '../../../mcp/routing/unknown-names.ts'
+import { ownersAmong, type UnknownName } from '../../../mcp/routing/name-lookup.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import type { ServerPolicy } from '../../../model/server-policy.ts'
 import type { Clock } from '../../../std/clock.ts'
@@ -46,12 +46,12 @@ export async function awaitStartingOwners(
 
 function definedOwners(
   { defined }: StartingOwnersPorts,
-  { scope, name }: UnknownName,
+  unknown: UnknownName,
   published: Catalog['servers'],
 ): Pick<ServerPolicy, 'name' | 'timeoutMs'>[] {
-  const inScope = [...defined().values()]
-    .map(({ policy }) => policy)
-    .filter((server) => scope.servers.has(server.name) || !published.has(server.name))
-  const prefixed = inScope.filter((server) => name.startsWith(`${server.name}__`))
-  return prefixed.length > 0 || scope.naming === 'always' ? prefixed : inScope
+  const servers = defined()
+  const inScope = [...servers.values()]
+    .map(({ policy }) => policy.name)
+    .filter((server) => unknown.scope.servers.has(server) || !published.has(server))
+  return ownersAmong(inScope, unknown).flatMap((server) => servers.get(server)?.policy ?? [])
 }

@@ -2,6 +2,7 @@
 import type { z } from 'zod'
 import { principalVariable } from '../../../expressions/principal.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
+import { findQualifiedTool } from '../../../mcp/routing/name-lookup.ts'
 import { placeholdersIn } from '../../../mcp/routing/personal-servers.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Principal } from '../../../model/principal.ts'
@@ -11,7 +12,6 @@ import { asJsonText } from '../../../std/json-text.ts'
 import { principalOf, type KnownKey } from '../access/core/policy.ts'
 import { judge, type Finding } from './core/judge.ts'
 import type { PolicySet } from './core/policy-set.ts'
-import { findTool } from './guards.ts'
 import type { policyTest } from './operations.ts'
 
 type TestInput = z.output<typeof policyTest.input>
@@ -46,7 +46,7 @@ export function explain(
   input: Pick<TestInput, 'tool' | 'arguments'>,
   principal: Principal | null,
 ): View<typeof policyTest.output> {
-  const entry = findTool(catalog, input.tool)
+  const entry = findQualifiedTool(catalog, input.tool)
   const rules =
     entry === undefined
       ? policies.forUnexposed(workflows, { servers: new Map() }).find(({ tool }) => tool === input.tool)

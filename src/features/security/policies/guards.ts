@@ -3,6 +3,7 @@ import type { PolicyConfig } from '../../../config/sections/policies.ts'
 import type { Call, Calls, Outcome } from '../../../mcp/calls/call.ts'
 import { emptyObject, objectAt, objectText, textAt } from '../../../mcp/protocol/modern.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
+import { findQualifiedTool } from '../../../mcp/routing/name-lookup.ts'
 import { builtinServerName } from '../../../model/builtin-server.ts'
 import type { CallId } from '../../../model/ids.ts'
 import { guardPrincipal } from '../../../model/principal.ts'
@@ -80,18 +81,9 @@ export class Guards {
   }
 }
 
-/** `server__name` works whatever the naming of `/mcp`. */
-export function findTool(catalog: Catalog, name: string): ReturnType<Catalog['all']['tools']['find']> {
-  for (const { server, tools } of catalog.servers.values()) {
-    const entry = name.startsWith(`${server}__`) ? tools.find(name.slice(server.length + 2)) : undefined
-    if (entry !== undefined) return entry
-  }
-  return catalog.all.tools.find(name)
-}
-
 /** A built-in tool would act on what the checked call says. */
-function findGuard(catalog: Catalog, name: string): ReturnType<typeof findTool> {
-  const entry = findTool(catalog, name)
+function findGuard(catalog: Catalog, name: string): ReturnType<typeof findQualifiedTool> {
+  const entry = findQualifiedTool(catalog, name)
   return entry?.server === builtinServerName ? undefined : entry
 }
 

@@ -1,6 +1,7 @@
 /** Answers what `workflow apply`, `workflow plan` and `run report` need to know about tools and their servers. */
 import { connectTool, placeholdersIn } from '../../../mcp/routing/personal-servers.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
+import { splitName } from '../../../mcp/routing/name-lookup.ts'
 import { publicName } from '../../../mcp/routing/public-name.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import type { RequestContext } from '../../../model/principal.ts'
@@ -43,11 +44,10 @@ export function makeInspector(parts: InspectorParts): Inspector {
 
   /** A server that has never started lists no tools, so it is found by the name's prefix. */
   function ownerOf(tool: string): { server: ServerName; own: string } | undefined {
-    const own = tool.slice(tool.indexOf('__') + 2)
-    const server = find(tool)
-      ? undefined
-      : ([...parts.servers().keys()] as ServerName[]).find((name) => publicName(name, own) === tool)
-    return server === undefined ? find(tool) : { server, own }
+    return (
+      find(tool) ??
+      splitName(tool).find(({ server, own }) => parts.servers().has(server) && publicName(server, own) === tool)
+    )
   }
 
   function outageOf(server: ServerName): string | null {

@@ -4,7 +4,7 @@ import type { RequestContext } from '../../../model/principal.ts'
 import type { QueuedNotification } from '../../calls/call.ts'
 import type { Catalog } from '../../routing/catalog.ts'
 import type { ListKind } from '../../routing/listing.ts'
-import type { UnknownName } from '../../routing/unknown-names.ts'
+import type { UnknownName } from '../../routing/name-lookup.ts'
 
 /** What the gateway needs from access control. Calls are authorized later, in dispatch. */
 export type GatewayAccess = {

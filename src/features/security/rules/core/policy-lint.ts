@@ -1,11 +1,11 @@
 /** Compares the patterns, guards and approvers of policies with the tools, workflows and roles that exist. */
+import { findQualifiedTool } from '../../../../mcp/routing/name-lookup.ts'
 import type { PolicyConfig } from '../../../../config/sections/policies.ts'
 import { builtinServerName, workflowServerName } from '../../../../model/builtin-server.ts'
 import type { ServerName } from '../../../../model/ids.ts'
 import { suggestion } from '../../../../std/suggestion.ts'
 import { wildcardMatcher } from '../../../../std/wildcard.ts'
 import { mayName, namesOf, type PolicySet, type ToolRules } from '../../policies/core/policy-set.ts'
-import { findTool } from '../../policies/guards.ts'
 import { conditionProblems } from './condition-lint.ts'
 import { hasKnownTools, placeOf, type Subject } from './subject.ts'
 
@@ -87,7 +87,7 @@ function* actionProblems(
   subject: Subject,
 ): Generator<string> {
   const { origin, catalog, access } = subject
-  if (check !== null && findTool(catalog, check.tool) === undefined) {
+  if (check !== null && findQualifiedTool(catalog, check.tool) === undefined) {
     const isUnknowable =
       origin === 'file' &&
       (subject.servers.length === 0 || unlisted.some((server) => mayName({ tools: [check.tool] }, server)))
