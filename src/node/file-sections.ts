@@ -8,7 +8,7 @@ import type { NodeBase, Parts } from './parts.ts'
 export function wireFileSection<Key extends 'auth' | 'groups' | 'policies'>(
   parts: Parts<'catchUp' | 'consensus' | 'reloader'>,
   key: Key,
-  section: FileSection<NodeBase['config'][Key], unknown>,
+  section: FileSection<unknown> & { reload(section: NodeBase['config'][Key]): void },
 ): () => void {
   const { catchUp, consensus, reloader, stops } = parts
   let hasReplicated = false

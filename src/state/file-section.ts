@@ -6,7 +6,7 @@ import type { NodeId } from '../model/ids.ts'
  *
  * A subclass has the rules of its merge and its commands, which are released formats. `node/file-sections.ts` decides when to replicate.
  */
-export abstract class FileSection<Section, InForce> {
+export abstract class FileSection<InForce> {
   readonly #listeners = new Set<() => void>()
   /** Null after a change, until `current` is read. */
   protected merged: InForce | null = null
@@ -26,8 +26,6 @@ export abstract class FileSection<Section, InForce> {
   levelRaised(): void {
     if (this.dependsOnLevel()) this.changed()
   }
-
-  abstract reload(section: Section): void
 
   /** Proposes what the replicated state lacks of this node's section, and settles what former members have left. */
   abstract replicate(members: readonly NodeId[]): Promise<void>

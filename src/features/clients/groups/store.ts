@@ -17,7 +17,7 @@ type FileGroups = Readonly<Record<string, GroupDefinition>>
  * Decides which definition of each group is in force, and replicates those of this node's file. A file wins over the API,
  * and among files the last change wins. This node's own change applies here even before it is replicated.
  */
-export class GroupStore extends FileSection<FileGroups, ReadonlyMap<string, DefinedGroup>> {
+export class GroupStore extends FileSection<ReadonlyMap<string, DefinedGroup>> {
   readonly state: ModuleHandle<typeof groupsState>
   readonly #node: string
   #own: FileGroups

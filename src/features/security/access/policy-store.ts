@@ -12,7 +12,7 @@ import { isReplicated, Policy, type OwnDeclaration } from './core/policy.ts'
 import type { accessState, Declaration } from './state.ts'
 
 /** Keeps the current policy, and replicates this node's `auth` section. */
-export class PolicyStore extends FileSection<AuthConfig, Policy> {
+export class PolicyStore extends FileSection<Policy> {
   readonly state: ModuleHandle<typeof accessState>
   readonly #options: PolicyStoreOptions
   #own: OwnDeclaration

@@ -12,7 +12,7 @@ export type DeclaredPolicy = PolicyConfig & { readonly nodes: readonly string[] 
  * The policies in force on this node. Those of all nodes' files add up, and for one name the file that changed last wins.
  * This node's own file applies even before it is replicated.
  */
-export class DeclaredPolicies extends FileSection<readonly PolicyConfig[] | null, readonly DeclaredPolicy[]> {
+export class DeclaredPolicies extends FileSection<readonly DeclaredPolicy[]> {
   readonly state: ModuleHandle<typeof policiesState>
   readonly #node: string
   #own: readonly PolicyConfig[] | null
