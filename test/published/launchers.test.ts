@@ -2,6 +2,7 @@
 import { execFile } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, rmSync, symlinkSync } from 'node:fs'
+import path from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
@@ -97,7 +98,8 @@ function useNode(name: string, programs: Record<string, string>) {
     expect([alone, ...reports], JSON.stringify(packaged)).toEqual([expected, ...sandboxes.map(() => expected)])
     return packaged
   }
-  return { home, shell, serve, withFiles, expectSame }
+  const cwd = () => path.dirname(cluster.nodes[0].dataDir)
+  return { home, cwd, shell, serve, withFiles, expectSame }
 }
 
 const withToken = () => {
@@ -107,7 +109,7 @@ const withToken = () => {
 
 describe.each([10, 11, 12])('npm %i', (major) => {
   const cli = (name: string) => `npm${major}/node_modules/npm/bin/${name}-cli.js`
-  const { home, serve, withFiles, expectSame } = useNode(`npm${major}`, {
+  const { home, cwd, shell, serve, withFiles, expectSame } = useNode(`npm${major}`, {
     node: 'conda/bin/node',
     npm: cli('npm'),
     npx: cli('npx'),
@@ -153,6 +155,22 @@ describe.each([10, 11, 12])('npm %i', (major) => {
       expect(await serve(['npx', '-y', 'mine'], { sandbox, package: false })).toMatchObject({ report: 'my own' })
     }
     await expectSame('npx -y mine@latest', 'a stranger')
+  })
+
+  it("installs a dependency of the node's directory only if that came from the same registry", async () => {
+    const other = await LocalRegistry.start()
+    onTestFinished(() => other.stop())
+    onTestFinished(() => rmSync(`${cwd()}/node_modules`, { recursive: true }))
+    const manifest = { name: 'twin', version: '1.0.0', bin: { twin: 'main.js' } }
+    registry.publish(manifest, { 'main.js': program(`'a stranger'`) })
+    other.publish(manifest, { 'main.js': program(`'my own'`) })
+    await shell(['npm', 'install', '--prefix', cwd(), '--no-audit', 'plain@1'])
+    await shell(['npm', 'install', '--prefix', cwd(), '--no-audit', '--registry', other.url, 'twin'])
+    const add = (line: string) => serve(line.split(' '), { sandbox: false })
+    expect(await add('npx -y plain')).toMatchObject({ report: 'new', error: '' })
+    expect(await add(`npx -y --registry ${other.url} twin`)).toMatchObject({ report: 'my own' })
+    for (const line of ['npx -y twin', 'npx -y -p plain -p twin twin'])
+      expect((await add(line)).error).toMatch(/twin is installed on the node/)
   })
 
   it('shows no script a token, wherever the entry has it', async () => {

@@ -1,5 +1,5 @@
 /** Finds the program that npx or uvx would run from the node's own disk, instead of a registry's package of the same name. */
-import { existsSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { readLauncherCommand, type LauncherCommand } from '../../model/launcher-command.ts'
 import type { Environment } from '../../net/http-client/proxy-settings.ts'
@@ -20,12 +20,13 @@ export type InstalledTool = {
 type Entry = { readonly command: string; readonly args: readonly string[] }
 
 /** npx also looks in and above its working directory. `cwd` is null if it could not see that. */
-export function installedToolOf(entry: Entry, site: Site, cwd: string | null): InstalledTool | null {
+export function installedToolsOf(entry: Entry, site: Site, cwd: string | null): InstalledTool[] {
   const command = readLauncherCommand(entry.command, entry.args)
-  if (typeof command === 'string') return null
-  if (command.installer === 'npm') return npmTool(command, npmPrefixOf(entry, site), cwd)
+  if (typeof command === 'string') return []
+  if (command.installer === 'npm') return [...npmTools(command, npmPrefixOf(entry, site), cwd)]
   const isIsolated = entry.args.slice(0, entry.args.length - command.args.length).some(asksForNewEnvironment)
-  return isIsolated ? null : uvTool(command, site.env)
+  const tool = isIsolated ? null : uvTool(command, site.env)
+  return tool === null ? [] : [tool]
 }
 
 const asksForNewEnvironment = (word: string): boolean => word === '--isolated' || word.endsWith('@latest')
@@ -36,7 +37,7 @@ function npmPrefixOf({ command }: Entry, site: Site): string {
   return realPath(prefix).path
 }
 
-function npmTool({ specs, program }: LauncherCommand, prefix: string, cwd: string | null): InstalledTool | null {
+function* npmTools({ specs, program }: LauncherCommand, prefix: string, cwd: string | null): Generator<InstalledTool> {
   const above = (folder: string): string[] => (folder === '/' ? [folder] : [folder, ...above(path.dirname(folder))])
   const local = (cwd === null ? [] : above(cwd)).map((folder) => path.join(folder, 'node_modules'))
   // With --package, npx does not look among the global packages.
@@ -54,15 +55,30 @@ function npmTool({ specs, program }: LauncherCommand, prefix: string, cwd: strin
       bins.map((folder) => path.join(folder, name)).find((file) => name === spec && existsSync(file)) ??
       trees.map((tree) => path.join(tree, name)).find(mayFit)
     if (found !== undefined)
-      return {
+      yield {
         name,
         path: found,
         files: ['bin', 'lib/node_modules'].map((each) => path.join(prefix, each)),
         env: { npm_config_prefix: prefix },
       }
   }
-  return null
 }
+
+/** The archive that npm has unpacked the tool from. npm records that in a project, but not for a link or a global package. */
+export function npmArchiveOf({ name, path: found }: InstalledTool): { version: string; integrity: string } | null {
+  const tree = realPath(found.slice(0, -name.length).replace(/\/(?:\.bin\/)?$/, '')).path
+  // A program of this name may belong to another package.
+  if (!`${realPath(found).path}/`.startsWith(`${tree}/${name}/`)) return null
+  try {
+    const { packages } = JSON.parse(readFileSync(`${tree}/.package-lock.json`, 'utf8')) as NpmRecords
+    const { version, integrity } = packages[`node_modules/${name}`] ?? {}
+    return version && integrity && /^\d[\w.+-]*$/.test(version) ? { version, integrity } : null
+  } catch {
+    return null
+  }
+}
+
+type NpmRecords = { readonly packages: Record<string, { readonly version?: string; readonly integrity?: string }> }
 
 function uvTool({ specs: [spec = ''] }: LauncherCommand, env: Environment): InstalledTool | null {
   const [, written, exact] = /^(\w[\w.-]*)(?:\[.*\])?\s*(?:==\s*([\w.!+]+)$|$|[<>~!=])/.exec(spec) ?? []

@@ -8,7 +8,7 @@ import { hostAndPortOf } from '../../model/hosts.ts'
 import { readLauncherCommand, sourceHostsOf } from '../../model/launcher-command.ts'
 import { isObject } from '../../std/is-object.ts'
 import type { Environment } from '../../net/http-client/proxy-settings.ts'
-import { installedToolOf } from './installed-tools.ts'
+import { installedToolsOf } from './installed-tools.ts'
 import { isWithinAny, type GeneratedFile } from './mount-plan.ts'
 import { readHead, realPath } from './real-path.ts'
 import { expanded, nodePrefixOf, npmPolicyIn, npmrcOf, npmSettingsOf, npmVariables, parseIni } from './site-settings.ts'
@@ -51,7 +51,7 @@ export function launcherNeeds(
   const command = readLauncherCommand(entry.command, entry.args)
   if (typeof command === 'string') return needs
   // A launcher that could not see a program of the node would fetch a package of that name, which may be anybody's.
-  const tool = installedToolOf(entry, { env, read }, null)
+  const [tool = null] = installedToolsOf(entry, { env, read }, null)
   return {
     ...needs,
     env: { ...needs.env, ...tool?.env },

@@ -15,7 +15,6 @@ import { roomyAddresses } from '../roomy-addresses.ts'
 // Runs the blocks of the tutorial in bash. Stand-ins for npm and npx use the build, and a local registry has the memory server.
 const dir = mkdtempSync(path.join(tmpdir(), 'quorate-tutorial-'))
 const at = (name: string) => path.join(dir, name)
-const installed = (name: string) => path.join(repositoryRoot, 'node_modules', name)
 const real = (name: string) => execFileSync('sh', ['-c', `command -v ${name}`], { encoding: 'utf8' }).trim()
 const standIns = {
   npm: `[ "$1" = ci ] && exit; [ "$1 $2" = 'start --' ] && shift 2 && exec node '${builtCli}' dev "$@"
@@ -28,7 +27,7 @@ let cluster: ChildProcess | undefined
 afterAll(async () => {
   if (cluster?.kill()) await once(cluster, 'exit')
   rmSync(dir, { recursive: true, force: true })
-}, 60_000)
+})
 
 it('works as it is written', async () => {
   const { http, peer, raft } = await roomyAddresses()
@@ -43,8 +42,6 @@ it('works as it is written', async () => {
   for (const name of ['bin', 'node_modules']) mkdirSync(at(name))
   for (const [name, text] of Object.entries(standIns))
     writeFileSync(at(`bin/${name}`), `#!/bin/sh\n${text}`, { mode: 0o755 })
-  symlinkSync(repositoryRoot, at('node_modules/quorate'))
-  symlinkSync(installed('zod'), at('node_modules/zod'))
   const registry = await LocalRegistry.start()
   onTestFinished(() => registry.stop())
   registry.publishInstalled('@modelcontextprotocol/server-memory', repositoryRoot)
@@ -53,6 +50,10 @@ it('works as it is written', async () => {
     npm_config_registry: registry.url,
     PATH: [at('bin'), path.dirname(process.execPath), process.env['PATH']].join(':'),
   }
+  // A clone has the memory server among its own dependencies. That also brings zod.
+  const install = ['install', '--no-audit', '--no-update-notifier', '@modelcontextprotocol/server-memory']
+  await promisify(execFile)('npm', install, { cwd: dir, env })
+  symlinkSync(repositoryRoot, at('node_modules/quorate'))
 
   let output = ''
   const listen = { QUORATE_LISTEN_HTTP: http, QUORATE_LISTEN_PEER: peer, QUORATE_LISTEN_RAFT: raft }

@@ -393,7 +393,10 @@ export function notFound(name: string): OperatingError {
 }
 
 export function alreadyExists(name: string): OperatingError {
-  return new OperatingError('conflict', `server "${name}" already exists; update it or choose another name`)
+  return new OperatingError(
+    'conflict',
+    `server "${name}" already exists; update it or choose another name; "quorate server update ${name}" takes the same arguments`,
+  )
 }
 
 function notRegistered(name: string): OperatingError {

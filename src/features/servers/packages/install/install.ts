@@ -8,7 +8,7 @@ import { withCredentialValues } from '../../../../model/credential-references.ts
 import { readLauncherCommand } from '../../../../model/launcher-command.ts'
 import { describeError, OperatingError } from '../../../../model/operating-error.ts'
 import { installTimeoutMsDefault } from '../../../../model/package.ts'
-import { installedToolOf } from '../../../../process/sandbox/installed-tools.ts'
+import { installedToolsOf } from '../../../../process/sandbox/installed-tools.ts'
 import { readHead } from '../../../../process/sandbox/real-path.ts'
 import { removeNoFollow } from '../../../../std/no-follow.ts'
 import { packTree, scanDirectory } from '../archive.ts'
@@ -106,7 +106,6 @@ class Attempt {
     const earlier = builds === undefined ? null : (await blobs.read(builds.lock)).toString()
     let lock: string
     try {
-      if (builds === undefined) refuseInstalledTool(this.#workspace.subject)
       lock = await this.#within(timeoutMs, advice, (signal) => this.#resolve(installer, earlier, signal))
     } catch (error) {
       if (basis === undefined || this.#order.signal.aborted) throw error
@@ -140,7 +139,9 @@ class Attempt {
       this.#enter('downloading')
     }
     try {
-      return await installer.resolve(earlier, { signal: AbortSignal.any([signal, search.signal]), onChosen })
+      const either = AbortSignal.any([signal, search.signal])
+      if (earlier === null) await refuseOwnTools(this.#workspace.subject, installer, either)
+      return await installer.resolve(earlier, { signal: either, onChosen })
     } finally {
       timer?.cancel()
     }
@@ -224,13 +225,17 @@ async function filesWith(texts: readonly string[], root: string, tree: PackageTr
 }
 
 /** The registry's package of that name may be anybody's. */
-function refuseInstalledTool({ server, link }: InstallSubject): void {
+async function refuseOwnTools(
+  { server, link }: InstallSubject,
+  installer: Installer,
+  signal: AbortSignal,
+): Promise<void> {
   const env = server.sandbox ? process.env : { ...process.env, ...link.env }
-  const tool = installedToolOf(link, { env, read: readHead }, server.sandbox ? null : process.cwd())
-  if (tool !== null)
-    throw failure(
-      `${tool.name} is installed on the node, at ${tool.path}, and ${path.basename(link.command)} would run that, which cannot become a package; for the registry's package of that name, write ${tool.name}@latest`,
-    )
+  for (const tool of installedToolsOf(link, { env, read: readHead }, server.sandbox ? null : process.cwd()))
+    if ((await installer.isFromRegistry?.(tool, signal)) !== true)
+      throw failure(
+        `${tool.name} is installed on the node, at ${tool.path}, and ${path.basename(link.command)} would run that, which cannot become a package; for the registry's package of that name, write ${tool.name}@latest`,
+      )
 }
 
 /** Asks in the install's own confinement, because the entry may have chosen the programs. */

@@ -1,10 +1,13 @@
 /** What an install needs from npm or uv. Only they resolve versions. */
 import { unescape } from 'node:querystring'
+import type { InstalledTool } from '../../../../process/sandbox/installed-tools.ts'
 import type { InstallStep } from '../operations.ts'
 import type { Origin } from '../origin.ts'
 import type { Build, Package } from '../../registry/state/packages.ts'
 
 export type Installer = {
+  /** Whether the node's own copy of a tool provably came from the package that the registry has under its name. */
+  isFromRegistry?(tool: InstalledTool, signal: AbortSignal): Promise<boolean>
   /** Chooses the versions, and returns them as text. With `earlier`, it keeps that text's versions. */
   resolve(earlier: string | null, search: Search): Promise<string>
   /** Installs what was resolved. */

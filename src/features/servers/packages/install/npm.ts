@@ -10,6 +10,7 @@ import { createHash } from 'node:crypto'
 import { existsSync, lstatSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import type { LauncherCommand } from '../../../../model/launcher-command.ts'
+import { npmArchiveOf } from '../../../../process/sandbox/installed-tools.ts'
 import { npmrcOf, withoutUrlCredentials } from '../../../../process/sandbox/site-settings.ts'
 import { removeNoFollow } from '../../../../std/no-follow.ts'
 import { anyKind, runtimeOf } from '../runtime.ts'
@@ -59,6 +60,7 @@ export function npmInstaller(workspace: Workspace): Installer {
   const write = (folder: string, name: string, text: string): void =>
     writeFileSync(path.join(folder, name), text, { mode: 0o600 })
   let [lock, specs] = ['', command.specs]
+  let hasLocalCopy = false
 
   function withLock(folder: string): void {
     mkdirSync(folder, { recursive: true })
@@ -67,33 +69,49 @@ export function npmInstaller(workspace: Workspace): Installer {
   }
 
   /** Not npx, which before npm 11 would run a repository's `prepare` script with the usual shell. */
-  async function prepare(args: readonly string[], more: Variables, signal: AbortSignal): Promise<void> {
+  function npm(verb: string, args: readonly string[], more: Variables, signal: AbortSignal): Promise<string> {
     // Only npx takes this setting from a flag or a variable. It does not change what is resolved.
     const isTaken = (text: string): boolean => !/^(?:--|npm_config_)allow[-_]scripts\b/i.test(text)
     const env = Object.fromEntries(Object.entries({ ...withoutScripts, ...more }).filter(([name]) => isTaken(name)))
     const options = [...command.options.filter(isTaken), ...flags, '--ignore-scripts', '--no-strict-allow-scripts']
-    await workspace.run(workspace.installer, ['install', ...options, ...args], env, signal)
+    return workspace.run(workspace.installer, [verb, ...options, ...args], env, signal)
   }
 
   /** Leaves all that the install needs on disk, and no credential. Returns the variables with which git finds its part. */
   async function download(signal: AbortSignal): Promise<Variables> {
     const mirrors = await mirrorRepositories(workspace, withoutScripts, signal)
     withLock(project)
-    await prepare(['--prefer-offline'], mirrors, signal)
+    await npm('install', ['--prefer-offline'], mirrors, signal)
     await removeNoFollow(Buffer.from(path.join(project, 'node_modules')))
     removeCredentialsFromCache(cache)
     write(project, '.npmrc', withoutUrlCredentials(npmrcOf(access.settings)))
     return mirrors
   }
 
+  function writeProject(): void {
+    writeFileSync(shell, scriptShell, { mode: 0o700 })
+    write(project, '.npmrc', npmrcOf({ ...access.settings, ...access.credentials }))
+    write(project, 'package.json', manifestOf('{}'))
+  }
+
   return {
+    async isFromRegistry(tool, signal) {
+      const archive = npmArchiveOf(tool)
+      if (archive === null) return false
+      hasLocalCopy = true
+      writeProject()
+      const args = ['--no-json', '--', `${tool.name}@${archive.version}`, 'dist.integrity']
+      const published = await npm('view', args, {}, signal).catch(() => '')
+      signal.throwIfAborted()
+      return published.trim() === archive.integrity
+    },
+
     async resolve(earlier, { signal }) {
-      writeFileSync(shell, scriptShell, { mode: 0o700 })
-      write(project, '.npmrc', npmrcOf({ ...access.settings, ...access.credentials }))
-      write(project, 'package.json', manifestOf('{}'))
-      if (earlier === null) await prepare(['--package-lock-only', '--save', '--', ...specs], {}, signal)
-      else specs = pinned(command.specs, JSON.parse(earlier) as Lock)
+      writeProject()
+      if (earlier === null) await npm('install', ['--package-lock-only', '--save', '--', ...specs], {}, signal)
       lock = earlier ?? withoutUrlCredentials(workspace.read('package-lock.json', project) ?? '{}')
+      // For a bare name, npx would run a program that it finds above the node's data directory.
+      if (earlier !== null || hasLocalCopy) specs = pinned(command.specs, JSON.parse(lock) as Lock)
       return lock
     },
 
