@@ -27,3 +27,23 @@ it('reports a server that no node can take, and waits for one whose node is stil
     /^[^\n]*"large" cannot place 1 of its replicas: n1: not enough gpu\n.*1 of 2 servers are ready\n$/,
   )
 }, 60_000)
+
+it.each(['unreachable', 'unreported', 'moved'])(
+  'takes no replica for failed that an earlier run has left %s',
+  async (cause) => {
+    const left = { node: 'n3', status: 'failed', cause, reason: 'from the earlier run' }
+    const views = [
+      { status: 'failed', replicas: [left] },
+      { status: 'ready', replicas: [left, { node: 'n1', status: 'ready', cause: null }] },
+    ]
+    let output = ''
+    await reportServers({
+      terminal: { env: {}, stderr: { write: (text) => (output += text) } },
+      config: configSchema.parse({ mcpServers: { sql: { command: 'node', placement: { replicas: 1 } } } }),
+      processes: [{ node: { id: 'n1' } }],
+      client: { call: async () => ({ servers: [{ name: 'sql', pending: null, ...views.shift() }], lines: [] }) },
+      signal: new AbortController().signal,
+    })
+    expect(output).toBe('1 of 1 servers are ready\n')
+  },
+)

@@ -24,12 +24,13 @@ export async function reportServers(cluster: DevCluster): Promise<void> {
   const total = allServersOf(cluster.config).length
   const pending = expectedReplicas(cluster)
   const blockedSince = new Map<string, number>()
+  const startedAt = performance.now()
   let ready = 0
   for (let round = 0; pending.size > 0 && !signal.aborted; round += 1) {
     await pause(Math.min(20 * round, 2000), { signal })
     try {
       for (const server of (await client.call(serverList, {})).servers) {
-        const settled = server.replicas.filter(({ status }) => status !== 'starting')
+        const settled = server.replicas.filter((each) => isSettled(each, performance.now() - startedAt))
         const blocked = server.pending?.blocked === true ? server.pending : null
         const since = blockedSince.get(server.name) ?? performance.now()
         if (blocked === null) blockedSince.delete(server.name)
@@ -46,7 +47,7 @@ export async function reportServers(cluster: DevCluster): Promise<void> {
         }
         pending.delete(server.name)
         if (serves(server)) ready += 1
-        await reportFailure(cluster, server)
+        await reportFailure(cluster, { ...server, replicas: settled })
       }
     } catch (error) {
       if (signal.aborted || (error instanceof OperatingError && error.retry !== 'never')) continue
@@ -55,6 +56,14 @@ export async function reportServers(cluster: DevCluster): Promise<void> {
   }
   if (total > 0 && !signal.aborted) say(terminal, `${ready} of ${total} servers are ready`)
 }
+
+/** The records of an earlier run say `failed` until their nodes are linked and have reported again. */
+function isSettled({ status, cause }: ServerView['replicas'][number], waitedMs: number): boolean {
+  if (status !== 'failed') return status !== 'starting'
+  return cause === 'failed' || (cause === 'unreachable' && waitedMs > unreachableGraceMs)
+}
+
+const unreachableGraceMs = 30_000
 
 /** A replica also looks blocked while the node that will take it is still joining. */
 const blockedGraceMs = 2000

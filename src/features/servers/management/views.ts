@@ -1,10 +1,11 @@
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import type { Collision } from '../../../mcp/routing/public-lists.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
-import { causeOf, isSleeping, phaseOf, type Phase, type Replica } from '../../../model/replica.ts'
+import { causeOf, isSleeping, phaseOf, type Cause, type Phase, type Replica } from '../../../model/replica.ts'
 import { isCounted, type Placement, type PlanNode } from '../placement/core/model.ts'
 import { explainExclusions } from '../placement/core/node-pool.ts'
 import { isRolloutHost } from '../registry/during-update.ts'
+import { nodeDown } from '../registry/state/replicas.ts'
 import { rolloutViewOf } from '../rollout/views.ts'
 import type { ServerView } from './operations.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
@@ -47,7 +48,7 @@ export function serverView(name: ServerName, parts: ServerViewParts): ServerView
       isServing,
       reason: isServing || reported.status === 'starting' ? reported.reason : reported.reason || reason,
       phase: parts.reachable(replica.node) ? shownPhase(replica, placement, movedFrom) : 'failed',
-      cause: parts.reachable(replica.node) ? causeOf(replica) : 'unreachable',
+      cause: parts.reachable(replica.node) ? shownCause(replica) : 'unreachable',
       health,
       breaker,
       placement: placementReason(replica.node, placement, entry),
@@ -170,6 +171,11 @@ function formerNodes(
     placement?.assignments.some((each) => each.node === node && each.state !== 'stopping') ?? true
   const former = replicas.filter((replica) => causeOf(replica) === 'moved' && !isAssigned(replica.node))
   return pending?.blocked === false || former.length < replicas.length ? former.map(({ node }) => node) : []
+}
+
+/** A node that was down and is reachable again has yet to report its replicas. */
+function shownCause(replica: Replica): Cause | null {
+  return replica.reason === nodeDown ? 'unreported' : causeOf(replica)
 }
 
 function shownPhase(replica: Replica, placement: Placement | undefined, movedFrom: readonly string[]): Phase {

@@ -117,4 +117,4 @@ export class Replicas {
 
 /** The limit for all servers on all nodes together. */
 const replicasMax = 16_384
-const nodeDown = 'its node is down'
+export const nodeDown = 'its node is down'
