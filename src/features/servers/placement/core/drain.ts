@@ -59,7 +59,7 @@ export function forecastDrain(current: DrainInput, node: string): DrainEffect[] 
       return drain.effectOfLoss(server, () => drain.whyNoTarget(server, settled))
     const [before, all] = [hostsIn(current.placements.get(name)), hosts.join(', ')]
     const to = hosts.filter((host) => !before.includes(host)).join(', ') || all
-    const how = leaseMs > 0 ? 'it stops first, and calls wait for its start' : 'it serves here until it is ready there'
+    const how = leaseMs > 0 ? stopsFirst : 'it serves here until it is ready there'
     return [{ server: name, kind: 'moves', reason: `to ${to}; ${how}` }]
   })
   return [
@@ -67,6 +67,9 @@ export function forecastDrain(current: DrainInput, node: string): DrainEffect[] 
     ...current.unplaced.flatMap((server) => drain.effectOfLoss(server, () => drain.whyNoReplica(server))),
   ]
 }
+
+/** The planner chooses only after the stop, so servers that stop in another order may swap their nodes. */
+const stopsFirst = 'it stops first, and calls wait for its start, there or on a node that is better by then'
 
 /** Runs the planner until it has nothing left to move. A drain request clears earlier failures, so they are ignored. */
 function settle(input: DrainInput): Map<string, Placement> {
