@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { simulate } from '../world/cluster.ts'
+import { isolate, simulate } from '../world/cluster.ts'
 
 /** `unlock` gives the process a further tool, and says nothing. */
 function notes(lists) {
@@ -111,6 +111,37 @@ it('tells a caller whose call a thawed node has run on a process that was replac
     expect((await call('unlock', { machine })).error).toContain('lost')
     expect((await call('unlock', { machine })).error).toBeUndefined()
   }))
+
+it.each(['fail', 'notify'])(
+  'repeats the notice of lostState: %s with a call whose first answer was lost between nodes',
+  (lostState) => {
+    const entry = {
+      isolation: 'principal',
+      lostState,
+      placement: { where: { node: 'n1' } },
+      tools: { read: { readOnly: true } },
+    }
+    return scenario({ entry, nodes: 3 }, async ({ cluster, key, call }) => {
+      const [host, machine] = cluster.machines
+      const read = async () =>
+        JSON.stringify((await cluster.send(key, 'POST /tools/notes__read/call', {}, { machine })).body)
+      await call('unlock', { machine })
+      await cluster.admin('POST /servers/notes/restart', {})
+      await cluster.time.sleep(30_000)
+      const thaw = host.freeze()
+      const repeated = read()
+      await cluster.time.sleep(100)
+      const repair = isolate(cluster, host.id)
+      thaw()
+      await cluster.time.sleep(5000)
+      repair()
+      expect(await repeated).toContain('stateLost')
+      const next = await read()
+      expect(next).toContain('"ok"')
+      expect(next).not.toContain('stateLost')
+    })
+  },
+)
 
 describe("a session's own process", () => {
   async function openSession(cluster, key, capabilities = {}) {

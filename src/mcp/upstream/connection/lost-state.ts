@@ -8,6 +8,7 @@
  */
 import type { Revocations } from '../../../model/caller.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { CallId } from '../../../model/ids.ts'
 import { isGuardCall } from '../../../model/principal.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
@@ -78,6 +79,25 @@ export function callerContinuity(
     follow: (process) => records.follow({ ...use, process }),
   }
 }
+
+/** The latest calls that were given the notice. If an answer is lost between nodes, the call may come again under its id. */
+export class NoticeCarriers {
+  #calls: readonly CallId[] = []
+
+  has({ id }: Call): boolean {
+    return this.#calls.includes(id)
+  }
+
+  /** As `Continuity.follow`. */
+  follow(continuity: Continuity, process: string, { id }: Call): boolean {
+    const wasBroken = continuity.follow(process)
+    if (wasBroken) this.#calls = [...this.#calls.slice(1 - carriersMax), id]
+    return wasBroken
+  }
+}
+
+/** One for each client and each run that a caller's record can name. */
+const carriersMax = 128
 
 /** Tells the clients of one caller apart, so that each is told. */
 export function clientKeyOf({ client, context, origin }: Pick<Call, 'client' | 'context' | 'origin'>): string {

@@ -22,6 +22,7 @@ import {
   isAttended,
   lostDuring,
   lostState,
+  NoticeCarriers,
   withNotice,
   type Continuity,
 } from '../connection/lost-state.ts'
@@ -92,6 +93,7 @@ export class ConnectionLoop {
   /** Connections that accept no calls and have not closed yet. */
   readonly #closing = new Set<McpConnection>()
   /** Set exactly while the lifecycle is active. */
+  readonly #carriers = new NoticeCarriers()
   #attempt: Attempt | null = null
   #process: string | null = null
   /** The server's own error for the last attempt, which calls get during the backoff. */
@@ -153,7 +155,8 @@ export class ConnectionLoop {
     try {
       for (let tries = 1; tries <= 2; tries += 1) {
         // Calls that wait for the same new process were all made before the client could know of it.
-        const wasBroken = this.connection === null && continuity?.isBroken(this.process) === true
+        const wasBroken =
+          (this.connection === null && continuity?.isBroken(this.process) === true) || this.#carriers.has(call)
         const failure = this.connection === null ? await this.#openFor(deadline, cancelled) : null
         if (cancelled.aborted) return { kind: 'cancelled' }
         const [attempt, connection] = [this.#attempt, this.connection]
@@ -165,7 +168,7 @@ export class ConnectionLoop {
         if (followed !== undefined && !owesNotice) {
           // A caller that has gone may never read its notice, so its next call gets one too.
           const mayMiss = !isAttended(call, listener) && followed.isBroken(this.process)
-          if ((mayMiss ? isRefused(call, attempt) : followed.follow(this.process)) || wasBroken)
+          if ((mayMiss ? isRefused(call, attempt) : this.#carriers.follow(followed, this.process, call)) || wasBroken)
             return lostState(server.name)
         }
         const time = callTime(call, server, deadline - clock.monotonic())
@@ -176,14 +179,15 @@ export class ConnectionLoop {
           attempt.hasAnswered = true
           if (!owesNotice) return outcome
           const { result, isTold } = withNotice(outcome.result, call)
-          if (isTold && listener.hasCaller && attempt === this.#attempt) followed.follow(this.process)
+          if (isTold && listener.hasCaller && attempt === this.#attempt)
+            this.#carriers.follow(followed, this.process, call)
           return { kind: 'result', result }
         }
         if (outcome.kind === 'error') this.#options.audience.refused?.(call, outcome.error)
         if (outcome.kind !== 'unknown') return outcome
         attempt.monitor?.suspect()
         if (followed === undefined || attempt === this.#attempt || this.#lifecycle.phase === 'stopped') return outcome
-        if (isAttended(call, listener)) followed.follow(this.process)
+        if (isAttended(call, listener)) this.#carriers.follow(followed, this.process, call)
         return attempt.hasAnswered || owesNotice ? lostDuring(outcome.error) : outcome
       }
       return { ...notSent(server.name, 'lost two sessions in a row'), kind: 'rejected' }
