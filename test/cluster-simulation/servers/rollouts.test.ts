@@ -2,7 +2,7 @@
 import { expect, it, vi } from 'vitest'
 import { acceptsCalls, isSleeping } from '../../../src/model/replica.ts'
 import { bySuite } from '../../suite.ts'
-import { changeLeader, injectLosses, runningMachines } from '../world/cluster.ts'
+import { changeLeader, injectLosses, runningMachines, simulate } from '../world/cluster.ts'
 import { onFourNodes, replicaOn, slowStartMs, zoneOf } from './four-nodes.ts'
 
 vi.setConfig({ testTimeout: 600_000 })
@@ -245,4 +245,14 @@ it('keeps the last ten versions, and among them the one to return to', () =>
     await cluster.admin('DELETE /servers/s')
     await cluster.time.sleep(1000)
     expect([versions(), world.processes()]).toEqual([[], []])
+  }))
+
+it('takes no version for proven on a node that has shut its servers down', () =>
+  simulate({ nodes: 1, scripts: { idle: () => ({ tools: {} }) } }, async (cluster) => {
+    await cluster.admin('POST /servers', { name: 's', command: 'idle' })
+    await cluster.serverWhen('s', ({ isServing }) => isServing)
+    await cluster.admin('PATCH /servers/s', { command: 'absent' })
+    await cluster.machines[0].parts.servers.upstreams.stop()
+    await cluster.time.sleep(10_000)
+    expect((await cluster.admin('GET /servers/s')).rollout.status).toBe('running')
   }))

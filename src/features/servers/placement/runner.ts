@@ -192,6 +192,8 @@ export class Runner {
     replica.command({ kind: 'run', spec, gate, idleMs })
     if (!hasTurn) return
     const { trial, current, draining } = replica.state
+    // A node that is shutting down starts nothing, and so has proved nothing.
+    if (trial === null && current === null) return
     // A failure after the trial ends a rollout that has replaced a working replica.
     const wasWorking = rollout?.steps.find(({ node }) => node === this.#options.node)?.replaces === 'ready'
     if (turn === 'next' && wasWorking && current?.phase === 'failed' && !keepsProcess(entry, current.spec))
