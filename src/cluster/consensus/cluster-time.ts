@@ -7,7 +7,7 @@
  *
  * An even number of clocks has two medians. A node keeps to the one nearer to its time so far. A node that has just started
  * takes the earlier one, because a time that is too early can be corrected. A node without peers follows a jump of its own
- * clock once the jump has lasted.
+ * clock once the jump has lasted. A learner adds its own clock while it has read only one of several voters, or an even number.
  */
 import type { NodeId } from '../../model/ids.ts'
 import { frameTypes } from '../../net/wire/frame-types.ts'
@@ -98,8 +98,10 @@ export class ClusterTime {
     const { self, voters, jumped } = this.#options
     const counted = voters() ?? [self, ...this.#readings.keys()]
     const before = this.#epochMs
-    if (counted.some((node) => this.#readings.has(node)))
-      this.#followMedian(counted.flatMap((node) => this.#epochOf(node) ?? []))
+    const known = counted.filter((node) => node === self || this.#readings.has(node))
+    const isUndecided = counted.length > 1 && (known.length === 1 || known.length % 2 === 0)
+    const compared = isUndecided && !known.includes(self) ? [...known, self] : known
+    if (known.some((node) => node !== self)) this.#followMedian(compared.flatMap((node) => this.#epochOf(node) ?? []))
     else this.#followOwn()
     if (Math.abs(this.#epochMs - before) > clockToleranceMs) jumped()
   }

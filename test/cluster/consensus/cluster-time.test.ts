@@ -118,3 +118,19 @@ it('has a single node ignore a brief jump, and follow one that lasts', () => {
   run(12_000)
   expect(errors()).toEqual([hour])
 })
+
+it.each([hour, -hour])('lets a learner decide between two voters, of which the first is wrong by %i ms', (error) => {
+  const clock = { now: () => start, monotonic: () => 0 }
+  const time = new ClusterTime({
+    self: 'n3',
+    clock,
+    voters: () => ['n1', 'n2'],
+    linked: () => [],
+    send() {},
+    jumped() {},
+  })
+  time.received('n1', start + error)
+  expect(time.now()).toBeLessThanOrEqual(start)
+  time.received('n2', start)
+  expect(time.now()).toBe(start)
+})
