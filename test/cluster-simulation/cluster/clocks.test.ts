@@ -90,3 +90,12 @@ it('expires no key on a node that starts alone with a clock that is ahead', () =
     await cluster.start()
     expect((await cluster.send(key, 'GET /whoami', undefined, { machine: first })).status).toBe(200)
   }))
+
+it("ends a step's sleep within a minute once clocks that were behind are corrected", () =>
+  simulate({ nodes: 1 }, async (cluster) => {
+    const { id } = await cluster.admin('POST /runs', { definition: { steps: { a: { sleepMs: 12 * minute } } } })
+    await cluster.time.sleep(1000)
+    cluster.machines[0].clockOffsetMs = 12 * minute
+    await cluster.time.sleep(1.5 * minute)
+    expect((await cluster.admin(`GET /runs/${id}`)).status).toBe('succeeded')
+  }))

@@ -9,7 +9,7 @@ type Pass = () => Promise<number | null> | number | null
 
 const retryMs = 250
 /** Timers overflow after 24 days, and the wall clock may be adjusted meanwhile. */
-export const timerMaxMs = 3_600_000
+const timerMaxMs = 3_600_000
 
 export class Job {
   readonly #name: string

@@ -5,6 +5,7 @@ import { ValueError } from '../../../expressions/budget.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { LightSignal } from '../../../std/signal.ts'
+import { atWallTime } from '../../../std/wall-timer.ts'
 import type { RunBlobs } from '../blobs/run-blobs.ts'
 import { isRunInDoubt } from '../core/compensation.ts'
 import { RunEngine, type Turn } from '../core/engine.ts'
@@ -28,7 +29,6 @@ import { signalRound } from '../state/signals.ts'
 import type { Attempts } from './attempts.ts'
 import type { Committer } from './committer.ts'
 import type { Definitions } from './definitions.ts'
-import { timerMaxMs } from './job.ts'
 import type { Liveness } from './liveness.ts'
 import type { RuntimeOptions } from './options.ts'
 import { RunAffinity } from './run-affinity.ts'
@@ -327,11 +327,10 @@ export class OwnedRun {
         () => this.stop(),
       )
     } else {
-      const delayMs = Math.min(timerMaxMs, Math.max(0, effect.at - options.clock.now()))
       this.#timers.get(task)?.cancel()
       this.#timers.set(
         task,
-        options.clock.after(delayMs, () => this.#push({ kind: 'timer', task })),
+        atWallTime(options.clock, effect.at, () => this.#push({ kind: 'timer', task })),
       )
     }
   }
