@@ -67,14 +67,15 @@ export function onRolloutTargets(server: PlanServer, entry?: RegistryEntry, plac
 
 /**
  * Whether a move would lose state that callers rely on beyond a session. That holds for a stdio server with writing tools if it has
- * one replica, or if each principal has its own. Other replicas already differ between sessions, and a move waits for those.
+ * one replica, or if each caller has its own. Other replicas already differ between sessions, and a move waits for those.
  */
 export function holdsState(
   { policy, placement }: Pick<RegistryEntry, 'policy' | 'placement'>,
   replicas: Iterable<Pick<Replica, 'offer'>>,
 ): boolean {
-  if (policy.transport !== 'stdio' || (placement.replicas !== 1 && effectiveAffinity(policy) !== 'principal'))
-    return false
+  // With `isolation: session`, a caller without a session has a process too, and no move can wait for that to end.
+  const isPerCaller = effectiveAffinity(policy) === 'principal' || policy.isolation === 'session'
+  if (policy.transport !== 'stdio' || (placement.replicas !== 1 && !isPerCaller)) return false
   return writingToolsOf(policy, replicas).length > 0
 }
 
