@@ -129,7 +129,12 @@ export function loadListingsFirst({
 }: Parts<'listingLoader' | 'ownListings'>): Stage<Invoke> {
   const load = async (invocation: Invocation, next: Invoke): Promise<unknown> => {
     const { request } = invocation.context
-    await Promise.all([listingLoader.load(request), ownListings.load(request, { list: 'tools' })])
+    const { readsCatalog } = invocation.operation
+    let text: string | undefined
+    const isNamed = (server: string): boolean =>
+      typeof readsCatalog !== 'object' ||
+      (text ??= JSON.stringify(invocation.input?.[readsCatalog.namedIn] ?? '')).includes(`${server}__`)
+    await Promise.all([listingLoader.load(request, isNamed), ownListings.load(request, { list: 'tools' })])
     return next(invocation)
   }
   return (next) => (invocation) => (invocation.operation.readsCatalog ? load(invocation, next) : next(invocation))

@@ -46,8 +46,11 @@ export type Operation<Input extends z.ZodType = z.ZodType, Output extends z.ZodT
    * A list has no `field`, and filters by `context.isVisible`.
    */
   readonly owned?: { readonly kind: string; readonly field?: string }
-  /** Its result depends on the caller's catalog, so the caller's listings of personal servers are fetched first. */
-  readonly readsCatalog?: true
+  /**
+   * Its result depends on the caller's catalog, so the caller's listings of personal servers are fetched first. With `namedIn`, only
+   * the tools that this input field names need to be current.
+   */
+  readonly readsCatalog?: true | { readonly namedIn: string }
   readonly audit?: AuditRule
   /**
    * Marks client work, which a drained node refuses. With `wait`, a drain also waits for it to finish. Operator requests

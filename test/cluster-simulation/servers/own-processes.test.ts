@@ -18,12 +18,12 @@ function notes(lists) {
   }
 }
 
-function scenario({ entry, config = {}, nodes = 1 }, play) {
+function scenario({ entry, config = {}, nodes = 1, roles = ['client'] }, play) {
   const lists = []
   return simulate({ nodes, config, scripts: { notes: notes(lists) } }, async (cluster) => {
     await cluster.admin('POST /servers', { name: 'notes', command: 'notes', ...entry })
     await cluster.serverWhen('notes', ({ isServing }) => isServing)
-    const { key } = await cluster.admin('POST /keys', { name: 'ada', roles: ['client'] })
+    const { key } = await cluster.admin('POST /keys', { name: 'ada', roles })
     await cluster.time.sleep(500)
     async function call(tool, options?) {
       const startedAt = cluster.time.elapsed
@@ -142,6 +142,39 @@ it.each(['fail', 'notify'])(
     })
   },
 )
+
+it('starts a one-off run without waiting for a restarted personal server that it does not name', () =>
+  scenario(
+    { entry: { env: { T: '${personal:token}', START_MS: '3000' } }, roles: ['admin'] },
+    async ({ cluster, key, call }) => {
+      await cluster.must(key, 'PUT /credentials/token?personal=true', { value: 'token-1' })
+      await call('read')
+      await cluster.time.sleep(1000)
+      await cluster.admin('POST /servers/notes/restart', {})
+      await cluster.time.sleep(500)
+      const waitOf = async (step) => {
+        const startedAt = cluster.time.elapsed
+        await cluster.must(key, 'POST /runs', { definition: { steps: { step } } })
+        return cluster.time.elapsed - startedAt
+      }
+      expect(await waitOf({ value: 1 })).toBeLessThan(1000)
+      expect(await waitOf({ tool: 'notes__read' })).toBeGreaterThan(1000)
+    },
+  ))
+
+it("keeps a caller's process of a server with isolation: 'session' where a move would improve the balance", () =>
+  scenario({ entry: { isolation: 'session', placement: { replicas: 2 } }, nodes: 3 }, async ({ cluster }) => {
+    const hosts = async () => (await cluster.admin('GET /servers/notes')).replicas.map(({ node }) => node)
+    const before = await hosts()
+    for (const name of ['a', 'b'])
+      await cluster.admin('POST /servers', {
+        name,
+        command: 'notes',
+        placement: { replicas: 1, where: { node: before[0] } },
+      })
+    await cluster.time.sleep(120_000)
+    expect(await hosts()).toEqual(before)
+  }))
 
 describe("a session's own process", () => {
   async function openSession(cluster, key, capabilities = {}) {

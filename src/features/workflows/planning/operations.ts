@@ -39,7 +39,7 @@ export const runExecute = defineOperation({
   output: run.partial({ steps: true }).extend({ warnings: z.array(z.string()) }),
   permission: 'use',
   mutates: true,
-  readsCatalog: true,
+  readsCatalog: { namedIn: 'definition' },
   audit: { hidesArguments: true, fields: (_, started) => ({ run: (started as { id: string } | undefined)?.id }) },
   tool: { name: 'execute_workflow', tier: 'all', isPlanning: true },
   idempotencyKey: true,

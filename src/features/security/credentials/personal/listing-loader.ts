@@ -38,9 +38,12 @@ export class ListingLoader {
     ))
   }
 
-  /** Resolves when the listings have reached this node, or after a few seconds. A later arrival is announced. Never rejects. */
-  async load(context: RequestContext): Promise<void> {
-    const { personal, runningInstances, mayUse } = this.#ports
+  /**
+   * Resolves when the listings have reached this node, or after a few seconds. A later arrival is announced. Never rejects. For a
+   * server that the request does not name, listings from an earlier start will do.
+   */
+  async load(context: RequestContext, isNamed: (server: ServerName) => boolean = () => true): Promise<void> {
+    const { personal, runningInstances, mayUse, catalogOf } = this.#ports
     const account = this.servers.length === 0 ? null : personal.owners.accountOf(context.principal)
     if (account === null) return
     const { offers } = personal.state.tables
@@ -48,6 +51,7 @@ export class ListingLoader {
       const { name } = server
       const instances = runningInstances(name)
       if (instances.length === 0 || instances.includes(offers.get(`${account}/${name}`)?.instance ?? '')) return []
+      if (offers.has(`${account}/${name}`) && !isNamed(name) && catalogOf(context).all.naming === 'always') return []
       const versions = this.#credentialVersions(server, account, context)
       if (versions === null || !mayUse(context, name)) return []
       return [this.#attempt(JSON.stringify([account, instances, versions]), name, context)]
