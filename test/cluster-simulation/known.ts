@@ -1,5 +1,6 @@
 /** Faults of the product that the seeds find and that are not mended yet. They are reported, but fail no seed. Keep this list short. */
 import type { Stage } from './stage.ts'
+import { outages } from './troubles.ts'
 
 type Known = { what: string; matches: (stage: Stage, call) => boolean }
 
@@ -28,3 +29,17 @@ export const knownInPlannedChanges: Known[] = [
       troubles.between(began, ended, ['drain', 'members']),
   },
 ]
+
+/** Whether a write was lost without a notice because the cluster had no majority to record the client's first process. */
+export function isKnownLoss({ cluster, troubles, knownFaults }: Stage, { client, ended }): boolean {
+  const lacksMajority = (at: number): boolean =>
+    2 * cluster.machines.filter(({ id }) => troubles.between(at, at, outages, id)).length >= cluster.machines.length
+  const writes = client.calls.filter((call) => call.tool === 'put' && !call.error && call.ended <= ended)
+  const isKnown =
+    client.state !== 'durable' &&
+    writes.every((write) => lacksMajority(write.ended)) &&
+    troubles.between(ended, Infinity, ['down'])
+  if (isKnown)
+    knownFaults.add('a first process that starts without a majority has no record, so its loss has no notice')
+  return isKnown
+}

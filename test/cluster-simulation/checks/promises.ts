@@ -32,7 +32,7 @@ export function wrongEffects(calls, effects: string[]): string[] {
 }
 
 /** A client reads its own writes, or is told that they are gone. */
-export function lostWrites(calls): string[] {
+export function lostWrites(calls, isExcused = (_write) => false): string[] {
   // Each workflow run is a new client, so only a durable write is its own.
   const isPromised = ({ kind, state }) =>
     state === 'durable' || (state !== 'shared' && kind !== 'workflow' && kind !== 'one-off')
@@ -52,6 +52,7 @@ export function lostWrites(calls): string[] {
     return own
       .filter((call) => call.client === client && call.tool === 'put' && !call.error && call.ended < began)
       .filter((write) => !words.has(write.word) && !notices.some(({ ended }) => ended > write.began))
+      .filter((write) => !isExcused(write))
       .slice(0, 1)
       .map(({ word }) => `a ${client.kind} client with ${client.state} state lost ${word} and was not told`)
   })

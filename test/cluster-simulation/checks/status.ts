@@ -90,7 +90,13 @@ const alertGrounds = {
   reload_failed: mayFailReload,
   approval_pending: (stage) => stage.hasApprovals,
   run_failed: (stage, workflow) =>
-    workflow === 'saga' || stage.troubles.within(Infinity, outages) || stage.calls.some((call) => call.error),
+    workflow === 'saga' ||
+    stage.troubles.within(Infinity, outages) ||
+    stage.calls.some((call) => call.error) ||
+    // A caller whose key was revoked no longer sees the end of its run.
+    stage.cluster.lines.some(
+      ({ event, fields }) => event === 'run-finished' && fields.workflow === workflow && fields.status === 'failed',
+    ),
   run_stuck: (stage) =>
     stage.troubles.within(Infinity, [...outages, 'crash']) || stage.plan.servers.some(({ flaw }) => flaw !== 'none'),
 }
