@@ -28,6 +28,16 @@ export const knownInPlannedChanges: Known[] = [
       troubles.between(client.calls[0].began, client.calls[0].ended, ['drain', 'members']) &&
       troubles.between(began, ended, ['drain', 'members']),
   },
+  {
+    what: "an unused shared process makes way for a session's own, so the first run that comes to that replica starts it again",
+    matches(stage, { client, error }) {
+      const { isolation, replicas } = stage.server(client.server)
+      const hasEditor = stage.clients.some((each) => each?.server === client.server && each.kind === 'editor')
+      return (
+        !error && isolation === 'auto' && replicas !== 1 && hasEditor && ['workflow', 'one-off'].includes(client.kind)
+      )
+    },
+  },
 ]
 
 /** Whether a write was lost without a notice because the cluster had no majority to record the client's first process. */

@@ -18,7 +18,7 @@ export function boxes(stage: Stage) {
     const given = link.kind === 'http' ? link.url : `${link.env.VERSION} ${link.args.join(' ')}`
     const credential = link.headers?.['x-credential'] ?? link.env?.CREDENTIAL
     if (given.includes('operator')) stage.sights.push({ mark: 'the operator', text: credential })
-    if (process.packageRelease === unwantedRelease)
+    if (process.packageRelease === unwantedRelease && !hasRetriedInstall(stage, name))
       stage.cluster.violate('effects', `${name} runs a release that nobody has asked for`)
     if (given.includes('bad')) throw new Error('unknown version')
     if (options.start === 'one-machine' && !installedOn.has(name)) installedOn.set(name, machine.id)
@@ -52,6 +52,13 @@ export function boxes(stage: Stage) {
       stopMs: options.flaw === 'slow-stop' ? 1500 : 5,
     }
   }
+}
+
+/** An install that somebody has asked for may fail, and succeed only after the registry has moved on. */
+function hasRetriedInstall({ cluster }: Stage, server: string): boolean {
+  const jobsWith = (wanted: string) =>
+    cluster.lines.flatMap(({ event, fields }) => (event === wanted && fields.server === server ? [fields.job] : []))
+  return jobsWith('package-install-ended').some((job) => jobsWith('package-install-failed').includes(job))
 }
 
 /** A frozen node cannot stop its server. One that is cut off may keep a volume's server, whose commits are fenced. */
