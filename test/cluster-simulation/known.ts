@@ -29,27 +29,61 @@ export const knownInPlannedChanges: Known[] = [
       troubles.between(began, ended, ['drain', 'members']),
   },
   {
-    what: "an unused shared process makes way for a session's own, so the first run that comes to that replica starts it again",
+    what: "an unused shared process makes way for a session's own, also after an update, so its next call starts it again",
     matches(stage, { client, error }) {
       const { isolation, replicas } = stage.server(client.server)
       const hasEditor = stage.clients.some((each) => each?.server === client.server && each.kind === 'editor')
-      return (
-        !error && isolation === 'auto' && replicas !== 1 && hasEditor && ['workflow', 'one-off'].includes(client.kind)
+      return !error && isolation === 'auto' && replicas !== 1 && hasEditor && client.state === 'shared'
+    },
+  },
+  {
+    what: 'a call waits through every one of several updates in a row of a slow server that holds a device',
+    matches(stage, { client: { server }, error, began, ended }) {
+      const trials = stage.cluster.lines.filter(
+        ({ at, event, fields }) =>
+          event === 'replica-trial-starting' && fields.server === server && at > began && at < ended,
       )
+      return error?.code === 'abandoned' && stage.server(server).device && trials.length >= 3
     },
   },
 ]
 
-/** Whether a write was lost without a notice because the cluster had no majority to record the client's first process. */
-export function isKnownLoss({ cluster, troubles, knownFaults }: Stage, { client, ended }): boolean {
-  const lacksMajority = (at: number): boolean =>
-    2 * cluster.machines.filter(({ id }) => troubles.between(at, at, outages, id)).length >= cluster.machines.length
-  const writes = client.calls.filter((call) => call.tool === 'put' && !call.error && call.ended <= ended)
-  const isKnown =
-    client.state !== 'durable' &&
-    writes.every((write) => lacksMajority(write.ended)) &&
-    troubles.between(ended, Infinity, ['down'])
-  if (isKnown)
-    knownFaults.add('a first process that starts without a majority has no record, so its loss has no notice')
-  return isKnown
+/** Writes that are lost without a notice. */
+export const knownLosses: Known[] = [
+  {
+    what: 'a first process that starts without a majority has no record, so its loss has no notice',
+    matches({ cluster: { machines }, troubles }, { client, ended }) {
+      const lacksMajority = (at: number): boolean =>
+        2 * machines.filter(({ id }) => troubles.between(at, at, outages, id)).length >= machines.length
+      const writes = client.calls.filter((call) => call.tool === 'put' && !call.error && call.ended <= ended)
+      return (
+        client.state !== 'durable' &&
+        writes.every((write) => lacksMajority(write.ended)) &&
+        troubles.between(ended, Infinity, ['down'])
+      )
+    },
+  },
+  {
+    what: 'a keyed call outlives its client, and may then move the process and take the notice',
+    matches: (_, { client, began }) =>
+      client.kind === 'http' &&
+      client.state === 'principal' &&
+      client.calls.some(({ error, ended }) => error?.code === 'abandoned' && ended < began && began - ended < 10_000),
+  },
+]
+
+/** Calls that fail while a status says that their server serves. */
+export const knownInStatus: Known[] = [
+  {
+    what: "a node's status does not show the open breaker of another node",
+    matches: (stage, { client, error }) =>
+      stage.server(client.server).flaw === 'hangs' && /circuit breaker/.test(error.message),
+  },
+]
+
+/** Notes the fault, if it is one of these. */
+export function isKnown(faults: Known[], stage: Stage, call): boolean {
+  const known = faults.find(({ matches }) => matches(stage, call))
+  if (known !== undefined) stage.knownFaults.add(known.what)
+  return known !== undefined
 }

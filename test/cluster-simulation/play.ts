@@ -15,7 +15,7 @@ import { checkRecovery, checkRuns } from './checks/recovery.ts'
 import { watchStatus } from './checks/status.ts'
 import { pairsOf } from './coverage.ts'
 import { events } from './events.ts'
-import { isKnownLoss } from './known.ts'
+import { isKnown, knownLosses } from './known.ts'
 import type { Plan } from './plan.ts'
 import { Stage } from './stage.ts'
 import { defineSagas, lookAround, startSagas, startUsers } from './users.ts'
@@ -60,7 +60,7 @@ export async function play(plan: Plan) {
   for (const { name } of plan.servers)
     for (const detail of lostWrites(
       calls.filter(({ client }) => client.server === name),
-      (write) => isKnownLoss(stage, write),
+      (write) => isKnown(knownLosses, stage, write),
     ))
       cluster.violate('own-writes', `${name}: ${detail}`)
   for (const detail of leaks(stage.sights)) cluster.violate('leak', detail)

@@ -1,5 +1,5 @@
 /** A planned change makes no call wait for a start, and fails none but for one notice of lost state. */
-import { knownInPlannedChanges } from '../known.ts'
+import { isKnown, knownInPlannedChanges } from '../known.ts'
 import { slowStartMs } from '../scripts.ts'
 import type { Stage } from '../stage.ts'
 import { isLossNotice } from './promises.ts'
@@ -15,12 +15,7 @@ export function checkPlanned(stage: Stage): void {
     const calls = client.calls.filter(({ ended }) => ended < (client.person.revokedAt ?? Infinity))
     for (const [index, call] of calls.entries()) {
       const problem = failureOf(stage, call, calls[index - 1]) ?? waitOf(stage, call, calls[index - 1])
-      if (problem === null) continue
-      const known = knownInPlannedChanges.find(({ matches }) => matches(stage, call))
-      if (known !== undefined) {
-        stage.knownFaults.add(known.what)
-        continue
-      }
+      if (problem === null || isKnown(knownInPlannedChanges, stage, call)) continue
       const who = `a ${client.kind} client with ${client.state} state`
       stage.cluster.violate(
         'planned',

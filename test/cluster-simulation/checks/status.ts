@@ -1,4 +1,5 @@
 /** A server that claims to serve answers, and one that does not says why. No warning or alert is false. */
+import { isKnown, knownInStatus } from '../known.ts'
 import type { Stage } from '../stage.ts'
 import { outages } from '../troubles.ts'
 import { adminKey } from '../world/cluster.ts'
@@ -29,10 +30,14 @@ export const isServerFailure = (call): boolean =>
   call.client.person.revokedAt === undefined &&
   !(call.isRisky && call.error.code === 'denied')
 
-function checkServer(stage: Stage, { name, isServing, problem }, lastExcuses: Map<string, number>): void {
+function checkServer(stage: Stage, { name, isServing, problem, replicas }, lastExcuses: Map<string, number>): void {
   const { cluster, troubles } = stage
   const now = cluster.time.elapsed
-  if (!isServing && problem) lastExcuses.set(name, now)
+  // A personal server takes calls while the accounts may be at fault, and says that none of them has connected.
+  const isInDoubt =
+    replicas.length > 0 &&
+    replicas.every(({ health, reason }) => health === 'unhealthy' && reason.startsWith('no account is connected'))
+  if ((!isServing && problem) || isInDoubt) lastExcuses.set(name, now)
   for (const { server, calls, kind } of stage.clients.filter(Boolean)) {
     if (server !== name) continue
     const streak = calls.slice(calls.findLastIndex((call) => !isServerFailure(call)) + 1)
@@ -41,6 +46,7 @@ function checkServer(stage: Stage, { name, isServing, problem }, lastExcuses: Ma
         began > (lastExcuses.get(name) ?? 0) && !troubles.between(began, now, [...outages, 'clock', 'idle']),
     )
     if (counted.length < 3 || counted.at(-1).began - counted[0].began < lagMs) continue
+    if (isKnown(knownInStatus, stage, counted.at(-1))) continue
     const claim = isServing ? 'claims to serve' : 'gives no reason'
     cluster.violate(
       'status',
