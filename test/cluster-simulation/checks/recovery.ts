@@ -2,6 +2,7 @@
 import type { Stage } from '../stage.ts'
 import { approve } from '../users.ts'
 import { adminKey } from '../world/cluster.ts'
+import { givesReason } from './status.ts'
 
 /** It covers the longest backoff of a server that has failed to start. */
 const recoveryMs = 180_000
@@ -32,9 +33,10 @@ export async function checkRecovery(stage: Stage): Promise<void> {
   )
   const servers = plan.servers.map(({ name, start }) =>
     require(stage, async () => {
-      const { rollout, isServing, problem } = await get(stage, `/servers/${name}`)
+      const view = await get(stage, `/servers/${name}`)
+      const { rollout } = view
       // Its only machine may have left, or never get the server back.
-      if (start === 'one-machine' && !isServing && problem) return undefined
+      if (start === 'one-machine' && givesReason(view)) return undefined
       if (rollout?.status === 'running') return `the rollout of ${name} has not ended: ${rollout.reason}`
       const isServed = ({ calls }) => calls.some(({ began, error }) => began >= healedAt && !error)
       const client = stage.clients.find((each) => each?.server === name && !isServed(each))

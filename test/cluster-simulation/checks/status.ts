@@ -30,14 +30,17 @@ export const isServerFailure = (call): boolean =>
   call.client.person.revokedAt === undefined &&
   !(call.isRisky && call.error.code === 'denied')
 
-function checkServer(stage: Stage, { name, isServing, problem, replicas }, lastExcuses: Map<string, number>): void {
+/** Whether a server's view explains failing calls. A personal server takes calls while the accounts may be at fault, and says so. */
+export function givesReason({ isServing, problem, replicas }): boolean {
+  if (!isServing) return Boolean(problem)
+  return replicas.every((each) => !each.isServing || each.reason.startsWith('no account is connected'))
+}
+
+function checkServer(stage: Stage, view, lastExcuses: Map<string, number>): void {
+  const { name, isServing } = view
   const { cluster, troubles } = stage
   const now = cluster.time.elapsed
-  // A personal server takes calls while the accounts may be at fault, and says that none of them has connected.
-  const isInDoubt =
-    replicas.length > 0 &&
-    replicas.every(({ health, reason }) => health === 'unhealthy' && reason.startsWith('no account is connected'))
-  if ((!isServing && problem) || isInDoubt) lastExcuses.set(name, now)
+  if (givesReason(view)) lastExcuses.set(name, now)
   for (const { server, calls, kind } of stage.clients.filter(Boolean)) {
     if (server !== name) continue
     const streak = calls.slice(calls.findLastIndex((call) => !isServerFailure(call)) + 1)
