@@ -68,7 +68,9 @@ describe('sessions', () => {
     onThreeNodes(async ({ add, drain, undrain, hostsOf, serverWhen, connect }) => {
       await add('ballast', { placement: { replicas: 1, where: { node: 'n1' } } })
       await drain('n3')
-      expect(await add('moved', { isolation: 'session', placement: { replicas: 2 } }, 2)).toEqual(['n1', 'n2'])
+      // Only a server without writing tools moves for balance.
+      const tools = { read: { readOnly: true }, write: { readOnly: true } }
+      expect(await add('moved', { isolation: 'session', tools, placement: { replicas: 2 } }, 2)).toEqual(['n1', 'n2'])
       const sessions = []
       while (new Set(sessions.map(({ host }) => host)).size < 2) sessions.push(await session(connect, 'moved'))
       const expectIntact = async () => {
