@@ -114,7 +114,8 @@ describe('a node whose files were corrupted while it was down', () => {
   })
 
   it('is reported by the leader, and its quarantine ends once and is gone at the next start', async () => {
-    const cluster = await FileCluster.start()
+    // One leader must see the whole recovery, so a slow sync must not depose it.
+    const cluster = await FileCluster.start({ electionTimeoutMs: 5000 })
     await write(await leaderOf(cluster.nodes), 'a', cluster.nodes)
     await cluster.stop(cluster.node(n1))
     await rm(path.join(cluster.dataDir(n1), 'vote'))
