@@ -32,9 +32,13 @@ export class Leases {
     this.#loop.trigger()
   }
 
+  /** Once it is 0, it stays so until a renewal announces the lease again, even if the wall clock is set back. */
   remainingMs(server: string, epoch: number): number {
     const lease = this.#held.get(server)
-    return lease?.epoch === epoch ? Math.max(0, lease.leaseMs - lease.read.ageMs) : 0
+    if (lease?.epoch !== epoch) return 0
+    const leftMs = lease.leaseMs - lease.read.ageMs
+    lease.hasEnded ||= leftMs <= 0
+    return lease.hasEnded ? 0 : leftMs
   }
 
   /**
@@ -85,7 +89,7 @@ export class Leases {
         this.#held.delete(server)
         changed([server])
       })
-      this.#held.set(server, { epoch, leaseMs, read, timer })
+      this.#held.set(server, { epoch, leaseMs, read, timer, hasEnded: false })
     }
     if (granted.length > 0) changed(granted.map(([server]) => server))
     this.#wake()
@@ -124,7 +128,13 @@ export type LeaseOptions = LoopPorts & {
 }
 
 /** `read` is the latest read that found the assignment. */
-type Lease = { readonly epoch: number; readonly leaseMs: number; readonly read: Freshness; readonly timer: Timer }
+type Lease = {
+  readonly epoch: number
+  readonly leaseMs: number
+  readonly read: Freshness
+  readonly timer: Timer
+  hasEnded: boolean
+}
 
 const renewalsPerLease = 5
 

@@ -11,7 +11,8 @@ import { memoryState } from '../../../doubles/memory-state.ts'
 /** The owner of a volume. Its linearizable reads take `readMs`. */
 async function owner() {
   const [clock, state] = [new ManualClock(), memoryState(placementState)]
-  const world = { readMs: 1, changes: 0 }
+  const world = { readMs: 1, changes: 0, skewMs: 0 }
+  clock.systemNow = () => clock.now() + world.skewMs
   const assign = (assignmentState) => {
     const { revision = 0, assignments = [] } = state.tables.placements.get('db') ?? {}
     const own = { node: 'n1', epoch: 0, leaseMs: 10_000, reason: '', ...assignments[0], state: assignmentState }
@@ -35,7 +36,8 @@ async function owner() {
   }
   await advance(100)
   const call = () => leases.awaitReadLease('db', 30_000, new LightSignal())
-  return { world, leases, advance, assign, call }
+  const remainingMs = () => leases.remainingMs('db', state.tables.placements.get('db').assignments[0].epoch)
+  return { world, leases, advance, assign, call, remainingMs }
 }
 
 it('keeps the read lease while the node has a quorum', async () => {
@@ -74,4 +76,14 @@ it('refuses a waiting call once the renewal finds that the server has moved', as
   assign('stopping')
   await advance(2000)
   expect(await waiting).toBe(false)
+})
+
+it('announces the renewal of a lease that a wrong clock has ended, even if the clock is corrected first', async () => {
+  const { world, advance, remainingMs } = await owner()
+  world.skewMs = 60_000
+  expect(remainingMs()).toBe(0)
+  world.skewMs = 0
+  await advance(1000)
+  expect(remainingMs()).toBeGreaterThan(0)
+  expect(world.changes).toBe(2)
 })
