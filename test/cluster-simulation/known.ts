@@ -1,4 +1,5 @@
 /** Faults of the product that the seeds find and that are not mended yet. They are reported, but fail no seed. Keep this list short. */
+import { levelOf } from '../../src/model/feature-level.ts'
 import type { Stage } from './stage.ts'
 import { outages } from './troubles.ts'
 
@@ -61,6 +62,16 @@ export const knownLosses: Known[] = [
         writes.every((write) => lacksMajority(write.ended)) &&
         troubles.between(ended, Infinity, ['down'])
       )
+    },
+  },
+  {
+    what: 'below feature level 5, a session that is served on both sides of a partition loses one side without a notice',
+    matches({ cluster, troubles }, { client, began, ended }) {
+      const raised = cluster.lines.find(
+        ({ event, fields }) => event === 'feature-level-raised' && fields.featureLevel >= levelOf.userProcesses,
+      )
+      const hasOwnProcess = client.kind === 'editor' && client.state !== 'durable'
+      return hasOwnProcess && ended < (raised?.at ?? Infinity) && troubles.between(began, ended, ['cut'])
     },
   },
   {
