@@ -144,6 +144,13 @@ export const grow = ({ stage, meet }: EventContext) =>
       await admit(stage, stage.cluster.addMachine({}))
   })
 
+const isLeaving = ({ cluster }: Stage, { id }: Machine): boolean =>
+  cluster.lines.some(({ node, event }) => node === id && event === 'node-leaving')
+
+/** A removal that has begun goes on after a cancellation. The CLI also watches the members to find that out. */
+const isRemovedSoon = (stage: Stage, { id }: Machine): Promise<boolean> =>
+  stage.cluster.time.until(async () => (await memberOf(stage, id)) === null, 10_000, 1000)
+
 /** A node leaves. Three remain, so that a later fault keeps the quorum. */
 export const shrink = (context: EventContext) =>
   inTurn(context.stage, async () => {
@@ -167,7 +174,8 @@ export const shrink = (context: EventContext) =>
       if (isRefused()) return admit(stage, machine, { isMember: true })
       const isKept =
         member !== null && (await stage.insist(adminKey, `DELETE /nodes/${machine.id}/drain`)).status === 200
-      if (isKept) return admit(stage, machine, { isMember: true })
+      if (isKept && !(isLeaving(stage, machine) && (await isRemovedSoon(stage, machine))))
+        return admit(stage, machine, { isMember: true })
       await cluster.time.until(() => !machine.isRunning, 30_000)
       machine.kill()
       cluster.machines.splice(cluster.machines.indexOf(machine), 1)
