@@ -82,6 +82,8 @@ export const levelOf = {
 
   /** `lostState`, `placement.users`, and what nodes tell each other about users' processes. */
   userProcesses: 5,
+  /** A node answers whether its published failure still stands. */
+  failureChecks: 5,
   /** Consensus links carry readings of the system clock. */
   clockReadings: 5,
   /** Large frames of calls cross between nodes in parts. */

@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest'
+import { isSettled } from '../../../src/features/servers/management/operations.ts'
 import { crashing, echo, onThreeNodes } from './three-nodes.ts'
 
 it('rolls back a URL that is wrong or fails its health check', () =>
@@ -153,3 +154,20 @@ it('replaces at once below feature level 3, and protects the same server after t
     },
     { nodes: 1, config: { cluster: { featureLevelMax: 2 } } },
   ))
+
+describe.each(['n1', 'n2', 'n3'])('a failed server on %s, while commits are slow', (host) => {
+  /** The first view that the CLI would take for the result of the change. */
+  async function resultOf({ cluster, api, serverWhen }, patch: object) {
+    await api('POST /servers', { name: 's', ...echo, args: crashing, placement: { where: { node: host } } })
+    await serverWhen('s', ({ status }) => status === 'failed', 'n1')
+    for (const machine of cluster.machines) machine.syncMsMax = 400
+    expect((await api('PATCH /servers/s', patch, 'n1')).body).toMatchObject({ rolloutId: null })
+    return serverWhen('s', (view) => !view.updating && isSettled(view), 'n1')
+  }
+
+  it('is updating until its corrected version serves', () =>
+    onThreeNodes(async (world) => expect((await resultOf(world, { args: [] })).status).toBe('ready')))
+
+  it('stops updating if its next version fails too', () =>
+    onThreeNodes(async (world) => expect((await resultOf(world, { env: { A: '1' } })).status).toBe('failed')))
+})

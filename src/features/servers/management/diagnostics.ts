@@ -17,7 +17,7 @@ export class Diagnostics {
 
   constructor(options: DiagnosticsOptions) {
     this.#options = options
-    const { rpc, upstreams, generation } = options
+    const { rpc, registry, upstreams, generation } = options
     rpc.handle(readStderr, ({ server, limit, cursor, hidesPrivate }) => {
       const lines = upstreams.stderr(server, cursor?.generation === generation ? cursor.sequence : 0)
       const shown = lines.flatMap(({ isPrivate, ...line }) => (isPrivate && hidesPrivate ? [] : [line]))
@@ -28,6 +28,10 @@ export class Diagnostics {
       }
     })
     rpc.handle(isReady, ({ server }) => upstreams.status(server)?.status === 'ready')
+    rpc.handle(hasFailed, ({ server, revision }) => {
+      const isCurrent = (registry.entries.get(server)?.revision ?? 0) >= revision
+      return isCurrent && upstreams.get(server)?.state.published?.status === 'failed'
+    })
     rpc.handle(readReplacement, ({ server }) => this.#replacement(server))
     rpc.handle(readListProblems, ({ server }) => upstreams.listProblems(server))
     rpc.handle(readProcesses, ({ server }) => upstreams.processFigures(server))
@@ -55,6 +59,16 @@ export class Diagnostics {
     const asked = nodes.map((node) => this.#options.rpc.request(node, isReady, { server }, { timeoutMs: 1000 }))
     const answers = await Promise.all(asked.map((answer) => answer.catch(asNull)))
     return nodes.filter((_, index) => answers[index] === false)
+  }
+
+  /** Whether a published failure is outdated. It stands until its node has applied the change and committed another record. */
+  async isRecovering(server: ServerName, revision: number, failed: readonly NodeId[]): Promise<boolean> {
+    const { rpc, registry } = this.#options
+    if (registry.state.featureLevel < levelOf.failureChecks) return false
+    const asked = failed.map((node) =>
+      rpc.request(node, hasFailed, { server, revision }, { timeoutMs: 1000 }).catch(asNull),
+    )
+    return (await Promise.all(asked)).includes(false)
   }
 
   /** Skips nodes that do not answer. */
@@ -164,6 +178,7 @@ type ProcessFigures = ReturnType<LocalReplicas['processFigures']>
 
 const readProcesses: RpcMethod<{ server: ServerName }, ProcessFigures> = { name: 'servers.processes' }
 const isReady: RpcMethod<{ server: ServerName }, boolean> = { name: 'servers.is-ready' }
+const hasFailed: RpcMethod<{ server: ServerName; revision: number }, boolean> = { name: 'servers.has-failed' }
 const readReplacement: RpcMethod<{ server: ServerName }, Replacement> = { name: 'servers.replacement' }
 const requestTimeoutMs = 2000
 

@@ -117,7 +117,9 @@ export const serverShow = defineOperation({
     problems: z
       .array(z.object({ node: z.string(), message: z.string() }))
       .describe('Failed lists of up to five replicas, and entries that were omitted or repaired.'),
-    updating: z.boolean().describe('A rollout is running, or a replica that is shown as ready is being replaced.'),
+    updating: z
+      .boolean()
+      .describe('A rollout is running, or a replica that is shown as ready or failed is being replaced.'),
     replacements: z.array(replacementView).describe('The nodes that are replacing their process, or have failed to.'),
     processes: z
       .object({

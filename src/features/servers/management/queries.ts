@@ -59,6 +59,7 @@ export class ServerQueries {
     )
     const asked = ready.filter(reachable).slice(0, replicasAskedMax)
     const reached = view.replicas.map(({ node }) => node as NodeId).filter(reachable)
+    const failed = reached.filter((node) => replicas().get(name)?.get(node)?.status === 'failed')
     const entry = registry.entries.get(name)
     // Each node replaces its own process after a reload or a rollback, and only it knows how that went.
     // An exclusive replica is not ready between a failed replacement and the return of its old process.
@@ -66,12 +67,13 @@ export class ServerQueries {
     const replacing = new Set([entry?.rollout?.failure?.node ?? [], hosts].flat() as NodeId[])
     // Read in the same turn as the definition, so that the two belong together.
     const revision = entry?.source === 'api' ? entry.revision : null
-    const [replacements, shown, definition, restarting, listProblems, strayData, packaged, processes] =
+    const [replacements, shown, definition, restarting, isRecovering, listProblems, strayData, packaged, processes] =
       await Promise.all([
         diagnostics.replacements(name as ServerName, [...replacing].filter(reachable).slice(0, replacementsAskedMax)),
         this.#withStderr(view),
         diagnostics.definition(name),
         diagnostics.restarting(name as ServerName, asked),
+        diagnostics.isRecovering(name as ServerName, revision ?? 0, failed.slice(0, replicasAskedMax)),
         diagnostics.listProblems(name as ServerName, asked),
         Promise.all(asked.map((node) => this.#parts.dataWarning(name as ServerName, node))),
         showPackage(this.#parts, entry),
@@ -98,7 +100,8 @@ export class ServerQueries {
     // Users stay on a replaced process only until their new one is ready. Sessions may stay for long.
     const busyStates = entry?.policy.isolation === 'principal' ? ['starting', 'draining'] : ['starting']
     const isReplacing = [...replacements.values()].some(({ state }) => busyStates.includes(state))
-    const updating = restarting.length > 0 || isReplacing || rollout.status === 'running' || packaged.isInstalling
+    const updating =
+      restarting.length > 0 || isRecovering || isReplacing || rollout.status === 'running' || packaged.isInstalling
     return {
       ...shown,
       replicas: shown.replicas.map((replica) => {
