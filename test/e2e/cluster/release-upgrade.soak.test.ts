@@ -228,9 +228,17 @@ describe.each(releases)('a cluster of $version', (release) => {
 
   it('then stops a downgraded member, with upgraded data or with older data', async () => {
     const n1 = cluster.node('n1')
-    await expect(n1.restart(releasedCli)).rejects.toThrow(
-      release.featureLevel === 1 ? 'not of format 5' : `feature level ${supportedFeatureLevel}`,
-    )
+    const peers = [...cluster.nodes, ...cluster.joiners].filter((node) => node !== n1)
+    await n1.kill('SIGTERM')
+    // Its own data must stop it. A peer's refusal could come before it has replayed its log.
+    for (const peer of peers) await peer.kill('SIGSTOP')
+    try {
+      await expect(n1.restart(releasedCli)).rejects.toThrow(
+        release.featureLevel === 1 ? 'not of format 5' : `feature level ${supportedFeatureLevel}`,
+      )
+    } finally {
+      for (const peer of peers) await peer.kill('SIGCONT')
+    }
     await n1.restart(builtCli)
     await n1.kill('SIGTERM')
     await rm(n1.dataDir, { recursive: true })
