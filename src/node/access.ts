@@ -110,6 +110,7 @@ function wireStartGate(parts: Parts<'consensus' | 'catchUp' | 'access' | 'peers'
     // Policies are rules too: a node must not serve calls before it has those of its peers.
     isEnabled: () => access.isEnabled || parts.policies.declared.current.length > 0,
     isDialing: () => peers.isDialing(),
+    awaitsLinks: () => peers.awaitedLinks().length > 0,
     peers: () => peers.linked(),
     leader: () => consensus.status().raft?.leader ?? null,
     rpc: peers.rpc,

@@ -141,6 +141,7 @@ function nodeStatus(
     sandboxProblem: (other) => parts.servers.registry.sandboxProblemOf(other),
     sandboxLimitations: (other) => parts.servers.registry.sandboxLimitationsOf(other),
     caughtUp: () => catchUp.isDone && publisher.isDone,
+    awaitedLinks: () => peers.awaitedLinks(),
     isStopping: () => stops.isRunning,
   })
 }

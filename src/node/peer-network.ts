@@ -13,10 +13,12 @@ import type { CancellableCalls } from '../mcp/calls/control-messages.ts'
 import type { NotificationQueues } from '../mcp/calls/notification-queues.ts'
 import type { Config } from '../config/schema.ts'
 import { isLive } from '../cluster/gossip/member.ts'
+import { memberIdsOf } from '../cluster/raft/quorum.ts'
 import { parseSecrets } from '../net/identity/secret.ts'
 import type { Log } from '../std/log/log.ts'
 import { CallsLane, callsLaneDefaults } from '../mcp/forwarding/calls-lane.ts'
 import type { GossipDriver } from '../cluster/gossip-driver/gossip-driver.ts'
+import { FirstLinks } from '../net/peers/first-links.ts'
 import { livenessMs, LinkTimeouts, peerHeartbeatMs } from '../net/peers/link-timeouts.ts'
 import type { Rpc } from '../net/peers/rpc.ts'
 import { PeerLinks } from '../mcp/forwarding/peer-links.ts'
@@ -56,6 +58,8 @@ export type PeerNetwork = {
   linked(): readonly PeerHello[]
   /** Whether the first attempt to reach some peer is still under way. */
   isDialing(): boolean
+  /** The members whose links this node waits for before it serves. Empty once it has started. */
+  awaitedLinks(): readonly NodeId[]
   /** Replaces the addresses of `cluster.join`. */
   setJoin(addresses: readonly string[]): void
   figures(): PeerFigures
@@ -133,10 +137,11 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
   const { serve, notificationQueues } = here
   const limits = peerLanes.calls
   const linkWaitMs = (other: NodeId): number => linkTimeouts.linkWaitMs(other)
+  // The consensus links can open before these.
+  const expectsLink = (peer: NodeId): boolean => consensus.status().reached.includes(peer) || transport.isDialing
   const lane = new CallsLane({
     ...callsLaneDefaults,
-    // Readiness depends on the consensus links, which can open before these.
-    expectsLink: (peer) => consensus.status().reached.includes(peer) || transport.isDialing,
+    expectsLink,
     supportsRpc: (peer) => Math.max(levels.current, linked.get(peer)?.featureLevel ?? 1) >= levelOf.peerRpc,
     sendsParts: () => levels.current >= levelOf.callParts,
     transit: options.transit,
@@ -211,6 +216,15 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
   consensus.onNews(() => others.follow())
   listeners.push(() => others.follow())
   driver.onMember(() => others.follow())
+  const firstLinks = new FirstLinks({
+    opening: () =>
+      memberIdsOf(consensus.status().raft?.configuration).filter(
+        (peer) => peer !== node && !links.reachable(peer) && expectsLink(peer),
+      ),
+    knowsMembers: () =>
+      consensus.cluster.state.members().some((each) => each.node === node && each.generation === generation),
+    clock,
+  })
   return {
     calls: lane.calls,
     rpc: lane.rpc,
@@ -223,6 +237,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     linkWaitMs,
     linked: () => [...linked.values()],
     isDialing: () => transport.isDialing,
+    awaitedLinks: () => firstLinks.awaited(),
     setJoin: (join) => links.setJoin(join),
     onLinked: (listener) => listeners.push(listener),
     figures() {

@@ -57,7 +57,8 @@ describe("a client whose node is killed in the middle of a call's stream", () =>
         undefined,
         { onprogress: ({ progress }) => seen.push(progress), timeout: 60_000 },
       )
-      await waitFor(`a quarter of round ${round}`, () => seen.length >= ticks / 4)
+      // A refused call fails the test with its own error.
+      await Promise.race([call, waitFor(`a quarter of round ${round}`, () => seen.length >= ticks / 4)])
       const carrier = balancer.carrierOf(`"round":${round}}`)
       const node = [cluster.node('n1'), cluster.node('n2')].find((each) => portOf(each) === carrier)
       if (node === undefined) throw new Error(`nobody carries round ${round}`)

@@ -124,7 +124,7 @@ export class NodeStatus {
     return { supported: reason === null, reason, ...(limitations.length > 0 && { limitations }) }
   }
 
-  /** A node is ready when it is a member, knows a leader, has caught up once, and is neither draining nor stopping. */
+  /** A node is ready when it is a member, knows a leader, has caught up and linked once, and is neither draining nor stopping. */
   readiness(): Readiness {
     const { node, consensus, caughtUp, isStopping, draining } = this.#parts
     if (isStopping()) return notReady('this node is stopping')
@@ -138,6 +138,8 @@ export class NodeStatus {
       const why = isDiskFull ? '; the disk of this node is full (consensus.reserveBytes): make room there' : ''
       return notReady(`the log is not applied up to the leader's commit yet${why}`)
     }
+    const awaited = this.#parts.awaitedLinks()
+    if (awaited.length > 0) return notReady(`this node is still connecting to ${awaited.join(', ')}`)
     return { ready: true, reasons: [] }
   }
 
@@ -172,6 +174,7 @@ export type StatusParts = {
   readonly sandboxProblem: (node: string) => string | null
   readonly sandboxLimitations?: (node: string) => readonly string[]
   readonly caughtUp: () => boolean
+  readonly awaitedLinks: () => readonly NodeId[]
   readonly isStopping: () => boolean
 }
 

@@ -15,6 +15,7 @@ import type { Stage } from '../../../std/stage.ts'
  * Holds requests after a start, because authentication may have been turned on or a key revoked while this node was away.
  * A node that finds no leader falls back on its stored rules, like any partitioned node. If those are open, it waits only
  * until it has asked the peers that it can reach, and stays closed if one of them has authentication on.
+ * Requests also wait for the node's first peer links, without which they would be routed wrongly.
  */
 export class StartGate {
   readonly #options: StartGateOptions
@@ -30,14 +31,14 @@ export class StartGate {
 
   /** Null if a request can be authenticated right away. */
   wait(): Promise<void> | null {
-    if (this.#options.isCaughtUp()) return null
+    if (this.#options.isCaughtUp() && !this.#options.awaitsLinks()) return null
     return (this.#waiting ??= this.#poll().finally(() => (this.#waiting = null)))
   }
 
   async #poll(): Promise<void> {
-    const { clock, isCaughtUp } = this.#options
+    const { clock, isCaughtUp, awaitsLinks } = this.#options
     const deadline = clock.monotonic() + waitMs
-    while (!isCaughtUp() && !(await this.#mayUseStoredRules())) {
+    while ((!isCaughtUp() && !(await this.#mayUseStoredRules())) || awaitsLinks()) {
       if (clock.monotonic() >= deadline)
         throw new OperatingError('no-leader', 'this node has not caught up with the cluster yet', {
           retry: 'elsewhere',
@@ -101,6 +102,7 @@ export type StartGateOptions = {
   readonly isEnabled: () => boolean
   /** Whether the node is still making its first attempt to reach some peer. */
   readonly isDialing: () => boolean
+  readonly awaitsLinks: () => boolean
   readonly peers: () => readonly Peer[]
   readonly leader: () => NodeId | null
   readonly rpc: Rpc

@@ -13,6 +13,7 @@ function makeViews(parts: Partial<StatusParts>): NodeStatus {
     node: 'n1' as NodeId,
     consensus: consensusWith({ raft: raftOf('n2', 'n1') }),
     caughtUp: () => true,
+    awaitedLinks: () => [],
     sandboxProblem: () => null,
     isStopping: () => false,
     missingCopies: { byNode: () => [] },
@@ -84,6 +85,7 @@ describe('a node is ready', () => {
       },
     ],
     ["the log is not applied up to the leader's commit yet", { caughtUp: () => false }],
+    ['this node is still connecting to n2, n3', { awaitedLinks: () => ['n2', 'n3'] }],
     [
       "the log is not applied up to the leader's commit yet; the disk of this node is full (consensus.reserveBytes): make room there",
       { caughtUp: () => false, consensus: consensusWith({ raft: raftOf('n2', 'n1'), isDiskFull: true }) },

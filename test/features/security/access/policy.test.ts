@@ -243,6 +243,7 @@ it.each([
     isCaughtUp: () => false,
     isEnabled: () => isEnabled,
     isDialing: () => isDialing,
+    awaitsLinks: () => false,
     peers: () => (peer ? [{ node: 'n1', featureLevel }] : []),
     clock: { monotonic: () => now, after },
     rpc: {
