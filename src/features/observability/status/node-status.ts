@@ -138,9 +138,13 @@ export class NodeStatus {
       const why = isDiskFull ? '; the disk of this node is full (consensus.reserveBytes): make room there' : ''
       return notReady(`the log is not applied up to the leader's commit yet${why}`)
     }
+    const connecting = this.#connecting()
+    return connecting === null ? { ready: true, reasons: [] } : notReady(connecting)
+  }
+
+  #connecting(): string | null {
     const awaited = this.#parts.awaitedLinks()
-    if (awaited.length > 0) return notReady(`this node is still connecting to ${awaited.join(', ')}`)
-    return { ready: true, reasons: [] }
+    return awaited.length === 0 ? null : `this node is still connecting to ${awaited.join(', ')}`
   }
 
   /** A node that was removed while it was down may find no peer left that could tell it so. */
@@ -153,7 +157,10 @@ export class NodeStatus {
       return `node ${node} is not in the cluster's configuration: it is not added yet, or was removed: then ${comeBack}`
     const others = [...new Set([...voters, ...votersOutgoing])].filter((voter) => voter !== node)
     if (raft.leader !== null || others.length === 0 || others.some((voter) => reachable(voter))) return null
-    return `no other voter that this node knows can be reached (${others.join(', ')}): start them, check the network, and see in the log of this node whether they refuse it; if the cluster goes on without them, this node was taken out: ${comeBack}`
+    return (
+      this.#connecting() ??
+      `no other voter that this node knows can be reached (${others.join(', ')}): start them, check the network, and see in the log of this node whether they refuse it; if the cluster goes on without them, this node was taken out: ${comeBack}`
+    )
   }
 }
 

@@ -90,6 +90,10 @@ describe('a node is ready', () => {
       "the log is not applied up to the leader's commit yet; the disk of this node is full (consensus.reserveBytes): make room there",
       { caughtUp: () => false, consensus: consensusWith({ raft: raftOf('n2', 'n1'), isDiskFull: true }) },
     ],
+    [
+      'this node is still connecting to n2',
+      { consensus: consensusWith({ raft: raftOf(null, 'n1', 'n2') }), reachable: isN3, awaitedLinks: () => ['n2'] },
+    ],
     ['this node is stopping', { isStopping: () => true }],
     ['it drains', { draining: { phase: 'draining', accepts: 'known-sessions', reason: 'it drains' } }],
     ['no leader is known', { consensus: consensusWith({ raft: raftOf(null, 'n1', 'n2', 'n3') }), reachable: isN3 }],
