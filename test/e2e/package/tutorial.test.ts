@@ -82,7 +82,11 @@ it('works as it is written', async () => {
   expect(shown.length).toBeGreaterThan(3)
   for (const [actual, documented] of shown) expect(actual).toContain(documented)
   expect(stdout).toMatch(/key:grace.*workflow\.run/)
-  expect(stderr).not.toMatch(/warning: /)
+  // CPU use decides which node runs `memory`, and so which one is drained.
+  const warnings = /^n1 is drained/m.test(stderr)
+    ? ['warning: server files becomes unavailable: it can run only on n1']
+    : []
+  expect(stderr.match(/warning: .*/g) ?? []).toEqual(warnings)
 
   const { url, headers } = JSON.parse(readFileSync(at('.cursor/mcp.json'), 'utf8')).mcpServers.quorate
   const client = new Client({ name: 'editor', version: '1' })
