@@ -223,6 +223,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
   const suspended = new SuspendedCalls({
     node,
     respond: (id, answer) => connections.serverRequests.respond(id, answer),
+    redirect: (id) => connections.serverRequests.redirect(id),
     clock,
     random,
     unattended: traffic,

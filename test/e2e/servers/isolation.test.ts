@@ -81,6 +81,19 @@ async function editor(node, who, headers = {}) {
   return Object.assign(call, { client, tools: async () => (await client.listTools()).tools.map(({ name }) => name) })
 }
 
+/** Calls `greet` as a stateless client, and answers its question with the question's own text. */
+async function greet(tag, hold?) {
+  const options = { capabilities: { elicitation: {} }, headers: headersOf('ada') }
+  const call = { name: 'own__greet', arguments: { tag, hold } }
+  const { result } = await modernRequest(n1.mcpUrl, 'tools/call', call, options)
+  expect(result).toHaveProperty('inputRequests')
+  const [{ params }] = Object.values(result.inputRequests)
+  const retry = { ...call, ...answering(result, { action: 'accept', content: { name: params.message } }) }
+  return (await modernRequest(n2.mcpUrl, 'tools/call', retry, options)).result.structuredContent
+}
+
+const untilHeld = (n) => waitFor(`${n} held calls`, async () => (await overHttp(n1, 'ada')('own__held')).held === n)
+
 async function update(name) {
   const changed = await send(n1, 'admin', `PATCH /servers/${name}`, {
     env: { VERSION: crypto.randomUUID() },
@@ -137,15 +150,24 @@ describe('isolation: principal', () => {
   })
 
   it('asks each of several parallel calls its own question', async () => {
-    const options = { capabilities: { elicitation: {} }, headers: headersOf('ada') }
-    const greet = async (tag) => {
-      const call = { name: 'own__greet', arguments: { tag } }
-      const { result } = await modernRequest(n1.mcpUrl, 'tools/call', call, options)
-      const [{ params }] = Object.values(result.inputRequests)
-      const retry = { ...call, ...answering(result, { action: 'accept', content: { name: params.message } }) }
-      return (await modernRequest(n2.mcpUrl, 'tools/call', retry, options)).result.structuredContent
-    }
-    expect(await Promise.all(['a', 'b', 'c'].map(greet))).toEqual(['a', 'b', 'c'].map((tag) => ({ tag, name: tag })))
+    expect(await Promise.all(['a', 'b', 'c'].map((tag) => greet(tag)))).toEqual(
+      ['a', 'b', 'c'].map((tag) => ({ tag, name: tag })),
+    )
+  })
+
+  it('asks a call its question although a later call fails at that moment', async () => {
+    const asking = greet('a', 'before')
+    await untilHeld(1)
+    const results = await Promise.all([asking, stateless(n1, 'ada')('own__release')])
+    expect(results).toEqual([{ tag: 'a', name: 'a' }, 'released'])
+  })
+
+  it('asks a call its question while an earlier one works with its answer', async () => {
+    const first = greet('a', 'after')
+    await untilHeld(1)
+    expect(await Promise.race([first, greet('b')])).toEqual({ tag: 'b', name: 'b' })
+    await overHttp(n1, 'ada')('own__release')
+    expect(await first).toEqual({ tag: 'a', name: 'a' })
   })
 
   it('shows a tool that one principal unlocked to all its clients, and to nobody else', async () => {

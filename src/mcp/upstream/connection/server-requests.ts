@@ -73,6 +73,15 @@ export class ServerRequests {
     if (pending !== undefined) this.answer(pending.session, id, answer)
   }
 
+  /** Takes back a request that no client has seen, for another call that may have caused it. Returns false if there is none. */
+  redirect(id: ServerRequestId): boolean {
+    const askAgain = this.#open.get(id)?.alternative?.()
+    if (askAgain === undefined) return false
+    this.#close(id, null)
+    askAgain()
+    return true
+  }
+
   /** Forwards the client's result or error to the server. */
   answer(
     session: SessionId,
@@ -171,6 +180,8 @@ export type RequestRoute = {
   readonly calls: readonly Pick<InFlightCall, 'pause' | 'resume'>[]
   /** Delivers the request, and any later cancellation, to the client. */
   deliver(message: JsonText): void
+  /** If the call was a guess and another remains, returns the function that asks that one. */
+  alternative?(): (() => void) | undefined
 }
 
 type PendingRequest = RequestRoute & {

@@ -58,6 +58,8 @@ export class SuspendedCalls {
 type SuspendedOptions = {
   readonly node: NodeId
   readonly respond: (serverRequestId: ServerRequestId, response: { result: JsonText } | { error: JsonText }) => void
+  /** As `ServerRequests.redirect`. */
+  readonly redirect?: (serverRequestId: ServerRequestId) => boolean
   /** Makes a drain wait for recently suspended calls. */
   readonly unattended: { begin(): void; end(): void }
   readonly clock: Clock
@@ -83,6 +85,8 @@ class OpenCall implements CallListener {
   readonly #call: Call
   readonly #cancelled = new LightSignal()
   #inputs: Map<ServerRequestId, JsonText> | null = null
+  /** The inputs that the client has not been asked for yet. */
+  #unseen: Set<ServerRequestId> | null = null
   #round: Round | null = null
   #suspension: { readonly id: string; readonly timer: Timer } | null = null
   #drainHold: Timer | null = null
@@ -105,6 +109,7 @@ class OpenCall implements CallListener {
     next(this.#call, this, this.#cancelled).then(
       (outcome) => {
         this.#outcome = outcome
+        if (outcome.kind === 'result' || outcome.kind === 'error') this.#redirectUnseen()
         if (this.#round !== null) this.#finish(outcome)
       },
       (error: unknown) => {
@@ -133,8 +138,11 @@ class OpenCall implements CallListener {
     const [id, method] = [jsonScalarAt(message, 'id'), jsonScalarAt(message, 'method')]
     const params = objectAt(message, 'params') ?? emptyObject
     if (typeof id === 'string') return this.#ask(id as ServerRequestId, method, params)
-    if (method === 'notifications/cancelled')
-      return void this.#inputs?.delete(jsonScalarAt(params, 'requestId') as ServerRequestId)
+    if (method === 'notifications/cancelled') {
+      const withdrawn = jsonScalarAt(params, 'requestId') as ServerRequestId
+      this.#unseen?.delete(withdrawn)
+      return void this.#inputs?.delete(withdrawn)
+    }
     if (this.#round === null) return
     const { call, listener } = this.#round
     this.#flow = flow
@@ -152,6 +160,8 @@ class OpenCall implements CallListener {
     const modern = withMeta(patched(params, { elicitationId: undefined, task: undefined }), {
       progressToken: undefined,
     })
+    this.#unseen ??= new Set()
+    this.#unseen.add(serverRequestId)
     this.#inputs ??= new Map()
     this.#inputs.set(serverRequestId, asJsonText(`{"method":${JSON.stringify(method)},"params":${modern}}`))
     if (objectAt(this.#call.client?.capabilities ?? emptyObject, capability) === undefined)
@@ -160,11 +170,18 @@ class OpenCall implements CallListener {
     setImmediate(() => this.#suspend())
   }
 
+  /** The server has finished this call without these inputs, so it probably needs them for another. */
+  #redirectUnseen(): void {
+    if (this.#unseen === null) return
+    for (const id of this.#unseen) if (this.#options.redirect?.(id) === true) this.#inputs?.delete(id)
+  }
+
   #suspend(): void {
     if (this.#round === null || !this.#inputs?.size) return
     if (this.#registry.size >= suspendedMax)
       return this.#abort(invalid(`${suspendedMax} calls already wait for input on node ${this.#options.node}`))
     const id = this.#options.random.uuid()
+    this.#unseen = null
     this.#registry.set(id, this)
     this.#options.unattended.begin()
     this.#drainHold = this.#options.clock.after(drainHoldMs, () => this.#releaseDrain())

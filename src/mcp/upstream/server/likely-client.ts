@@ -18,6 +18,9 @@ export class LikelyClient {
   readonly #knowsCapabilities: boolean
   /** How many requests each call has open. */
   readonly #open = new WeakMap<InFlightCall, number>()
+  /** The requests that each call has answered. `turn` orders the answers of all calls. */
+  readonly #answered = new WeakMap<InFlightCall, Map<string, Answered>>()
+  #turns = 0
   /** The session whose roots the server has; null if none could give them, and undefined if it has never asked. */
   #rootsOf: SessionId | null | undefined
 
@@ -42,22 +45,31 @@ export class LikelyClient {
     if (this.latest === session) this.latest = undefined
   }
 
-  /** `session` is undefined if no client could answer. */
-  ask(connection: McpConnection, method: string, on: InFlightCall | null): Guess {
-    const inFlight = on === null ? connection.callsInFlight() : [on]
+  /** `inFlight` holds the calls that may have caused the request, oldest first. `session` is undefined if no client could answer. */
+  ask(method: string, inFlight: readonly InFlightCall[]): Guess {
     const able = inFlight.filter(({ party }) => this.#knowsCapabilities || this.#accepts(party.origin?.session, method))
     const free = able.filter((call) => !this.#open.get(call))
     const candidates = free.length > 0 ? free : able
-    // A server asks soon after a call begins, and takes up the calls of one tool in order.
+    // A server asks soon after a call begins, and takes up the calls of one tool, and then their answers, in order.
     const newest = candidates.at(-1)
     const tool = newest && toolNameOf(newest.party)
-    const call = candidates.find(({ party }) => toolNameOf(party) === tool)
+    const answered = (of: InFlightCall): Answered => this.#answered.get(of)?.get(method) ?? unasked
+    const [call] = candidates
+      .filter(({ party }) => toolNameOf(party) === tool)
+      .sort((a, b) => answered(a).count - answered(b).count || answered(a).turn - answered(b).turn)
     const idle = inFlight.length === 0 && this.#accepts(this.latest, method) ? this.latest : undefined
     const session = call?.party.origin?.session ?? idle
     if (method === 'roots/list') this.#rootsOf = session ?? null
     if (call === undefined) return { call, session, blocked: inFlight }
     const count = (by: number): void => void this.#open.set(call, (this.#open.get(call) ?? 0) + by)
-    return { call, session, blocked: [...inFlight, { pause: () => count(1), resume: () => count(-1) }] }
+    const resume = (): void => {
+      count(-1)
+      this.#turns += 1
+      const byMethod = this.#answered.get(call) ?? new Map<string, Answered>()
+      if (capabilityFor(method) !== undefined)
+        this.#answered.set(call, byMethod.set(method, { count: answered(call).count + 1, turn: this.#turns }))
+    }
+    return { call, session, blocked: [...inFlight, { pause: () => count(1), resume }] }
   }
 
   #accepts(session: SessionId | undefined, method: string): boolean {
@@ -66,6 +78,10 @@ export class LikelyClient {
     return !!client && (capability === undefined || objectAt(client.capabilities, capability) !== undefined)
   }
 }
+
+type Answered = { readonly count: number; readonly turn: number }
+
+const unasked: Answered = { count: 0, turn: 0 }
 
 type Guess = {
   readonly call: InFlightCall | undefined

@@ -156,8 +156,17 @@ export class SharedSessions implements Sessions {
   }
 
   asked(connection: McpConnection, request: ServerRequest, on: InFlightCall | null): void {
+    this.#route(connection, request, on, on === null ? connection.callsInFlight() : [on])
+  }
+
+  #route(
+    connection: McpConnection,
+    request: ServerRequest,
+    on: InFlightCall | null,
+    causes: readonly InFlightCall[],
+  ): void {
     const { clients, serverRequests } = this.#options
-    const guess = this.#likely?.ask(connection, request.method, on)
+    const guess = this.#likely?.ask(request.method, causes)
     const cause = on ?? guess?.call ?? null
     const near = guess === undefined ? on?.party.origin?.session : guess.session
     const session = serverRequests.tasks.addressee(connection.requester, request, near)
@@ -174,6 +183,10 @@ export class SharedSessions implements Sessions {
       deliver: (message) => {
         if (call === null || call.isOver) this.#options.notifySession(session, message)
         else call.onEvent(message)
+      },
+      alternative: () => {
+        const others = causes.filter((other) => other !== call && !other.isOver)
+        return call === null || others.length === 0 ? undefined : () => this.#route(connection, request, on, others)
       },
     })
   }
