@@ -49,7 +49,7 @@ export class LikelyClient {
   ask(method: string, inFlight: readonly InFlightCall[]): Guess {
     const able = inFlight.filter(({ party }) => this.#knowsCapabilities || this.#accepts(party.origin?.session, method))
     const free = able.filter((call) => !this.#open.get(call))
-    const candidates = free.length > 0 ? free : able
+    const candidates = this.#withRoundsLeft(free.length > 0 ? free : able)
     // A server asks soon after a call begins, and takes up the calls of one tool, and then their answers, in order.
     const newest = candidates.at(-1)
     const tool = newest && toolNameOf(newest.party)
@@ -72,6 +72,14 @@ export class LikelyClient {
     return { call, session, blocked: [...inFlight, { pause: () => count(1), resume }] }
   }
 
+  /** Leaves out a call that has answered many requests, if another call of its session has not. */
+  #withRoundsLeft(calls: readonly InFlightCall[]): readonly InFlightCall[] {
+    const hasRounds = (call: InFlightCall): boolean =>
+      [...(this.#answered.get(call)?.values() ?? [])].reduce((sum, { count }) => sum + count, 0) < roundsMax
+    const sessions = new Set(calls.filter((call) => hasRounds(call)).map(({ party }) => party.origin?.session))
+    return calls.filter((call) => hasRounds(call) || !sessions.has(call.party.origin?.session))
+  }
+
   #accepts(session: SessionId | undefined, method: string): boolean {
     const client = session && this.#clients.find(session)
     const capability = capabilityFor(method)
@@ -81,6 +89,8 @@ export class LikelyClient {
 
 type Answered = { readonly count: number; readonly turn: number }
 
+/** The SDK's stateless client gives up on a call after ten rounds of input. */
+const roundsMax = 8
 const unasked: Answered = { count: 0, turn: 0 }
 
 type Guess = {
