@@ -22,6 +22,8 @@ const entryPoints = {
 }
 
 const root = path.resolve(process.argv[2] ?? path.join(import.meta.dirname, '..'))
+// `.ci/run` builds once, and then names the checkout here.
+if (process.env['QUORATE_BUILT'] === root) process.exit(0)
 const dist = path.join(root, 'dist')
 // The library shares `dependencies` with the program that imports it. All other imports are bundled.
 const manifest = JSON.parse(await readFile(path.join(root, 'package.json'), 'utf8')) as { dependencies: object }

@@ -14,12 +14,14 @@ concurrency:
 
 jobs:
   test:
+    name: ${{ matrix.part }} (Node.js ${{ matrix.node }})
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 45
     strategy:
       fail-fast: false
       matrix:
         node: [20, 24]
+        part: [quick, check, integration, e2e, browser, sandbox, deploy]
     steps:
       - uses: actions/checkout@v4
         with:
@@ -32,4 +34,7 @@ jobs:
           cache: npm
       # Ubuntu 24.04 denies user namespaces to bubblewrap and Chromium by default.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      - run: bash .ci/run
+      # Helm, Traefik and Python FastMCP come from conda-forge.
+      - if: matrix.part == 'browser' || matrix.part == 'deploy'
+        uses: mamba-org/setup-micromamba@v2
+      - run: bash .ci/run ${{ matrix.part }}

@@ -1,8 +1,10 @@
 import { defineConfig } from 'vitest/config'
+import { filesOf, tags } from '../tiers.ts'
 
 export default defineConfig({
   test: {
-    include: ['test/browser/**/*.test.ts'],
+    include: filesOf(['browser']),
+    tags,
     fileParallelism: false,
     testTimeout: 300_000,
     hookTimeout: 180_000,

@@ -1,10 +1,10 @@
 import { defineConfig } from 'vitest/config'
-import { bySuite } from '../suite.ts'
+import { filesOf, tags } from '../tiers.ts'
 
 export default defineConfig({
   test: {
-    include: ['test/deploy/**/*.test.ts'],
-    exclude: bySuite(['**/*.soak.test.ts'], []),
+    include: filesOf(['deploy']),
+    tags,
     fileParallelism: false,
     expect: { poll: { timeout: 30_000 } },
     testTimeout: 600_000,

@@ -1,8 +1,10 @@
 import { defineConfig } from 'vitest/config'
+import { filesOf, tags } from '../tiers.ts'
 
 export default defineConfig({
   test: {
-    include: ['test/interop/*.test.ts'],
+    include: filesOf(['interop'], true),
+    tags,
     fileParallelism: false,
     testTimeout: 1_800_000,
     hookTimeout: 300_000,

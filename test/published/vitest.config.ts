@@ -1,5 +1,12 @@
 import { defineConfig } from 'vitest/config'
+import { filesOf, tags } from '../tiers.ts'
 
 export default defineConfig({
-  test: { include: ['test/published/*.test.ts'], fileParallelism: false, testTimeout: 600_000, hookTimeout: 300_000 },
+  test: {
+    include: filesOf(['published'], true),
+    tags,
+    fileParallelism: false,
+    testTimeout: 600_000,
+    hookTimeout: 300_000,
+  },
 })

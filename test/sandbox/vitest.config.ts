@@ -1,8 +1,10 @@
 import { defineConfig } from 'vitest/config'
+import { filesOf, tags } from '../tiers.ts'
 
 export default defineConfig({
   test: {
-    include: ['test/sandbox/**/*.test.ts'],
+    include: filesOf(['sandbox']),
+    tags,
     fileParallelism: false,
     expect: { poll: { timeout: 30_000 } },
     testTimeout: 180_000,

@@ -1,0 +1,65 @@
+import { describe, expect, it, vi } from 'vitest'
+import { captures } from './markdown.ts'
+import { soakParts } from './soak-parts.ts'
+import { shard } from './suite.ts'
+import { ciSuites, filesOf, isAt, pathsOf, sourceOf, suiteOf, testFiles } from './tiers.ts'
+
+const inCi = filesOf(ciSuites, false)
+
+describe('the tiers', () => {
+  it('put a new file in the suite of its folder, or in npm test', () => {
+    expect(suiteOf('test/new-folder/new.test.ts')).toBe('quick')
+    expect(suiteOf('test/e2e/cluster/new.test.ts')).toBe('e2e')
+    expect(suiteOf('test/e2e/cluster/three-nodes.test.ts')).toBe('quick')
+    expect(suiteOf('test/e2e/cluster/three-nodes-more.test.ts')).toBe('e2e')
+  })
+
+  it('list only paths that have tests', () => {
+    const names = Object.values(pathsOf).flat()
+    expect(names.filter((name) => !testFiles.some((file) => isAt(file, name)))).toEqual([])
+  })
+
+  it('run every file in the soak suite', () => {
+    expect([...new Set(soakParts.flatMap(({ files }) => files))].sort()).toEqual(testFiles)
+  })
+
+  it('have a part of .ci/run, and a job of the workflow, for each suite', () => {
+    const script = sourceOf('.ci/run')
+    const parts = captures(script, /^parts=\((.*)\)$/gm)[0]?.split(' ')
+    expect(parts?.filter((part) => part !== 'check')).toEqual(ciSuites)
+    expect(captures(script, /^ {4}(\w+)\) /gm)).toEqual(parts)
+    expect(captures(sourceOf('.github/workflows/ci.yml'), /part: \[(.*)\]/g)[0]?.split(', ')).toEqual(parts)
+  })
+
+  it('split seeds into shards that hold each seed once', () => {
+    const shards = ['1/3', '2/3', '3/3'].map((text) => {
+      vi.stubEnv('QUORATE_SHARD', text)
+      return shard([1, 2, 3, 4])
+    })
+    expect(shards).toEqual([[1, 4], [2], [3]])
+    vi.stubEnv('QUORATE_SHARD', '4/3')
+    expect(() => shard([1])).toThrow('must be like 2/5')
+  })
+})
+
+describe('the table of guarantees', () => {
+  /** The tests that run a command's checks at a smaller size. */
+  const testsOfCommand: Record<string, string> = {
+    'npm run simulate': 'simulation/simulation',
+    'npm run partition -- --all': 'e2e/cluster/partition',
+    'npm run test:sandbox': 'sandbox/confinement',
+  }
+  /** Their tests take minutes. */
+  const soakOnly = ['A main thread blocked for 2 s causes no election.', 'Abandoned sessions leave no process behind.']
+
+  it('names a test of .ci/run for each guarantee', () => {
+    const rows = captures(sourceOf('docs/reference/guarantees.md'), /^\| (?!Guarantee |-)(.*)\|$/gm).map((row) =>
+      row.split('|').map((cell) => cell.trim()),
+    )
+    const isInCi = (check: string): boolean =>
+      inCi.some((file) => isAt(file, testsOfCommand[check] ?? check.replace('test/', '')))
+    const without = rows.filter((cells) => !captures(cells.at(-1) ?? '', /`([^`]+)`/g).some(isInCi))
+    expect(rows.length).toBeGreaterThan(20)
+    expect(without.map(([guarantee]) => guarantee)).toEqual(soakOnly)
+  })
+})
