@@ -2,30 +2,38 @@
 import { isObject } from '../std/is-object.ts'
 import { jsonMember, sliceJson } from '../std/json-text.ts'
 import { ApiClient } from '../api/client/client.ts'
-import type { TransportOptions } from '../api/client/transport.ts'
-import { trustedCa, urlsOf } from './cluster-address.ts'
-import { loginTokens } from './login-tokens.ts'
+import type { NodeAccess } from '../api/client/transport.ts'
+import { isReachableFrom, trustedCa, urlsOf } from './cluster-address.ts'
+import { savedAccess } from './login-tokens.ts'
 import type { Terminal } from './printers/terminal.ts'
+import { usesTls, type Destination } from './saved-logins.ts'
 
-/** `urls` is a comma-separated list. QUORATE_API_KEY takes precedence over a saved login. */
-export function makeClient(terminal: Terminal, urls?: string, signal = terminal.interrupted): ApiClient {
+const connectHint = 'start a node there, or choose another with --url or QUORATE_URL'
+
+/** `list` is comma-separated. QUORATE_API_KEY takes precedence over a saved login. */
+export function makeClient(terminal: Terminal, list?: string, signal = terminal.interrupted): ApiClient {
   terminal.onClient?.()
-  const logins = loginTokens(terminal)
-  return new ApiClient({
-    ...connectionOf(terminal, urlsOf(terminal, urls)),
-    apiKey: terminal.env['QUORATE_API_KEY']?.trim(),
-    tokenFor: logins && ((url) => logins.current(url)),
-    signal,
-  })
+  const { env, self } = terminal
+  const urls = urlsOf(terminal, list)
+  const ca = trustedCa(env, urls)
+  const trustHint = `it lacks the CA of your saved login; if the cluster has a new CA, run "${self} connect" with a new link, or "${self} login" with QUORATE_CA_FILE set`
+  const accessTo = (url: string): NodeAccess | undefined => {
+    const saved = savedAccess(terminal, url, ca)
+    if (saved === undefined) return undefined
+    const id = saved.login?.urls[0]
+    const mayName = (other: string): boolean => isReachableFrom(url, other) && usesTls([other]) === usesTls([url])
+    return { ca: saved.ca, token: () => saved.tokens.current(), ...(id && { login: { id, mayName, trustHint } }) }
+  }
+  return new ApiClient({ urls, ca, env, connectHint, apiKey: env['QUORATE_API_KEY']?.trim(), accessTo, signal })
 }
 
-export function anonymousClient(terminal: Terminal, urls: string | readonly string[], signal?: AbortSignal): ApiClient {
-  return new ApiClient({ ...connectionOf(terminal, [urls].flat()), signal })
-}
-
-function connectionOf({ env }: Terminal, urls: readonly string[]): TransportOptions {
-  const connectHint = 'start a node there, or choose another with --url or QUORATE_URL'
-  return { urls, ca: trustedCa(env, urls), env, connectHint }
+/** Uses neither the credentials of the environment nor a saved login. */
+export function clientAt(
+  { env }: Terminal,
+  { urls, ca, apiKey }: Destination & { readonly apiKey?: string },
+  signal?: AbortSignal,
+): ApiClient {
+  return new ApiClient({ urls, ca: ca ?? undefined, apiKey, env, connectHint, signal })
 }
 
 /** Untrusted JSON as an object; empty if it is not one. */

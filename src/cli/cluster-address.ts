@@ -1,5 +1,6 @@
 /** Which nodes a command talks to, and whose certificates it trusts there. */
 import { readCertificates } from '../config/certificates.ts'
+import { isLoopbackHost } from '../model/addresses.ts'
 import type { Terminal } from './printers/terminal.ts'
 import { SavedLogins } from './saved-logins.ts'
 
@@ -12,7 +13,13 @@ export function urlsOf({ env }: Terminal, urls = env['QUORATE_URL']): string[] {
   return connected?.urls ?? [defaultUrl]
 }
 
-/** QUORATE_CA_FILE, or else the file that `quorate connect` has saved for one of the URLs. */
+/** Whether an address that a node reports means the same here. The loopback address of a remote node is another process. */
+export function isReachableFrom(reporter: string, url: string): boolean {
+  const isLocal = (each: string): boolean => isLoopbackHost(new URL(each).hostname.replaceAll(/[[\]]/g, ''))
+  return isLocal(reporter) || !isLocal(url)
+}
+
+/** For requests without a saved secret: QUORATE_CA_FILE, or else the file that is saved for one of the URLs. */
 export function caFileOf(env: Terminal['env'], urls: readonly string[]): string | undefined {
   const saved = (url: string): string | undefined =>
     url.startsWith('https:') ? SavedLogins.of(env)?.find(url)?.caFile : undefined

@@ -2,58 +2,82 @@ import type { TokenSource } from '../mcp/upstream/http/token-source.ts'
 import { httpStatus } from '../model/http-status.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { warn, type Terminal } from './printers/terminal.ts'
-import { clusterUrl, SavedLogins, type SavedLogin } from './saved-logins.ts'
+import { clusterUrl, SavedLogins, type Destination, type SavedLogin, type Secrets } from './saved-logins.ts'
 
-/** Supplies the token that `quorate login` has saved for a node's URL, and renews it shortly before it expires. */
-export class LoginTokens {
+/** A saved login's token for one node, and the CA that every connection which carries it must use. */
+export type SavedAccess = {
+  readonly ca: string | undefined
+  readonly login: SavedLogin | undefined
+  readonly tokens: TokenSource
+}
+
+/**
+ * `url` is that of a node or of an MCP endpoint. `otherCa` applies if no login is saved for it. Undefined if QUORATE_API_KEY is set,
+ * or there is no place for logins.
+ */
+export function savedAccess(terminal: Terminal, url: string, otherCa: string | undefined): SavedAccess | undefined {
+  const store = terminal.env['QUORATE_API_KEY']?.trim() ? undefined : SavedLogins.of(terminal.env)
+  if (store === undefined) return undefined
+  const base = clusterUrl(url)
+  const saved = store.destinationAmong([base])
+  const ca = saved === undefined ? (otherCa ?? null) : saved.ca
+  return { ca: ca ?? undefined, login: saved?.login, tokens: new LoginTokens(terminal, store, base, ca) }
+}
+
+type Login = SavedLogin & Secrets
+
+/** Supplies the saved token for one destination, and renews it shortly before it expires. */
+class LoginTokens implements TokenSource {
   readonly #terminal: Terminal
-  readonly #store: SavedLogins | undefined
-  readonly #cache = new Map<string, { readonly login: SavedLogin | undefined; readonly until: number }>()
+  readonly #store: SavedLogins
+  readonly #url: string
+  readonly #to: Destination
+  #login: Login | undefined
+  #loadedAt = -Infinity
 
-  constructor(terminal: Terminal) {
+  constructor(terminal: Terminal, store: SavedLogins, url: string, ca: string | null) {
     this.#terminal = terminal
-    this.#store = SavedLogins.of(terminal.env)
+    this.#store = store
+    this.#url = url
+    this.#to = { urls: [url], ca }
   }
 
   /** Null without a login. Returns a promise only if the token has to be renewed. */
-  current(url: string): string | null | Promise<string | null> {
-    const store = this.#store
-    if (store === undefined) return null
-    const cached = this.#cache.get(url)
-    const login = cached !== undefined && Date.now() < cached.until ? cached.login : this.#load(url, store)
-    if (login === undefined || !isDue(login)) return login?.token ?? null
-    return this.#renewed(url, store, login)
-  }
-
-  /** For the URL of an MCP endpoint. */
-  sourceFor(url: string): TokenSource {
-    const base = clusterUrl(url)
-    return {
-      current: () => this.current(base),
-      replace: (rejected) => this.#replace(base, rejected),
-      secrets: () => [],
+  current(): string | null | Promise<string | null> {
+    try {
+      // A long command, such as `quorate stdio`, notices a new login or a logout within a second.
+      const login = Date.now() - this.#loadedAt < 1000 ? this.#login : this.#load()
+      return login === undefined || !isDue(login) ? (login?.token ?? null) : this.#renewed(login)
+    } catch (error) {
+      return Promise.reject(error)
     }
   }
 
   /** `key rotate` holds the store's lock from before the old secret ends until the new one is saved, so this waits for it. */
-  async #replace(url: string, rejected: string): Promise<string | null> {
-    const login = await this.#store?.update(url, (saved) => saved)
-    this.#cache.delete(url)
-    return login === undefined || login.token === rejected ? null : login.token
+  async replace(rejected: string): Promise<string | null> {
+    await this.#store.update(this.#url, (saved) => saved)
+    const token = this.#load()?.token ?? null
+    return token === rejected ? null : token
   }
 
-  /** A long command, such as `quorate stdio`, notices a new login or a logout within a second. */
-  #load(url: string, store: SavedLogins): SavedLogin | undefined {
-    const login = store.find(url)
-    this.#cache.set(url, { login, until: Date.now() + 1000 })
-    return login
+  secrets(): string[] {
+    return []
   }
 
-  async #renewed(url: string, store: SavedLogins, old: SavedLogin): Promise<string | null> {
+  #load(): Login | undefined {
+    const [saved, secrets] = [this.#store.find(this.#url), this.#store.secretsFor(this.#to)]
+    this.#login = saved && secrets && { ...saved, ...secrets }
+    this.#loadedAt = Date.now()
+    return this.#login
+  }
+
+  async #renewed(old: Login): Promise<string | null> {
     try {
-      const login = await store.update(url, (saved) => (saved && isDue(saved) ? this.#renew(url, saved) : saved))
-      this.#cache.delete(url)
-      return login?.token ?? null
+      await this.#store.update(this.#url, (saved) => {
+        const login = this.#load()
+        return login && isDue(login) ? this.#renew(login) : saved
+      })
+      return this.#load()?.token ?? null
     } catch (error) {
       if (Date.now() < old.expiresAt) return old.token
       if (!(error instanceof OperatingError)) throw error
@@ -65,14 +89,14 @@ export class LoginTokens {
     }
   }
 
-  async #renew(url: string, login: SavedLogin): Promise<SavedLogin | undefined> {
+  async #renew(login: Login): Promise<Login | undefined> {
     const end = (reason: string): undefined => {
       warn(this.#terminal, `${reason}; run "${this.#terminal.self} login"`)
     }
     if (login.session === null) return end('the sign-in has expired')
     const { renewedToken } = await import('./login-renewal.ts')
     try {
-      return { ...login, ...(await renewedToken(this.#terminal, url, login.session)) }
+      return { ...login, ...(await renewedToken(this.#terminal, this.#to, login.session)) }
     } catch (error) {
       if (error instanceof OperatingError && error.code === 'unauthenticated') return end(error.message)
       throw error
@@ -80,11 +104,6 @@ export class LoginTokens {
   }
 }
 
-/** Undefined if QUORATE_API_KEY is set. */
-export function loginTokens(terminal: Terminal): LoginTokens | undefined {
-  return terminal.env['QUORATE_API_KEY']?.trim() ? undefined : new LoginTokens(terminal)
-}
-
-function isDue({ session, renewAt, expiresAt }: SavedLogin): boolean {
+function isDue({ session, renewAt, expiresAt }: Login): boolean {
   return Date.now() >= (session === null ? expiresAt : renewAt)
 }

@@ -1,49 +1,52 @@
 /** Gets an API key into the saved logins: from the user, or from a node in exchange for a link or an older secret. */
-import { ApiClient } from '../api/client/client.ts'
 import { authWhoami } from '../features/security/access/operations.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import type { Operation, Result } from '../operations/operation.ts'
 import type { z } from 'zod'
-import { trustedCa } from './cluster-address.ts'
-import type { Terminal } from './printers/terminal.ts'
+import { clientAt } from './client.ts'
+import { say, type Terminal } from './printers/terminal.ts'
 import { canAsk } from './question.ts'
+import type { Destination } from './saved-logins.ts'
 import { readKeyFile, readSecret } from './secret-input.ts'
 
-/** A cluster as one caller reaches it. */
-export type Destination = {
-  readonly urls: readonly string[]
-  /** Undefined: that of the environment or the saved login. Null: the system's authorities. */
-  readonly ca?: string | null
-  readonly apiKey?: string
-}
+type Target = Destination & { readonly apiKey?: string }
 
-/** Calls one operation, without the credentials of the environment or the saved login. */
+/** Calls one operation, without the credentials of the environment or the saved login. `url` is the node that answered. */
 export async function callOnce<Input extends z.ZodType, Output extends z.ZodType>(
-  { env, interrupted }: Terminal,
-  { urls, apiKey, ca = trustedCa(env, urls) ?? null }: Destination,
+  terminal: Terminal,
+  to: Target,
   operation: Operation<Input, Output>,
   input: NoInfer<z.input<Input>>,
-): Promise<Result<Output>> {
-  const client = new ApiClient({ urls, apiKey, ca: ca ?? undefined, env, signal: interrupted })
+): Promise<{ readonly url: string; readonly result: Result<Output> }> {
+  const client = clientAt(terminal, to, terminal.interrupted)
   try {
-    return await client.call(operation, input)
+    const result = await client.call(operation, input)
+    return { url: client.url, result }
   } finally {
     await client.close()
   }
 }
 
 /** Null if the cluster refuses the key. */
-export function holderOf(terminal: Terminal, to: Destination): Promise<Result<typeof authWhoami.output> | null> {
-  return callOnce(terminal, to, authWhoami, {}).catch((error: unknown) => {
+export async function holderOf(terminal: Terminal, to: Target): Promise<Result<typeof authWhoami.output> | null> {
+  try {
+    return (await callOnce(terminal, to, authWhoami, {})).result
+  } catch (error) {
     if (error instanceof OperatingError && error.code === 'unauthenticated') return null
     throw error
-  })
+  }
 }
 
 /** From `--key-file`, or else typed on a terminal. Null if there is neither. */
-export async function keyFromUser(terminal: Terminal, keyFile: string | undefined): Promise<string | null> {
+export async function keyFromUser(
+  terminal: Terminal,
+  { urls }: Destination,
+  keyFile: string | undefined,
+): Promise<string | null> {
   if (keyFile !== undefined) return readKeyFile(terminal, keyFile)
-  return canAsk(terminal) ? (await readSecret(terminal, 'Your API key: ')).trim() : null
+  if (!canAsk(terminal)) return null
+  say(terminal, `signing in at ${urls.join(', ')}`)
+  return (await readSecret(terminal, 'Your API key: ')).trim()
 }
 
 const attemptsMax = 3

@@ -1,11 +1,22 @@
-/** The logins of `quorate login` and `quorate connect`, in one file that only its owner can read. */
+/**
+ * The logins of `quorate login` and `quorate connect`, in one file that only its owner can read.
+ *
+ * A login's secrets go only to its own addresses, under its own CA. `secretsFor` is the only way to read them, and it takes the
+ * destination. Addresses and a CA are saved only by the rules in sign-in-destination.ts.
+ */
 import { randomBytes } from 'node:crypto'
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { readCertificates } from '../config/certificates.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { sha256Hex } from '../std/hash.ts'
 import type { Terminal } from './printers/terminal.ts'
+
+/** Nodes, and the certificates that they must have. A `ca` of null stands for the system's authorities. */
+export type Destination = { readonly urls: readonly string[]; readonly ca: string | null }
+
+export type Secrets = { token: string; session: string | null }
 
 export type SavedLogin = {
   /** The URLs at which the user logged in. */
@@ -13,30 +24,36 @@ export type SavedLogin = {
   /** The addresses of the cluster's nodes. The token goes to these and to `urls`, and nowhere else. */
   members: string[]
   principal: string
-  token: string
-  session: string | null
   renewAt: number
   expiresAt: number
   /** The token is an API key. */
   isKey?: boolean | undefined
   /** The certificates to trust at these URLs. */
   caFile?: string | undefined
+  /** Without `caFile`: the login was made under the system's authorities. Releases up to 0.5.0 did not record that. */
+  trustsSystem?: boolean | undefined
   /** Commands go to this cluster unless they are told otherwise. */
   isDefault?: boolean | undefined
 }
 
+type StoredLogin = SavedLogin & Secrets
+/** Without secrets, the login keeps those that it has. */
+type ChangedLogin = (SavedLogin & Partial<Secrets>) | undefined
+
 export class SavedLogins {
   readonly file: string
+  readonly #env: Terminal['env']
 
-  constructor(file: string) {
+  constructor(file: string, env: Terminal['env'] = {}) {
     this.file = file
+    this.#env = env
   }
 
   /** Undefined if the environment names no home directory. */
   static of(env: Terminal['env']): SavedLogins | undefined {
     const home = env['HOME'] && path.join(env['HOME'], '.config')
     const directory = env['XDG_CONFIG_HOME'] || env['APPDATA'] || home
-    return directory ? new SavedLogins(path.join(directory, 'quorate', 'logins.json')) : undefined
+    return directory ? new SavedLogins(path.join(directory, 'quorate', 'logins.json'), env) : undefined
   }
 
   static require(env: Terminal['env']): SavedLogins {
@@ -46,14 +63,20 @@ export class SavedLogins {
   }
 
   get default(): SavedLogin | undefined {
-    return this.#read().find(({ isDefault }) => isDefault)
+    return withoutSecrets(this.#read().find(({ isDefault }) => isDefault))
   }
 
-  /** Returns the file's path. */
-  saveCa(ca: string): string {
-    const file = this.#beside('ca', ca, '.pem')
-    this.#guarded(() => writeFileSync(file, ca, { mode: 0o644 }))
-    return file
+  /** The fields of a login that is made under this CA. */
+  saveCa(ca: string | null): Pick<SavedLogin, 'caFile' | 'trustsSystem'> {
+    if (ca === null) return { caFile: undefined, trustsSystem: true }
+    return this.#guarded(() => {
+      const short = this.#beside('ca', ca, '.pem')
+      // The short hash can be forged, and the file may be another login's CA.
+      const isTaken = existsSync(short) && readFileSync(short, 'utf8') !== ca
+      const caFile = isTaken ? path.join(path.dirname(short), `ca-${sha256Hex(ca)}.pem`) : short
+      if (!existsSync(caFile)) writeFileSync(caFile, ca, { mode: 0o644, flush: true })
+      return { caFile, trustsSystem: undefined }
+    })
   }
 
   /**
@@ -77,36 +100,64 @@ export class SavedLogins {
   }
 
   find(url: string): SavedLogin | undefined {
-    if (!URL.canParse(url)) return undefined
-    const [logins, key] = [this.#read(), clusterUrl(url)]
-    return logins.find(({ urls }) => urls.includes(key)) ?? logins.find(({ members }) => members.includes(key))
+    return withoutSecrets(loginAt(this.#read(), url))
+  }
+
+  /** Those of the URLs that belong to a login, with its CA. Of several logins, the first that is wanted counts. */
+  destinationAmong(
+    urls: readonly string[],
+    isWanted: (login: SavedLogin) => boolean = () => true,
+  ): (Destination & { readonly login: SavedLogin }) | undefined {
+    const logins = this.#read()
+    const stored = urls.map((url) => loginAt(logins, url)).find((each) => each !== undefined && isWanted(each))
+    const login = withoutSecrets(stored)
+    if (login === undefined) return undefined
+    const own = urls.filter((url) => loginAt(logins, url) === stored)
+    return { login, urls: own, ca: usesTls([...own, ...login.urls]) ? this.#caOf(login) : null }
+  }
+
+  /** Undefined unless all the URLs belong to one login, and the CA is that login's. */
+  secretsFor(to: Destination | { readonly urls: readonly string[]; readonly isPrinted: true }): Secrets | undefined {
+    const logins = this.#read()
+    const [login, ...others] = to.urls.map((url) => loginAt(logins, url))
+    if (login === undefined || others.some((other) => other !== login)) return undefined
+    if ('ca' in to && usesTls(to.urls) && !isSameCa(to.ca, this.#caOf(login))) return undefined
+    return { token: login.token, session: login.session }
+  }
+
+  /** `quorate login` of 0.5.0 and earlier saved no CA, so such a login follows QUORATE_CA_FILE. `connect` always saved one. */
+  #caOf({ caFile, trustsSystem, isDefault }: SavedLogin): string | null {
+    if (caFile !== undefined) return readCertificates('the CA of the saved login', caFile)
+    return trustsSystem || isDefault ? null : environmentCa(this.#env)
   }
 
   /** Replaces a login. Other processes wait meanwhile, because an issuer ends a login whose refresh token is used twice. */
   async update(
     url: string,
-    change: (login: SavedLogin | undefined) => SavedLogin | undefined | Promise<SavedLogin | undefined>,
-  ): Promise<SavedLogin | undefined> {
+    change: (login: SavedLogin | undefined) => ChangedLogin | Promise<ChangedLogin>,
+  ): Promise<void> {
     const lock = `${this.file}.lock`
     while (!this.#guarded(() => tryLock(lock))) await sleep(50)
     try {
-      const before = this.find(url)
-      const after = await change(before)
-      if (after === before) return after
+      const before = loginAt(this.#read(), url)
+      const shown = withoutSecrets(before)
+      const changed = await change(shown)
+      if (changed === shown) return
+      const { token = before?.token, session = before?.session ?? null } = changed ?? {}
+      const after = changed === undefined || token === undefined ? undefined : { ...changed, token, session }
       const others = this.#read()
-        .filter(({ token }) => token !== before?.token)
+        .filter((login) => login.token !== before?.token)
         .map((login) => ({ ...login, urls: login.urls.filter((each) => !after?.urls.includes(each)) }))
         .filter(({ urls }) => urls.length > 0)
-        .map((login) => (after?.isDefault ? { ...login, isDefault: undefined } : login))
+        .map((login) => (after?.isDefault && login.isDefault ? notDefault(login) : login))
       this.#guarded(() => this.#write(after === undefined ? others : [after, ...others]))
-      return after
     } finally {
       rmSync(lock, { recursive: true, force: true })
     }
   }
 
   /** A missing or damaged file holds no logins. */
-  #read(): SavedLogin[] {
+  #read(): StoredLogin[] {
     try {
       const { logins } = JSON.parse(readFileSync(this.file, 'utf8')) as { logins: unknown }
       return Array.isArray(logins) && logins.every(isLogin) ? logins : []
@@ -115,7 +166,7 @@ export class SavedLogins {
     }
   }
 
-  #write(logins: readonly SavedLogin[]): void {
+  #write(logins: readonly StoredLogin[]): void {
     const temporary = `${this.file}.tmp`
     rmSync(temporary, { force: true })
     writeFileSync(temporary, JSON.stringify({ logins }, null, 2), { mode: 0o600, flag: 'wx', flush: true })
@@ -132,10 +183,45 @@ export class SavedLogins {
   }
 }
 
+function loginAt(logins: readonly StoredLogin[], url: string): StoredLogin | undefined {
+  if (!URL.canParse(url)) return undefined
+  const key = clusterUrl(url)
+  return logins.find(({ urls }) => urls.includes(key)) ?? logins.find(({ members }) => members.includes(key))
+}
+
+function withoutSecrets(stored: StoredLogin | undefined): SavedLogin | undefined {
+  if (stored === undefined) return undefined
+  const { token: _token, session: _session, ...login } = stored
+  return login
+}
+
+function notDefault(login: StoredLogin): StoredLogin {
+  return { ...login, isDefault: undefined, trustsSystem: login.caFile === undefined || undefined }
+}
+
+export function usesTls(urls: readonly string[]): boolean {
+  return urls.some((url) => URL.canParse(url) && new URL(url).protocol === 'https:')
+}
+
+export function environmentCa(env: Terminal['env']): string | null {
+  const file = env['QUORATE_CA_FILE']
+  return file ? readCertificates('QUORATE_CA_FILE', file) : null
+}
+
+/** Ignores the order of the certificates, line breaks and comments. */
+export function isSameCa(one: string | null, other: string | null): boolean {
+  if (one === other || one === null || other === null) return one === other
+  const blocksOf = (pem: string): string => {
+    const blocks = pem.replaceAll(/\s/g, '').split('-----BEGIN').slice(1)
+    return [...new Set(blocks.map((block) => block.split('-----END')[0] ?? ''))].sort().join()
+  }
+  return blocksOf(one) === blocksOf(other)
+}
+
 /** Checked by hand, because loading zod would be a third of the stdio bridge's start. */
-function isLogin(login: Partial<Record<keyof SavedLogin, unknown>>): login is SavedLogin {
+function isLogin(login: Partial<Record<keyof StoredLogin, unknown>>): login is StoredLogin {
   const { urls, members, principal, token, session, renewAt, expiresAt } = login
-  const { isKey = false, caFile = '', isDefault = false } = login
+  const { isKey = false, caFile = '', isDefault = false, trustsSystem = false } = login
   const areAll = (type: string, values: unknown): boolean =>
     Array.isArray(values) && values.every((value) => typeof value === type)
   return (
@@ -143,7 +229,7 @@ function isLogin(login: Partial<Record<keyof SavedLogin, unknown>>): login is Sa
       areAll('string', texts),
     ) &&
     areAll('number', [renewAt, expiresAt]) &&
-    areAll('boolean', [isKey, isDefault])
+    areAll('boolean', [isKey, isDefault, trustsSystem])
   )
 }
 
@@ -158,7 +244,7 @@ export function tokenFields(issued: {
   readonly token: string
   readonly session: string | null
   readonly expiresInMs: number
-}): Pick<SavedLogin, 'token' | 'session' | 'renewAt' | 'expiresAt'> {
+}): Secrets & Pick<SavedLogin, 'renewAt' | 'expiresAt'> {
   const { token, session, expiresInMs } = issued
   const expiresAt = Date.now() + expiresInMs
   return { token, session, expiresAt, renewAt: expiresAt - Math.min(60_000, expiresInMs / 4) }

@@ -553,7 +553,7 @@ describe('a saved key that has ended', () => {
     const [lines, said] = [[], []]
     const bridge = new StdioBridge({
       urls: [node.url],
-      tokensFor: () => ({ current: () => saved, replace: async () => null, secrets: () => [] }),
+      accessTo: () => ({ tokens: { current: () => saved, replace: async () => null, secrets: () => [] } }),
       random: new Random(1),
       deliveryTimeoutMs: 3000,
       silence: silenceDefaults,

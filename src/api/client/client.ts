@@ -30,14 +30,13 @@ export class ApiClient {
     return [this.#options.urls].flat().length > 1
   }
 
-  /** A new client, with the same scheme and credentials, for the cluster member at HOST:PORT. The caller closes it. */
+  /** A new client, with the same scheme and credentials, for a HOST:PORT that a node has reported. The caller closes it. */
   at(address: string): ApiClient {
-    const [{ tokenFor }, { url }] = [this.#options, this]
-    return new ApiClient({
-      ...this.#options,
-      tokenFor: tokenFor && (() => tokenFor(url)),
-      urls: `${new URL(this.url).protocol}//${address}`,
-    })
+    const { accessTo } = this.#options
+    const url = `${new URL(this.url).protocol}//${address}`
+    const lent = URL.canParse(url) ? this.#transport.accessToReported(url) : undefined
+    const own = URL.canParse(url) ? new URL(url).origin : url
+    return new ApiClient({ ...this.#options, accessTo: (to) => (to === own && lent) || accessTo?.(to), urls: url })
   }
 
   async call<Input extends z.ZodType, Output extends z.ZodType>(

@@ -19,12 +19,15 @@ import type { EncodedRequest } from './request.ts'
  */
 export class Transport {
   readonly #options: TransportOptions
-  /** By origin. */
+  /** By base URL, because each may have its own CA. */
+  readonly #access = new Map<string, NodeAccess | undefined>()
   readonly #directPools = new Map<string, DirectPool>()
   readonly #undiciPools = new Map<string, Dispatcher>()
   #isClosed = false
   /** The node that answered last comes first. */
   #urls: readonly string[]
+  /** The access of each node that has responded. */
+  readonly #heard = new Set<NodeAccess | undefined>()
   /** Where the API of each URL that ends in `/mcp` turned out to be. */
   readonly #bases = new Map<string, string>()
 
@@ -39,6 +42,15 @@ export class Transport {
   get url(): string {
     const [url = ''] = this.#urls
     return this.#bases.get(url) ?? url
+  }
+
+  /** The access to a node that a response has named. Undefined unless all responses have come from the nodes of one login. */
+  accessToReported(url: string): NodeAccess | undefined {
+    const heard = [...this.#heard]
+    const [first] = heard
+    return heard.every((each) => each?.login && each.login.id === first?.login?.id && each.login.mayName(url))
+      ? first
+      : undefined
   }
 
   /** Passes the body of a successful response to `read`. */
@@ -83,18 +95,20 @@ export class Transport {
   }
 
   /** Only proxied requests and uploads use undici, because loading it would double the cost of a command. */
-  #sender(origin: string, host: string | undefined, { body, waitMs }: TransportRequest): Pick<Sender, 'dispatch'> {
-    const { ca, env = process.env } = this.#options
+  #sender(url: string, host: string | undefined, { body, waitMs }: TransportRequest): Pick<Sender, 'dispatch'> {
+    const { env = process.env } = this.#options
+    const { ca } = this.#access.get(url) ?? this.#options
+    const { origin } = new URL(url)
     if (this.#isClosed) throw new Error('the client is closed')
     if (!isUpload(body) && proxyFor(origin, env) === null) {
       const direct =
-        this.#directPools.get(origin) ?? new DirectPool({ origin, host, ca, lookup: sharedLookup, connectTimeoutMs })
-      this.#directPools.set(origin, direct)
+        this.#directPools.get(url) ?? new DirectPool({ origin, host, ca, lookup: sharedLookup, connectTimeoutMs })
+      this.#directPools.set(url, direct)
       return direct
     }
     const options = { connect: { timeout: connectTimeoutMs, ...trusting(ca) }, headersTimeout: 0, bodyTimeout: 0 }
-    const pool = this.#undiciPools.get(origin) ?? openPool(origin, options, env)
-    this.#undiciPools.set(origin, pool)
+    const pool = this.#undiciPools.get(url) ?? openPool(origin, options, env)
+    this.#undiciPools.set(url, pool)
     if (!isUpload(body)) return pool
     // undici's own timeout starts again while an upload makes progress.
     const upload = { body: Readable.from(body, { objectMode: false }), headersTimeout: waitMs }
@@ -112,8 +126,10 @@ export class Transport {
   }
 
   async #exchange(url: string, request: TransportRequest): Promise<{ status: number; body: Body }> {
-    const { headers, tokenFor, connectHint = 'check that a node is running there' } = this.#options
-    const apiKey = this.#options.apiKey || ((await tokenFor?.(url)) ?? '')
+    const { headers, accessTo, connectHint = 'check that a node is running there' } = this.#options
+    if (!this.#access.has(url)) this.#access.set(url, accessTo?.(url))
+    const access = this.#access.get(url)
+    const apiKey = this.#options.apiKey || ((await access?.token()) ?? '')
     const signals = [this.#options.signal, request.signal].filter((signal) => signal !== undefined)
     const signal = signals.length > 1 ? AbortSignal.any(signals) : signals[0]
     // An error code cannot show that a request was never sent: ETIMEDOUT also occurs on an established connection.
@@ -121,7 +137,11 @@ export class Transport {
     const failure = (cause: unknown): OperatingError => {
       if (signal?.aborted === true || this.#isClosed) return new OperatingError('cancelled', 'interrupted')
       if (!isSent && cause instanceof Error)
-        return new OperatingError('timeout', `cannot connect to ${url}; ${tlsHint(cause) ?? connectHint}`, { cause })
+        return new OperatingError(
+          'timeout',
+          `cannot connect to ${url}; ${tlsHint(cause, access?.login?.trustHint) ?? connectHint}`,
+          { cause },
+        )
       return noResponse(url, request, cause)
     }
     const { origin } = new URL(url)
@@ -132,10 +152,11 @@ export class Transport {
     const path = `${url.slice(origin.length)}${request.path}`
     try {
       const response = await sendRequest(
-        this.#sender(origin, named['host'], request),
+        this.#sender(url, named['host'], request),
         { origin, path, method, headers: named, body: isUpload(body) ? null : body },
         { signal, waitMs: isUpload(body) ? 0 : waitMs, silenceMs, onSent: () => void (isSent = true) },
       )
+      this.#heard.add(access)
       return { status: response.status, body: mapErrors(response.body, failure) }
     } catch (cause) {
       throw failure(cause)
@@ -148,8 +169,8 @@ export type TransportOptions = {
   readonly urls: string | readonly string[]
   /** An API key or JWT, sent as a bearer token. */
   readonly apiKey?: string | undefined
-  /** Supplies the bearer token for a node's URL if there is no `apiKey`. */
-  readonly tokenFor?: ((url: string) => string | null | Promise<string | null>) | undefined
+  /** Asked once for each node. */
+  readonly accessTo?: ((url: string) => NodeAccess | undefined) | undefined
   /** Holds the proxy variables. Default: the environment of the process. */
   readonly env?: Environment | undefined
   /** PEM certificates to trust instead of the default authorities. */
@@ -159,6 +180,20 @@ export type TransportOptions = {
   readonly signal?: AbortSignal | undefined
   /** The advice in the error for a failed connection. */
   readonly connectHint?: string
+}
+
+/** A token for one node, and the certificates under which it may be sent. They replace the `ca` of the options. */
+export type NodeAccess = {
+  readonly ca: string | undefined
+  token(): string | null | Promise<string | null>
+  /** The saved login that the node belongs to. */
+  readonly login?: {
+    readonly id: string
+    /** Whether the token may also go to an address that the node has reported. */
+    mayName(url: string): boolean
+    /** The advice if the node's certificate is from another authority. */
+    readonly trustHint: string
+  }
 }
 
 export type TransportRequest = EncodedRequest & {

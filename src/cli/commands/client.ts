@@ -19,7 +19,7 @@ import {
   type Key,
   type Machine,
 } from '../client-install/clients.ts'
-import { anonymousClient, makeClient } from '../client.ts'
+import { clientAt, makeClient } from '../client.ts'
 import { caFileOf, trustedCa, urlsOf } from '../cluster-address.ts'
 import { talksToNode, type CommandContext, type NodeOptions } from '../command.ts'
 import { exitCodes } from '../exit-codes.ts'
@@ -130,7 +130,7 @@ function* furtherSteps(
   if (caFile && caVariable !== undefined)
     yield `${title} must trust the cluster's CA: start it with ${caVariable}=${shellWord(path.resolve(caFile))}`
   else if (caFile)
-    yield `${title} must trust the cluster's CA: add ${path.resolve(caFile)} to the system's certificates`
+    yield `${title} must trust the cluster's CA: add ${path.resolve(caFile)} to the system's certificates; whoever has the CA's key (ca-key.pem) can then pose as any site to this machine, so prefer --bridge`
   if (options.project === true && projectStep !== undefined) yield `next, in ${title}: ${projectStep}`
   if (key !== null && 'variable' in key) {
     yield `${title} reads its key from ${keyVariable} in its own environment; to store a key instead, use --key-file`
@@ -240,7 +240,7 @@ async function checkAccess(
   // Only the bridge can use the login that this CLI has saved.
   const isAnonymous = key === null && connection.kind === 'http'
   const client = isAnonymous
-    ? anonymousClient(terminal, nodes, terminal.interrupted)
+    ? clientAt(terminal, { urls: nodes, ca: trustedCa(env, nodes) ?? null }, terminal.interrupted)
     : makeClient({ ...terminal, env }, nodes.join(','))
   try {
     const { tools } = await client.call(toolList, {}, { waitMs: checkWithinMs })

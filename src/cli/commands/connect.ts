@@ -4,26 +4,27 @@
  * Every entry runs the stdio bridge, which reads the saved login. So the key is in one file and can be rotated, no client has to
  * trust the CA itself, and each fails over between the nodes.
  */
+import { existsSync } from 'node:fs'
 import { Option, type Command } from 'commander'
 import { authWhoami } from '../../features/security/access/operations.ts'
 import { clientSetup, invitationAccept, invitationCa } from '../../features/security/invitations/operations.ts'
 import { pinOf } from '../../features/security/invitations/pins.ts'
 import { loginShow } from '../../features/security/sign-in/operations.ts'
-import { parseLink, type ClusterLink } from '../../model/cluster-link.ts'
+import { formatLink, parseLink, type ClusterLink } from '../../model/cluster-link.ts'
 import { describeError, OperatingError } from '../../model/operating-error.ts'
 import { fetchOnce } from '../../net/http-client/fetch-once.ts'
 import { assert } from '../../std/assert.ts'
 import { clientNames, installedClients, type ClientName } from '../client-install/clients.ts'
 import { makeClient, objectOf } from '../client.ts'
-import { trustedCa } from '../cluster-address.ts'
 import { argumentText, printsJson, type CommandContext } from '../command.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { withExamples } from '../help/examples.ts'
 import { loginAdvice } from '../login-advice.ts'
 import { printJson } from '../printers/printers.ts'
 import { say, warn, type Terminal } from '../printers/terminal.ts'
-import { callOnce, exchange, holderOf, keyFromUser, type Destination } from '../saved-keys.ts'
-import { keyFields, SavedLogins } from '../saved-logins.ts'
+import { callOnce, exchange, holderOf, keyFromUser } from '../saved-keys.ts'
+import { clusterUrl, keyFields, SavedLogins, type Destination, type SavedLogin } from '../saved-logins.ts'
+import { answers, learntUrls, signInAt, type SignIn } from '../sign-in-destination.ts'
 import { installClient, machineOf, type Installed } from './client.ts'
 
 type Options = Readonly<
@@ -42,7 +43,7 @@ export function addConnect(program: Command, context: CommandContext): void {
     .addOption(new Option('--client <name...>', about).choices(clientNames))
     .addOption(new Option('--no-clients', 'set up no client').conflicts('client'))
     .option('--key-file <file>', 'for a link without an invitation: your API key; - reads stdin')
-    .option('--force', 'replace a saved key that still works, and differing entries of clients')
+    .option('--force', 'replace a saved key that still works, a saved CA, and differing entries of clients')
     .action((link: string | undefined, options: Options) => context.run(() => connect(context.terminal, link, options)))
   withExamples(command, 'connect LINK', 'connect --client cursor # Later, for one more client')
 }
@@ -50,12 +51,13 @@ export function addConnect(program: Command, context: CommandContext): void {
 async function connect(shell: Terminal, text: string | undefined, options: Options): Promise<ExitCode> {
   const store = SavedLogins.require(shell.env)
   const link = text === undefined ? savedLink(store) : linkOf(await argumentText(shell, text))
+  const known = store.find(link.urls.find((url) => store.find(url)) ?? '')?.urls ?? []
   await saveLogin(shell, store, link, options)
   // From here on, only the saved login counts, as it will for the clients.
   const overriding = ['QUORATE_URL', 'QUORATE_API_KEY', 'QUORATE_CA_FILE'].filter((name) => shell.env[name])
   const env = Object.fromEntries(Object.entries(shell.env).filter(([name]) => !overriding.includes(name)))
   const terminal: Terminal = Object.create(shell, { env: { value: env } })
-  const { principal, roles, groups, urls } = await learnNodes(terminal, store)
+  const { principal, roles, groups, urls } = await learnNodes(terminal, store, [...known, ...link.urls])
   say(terminal, `signed in as ${principal} (${roles.join(', ')}) at ${urls.join(', ')}; the login is in ${store.file}`)
   const { installed, hasFailed } = await setUpClients(terminal, groups, options)
   if (overriding.length > 0) warn(terminal, `unset ${overriding.join(' and ')}, or commands use that instead`)
@@ -83,52 +85,84 @@ async function saveLogin(terminal: Terminal, store: SavedLogins, link: ClusterLi
   const { urls, token } = link
   if (token !== null && options.keyFile !== undefined)
     throw new OperatingError('bad-request', 'an invitation brings its own key; omit --key-file')
-  const ca = await caOf(terminal, link)
-  const place = { urls: [...urls], members: [], caFile: ca === null ? undefined : store.saveCa(ca), isDefault: true }
-  const savedAt = urls.find((url) => store.find(url) !== undefined) ?? urls[0] ?? ''
-  const saved = store.find(savedAt)
-  const holder = saved?.isKey ? await holderOf(terminal, { urls, ca, apiKey: saved.token }) : null
-  if (token === null && options.keyFile === undefined && saved !== undefined && (holder !== null || !saved.isKey))
-    return void (await store.update(savedAt, (login) => login && { ...login, ...place }))
+  const ca = await pinnedCa(terminal, link)
+  // Restores the saved CA's file if it has been deleted.
+  if (ca && urls.map((url) => store.find(url)?.caFile).some((file) => file && !existsSync(file))) store.saveCa(ca)
+  const signIn = await signInAt(terminal, store, { urls, ca }, options.force)
+  const { to, saved } = signIn
+  const isSameCluster = saved !== undefined && (!signIn.hasNewCa || (await confirmsCa(terminal, saved, to)))
+  const holder = isSameCluster ? await savedHolder(terminal, store, saved) : null
+  const place = (): Partial<SavedLogin> => ({ members: [], ...store.saveCa(to.ca), isDefault: true })
+  if (token === null && options.keyFile === undefined && isSameCluster && (holder !== null || !saved.login.isKey))
+    return store.update(to.urls[0] ?? '', (login) => {
+      if (login === undefined || store.secretsFor(saved) === undefined) return login
+      return { ...login, ...place(), urls: [...new Set([...login.urls, ...to.urls.map(clusterUrl)])] }
+    })
   if (holder !== null && !options.force)
     throw new OperatingError(
       'conflict',
       `you are signed in to this cluster as ${holder.principal}, and that key would be lost; to set up clients, run "${terminal.self} connect" alone; to replace the key, add --force`,
     )
-  const pending = token === null ? null : { ...store.pendingKey(token), token }
-  const { key, principal } = await (pending === null
-    ? typedKey(terminal, { urls, ca }, options, saved !== undefined)
-    : exchange(urls, pending, (order) =>
-        callOnce(terminal, { urls: order, ca }, invitationAccept, { token: pending.token, newKey: pending.key }),
+  // The key is that of this whole link, so another link with the same invitation cannot fetch it.
+  const pending = token === null ? null : { ...store.pendingKey(`${formatLink(link)} ${to.ca}`), token }
+  const { url, result } = await (pending === null
+    ? typedKey(terminal, { ...signIn, hasNewCa: signIn.hasNewCa && !isSameCluster }, options)
+    : exchange(to.urls, pending, (order) =>
+        callOnce(terminal, { urls: order, ca: to.ca }, invitationAccept, { token: pending.token, newKey: pending.key }),
       ))
-  await store.update(savedAt, () => ({ ...place, principal, ...keyFields(key) }))
+  const { key, principal } = result
+  await store.update(url, () => ({ ...place(), urls: [clusterUrl(url)], members: [], principal, ...keyFields(key) }))
   pending?.forget()
+}
+
+/** Whether the cluster, asked under the saved CA, knows the new one, which must also fit its nodes. */
+async function confirmsCa(terminal: Terminal, saved: Destination, to: Destination): Promise<boolean> {
+  if (to.ca === null) return false
+  const known = await callOnce(terminal, saved, invitationCa, { pin: pinOf(to.ca) }).catch(() => null)
+  return known?.result.ca === to.ca && answers(terminal, to)
+}
+
+/** Null if the login is no key, or the cluster refuses it. */
+async function savedHolder(
+  terminal: Terminal,
+  store: SavedLogins,
+  { login, urls, ca }: NonNullable<SignIn['saved']>,
+): ReturnType<typeof holderOf> {
+  const to = { urls: [...urls, ...login.urls], ca }
+  const apiKey = login.isKey ? store.secretsFor(to)?.token : undefined
+  if (apiKey !== undefined) return holderOf(terminal, { ...to, apiKey })
+  // A login is changed only after its cluster has answered.
+  return callOnce(terminal, to, loginShow, {}).then(() => null)
 }
 
 async function typedKey(
   terminal: Terminal,
-  to: Destination,
+  { to, saved, hasNewCa }: SignIn,
   { keyFile }: Options,
-  wasRefused: boolean,
-): Promise<{ key: string; principal: string }> {
-  const key = await keyFromUser(terminal, keyFile)
-  if (key === null && wasRefused)
+): Promise<{ url: string; result: { key: string; principal: string } }> {
+  const key = await keyFromUser(terminal, to, keyFile)
+  if (key === null && hasNewCa)
+    throw new OperatingError(
+      'unauthenticated',
+      `your saved login is never sent under another CA, so nothing was changed; ask for an invitation, or give a key with --key-file ("${terminal.self} key print" shows a saved one)`,
+    )
+  if (key === null && saved !== undefined)
     throw new OperatingError('unauthenticated', `the cluster refuses your saved key; ${loginAdvice}`)
   if (key === null)
     throw new OperatingError(
       'bad-request',
       'this link has no invitation; give your key with --key-file, or run "quorate login" first',
     )
-  const { principal } = await callOnce(terminal, { ...to, apiKey: key }, authWhoami, {})
-  if (principal === null)
+  const { url, result } = await callOnce(terminal, { ...to, apiKey: key }, authWhoami, {})
+  if (result.principal === null)
     throw new OperatingError('not-configured', 'this cluster needs no key; use "quorate client install"')
-  return { key, principal }
+  return { url, result: { key, principal: result.principal } }
 }
 
-/** The certificates to trust at the link's URLs. Null for the system's authorities. */
-async function caOf(terminal: Terminal, { urls, pin, isPublic }: ClusterLink): Promise<string | null> {
-  if (pin === null) return trustedCa(terminal.env, urls) ?? null
-  if (isPublic && (await callOnce(terminal, { urls, ca: null }, loginShow, {}).catch(() => null)) !== null) return null
+/** The certificates that the link pins. Null for the system's authorities, and undefined if it has no pin. */
+async function pinnedCa(terminal: Terminal, { urls, pin, isPublic }: ClusterLink): Promise<string | null | undefined> {
+  if (pin === null) return undefined
+  if (isPublic && (await answers(terminal, { urls, ca: null }))) return null
   let failure: OperatingError | undefined
   for (const url of urls) {
     const request = { purpose: 'CA', timeoutMs: 10_000, signal: terminal.interrupted, isUnverified: true } as const
@@ -153,18 +187,22 @@ async function caOf(terminal: Terminal, { urls, pin, isPublic }: ClusterLink): P
   throw failure
 }
 
-/** A link names only some nodes. `groups` has the endpoints at which the user reaches servers; undefined is `/mcp`. */
+/** Saves the nodes that the cluster lists, in the order of `known`. `groups` has the endpoints at which the user reaches servers; undefined is `/mcp`. */
 async function learnNodes(
   terminal: Terminal,
   store: SavedLogins,
+  known: readonly string[],
 ): Promise<{ principal: string | null; roles: readonly string[]; groups: (string | undefined)[]; urls: string[] }> {
   const client = makeClient(terminal)
   try {
     const { principal, roles, groups, tools, resources, prompts } = await client.call(authWhoami, {})
     const { urls: listed } = await client.call(clientSetup, {})
-    // The user may reach the cluster under a name that it does not know.
-    const urls = listed.includes(client.url) ? [...listed] : (store.default?.urls ?? [])
-    await store.update(client.url, (saved) => saved && { ...saved, urls: inKnownOrder(urls, saved.urls) })
+    const learnt = learntUrls(terminal, store, client.url, listed)
+    // The user may reach the cluster under a name that it does not know. She then keeps her addresses.
+    const urls = listed.includes(client.url)
+      ? learnt
+      : [...(store.find(client.url)?.urls ?? []), ...known.filter((url) => learnt.includes(url))]
+    await store.update(client.url, (saved) => saved && { ...saved, urls: inKnownOrder(urls, known) })
     const isOnlyInGroups = groups.length > 0 && tools.length + resources.length + prompts.length === 0
     return {
       principal,

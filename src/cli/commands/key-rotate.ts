@@ -7,9 +7,9 @@ import { urlsOf } from '../cluster-address.ts'
 import { durationOption, withClient, type CommandContext, type NodeOptions } from '../command.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { printJson, timeText } from '../printers/printers.ts'
-import { say, type Terminal } from '../printers/terminal.ts'
+import { say, warn, type Terminal } from '../printers/terminal.ts'
 import { callOnce, exchange, holderOf } from '../saved-keys.ts'
-import { SavedLogins } from '../saved-logins.ts'
+import { SavedLogins, type Destination } from '../saved-logins.ts'
 import { warnOfUnconfirmed } from './key.ts'
 
 export type RotateOptions = NodeOptions & { readonly overlap?: string; readonly endGrants?: boolean }
@@ -26,11 +26,14 @@ export async function rotate(
   const { terminal } = context
   const change = { overlapMs: durationOption('--overlap', options.overlap), endGrants: options.endGrants }
   const [store, urls] = [SavedLogins.of(terminal.env), urlsOf(terminal, options.url)]
-  const saved = urls.map((url) => store?.find(url)).find((login) => login?.isKey)
-  const savedName = keyNameOf(saved?.principal)
-  const usesSaved = saved !== undefined && (terminal.env['QUORATE_API_KEY']?.trim() || saved.token) === saved.token
+  const saved = store?.destinationAmong(urls, ({ isKey }) => isKey === true)
+  const savedName = keyNameOf(saved?.login.principal)
+  const given = terminal.env['QUORATE_API_KEY']?.trim()
+  const usesSaved = saved !== undefined && (!given || given === store?.secretsFor(saved)?.token)
   if (store !== undefined && usesSaved && savedName !== null && (name ?? savedName) === savedName) {
-    const rotated = await rotateSaved(terminal, store, { urls, savedAt: saved.urls[0] ?? '', name: savedName }, change)
+    const others = urls.filter((url) => !saved.urls.includes(url))
+    if (others.length > 0) warn(terminal, `skipping ${others.join(', ')}, for which this key is not saved`)
+    const rotated = await rotateSaved(terminal, store, saved, savedName, change)
     print(terminal, rotated, options, 'it is saved for your commands and for the clients that use your login')
     return exitCodes.done
   }
@@ -47,22 +50,25 @@ export async function rotate(
 async function rotateSaved(
   terminal: Terminal,
   store: SavedLogins,
-  { urls, savedAt, name }: { readonly urls: readonly string[]; readonly savedAt: string; readonly name: string },
+  { urls, ca }: Destination,
+  name: string,
   change: Change,
 ): Promise<Rotated> {
   let done: { readonly rotated: Rotated; forget(): void } | undefined
-  await store.update(savedAt, async (saved) => {
-    if (saved === undefined) return saved
-    const pending = store.pendingKey(saved.token)
+  await store.update(urls[0] ?? '', async (saved) => {
+    const old = store.secretsFor({ urls, ca })?.token
+    if (saved === undefined || old === undefined) return saved
+    const pending = store.pendingKey(old)
     const { key } = pending
     const rotated = await exchange(urls, pending, async (order, isRepeat): Promise<Rotated> => {
-      if (isRepeat && (await holderOf(terminal, { urls: order, apiKey: key })) !== null) return { name, key }
-      return callOnce(terminal, { urls: order, apiKey: saved.token }, keyRotate, { name, ...change, newKey: key })
+      if (isRepeat && (await holderOf(terminal, { urls: order, ca, apiKey: key })) !== null) return { name, key }
+      const input = { name, ...change, newKey: key }
+      return (await callOnce(terminal, { urls: order, ca, apiKey: old }, keyRotate, input)).result
     })
     done = { ...pending, rotated }
     return { ...saved, token: key }
   })
-  if (done === undefined) throw new OperatingError('conflict', 'another command has just deleted the saved login')
+  if (done === undefined) throw new OperatingError('conflict', 'another command has just changed the saved login')
   done.forget()
   return done.rotated
 }

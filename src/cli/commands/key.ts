@@ -117,7 +117,7 @@ function create(context: CommandContext, name: string, options: CreateOptions): 
 
 function printSaved(terminal: Terminal, options: NodeOptions): ExitCode {
   const [store, urls] = [SavedLogins.require(terminal.env), urlsOf(terminal, options.url)]
-  const saved = urls.map((url) => store.find(url)).find((login) => login?.isKey)
+  const saved = store.secretsFor({ urls: urls.filter((url) => store.find(url)?.isKey).slice(0, 1), isPrinted: true })
   if (saved === undefined)
     throw new OperatingError('not-configured', `no key is saved for ${urls.join(', ')}; run "${terminal.self} login"`)
   terminal.stdout.write(`${saved.token}\n`)

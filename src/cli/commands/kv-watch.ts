@@ -103,8 +103,9 @@ class WatchedNodes {
 
   /** Asks the current node for the other members. Keeps the known list if it does not answer. */
   learn(): void {
-    this.current.call(clusterStatus, {}).then(
-      (status) => this.#add(status),
+    const asked = this.current
+    asked.call(clusterStatus, {}).then(
+      (status) => this.#add(asked, status),
       () => undefined,
     )
   }
@@ -114,14 +115,14 @@ class WatchedNodes {
     await Promise.all(this.#clients.slice(1).map((client) => client.close()))
   }
 
-  #add(status: unknown): void {
+  #add(asked: ApiClient, status: unknown): void {
     const { node } = objectOf(status)
     for (const member of listOf(status, 'members').slice(0, nodesMax)) {
       const { http } = objectOf(member['addresses'])
-      const url = `${new URL(this.current.url).protocol}//${String(http)}`
+      const url = `${new URL(asked.url).protocol}//${String(http)}`
       const isUsable = typeof http === 'string' && URL.canParse(url)
       const isNew = member['id'] !== node && this.#clients.every((client) => client.url !== url)
-      if (isUsable && isNew) this.#clients.push(this.current.at(http))
+      if (isUsable && isNew) this.#clients.push(asked.at(http))
     }
   }
 }

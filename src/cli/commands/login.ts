@@ -1,67 +1,73 @@
 /** `quorate login` and `quorate logout`. */
 import type { Command } from 'commander'
-import { ApiClient } from '../../api/client/client.ts'
+import type { ApiClient } from '../../api/client/client.ts'
 import { clusterStatus } from '../../features/observability/status/operations.ts'
 import { authWhoami } from '../../features/security/access/operations.ts'
+import { clientSetup } from '../../features/security/invitations/operations.ts'
 import { loginBegin, loginEnd, loginFinish, loginShow } from '../../features/security/sign-in/operations.ts'
-import { isLoopbackHost } from '../../model/addresses.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { addRedirectOptions, openReceiver, type RedirectOptions } from '../browser-redirect.ts'
-import { anonymousClient } from '../client.ts'
-import { trustedCa, urlsOf } from '../cluster-address.ts'
+import { clientAt } from '../client.ts'
+import { isReachableFrom, urlsOf } from '../cluster-address.ts'
 import { talksToNode, type CommandContext, type NodeOptions } from '../command.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { withExamples } from '../help/examples.ts'
 import { printJson, timeText } from '../printers/printers.ts'
 import { say, warn, type Terminal } from '../printers/terminal.ts'
 import { callOnce, keyFromUser } from '../saved-keys.ts'
-import { clusterUrl, keyFields, SavedLogins, tokenFields, type SavedLogin } from '../saved-logins.ts'
+import {
+  clusterUrl,
+  keyFields,
+  SavedLogins,
+  tokenFields,
+  type Destination,
+  type SavedLogin,
+  type Secrets,
+} from '../saved-logins.ts'
+import { learntUrls, signInAt } from '../sign-in-destination.ts'
 
-type LoginOptions = NodeOptions & RedirectOptions & { readonly keyFile?: string }
+type LoginOptions = NodeOptions & RedirectOptions & { readonly keyFile?: string; readonly force?: boolean }
+/** A sign-in's destination, and the node of it that answers. */
+type Node = Destination & { readonly at: string }
 
 export function addLogin(program: Command, context: CommandContext): void {
   const { terminal } = context
   withExamples(
     addRedirectOptions(
       talksToNode(program.command('login').description("sign in at the cluster's issuer, or with an API key")),
-    ).option('--key-file <file>', 'save the API key from this file; - reads stdin'),
+    )
+      .option('--key-file <file>', 'save the API key from this file; - reads stdin')
+      .option('--force', 'replace a saved CA that no longer fits the nodes, without asking'),
     'login --url https://mcp.example.org',
     'login --paste # The browser is on another machine',
-  ).action((options: LoginOptions) =>
-    context.run(() => withStore(terminal, options, (client, store) => login(terminal, client, store, options))),
-  )
+  ).action((options: LoginOptions) => context.run(() => signIn(terminal, options)))
   withExamples(
     talksToNode(program.command('logout').description('delete and revoke the saved login')),
     'logout',
-  ).action((options: NodeOptions) =>
-    context.run(() => withStore(terminal, options, (client, store) => logout(terminal, client, store, options))),
-  )
+  ).action((options: NodeOptions) => context.run(() => logout(terminal, options).then(() => exitCodes.done)))
 }
 
 const slow = { waitMs: 40_000 }
 
-async function withStore(
-  terminal: Terminal,
-  { url }: NodeOptions,
-  work: (client: ApiClient, store: SavedLogins) => Promise<void>,
-): Promise<ExitCode> {
+async function signIn(terminal: Terminal, options: LoginOptions): Promise<ExitCode> {
   const store = SavedLogins.require(terminal.env)
-  const client = anonymousClient(terminal, urlsOf(terminal, url), terminal.interrupted)
+  const { to } = await signInAt(terminal, store, { urls: urlsOf(terminal, options.url) }, options.force)
+  const client = clientAt(terminal, to, terminal.interrupted)
   try {
-    await work(client, store)
+    await login(terminal, client, to, options)
   } finally {
     await client.close()
   }
   return exitCodes.done
 }
 
-async function login(terminal: Terminal, client: ApiClient, store: SavedLogins, options: LoginOptions): Promise<void> {
+async function login(terminal: Terminal, client: ApiClient, to: Destination, options: LoginOptions): Promise<void> {
   const offer = await client.call(loginShow, {}).catch((error: unknown) => {
     // An older node has no such route, and asks for a credential first.
     if (error instanceof OperatingError && ['not-found', 'unauthenticated'].includes(error.code)) return null
     throw error
   })
-  if (!offer?.issuer || options.keyFile !== undefined) return loginWithKey(terminal, client.url, store, options)
+  if (!offer?.issuer || options.keyFile !== undefined) return loginWithKey(terminal, { ...to, at: client.url }, options)
   const receiver = await openReceiver(terminal, {
     ...options,
     redirectUri: options.redirectUri ?? offer.redirectUri ?? undefined,
@@ -71,7 +77,7 @@ async function login(terminal: Terminal, client: ApiClient, store: SavedLogins, 
     const callbackUrl = await receiver.visit(authorizationUrl, 'sign in')
     const { principal, roles, ...issued } = await client.call(loginFinish, { ticket, callbackUrl }, slow)
     const fields = tokenFields(issued)
-    await save(terminal, store, { ...options, at: client.url }, { principal, ...fields })
+    await save(terminal, { ...to, at: client.url }, options, { principal, ...fields })
     const refreshable = issued.session !== null
     if (options.json) return printJson(terminal, { principal, roles, expiresAt: fields.expiresAt, refreshable })
     say(terminal, `signed in as ${principal} (${roles.join(', ') || 'no role; check auth.jwt.rolesClaim'})`)
@@ -82,58 +88,93 @@ async function login(terminal: Terminal, client: ApiClient, store: SavedLogins, 
   }
 }
 
-async function loginWithKey(terminal: Terminal, at: string, store: SavedLogins, options: LoginOptions): Promise<void> {
-  const apiKey = await keyFromUser(terminal, options.keyFile)
+async function loginWithKey(terminal: Terminal, node: Node, options: LoginOptions): Promise<void> {
+  const { at, ca } = node
+  const apiKey = await keyFromUser(terminal, node, options.keyFile)
   if (apiKey === null)
     throw new OperatingError(
       'not-configured',
       `${at} offers no sign-in at an issuer; run this on a terminal to enter your API key, or give it with --key-file`,
     )
-  const { principal, roles } = await callOnce(terminal, { urls: [at], apiKey }, authWhoami, {})
+  const { principal, roles } = (await callOnce(terminal, { urls: [at], ca, apiKey }, authWhoami, {})).result
   if (principal === null) throw new OperatingError('not-configured', `${at} needs no sign-in; authentication is off`)
-  await save(terminal, store, { ...options, at }, { principal, ...keyFields(apiKey) })
+  await save(terminal, node, options, { principal, ...keyFields(apiKey) })
   if (options.json) return printJson(terminal, { principal, roles, expiresAt: null, refreshable: false })
   say(terminal, `signed in as ${principal} (${roles.join(', ') || 'no role'})`)
 }
 
-/** Keeps what `quorate connect` has saved about the cluster. */
+/** The other addresses of the list, and those that `quorate connect` has saved, are kept if the cluster confirms them. */
 async function save(
   terminal: Terminal,
-  store: SavedLogins,
-  { url, at }: NodeOptions & { readonly at: string },
-  credential: Omit<SavedLogin, 'urls' | 'members'>,
+  { at, urls: signedIn, ca }: Node,
+  { url }: NodeOptions,
+  credential: Omit<SavedLogin, 'urls' | 'members'> & Secrets,
 ): Promise<void> {
-  const given = urlsOf(terminal, url).map(clusterUrl)
-  const members = await membersOf(terminal, at, credential.token)
+  const store = SavedLogins.require(terminal.env)
+  const [own, given] = [signedIn.map(clusterUrl), urlsOf(terminal, url).map(clusterUrl)]
+  const { members, listed } = await addressesOf(terminal, { urls: [at], ca, apiKey: credential.token }, at)
   await store.update(at, (old) => {
-    const urls = old?.isDefault ? [...new Set([...old.urls, ...given])] : given
-    return { urls, members, caFile: old?.caFile, isDefault: old?.isDefault, ...credential }
+    const wanted = [...new Set([...(old?.isDefault ? old.urls : []), ...given])]
+    const reported = wanted.filter((each) => !own.includes(each) && [...members, ...listed].includes(each))
+    const kept = new Set([...own, ...learntUrls(terminal, store, at, reported)])
+    const unknown = wanted.filter((each) => !own.includes(each) && !reported.includes(each))
+    if (unknown.length > 0)
+      warn(terminal, `the login is not saved for ${unknown.join(', ')}, which ${at} does not list`)
+    const urls = wanted.filter((each) => kept.has(each))
+    const free = members.filter((each) => [undefined, old?.urls[0]].includes(store.find(each)?.urls[0]))
+    return { urls, members: free, ...store.saveCa(ca), isDefault: old?.isDefault, ...credential }
   })
   if (terminal.env['QUORATE_API_KEY']?.trim()) warn(terminal, 'QUORATE_API_KEY is set, and commands use it instead')
 }
 
-/** Empty if the user may not read the status. The loopback address of a remote node means another process here. */
-async function membersOf({ env }: Terminal, url: string, apiKey: string): Promise<string[]> {
-  const isLocal = (each: string): boolean => isLoopbackHost(new URL(each).hostname.replaceAll(/[[\]]/g, ''))
-  const client = new ApiClient({ urls: url, apiKey, ca: trustedCa(env, [url]), env })
+/** `members` is empty if the user may not read the status, and `listed` if the node is too old. */
+async function addressesOf(
+  terminal: Terminal,
+  to: Destination & { readonly apiKey: string },
+  at: string,
+): Promise<{ members: string[]; listed: string[] }> {
+  const client = clientAt(terminal, to)
   const status = await client.call(clusterStatus, {}).catch(() => null)
+  const setup = await client.call(clientSetup, {}).catch(() => null)
   await client.close()
-  return (status?.members ?? [])
-    .map(({ addresses }) => `${new URL(url).protocol}//${addresses.http}`)
-    .filter((member) => URL.canParse(member) && (isLocal(url) || !isLocal(member)))
-    .map(clusterUrl)
+  const usable = (urls: readonly string[] = []): string[] =>
+    urls.filter((each) => URL.canParse(each) && isReachableFrom(at, each)).map(clusterUrl)
+  return {
+    members: usable(status?.members?.map(({ addresses }) => `${new URL(at).protocol}//${addresses.http}`)),
+    listed: usable(setup?.urls),
+  }
 }
 
-async function logout(terminal: Terminal, client: ApiClient, store: SavedLogins, options: NodeOptions): Promise<void> {
-  const urls = urlsOf(terminal, options.url)
+async function logout(terminal: Terminal, options: NodeOptions): Promise<void> {
+  const [store, urls] = [SavedLogins.require(terminal.env), urlsOf(terminal, options.url)]
   const url = urls.find((each) => store.find(each) !== undefined)
-  const removed: SavedLogin[] = []
-  if (url !== undefined) await store.update(url, (saved) => void (saved && removed.push(saved)))
-  const session = removed[0]?.session
-  const result = session ? await client.call(loginEnd, { session }, slow).catch(() => null) : null
+  let removed: SavedLogin | undefined
+  let ended: { readonly to: Destination; readonly session: string } | undefined
+  if (url !== undefined)
+    await store.update(url, (saved) => {
+      removed = saved
+      ended = sessionAmong(store, urls)
+      return undefined
+    })
+  const client = ended && clientAt(terminal, ended.to, terminal.interrupted)
+  const session = ended?.session
+  const result = session ? await client?.call(loginEnd, { session }, slow).catch(() => null) : null
+  await client?.close()
   const revoked = result?.revoked === true
-  if (options.json) printJson(terminal, { removed: removed.length > 0, revoked })
-  else if (removed.length === 0) say(terminal, `there is no saved login for ${urls.join(', ')}`)
-  else if (removed[0]?.isKey) say(terminal, 'deleted the saved key; it stays valid until an admin revokes it')
+  if (options.json) printJson(terminal, { removed: removed !== undefined, revoked })
+  else if (removed === undefined) say(terminal, `there is no saved login for ${urls.join(', ')}`)
+  else if (removed.isKey) say(terminal, 'deleted the saved key; it stays valid until an admin revokes it')
   else say(terminal, `deleted the login${session ? `; the issuer ${revoked ? 'revoked' : 'did not revoke'} it` : ''}`)
+}
+
+/** Undefined also if the login's CA cannot be read, because `logout` must still delete it. */
+function sessionAmong(store: SavedLogins, urls: readonly string[]): { to: Destination; session: string } | undefined {
+  try {
+    const to = store.destinationAmong(urls)
+    const session = to && store.secretsFor(to)?.session
+    return to && session ? { to, session } : undefined
+  } catch (error) {
+    if (error instanceof OperatingError) return undefined
+    throw error
+  }
 }

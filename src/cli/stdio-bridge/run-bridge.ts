@@ -10,7 +10,7 @@ import { randomInt } from 'node:crypto'
 import { trustedCa, urlsOf } from '../cluster-address.ts'
 import type { CommandContext } from '../command.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
-import { loginTokens } from '../login-tokens.ts'
+import { savedAccess } from '../login-tokens.ts'
 import { mcpUrls } from '../mcp-urls.ts'
 import { harmless, say, warn, type Terminal } from '../printers/terminal.ts'
 import { silenceDefaults } from './silence-watch.ts'
@@ -35,13 +35,12 @@ export async function runBridge(
 ): Promise<ExitCode> {
   const urls = mcpUrls(urlsOf(terminal, options.url), options.path)
   const apiKey = terminal.env['QUORATE_API_KEY']?.trim() ?? ''
-  const logins = loginTokens(terminal)
+  const ca = trustedCa(terminal.env, urls.map(String))
   let isFirst = true
   const bridge = new StdioBridge({
     urls,
     headers: { 'user-agent': `quorate/${version}`, ...(apiKey !== '' && { authorization: `Bearer ${apiKey}` }) },
-    tokensFor: logins && ((url) => logins.sourceFor(url.href)),
-    ca: trustedCa(terminal.env, urls.map(String)),
+    accessTo: (url) => savedAccess(terminal, url.href, ca) ?? { ca },
     deliveryTimeoutMs,
     silence: silenceDefaults,
     random: new Random(randomInt(2 ** 32 - 1)),

@@ -29,11 +29,10 @@ import { ModernRequests } from './stdio-modern.ts'
  */
 export type BridgeOptions = {
   readonly urls: readonly URL[]
-  readonly ca?: string | undefined
   /** Sent with every request. */
   readonly headers?: Readonly<Record<string, string>>
   /** Supplies the bearer tokens for a node. */
-  readonly tokensFor?: BridgedNodesOptions['tokensFor']
+  readonly accessTo?: NonNullable<BridgedNodesOptions['accessTo']>
   readonly random: Random
   /** How long a message waits for a node to accept it. */
   readonly deliveryTimeoutMs: number

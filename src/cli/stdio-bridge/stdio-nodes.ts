@@ -61,10 +61,10 @@ const ownProbeMs = 200
 
 export type BridgedNodesOptions = {
   readonly urls: readonly URL[]
-  readonly ca?: string | undefined
   /** Sent with every request. */
   readonly headers?: Readonly<Record<string, string>>
-  readonly tokensFor?: ((url: URL) => TokenSource) | undefined
+  /** The certificates to trust at a node, and the tokens that may be sent under them. */
+  readonly accessTo?: (url: URL) => { readonly ca: string | undefined; readonly tokens?: TokenSource }
   readonly silence: Silence
   say(text: string): void
 }
@@ -82,9 +82,12 @@ export class BridgedNodes {
   #leftLateAtMs = -Infinity
 
   constructor(options: BridgedNodesOptions) {
-    const { urls, ca, tokensFor } = options
+    const { urls, accessTo } = options
     this.#options = options
-    this.#nodes = urls.map((url) => ({ url, tokens: tokensFor?.(url), pool: poolFor(url, ca), heardAtMs: -Infinity }))
+    this.#nodes = urls.map((url) => {
+      const { ca, tokens } = accessTo?.(url) ?? {}
+      return { url, tokens, pool: poolFor(url, ca), heardAtMs: -Infinity }
+    })
   }
 
   /** The nodes' addresses, without any credentials. */

@@ -177,5 +177,6 @@ it.each(releases.slice(2))('reads the sign-in file of $version', ({ commit }) =>
   const file = path.join(path.dirname(releasedBackup(commit)), 'logins.json')
   const [login] = JSON.parse(readFileSync(file, 'utf8')).logins
   expect(login.principal).toBe('jwt:ada')
-  expect(new SavedLogins(file).find(login.urls[0])).toEqual(login)
+  const store = new SavedLogins(file)
+  expect({ ...store.find(login.urls[0]), ...store.secretsFor({ urls: login.urls, ca: null }) }).toEqual(login)
 })

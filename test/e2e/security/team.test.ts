@@ -80,7 +80,7 @@ it('a key signs in with "login", and each client is told how to trust the CA', a
   expect((await as('cy', 'client install codex --direct --force', env)).stderr).toMatch(
     /SSL_CERT_FILE=.*codex mcp login/s,
   )
-  expect((await as('cy', `client install cursor --url ${urls.split(',')[0]}`)).stderr).toContain(
+  expect((await as('dan', `client install cursor --url ${urls.split(',')[0]}`)).stderr).toContain(
     "refuse the cluster's private CA",
   )
 })
