@@ -3,6 +3,7 @@ import type { Environment } from '../../net/http-client/proxy-settings.ts'
 import { homeLinksScript, type HomeLinks } from './home-links.ts'
 import type { Mount } from './mount-plan.ts'
 import type { ListenAddress } from './network-plan.ts'
+import { guardDescriptor } from './start-guard.ts'
 import { lowPortsSetting, type Bubblewrap } from './support.ts'
 
 export type CommandLineOptions = {
@@ -32,11 +33,11 @@ export type Source = { readonly path: string } | { readonly text: string }
 export type CommandLine = {
   readonly command: readonly string[]
   readonly env: Environment
-  /** To pass as descriptors, from number 4 on. */
+  /** To pass as descriptors, after that of the start guard. */
   readonly sources: readonly Source[]
 }
 
-const firstSource = 4
+const firstSource = guardDescriptor + 1
 
 /**
  * Runs first in the sandbox: opens sockets in its network namespace, hands them to the node over descriptor 3, and exits.

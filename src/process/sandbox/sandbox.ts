@@ -44,6 +44,7 @@ import { programDefaults } from './programs.ts'
 import { readHead, realPath } from './real-path.ts'
 import { SandboxReports } from './reports.ts'
 import { routingStage } from './routing-stage.ts'
+import { releaseOnOutput, withStartGuard } from './start-guard.ts'
 import { findOnPath, type Bubblewrap } from './support.ts'
 import { systemFiles } from './system-files.ts'
 import { versionManagerNeeds, type ManagerNeeds } from './version-managers.ts'
@@ -377,7 +378,7 @@ function spawnWith(
   hasChannel: boolean,
   sources: readonly Source[],
 ): ChildProcess {
-  const [file = '', ...args] = command
+  const [file = '', ...args] = withStartGuard(command)
   const descriptors: number[] = []
   const open = (source: string): number => {
     const descriptor = openSync(source, pathOnly | constants.O_NOFOLLOW)
@@ -387,9 +388,10 @@ function spawnWith(
     return descriptor
   }
   try {
-    const standard = ['pipe', 'pipe', 'pipe', hasChannel ? 'ipc' : 'ignore'] as const
+    const standard = ['pipe', 'pipe', 'pipe', hasChannel ? 'ipc' : 'ignore', 'pipe'] as const
     const stdio = [...standard, ...sources.map((source) => ('text' in source ? 'pipe' : open(source.path)))]
     const child = spawnIsolated(file, args, { cwd: '/', env, stdio })
+    releaseOnOutput(child)
     for (const [index, source] of sources.entries()) {
       // A spawn that ran out of descriptors has no streams.
       const pipe = (child.stdio as readonly unknown[] | undefined)?.[standard.length + index] as Writable | undefined
