@@ -1,16 +1,17 @@
 /**
  * Writes test/fixtures/releases/COMMIT/ with the build of the last release: a data directory, a backup, what the API
- * reported about them, and the CLI's sign-in file. Run it once per release, after adding the release's new kinds of state. It overwrites nothing.
+ * reported about them, and the CLI's saved logins. Run it once per release, after adding the release's new kinds of state. It overwrites nothing.
  */
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { mkdir, readFile, readdir, readlink, stat, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { gzipSync } from 'node:zlib'
-import { signInFile } from '../test/fixtures/releases/sign-in-file.ts'
+import { connectFile, signInFile } from '../test/fixtures/releases/sign-in-file.ts'
 import { frozenApi, frozenCliEnv, frozenConfig, startWebhook } from '../test/fixtures/releases/frozen-node.ts'
 import { writeLevel3 } from '../test/fixtures/releases/level-3.ts'
 import { writeLevel4 } from '../test/fixtures/releases/level-4.ts'
+import { writeLevel5, writePeople } from '../test/fixtures/releases/level-5.ts'
 import { waitFor } from '../test/wait.ts'
 import { inlineServer } from './lib/inline-server.ts'
 import { startLocalCluster } from './lib/local-cluster.ts'
@@ -47,8 +48,15 @@ const cluster = await startLocalCluster({
 try {
   const node = cluster.node('n1')
   const api = frozenApi(node)
-  const quorate = (...args: string[]): Buffer =>
-    execFileSync(process.execPath, [cli, ...args], { env: { ...frozenCliEnv, QUORATE_URL: node.url } })
+  const quorateWith = (variables: object, args: string[]): Buffer =>
+    execFileSync(process.execPath, [cli, ...args], { env: { ...frozenCliEnv, QUORATE_URL: node.url, ...variables } })
+  const quorate = (...args: string[]): Buffer => quorateWith({}, args)
+  const upload = (name: string, files: object, key = frozenCliEnv.QUORATE_API_KEY): void => {
+    const folder = path.join(cluster.dir, name)
+    mkdirSync(folder)
+    for (const [file, text] of Object.entries(files)) writeFileSync(path.join(folder, file), text)
+    quorateWith({ QUORATE_API_KEY: key }, ['server', 'add', name, '--upload', folder, '--', 'node', 'main.cjs'])
+  }
   const runUntil = (id: string, status: string) =>
     waitFor(status, async () => (await api(`GET /runs/${id}`)).status === status)
   const answers = async (routes: string[]): Promise<Record<string, unknown>> =>
@@ -70,15 +78,12 @@ try {
   ].map(({ id }) => id)
   await runUntil(waitingRun, 'waiting')
   const level3 = await writeLevel3(node)
-  const level4 = await writeLevel4(node, registry, (name, files) => {
-    const folder = path.join(cluster.dir, name)
-    mkdirSync(folder)
-    for (const [file, text] of Object.entries(files)) writeFileSync(path.join(folder, file), text)
-    quorate('server', 'add', name, '--upload', folder, '--', 'node', 'main.cjs')
-  })
+  const level4 = await writeLevel4(node, registry, upload)
+  const level5 = await writeLevel5(node, upload)
   // The snapshot holds the state up to here, and the log holds the rest.
   for (let n = 0; n < 100; n += 1) await api(`PUT /kv/key/${n}`, { n, text: 'größe 😀' })
   await waitFor('a snapshot', async () => (await readFile(node.logFile, 'utf8')).includes('snapshot-saved'))
+  level5.people.push(await writePeople(node, '-2'))
   await runUntil(finishedRun, 'waiting')
   await api(`POST /runs/${finishedRun}/approve`, { step: 'review' })
   await runUntil(finishedRun, 'succeeded')
@@ -93,7 +98,14 @@ try {
   const historyRoute = `/history?metric=throughput&from=${startedAt}&to=${Date.now()}&stepMs=2000`
   await new Promise((resolve) => setTimeout(resolve, 5000))
   const runs = [finishedRun, waitingRun].map((id) => `/runs/${id}/steps/make`)
-  const state = await answers(['/keys', '/tokens', '/workflows/report', `/runs/${finishedRun}`, ...runs])
+  const state = await answers([
+    '/keys',
+    '/tokens',
+    '/invitations',
+    '/workflows/report',
+    `/runs/${finishedRun}`,
+    ...runs,
+  ])
   state['/kv?prefix=key/'] = { entries: (await api('GET /kv?prefix=key/')).entries }
   state['/servers/notes'] = { definition: (await api('GET /servers/notes')).definition }
   const files = await answers([historyRoute, `/audit?to=${Date.now()}&limit=1000`])
@@ -126,12 +138,14 @@ try {
     notification,
     level3,
     level4,
+    level5,
   }
   await writeFile(
     path.join(target, 'data-directory.json.gz'),
     gzipSync(JSON.stringify({ files: stored, directories, links, stats, ...reported })),
   )
   await writeFile(path.join(target, 'logins.json'), await signInFile(cli))
+  await writeFile(path.join(target, 'connected.json'), await connectFile(cli))
   console.log(Object.keys(stored).join('\n'))
 } finally {
   webhook.close()

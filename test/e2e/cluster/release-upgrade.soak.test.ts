@@ -127,6 +127,19 @@ async function useLevel4(node: LocalNode, cli: string) {
     }
 }
 
+/** Adds a server with a process for each user through one node, and calls it through all of them. */
+async function useLevel5(node: LocalNode) {
+  const name = `diary-${randomUUID().slice(0, 8)}`
+  const counter = inlineServer({ count: `() => (globalThis.calls = (globalThis.calls ?? 0) + 1)` })
+  const keys = { isolation: 'principal', lostState: 'fail', placement: { users: 'spread' } }
+  expect((await api(node, 'POST /servers', { name, ...counter, ...keys })).status).toBe(201)
+  for (const each of cluster.nodes) await hostsOf(each, name, 3)
+  for (const [calls, each] of cluster.nodes.entries()) {
+    const { body } = await api(each, `POST /tools/${name}__count/call`, { arguments: {} })
+    expect(body).toMatchObject({ result: { content: [{ text: String(calls + 1) }] } })
+  }
+}
+
 describe.each(releases)('a cluster of $version', (release) => {
   beforeAll(async () => {
     uploads = []
@@ -180,6 +193,7 @@ describe.each(releases)('a cluster of $version', (release) => {
         // Both builds apply commands of level 2 that either has proposed.
         if (release.featureLevel >= 2) for (const node of [n1, n2]) await useLevel2(node)
         if (release.featureLevel >= 4) await useLevel4(n2, releasedCli).then(() => useLevel4(n1, builtCli))
+        if (release.featureLevel >= 5) for (const node of [n2, n1]) await useLevel5(node)
         expect(await statusAt(n1)).toMatchObject({ featureLevel: release.featureLevel, nextSteps: ['upgrade n2, n3'] })
         await expect(quorate(n1, 'upgrade', 'finalize')).rejects.toThrow('upgrade n2, n3')
         // Both builds pass a digest check, and the new one writes snapshots that the release then has to read.
@@ -203,6 +217,7 @@ describe.each(releases)('a cluster of $version', (release) => {
         await quorate(n2, 'upgrade', 'finalize')
         if (release.featureLevel >= 2) await useLevel2(n3)
         if (release.featureLevel >= 4) await useLevel4(n3, builtCli)
+        if (release.featureLevel >= 5) await useLevel5(n3)
         await progress()
       } finally {
         calls.isRunning = false

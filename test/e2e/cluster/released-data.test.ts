@@ -11,6 +11,8 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { frozenApi, frozenConfig, startWebhook } from '../../fixtures/releases/frozen-node.ts'
 import { call, notes, payment, served } from '../../fixtures/releases/level-3.ts'
+import { askGroup, entry, ownServer } from '../../fixtures/releases/level-5.ts'
+import { parseLink } from '../../../src/model/cluster-link.ts'
 import { releases } from '../../../scripts/lib/released-build.ts'
 import { SavedLogins } from '../../../src/cli/saved-logins.ts'
 import { supportedFeatureLevel } from '../../../src/model/feature-level.ts'
@@ -71,7 +73,7 @@ async function expectLevel3(node, { key, run, paid, pending, group }, { isRestor
 
 const hasSandbox = spawnSync('bwrap', ['--unshare-all', '--ro-bind', '/', '/', 'true']).status === 0
 
-async function expectLevel4(node, { key, client_id, access_token, refresh_token, retired }, { isRestored }) {
+async function expectLevel4(node, { key, client_id, access_token, refresh_token, retired }, { isRestored, hasGrace }) {
   const api = frozenApi(node)
   // The package's registry no longer exists. A backup does not hold the home of a sandbox.
   for (const name of ['packaged', 'housed', ...(hasSandbox && !isRestored ? ['boxed'] : [])])
@@ -91,8 +93,61 @@ async function expectLevel4(node, { key, client_id, access_token, refresh_token,
     (await client.post('/oauth/token', { grant_type: 'refresh_token', client_id, refresh_token: token })).body
   expect(await initialize(access_token)).toBe(200)
   expect(await initialize((await refresh(refresh_token)).access_token)).toBe(200)
-  expect(await refresh(retired)).toMatchObject({ error: 'invalid_grant' })
+  expect((await refresh(retired)).error).toBe(hasGrace ? undefined : 'invalid_grant')
   expect(await initialize((await client.connect({ key }, { client_id })).access_token)).toBe(200)
+}
+
+async function expectPeople(node, { suffix, links, ca, pin, valid, ended, fresh }, { isRestored }) {
+  const api = frozenApi(node)
+  const principalOf = async (key) => (await frozenApi(node, key)('GET /whoami')).principal
+  for (const [name, key] of valid)
+    expect(await principalOf(key)).toMatch(new RegExp(`^key:${name}${suffix}${name === 'fresh' ? '#\\w+' : ''}$`))
+  for (const key of ended) await expect(principalOf(key)).rejects.toThrow('401')
+  await expect(frozenApi(node, fresh)(`PUT /credentials/left${suffix}`, { value: 'taken' })).rejects.toThrow('403')
+
+  const accept = (link) => api('POST /invitation/accept', { token: parseLink(link).token })
+  const refusals = { pending: null, accepted: 'has been used', revoked: 'does not know', expired: 'expired' }
+  for (const [name, refusal] of Object.entries(refusals))
+    if (isRestored || refusal) await expect(accept(links[name])).rejects.toThrow(isRestored ? 'does not know' : refusal)
+  if (isRestored) return
+  expect(await api(`GET /invitation/ca/${pin}`)).toEqual({ ca })
+  const { key, createdAt, expiresAt } = await accept(links.pending)
+  expect([await principalOf(key), expiresAt - createdAt]).toEqual([`key:pending${suffix}`, 3_600_000])
+}
+
+async function expectLevel5(node, frozen, { isRestored }) {
+  const [api, user] = [frozenApi(node), frozenApi(node, frozen.user)]
+  for (const people of frozen.people) await expectPeople(node, people, { isRestored })
+
+  expect((await api('GET /servers/diary')).definition).toMatchObject({
+    lostState: 'fail',
+    placement: { users: 'spread' },
+  })
+  expect(await call(user, 'diary__write', entry('once', { idempotencyKey: 'charged' }))).toBe(frozen.keyed)
+  await served(api, 'diary__write', entry('ready'))
+  expect(await call(user, 'diary__write', entry('next')).catch(String)).toMatch(/lost .*state/)
+  expect(await call(user, 'diary__write', entry('next'))).toContain('noted next')
+  if (!isRestored) expect((await askGroup(node, frozen, 'tools/list', {})).text).toContain('"call_tool"')
+
+  await served(api, 'opened__write', entry('ready'))
+  const stepFor = async (reader) => JSON.stringify(await reader(`GET /runs/${frozen.privateRun}/steps/write`))
+  expect(await stepFor(api)).toContain('noted privately')
+  expect(await stepFor(frozenApi(node, frozen.viewer))).not.toContain('noted privately')
+
+  const ending = async (id) => {
+    if (isRestored) await api(`POST /runs/${id}/resume`, {}).catch(String)
+    await api(`POST /runs/${id}/signal`, { step: 'go' }).catch(String)
+    await waitFor('the run', async () => (await api(`GET /runs/${id}`)).finishedAt)
+    return JSON.stringify(await api(`GET /runs/${id}`))
+  }
+  expect(await ending(frozen.confinedRun)).toContain('with a token for group front')
+  await api('DELETE /keys/leaver')
+  expect(await ending(frozen.oneOffRun)).toContain('the key that started this run')
+
+  const add = (key, name, more) => frozenApi(node, key)('POST /servers', { name, ...ownServer, ...more })
+  await expect(add(frozen.operator, 'vault', {})).rejects.toThrow('choose another name, or ask an admin')
+  await expect(add(frozen.stranger, 'taken', { package: frozen.sent })).rejects.toThrow('another principal sent')
+  await add(frozen.operator, 'again', { package: frozen.sent })
 }
 
 describe.each(releases.slice(1))('data of $version', ({ commit, featureLevel }) => {
@@ -143,7 +198,8 @@ describe.each(releases.slice(1))('data of $version', ({ commit, featureLevel }) 
     })
     expect(finished).toMatchObject({ status: 'succeeded', outputs: frozen.outputs })
     if (featureLevel >= 3) await expectLevel3(node, frozen.level3, { isRestored })
-    if (featureLevel >= 4) await expectLevel4(node, frozen.level4, { isRestored })
+    if (featureLevel >= 4) await expectLevel4(node, frozen.level4, { isRestored, hasGrace: featureLevel >= 5 })
+    if (featureLevel >= 5) await expectLevel5(node, { ...frozen.level5, viewer: frozen.key }, { isRestored })
   }
 
   it('opens as a data directory, with its answers, audit log, history, alerts and rotated secret', async () => {
@@ -165,7 +221,8 @@ describe.each(releases.slice(1))('data of $version', ({ commit, featureLevel }) 
         { stdio: 'pipe' },
       )
     const opened = await open(restore)
-    // A restore starts a new cluster, which the old join tokens must not open.
+    // A restore starts a new cluster, which the old join tokens must not open. Nor must its invitations.
+    delete opened.frozen.state['/invitations']
     delete opened.frozen.state['/tokens']
     // A restore pauses unfinished runs.
     await opened.api(`POST /runs/${opened.frozen.waitingRun}/resume`, {})
@@ -179,4 +236,12 @@ it.each(releases.slice(2))('reads the sign-in file of $version', ({ commit }) =>
   expect(login.principal).toBe('jwt:ada')
   const store = new SavedLogins(file)
   expect({ ...store.find(login.urls[0]), ...store.secretsFor({ urls: login.urls, ca: null }) }).toEqual(login)
+})
+
+it.each(releases.slice(4))('reads the key that "connect" of $version has saved', ({ commit }) => {
+  const file = path.join(path.dirname(releasedBackup(commit)), 'connected.json')
+  const [login] = JSON.parse(readFileSync(file, 'utf8')).logins
+  expect(login).toMatchObject({ principal: 'key:ada', isKey: true, isDefault: true })
+  const saved = new SavedLogins(file)
+  for (const found of [saved.default, ...login.members.map((url) => saved.find(url))]) expect(found).toEqual(login)
 })
