@@ -1,5 +1,6 @@
 import { afterEach, describe, expect, it } from 'vitest'
 import type { NodeId } from '../../../src/model/ids.ts'
+import { useVirtualTime } from '../../virtual-time.ts'
 import { waitFor } from '../../wait.ts'
 import { LoopCluster, stopClusters } from './loop-cluster.ts'
 import { leaderOf, propose, write } from './test-cluster.ts'
@@ -7,6 +8,7 @@ import { leaderOf, propose, write } from './test-cluster.ts'
 const [n1, n2, n3] = ['n1', 'n2', 'n3'] as [NodeId, NodeId, NodeId]
 const ids = [n1, n2, n3]
 
+useVirtualTime()
 afterEach(stopClusters)
 
 describe('a full disk', () => {

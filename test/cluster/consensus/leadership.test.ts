@@ -1,6 +1,7 @@
-import { afterEach, describe, expect, it } from 'vitest'
+import { afterEach, describe, expect, it, vi } from 'vitest'
 import { raftLanes } from '../../../src/net/wire/limits.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
+import { useVirtualTime } from '../../virtual-time.ts'
 import { waitFor } from '../../wait.ts'
 import { LoopCluster, stopClusters } from './loop-cluster.ts'
 import { socketTransport } from './socket-transport.ts'
@@ -11,6 +12,7 @@ import { recordDuration } from '../../durations.ts'
 const [n1, n2, n3] = ['n1', 'n2', 'n3'] as [NodeId, NodeId, NodeId]
 const ids = [n1, n2, n3]
 
+useVirtualTime()
 afterEach(stopClusters)
 
 let reads = 0
@@ -146,6 +148,7 @@ describe('leadership', () => {
   })
 
   it('is re-elected as quickly over real sockets', async () => {
+    vi.useRealTimers()
     const cluster = new LoopCluster({ electionTimeoutMs: 2000 }, { makeTransport: (_, link) => socketTransport(link) })
     const nodes = await cluster.startAll(ids)
     const leader = await leaderOf(nodes)

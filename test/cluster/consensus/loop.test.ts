@@ -1,7 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { afterEach, describe, expect, it } from 'vitest'
+import { afterEach, describe, expect, it, vi } from 'vitest'
 import { learnedPeersMax } from '../../../src/cluster/consensus/limits.ts'
 import { LevelLogStore } from '../../../src/cluster/storage/level-log-store.ts'
 import { MemoryDisk, MemoryLogStore } from '../../doubles/memory-log-store.ts'
@@ -9,6 +9,7 @@ import { MemorySnapshotStore } from '../../doubles/memory-snapshot-store.ts'
 import { SnapshotFileStore } from '../../../src/cluster/storage/snapshot-file-store.ts'
 import { isNodeId } from '../../../src/model/ids.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
+import { useVirtualTime } from '../../virtual-time.ts'
 import { waitFor } from '../../wait.ts'
 import { Hub } from './hub.ts'
 import { LoopCluster, stopClusters } from './loop-cluster.ts'
@@ -18,6 +19,7 @@ import type { LoopNode } from './test-cluster.ts'
 const [n1, n2, n3, n4] = ['n1', 'n2', 'n3', 'n4'] as [NodeId, NodeId, NodeId, NodeId]
 
 const undo: (() => Promise<void>)[] = []
+useVirtualTime()
 afterEach(async () => {
   await stopClusters()
   for (const step of undo.splice(0).toReversed()) await step()
@@ -366,6 +368,7 @@ async function startDialling(): Promise<{ consensus: LoopNode['started']['consen
 
 describe('three nodes on LevelDB', () => {
   it('bootstrap, write, and keep everything after a restart', async () => {
+    vi.useRealTimers()
     const folder = await mkdtemp(path.join(tmpdir(), 'quorate-loop-'))
     undo.push(() => rm(folder, { recursive: true }))
     const ids = [n1, n2, n3].filter((id) => isNodeId(id))

@@ -4,6 +4,7 @@ import { makeConfiguration } from '../../../src/cluster/raft/configuration.ts'
 import type { ClusterId, NodeId, ProposalId } from '../../../src/model/ids.ts'
 import { frameTypes } from '../../../src/net/wire/frame-types.ts'
 import { helloOf } from '../../net/transport/rig.ts'
+import { useVirtualTime } from '../../virtual-time.ts'
 import { waitFor } from '../../wait.ts'
 import { LoopCluster, change, stopClusters } from './loop-cluster.ts'
 import { leaderOf, propose, write } from './test-cluster.ts'
@@ -12,6 +13,7 @@ import type { LoopNode } from './test-cluster.ts'
 const [n1, n2, n3, n4] = ['n1', 'n2', 'n3', 'n4'] as [NodeId, NodeId, NodeId, NodeId]
 const c1 = 'c1' as ClusterId
 
+useVirtualTime()
 afterEach(stopClusters)
 
 const joins = { bootstrapExpect: null }

@@ -4,10 +4,12 @@ import { decodeWatermarks, encodeWatermarks } from '../../../src/cluster/consens
 import { MemoryDisk } from '../../doubles/memory-log-store.ts'
 import { frameTypes } from '../../../src/net/wire/frame-types.ts'
 import { pack } from '../../../src/net/wire/pack.ts'
+import { useVirtualTime } from '../../virtual-time.ts'
 import { waitFor } from '../../wait.ts'
 import { LoopCluster, stopClusters } from './loop-cluster.ts'
 import { leaderOf, write } from './test-cluster.ts'
 
+useVirtualTime()
 afterEach(stopClusters)
 
 const quarantineOf = (node) => node.recorder.last?.quarantine

@@ -1,7 +1,7 @@
 import { mkdtemp, readdir, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { afterEach, describe, expect, it } from 'vitest'
+import { afterEach, describe, expect, it, vi } from 'vitest'
 import type { LogStore } from '../../../src/cluster/storage/log-store.ts'
 import { LevelLogStore } from '../../../src/cluster/storage/level-log-store.ts'
 import { MemoryDisk, MemoryLogStore } from '../../doubles/memory-log-store.ts'
@@ -12,6 +12,7 @@ import type { NodeId } from '../../../src/model/ids.ts'
 import { frameTypes } from '../../../src/net/wire/frame-types.ts'
 import { snapshotBytesMax } from '../../../src/net/wire/limits.ts'
 import { decodeSnapshotMessage, encodeSnapshotMessage } from '../../../src/cluster/consensus/snapshot-codec.ts'
+import { useVirtualTime } from '../../virtual-time.ts'
 import { waitFor } from '../../wait.ts'
 import { LoopCluster, change, stopClusters } from './loop-cluster.ts'
 import type { Lifetime } from './loop-cluster.ts'
@@ -22,6 +23,7 @@ import type { LoopNode } from './test-cluster.ts'
 const [n1, n2, n3] = ['n1', 'n2', 'n3'] as [NodeId, NodeId, NodeId]
 
 const undo: (() => Promise<void>)[] = []
+useVirtualTime()
 afterEach(async () => {
   await stopClusters()
   for (const step of undo.splice(0).toReversed()) await step()
@@ -154,6 +156,7 @@ describe('a local snapshot', () => {
   })
 
   it('bounds the log in memory and on disk over 50,000 writes', async () => {
+    vi.useRealTimers()
     const dataDir = await folder()
     const cluster = new LoopCluster(
       { bootstrapExpect: 1, snapshotEntries: 2000, logBytesMax: 4 * 1024 * 1024 },
@@ -296,6 +299,7 @@ describe('a follower that needs compacted entries', () => {
   })
 
   it('resumes after a broken connection, over real sockets and files', async () => {
+    vi.useRealTimers()
     const dataDir = await folder()
     const offsets: number[] = []
     let cuts = 0

@@ -1,5 +1,6 @@
 import { afterEach, describe, expect, it } from 'vitest'
 import type { NodeId } from '../../../src/model/ids.ts'
+import { useVirtualTime } from '../../virtual-time.ts'
 import { waitFor } from '../../wait.ts'
 import { Hub } from './hub.ts'
 import { LoopCluster, change, stopClusters } from './loop-cluster.ts'
@@ -7,6 +8,7 @@ import { leaderOf, write } from './test-cluster.ts'
 
 const [n1, n2, n3, n4] = ['n1', 'n2', 'n3', 'n4'] as [NodeId, NodeId, NodeId, NodeId]
 
+useVirtualTime()
 afterEach(stopClusters)
 
 describe('a node that two clusters admit simultaneously', () => {
