@@ -22,34 +22,37 @@ function filesIn(mode: string): string[] {
   }
 }
 
-/** Tests share their worker's modules, which saves most of a run's imports. A file that replaces modules gets its own. */
-const replacesModules = (file: string): boolean =>
-  /^test\/(?:api|cli|fidelity|library|node|partition|process|replica|cluster\/(?:consensus|storage|gossip-driver)|mcp\/(?:forwarding|gateway|upstream)|net\/(?:http-client|peers|transport))\//.test(
-    file,
-  ) || /\bvi\.(?:mock|doMock|resetModules)\(/.test(sourceOf(file))
+/** Tests share their worker's modules, which saves most of a run's imports. A file that replaces modules or measures the heap gets its own. */
+function needsOwnWorker(file: string): boolean {
+  return (
+    file.endsWith('.isolated.test.ts') ||
+    /\bvi\.(?:mock|doMock|resetModules)\(|collectGarbage|--expose-gc/.test(sourceOf(file))
+  )
+}
 
 const plugins = [bundledCluster()]
 /** The default of one second is too short for a busy machine. */
 const expect = { poll: { timeout: 30_000 } }
-const common = { tags, expect, testTimeout: 300_000, hookTimeout: 300_000 }
+const common = { tags, expect, setupFiles: ['test/environment.ts'], testTimeout: 300_000, hookTimeout: 300_000 }
 
 export default defineConfig(({ mode }) => {
   const files = filesIn(mode)
   const inProcess = files.filter((file) => !isOnNodes(file))
-  // Tests wait for sockets, timers and child processes for part of their time.
-  const options = { ...common, setupFiles: ['test/setup.ts'], maxWorkers: availableParallelism() + 1 }
+  const options = { ...common, setupFiles: [...common.setupFiles, 'test/setup.ts'] }
   return {
     test: {
       tags,
+      // Tests wait for sockets, timers and child processes for part of their time.
+      maxWorkers: availableParallelism() + 1,
       coverage: { include: ['src/**/*.ts'], exclude: ['src/dashboard/**'], reporter: ['text-summary', 'html'] },
       projects: [
-        { plugins, test: { ...options, name: 'isolated', include: inProcess.filter(replacesModules) } },
+        { plugins, test: { ...options, name: 'isolated', include: inProcess.filter(needsOwnWorker) } },
         {
           plugins,
           test: {
             ...options,
             name: 'shared',
-            include: inProcess.filter((file) => !replacesModules(file)),
+            include: inProcess.filter((file) => !needsOwnWorker(file)),
             isolate: false,
           },
         },

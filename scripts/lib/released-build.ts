@@ -43,7 +43,9 @@ export async function releasedBuild({ commit }: { commit: string } = lastRelease
       })
     })
     await run('tar', ['-xf', 'source.tar'], { cwd })
-    await run('npm', ['ci', '--include=dev', '--no-audit', '--no-fund'], { cwd })
+    // test/environment.ts hides these certificates from tests.
+    const env = { NODE_EXTRA_CA_CERTS: process.env['MACHINE_CA_CERTS'], ...process.env }
+    await run('npm', ['ci', '--include=dev', '--no-audit', '--no-fund'], { cwd, env })
     await run('npm', ['run', 'build'], { cwd })
     await run('mv', [cwd, staged])
     if (!existsSync(cli)) await rename(staged, dir)

@@ -5,7 +5,8 @@ export default defineConfig({
   test: {
     include: filesOf(['browser']),
     tags,
-    fileParallelism: false,
+    setupFiles: ['test/environment.ts'],
+    maxWorkers: 2,
     testTimeout: 300_000,
     hookTimeout: 180_000,
     expect: { poll: { timeout: 30_000, interval: 200 } },

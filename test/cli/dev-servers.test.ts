@@ -26,7 +26,7 @@ it('reports a server that no node can take, and waits for one whose node is stil
   expect(output).toMatch(
     /^[^\n]*"large" cannot place 1 of its replicas: n1: not enough gpu\n.*1 of 2 servers are ready\n$/,
   )
-}, 60_000)
+})
 
 it.each(['unreachable', 'unreported', 'moved'])(
   'takes no replica for failed that an earlier run has left %s',

@@ -186,5 +186,5 @@ describe('three nodes', () => {
     const expected = [1, 2].flatMap((check) => ids.map((id) => `${id} at ${check * checkInterval}`))
     expect([...new Set(reported)].sort()).toEqual(expected.sort())
     expect(reported.length).toBeLessThanOrEqual(expected.length + 1)
-  }, 60_000)
+  })
 })

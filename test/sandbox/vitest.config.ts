@@ -5,7 +5,8 @@ export default defineConfig({
   test: {
     include: filesOf(['sandbox']),
     tags,
-    fileParallelism: false,
+    setupFiles: ['test/environment.ts'],
+    maxWorkers: 2,
     expect: { poll: { timeout: 30_000 } },
     testTimeout: 180_000,
     hookTimeout: 180_000,

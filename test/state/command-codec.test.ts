@@ -7,6 +7,7 @@ import { asJsonText, toJsonText } from '../../src/std/json-text.ts'
 import type { NodeId, ServerName } from '../../src/model/ids.ts'
 import { keyBytesMax, valueBytesMax } from '../../src/model/kv-limits.ts'
 import { anyEnvelope, sessionIdOf } from './arbitrary.ts'
+import { bySuite } from '../suite.ts'
 
 /** The fields of a session-open command, with overrides. */
 function opening(given: Readonly<Record<string, unknown>>): unknown[] {
@@ -25,7 +26,7 @@ describe('the command codec', () => {
         expect(decodeCommand(encodeCommand(command))).toEqual(command)
       }),
       {
-        numRuns: 1000,
+        numRuns: bySuite(250, 1000),
       },
     )
   })
@@ -272,7 +273,7 @@ describe('the command codec', () => {
     const decode = (bytes: Uint8Array): void => {
       expect(typeof decodeCommand(bytes)).toBe('object')
     }
-    fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), decode), { numRuns: 2000 })
+    fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), decode), { numRuns: bySuite(500, 2000) })
     fc.assert(
       fc.property(anyEnvelope, fc.nat(), fc.nat({ max: 255 }), (command, place, byte) => {
         const bytes = encodeCommand(command)
@@ -280,7 +281,7 @@ describe('the command codec', () => {
         bytes[place % bytes.length] = byte
         decode(bytes)
       }),
-      { numRuns: 2000 },
+      { numRuns: bySuite(500, 2000) },
     )
   })
 

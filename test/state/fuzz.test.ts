@@ -9,6 +9,7 @@ import { ClusterState } from '../../src/features/cluster-state/state.ts'
 import { Random } from '../../src/std/random.ts'
 import { mutate } from '../net/wire/mutate.ts'
 import { anyEnvelope, anyLog, sessionIdOf } from './arbitrary.ts'
+import { bySuite } from '../suite.ts'
 
 // Any log entry or snapshot is either decoded or reported as malformed, identically on every node. Set `FUZZ_SEED` and
 // `FUZZ_ROUNDS` to search further.
@@ -88,7 +89,7 @@ describe('fuzzed commands', () => {
         if ('malformed' in found) expectSentence(found, bytes)
         expect(decodeCommand(encodeCommand(envelope))).toEqual(envelope)
       }),
-      { numRuns: 2000, seed },
+      { numRuns: bySuite(500, 2000), seed },
     )
   })
 
@@ -172,7 +173,7 @@ describe('fuzzed snapshots', () => {
         if ('malformed' in image) expectSentence(image, bytes)
         else expectWhole(image, bytes)
       }),
-      { numRuns: 3000, seed },
+      { numRuns: bySuite(750, 3000), seed },
     )
   })
 

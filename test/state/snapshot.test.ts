@@ -8,6 +8,7 @@ import { asJsonText } from '../../src/std/json-text.ts'
 import { offer, replica, tools } from '../mcp/routing/replicas.ts'
 import { anyLog } from './arbitrary.ts'
 import { noChange } from './no-change.ts'
+import { bySuite } from '../suite.ts'
 
 function bytesOf(image: StateImage): Uint8Array {
   return new Uint8Array(Buffer.concat([...encodeSnapshot(image)]))
@@ -66,7 +67,7 @@ describe('a state snapshot', () => {
         })
         expect(seen(after)).toEqual(seen(whole))
       }),
-      { numRuns: 400 },
+      { numRuns: bySuite(100, 400) },
     )
   })
 
@@ -134,7 +135,7 @@ describe('a state snapshot', () => {
         changed[place % bytes.length] = byte
         expect(typeof decodeSnapshot(changed)).toBe('object')
       }),
-      { numRuns: 2000 },
+      { numRuns: bySuite(500, 2000) },
     )
     fc.assert(fc.property(fc.uint8Array({ maxLength: 100 }), (random) => 'malformed' in decodeSnapshot(random)))
   })

@@ -13,6 +13,7 @@ import type { NodeId, ServerName } from '../../src/model/ids.ts'
 import type { Offer } from '../../src/model/offer.ts'
 import { anyLog } from './arbitrary.ts'
 import { noChange } from './no-change.ts'
+import { bySuite } from '../suite.ts'
 
 type Fed = ClusterState & { feed(command: Command | null): CommandResult }
 
@@ -205,7 +206,7 @@ describe('the key-value store', () => {
         expect(listed.entries.map((entry) => entry.key)).toEqual(matching.slice(0, limit))
         expect(listed.next).toBe(matching.length > limit ? matching[limit - 1] : null)
       }),
-      { numRuns: 500 },
+      { numRuns: bySuite(125, 500) },
     )
   })
 
@@ -227,7 +228,7 @@ describe('the key-value store', () => {
       fc.property(text, text, (a, b) => {
         expect(Math.sign(compareBytewise(a, b))).toBe(Buffer.compare(Buffer.from(a), Buffer.from(b)))
       }),
-      { numRuns: 2000 },
+      { numRuns: bySuite(500, 2000) },
     )
   })
 })
@@ -402,7 +403,7 @@ describe('the state', () => {
         expect(everything(decoded)).toEqual(everything(direct))
         expect(decoded.takeChange()).toEqual(direct.takeChange())
       }),
-      { numRuns: 300 },
+      { numRuns: bySuite(75, 300) },
     )
   })
 

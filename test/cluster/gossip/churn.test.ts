@@ -9,7 +9,7 @@ describe('while nodes join, leave and are removed under seeded faults', () => {
     { nodes: 5, seeds: 20, faultsMs: 60_000 },
     { nodes: 25, seeds: 1, faultsMs: 60_000 },
     ...bySuite([], [{ nodes: 100, seeds: 1, faultsMs: 10_000 }]),
-  ])('invariants hold and views converge, starting with $nodes nodes ($seeds seeds)', { timeout: 120_000 }, (life) => {
+  ])('invariants hold and views converge, starting with $nodes nodes ($seeds seeds)', (life) => {
     const { nodes, seeds, faultsMs } = life
     const happened = { joined: 0, gone: 0 }
     for (let seed = 1; seed <= seeds; seed += 1) {
@@ -30,7 +30,7 @@ describe('a node that joins', () => {
     return sim
   }
 
-  it.each([3, 25, 100])('through one address is known to all %i within seconds', { timeout: 60_000 }, (nodes) => {
+  it.each([3, 25, 100])('through one address is known to all %i within seconds', (nodes) => {
     const sim = converged(nodes)
     sim.join(nodeId(nodes), nodeId(1))
     expect(sim.runUntil(() => sim.divergence() === null, 10_000)).not.toBeNull()

@@ -21,7 +21,7 @@ describe('invariants hold under seeded faults, and views converge on a healthy n
     { nodes: 5, seeds: 30, faultsMs: 60_000 },
     { nodes: 25, seeds: 3, faultsMs: 60_000 },
     ...bySuite([], [{ nodes: 100, seeds: 1, faultsMs: 20_000 }]),
-  ])('with $nodes nodes ($seeds seeds)', { timeout: 120_000 }, ({ nodes, seeds, faultsMs }) => {
+  ])('with $nodes nodes ($seeds seeds)', ({ nodes, seeds, faultsMs }) => {
     for (let seed = 1; seed <= seeds; seed += 1) {
       const { agreedMs, sim } = play({ seed, nodes, faultsMs })
       expect(agreedMs).toBeLessThan(agreementBoundMs(sim))
@@ -35,7 +35,7 @@ describe('invariants hold under seeded faults, and views converge on a healthy n
 })
 
 describe('a hundred nodes', () => {
-  it('converge, and declare only the crashed one dead', { timeout: 120_000 }, () => {
+  it('converge, and declare only the crashed one dead', () => {
     const sim = new Sim({ seed: 1, nodes: 100, lossPerMille: 20 })
     agree(sim)
     sim.crash(nodeId(17))
@@ -45,21 +45,17 @@ describe('a hundred nodes', () => {
 })
 
 describe('a partition', () => {
-  it.each([3, 5, 25])(
-    'of %i nodes heals after a long time, and no live node stays dead',
-    { timeout: 60_000 },
-    (nodes) => {
-      const sim = new Sim({ seed: 3, nodes })
-      agree(sim)
-      const ids = [...sim.nodes.keys()]
-      const half = Math.ceil(nodes / 2)
-      sim.partition([ids.slice(0, half), ids.slice(half)])
-      sim.run(120_000)
-      for (const { gossip } of sim.up) expect(gossip.status().members.alive).toBeLessThan(nodes - 1)
-      sim.heal()
-      expect(agree(sim)).toBeLessThan(60_000)
-    },
-  )
+  it.each([3, 5, 25])('of %i nodes heals after a long time, and no live node stays dead', (nodes) => {
+    const sim = new Sim({ seed: 3, nodes })
+    agree(sim)
+    const ids = [...sim.nodes.keys()]
+    const half = Math.ceil(nodes / 2)
+    sim.partition([ids.slice(0, half), ids.slice(half)])
+    sim.run(120_000)
+    for (const { gossip } of sim.up) expect(gossip.status().members.alive).toBeLessThan(nodes - 1)
+    sim.heal()
+    expect(agree(sim)).toBeLessThan(60_000)
+  })
 
   it('that outlasts reaping and tombstones also heals, and no deleted key returns', () => {
     const sim = new Sim({ seed: 4, nodes: 5, timing: { reapTicks: 300, tombstoneTicks: 100 } })
@@ -98,7 +94,7 @@ describe('a partition', () => {
 })
 
 describe('restarts', () => {
-  it.each([3, 25])('of all %i nodes at once leave nobody dead', { timeout: 60_000 }, (nodes) => {
+  it.each([3, 25])('of all %i nodes at once leave nobody dead', (nodes) => {
     const sim = new Sim({ seed: 8, nodes, linkHints: true })
     agree(sim)
     const ids = [...sim.nodes.keys()]

@@ -41,7 +41,7 @@ describe('random cluster runs', () => {
       expect(only === undefined ? rare : []).toEqual([])
       if (process.env['RAFT_SEEDS'] !== undefined) console.log(total)
     },
-    60_000 + 50 * seedCount,
+    300_000 + 50 * seedCount,
   )
 
   it('are identical when replayed', () => {

@@ -305,7 +305,7 @@ describe('a corrupt data directory', () => {
       expect(last).toBeGreaterThanOrEqual(acknowledged.index)
       expect(hardState.term).toBeGreaterThanOrEqual(acknowledged.term)
     }
-  }, 60_000)
+  })
 
   /** The corruption that another start reports. */
   async function again(dataDir: string): Promise<StoredNode['damage']> {

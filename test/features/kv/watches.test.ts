@@ -8,6 +8,7 @@ import { OperatingError } from '../../../src/model/operating-error.ts'
 import { collectGarbage } from '../../collect-garbage.ts'
 import { waitFor } from '../../wait.ts'
 import { wildcardMatcher } from '../../../src/std/wildcard.ts'
+import { bySuite } from '../../suite.ts'
 
 const put = (key: string, revision: number, value = '1'): KvEvent => ({
   kind: 'put',
@@ -50,7 +51,7 @@ describe('the pattern of a watch', () => {
         const expression = new RegExp(`^${pattern.replaceAll('*', '.*')}$`, 's')
         expect(wildcardMatcher(pattern)(key)).toBe(expression.test(key))
       }),
-      { numRuns: 3000 },
+      { numRuns: bySuite(750, 3000) },
     )
   })
 })
@@ -190,7 +191,7 @@ describe('a watch of keys', () => {
         }
         expect(told).toEqual(expected)
       }),
-      { numRuns: 300 },
+      { numRuns: bySuite(75, 300) },
     )
   })
 })

@@ -13,6 +13,7 @@ import { LineSplitter } from '../../../src/process/child/line-splitter.ts'
 import { JsonScanner } from '../../../src/std/json-scanner.ts'
 import { KnownSecrets } from '../../../src/std/log/known-secrets.ts'
 import { Random } from '../../../src/std/random.ts'
+import { bySuite } from '../../suite.ts'
 
 const secret = 'sk-a-long-secret-0123456789'
 const secrets = new KnownSecrets([secret])
@@ -238,9 +239,10 @@ describe.each(Object.entries(transports))('over %s', (_, transport) => {
 })
 
 it('the scanner accepts exactly the objects that JSON.parse does, in chunks of any size', () => {
+  const count = bySuite(6000, 30_000)
   let accepted = 0
   const misjudged = []
-  for (let seed = 1; seed <= 30_000; seed += 1) {
+  for (let seed = 1; seed <= count; seed += 1) {
     const random = new Random(seed)
     const bytes = Buffer.concat([Buffer.from('{'), damaged(random, Buffer.from(`"a":${valueOf(random, 2)}}`))])
     const scanner = new JsonScanner({ a: 'value' })
@@ -251,8 +253,8 @@ it('the scanner accepts exactly the objects that JSON.parse does, in chunks of a
     if ((scanner.bulk !== null) !== isValid) misjudged.push(`seed ${seed}: ${bytes.toString()}`)
   }
   expect(misjudged).toEqual([])
-  expect(accepted).toBeGreaterThan(15_000)
-  expect(accepted).toBeLessThan(25_000)
+  expect(accepted / count).toBeGreaterThan(1 / 2)
+  expect(accepted / count).toBeLessThan(5 / 6)
 })
 
 it('the scanner judges every short text as JSON.parse does, in an object and in an array', () => {

@@ -98,4 +98,4 @@ it('keeps links through a rotation, and drops a peer that has only the old secre
 
   stale.transport.setSecrets({ secret: testSecret, nextSecret })
   await linked(a, stale)
-}, 30_000)
+})

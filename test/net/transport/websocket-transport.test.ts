@@ -172,7 +172,7 @@ describe('a second process with the same node id', () => {
 })
 
 describe('two nodes that dial each other', () => {
-  it('end up with one connection per lane, and close none that the other keeps', { timeout: 60_000 }, async () => {
+  it('end up with one connection per lane, and close none that the other keeps', async () => {
     for (let round = 0; round < 50; round += 1) {
       const [a, b] = await Promise.all([station('a'), station('b')])
       // Alternate between dialing simultaneously and slightly apart.

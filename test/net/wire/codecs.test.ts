@@ -33,6 +33,7 @@ import {
   saidWord,
   snapshotMessage,
 } from './arbitraries.ts'
+import { bySuite } from '../../suite.ts'
 
 const seqs = fc.nat(2 ** 32 - 1)
 
@@ -90,7 +91,7 @@ describe.each(Object.entries(families))('%s messages', (_, { any, encode, decode
         const { type, payload } = encode(message)
         expect(plain(decode(type, payload))).toEqual(plain(message))
       }),
-      { numRuns: 200 },
+      { numRuns: bySuite(50, 200) },
     )
   })
 
@@ -100,7 +101,7 @@ describe.each(Object.entries(families))('%s messages', (_, { any, encode, decode
         const damaged = change(encodeFrame({ ...encode(message), seq }))
         expect(decodeFrame(damaged)).toHaveProperty('malformed')
       }),
-      { numRuns: 400 },
+      { numRuns: bySuite(100, 400) },
     )
   })
 
@@ -110,7 +111,7 @@ describe.each(Object.entries(families))('%s messages', (_, { any, encode, decode
         const { type, payload } = encode(message)
         expect(decode(type, change(payload))).toBeTypeOf('object')
       }),
-      { numRuns: 600 },
+      { numRuns: bySuite(150, 600) },
     )
   })
 
@@ -121,7 +122,7 @@ describe.each(Object.entries(families))('%s messages', (_, { any, encode, decode
         expect(decodeFrame(payload)).toBeTypeOf('object')
         expect(decodeHandshakeMessage(type, payload)).toBeTypeOf('object')
       }),
-      { numRuns: 600 },
+      { numRuns: bySuite(150, 600) },
     )
   })
 

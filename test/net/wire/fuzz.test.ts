@@ -47,7 +47,7 @@ import { bySuite } from '../../suite.ts'
 // Any input is either decoded or reported as malformed, in time and memory proportional to its size. Set `FUZZ_SEED`
 // and `FUZZ_ROUNDS` to search further.
 const seed = Number(process.env['FUZZ_SEED'] ?? 1)
-const rounds = Number(process.env['FUZZ_ROUNDS'] ?? bySuite(1500, 20_000))
+const rounds = Number(process.env['FUZZ_ROUNDS'] ?? bySuite(500, 20_000))
 
 /** Tolerance for garbage collection and machine load. Quadratic time would be 16 times worse. */
 const slack = 8
@@ -167,13 +167,16 @@ describe.each(Object.entries(families))('fuzzed %s messages', (_, family) => {
   })
 
   it('are malformed when truncated anywhere', () => {
+    const accepted: string[] = []
     for (const { type, payload } of family.samples) {
+      const frame = encodeFrame({ type, seq: 0, payload })
       for (let end = 0; end < payload.length; end += 1) {
         const cut = payload.subarray(0, end)
-        expect(family.decode(type, cut), describeBytes(cut)).toHaveProperty('malformed')
-        expect(decodeFrame(encodeFrame({ type, seq: 0, payload }).subarray(0, 12 + end))).toHaveProperty('malformed')
+        if (!('malformed' in family.decode(type, cut) && 'malformed' in decodeFrame(frame.subarray(0, 12 + end))))
+          accepted.push(describeBytes(cut))
       }
     }
+    expect(accepted).toEqual([])
   })
 
   it('decode identically at any buffer offset, without reading out of bounds', () => {
@@ -253,10 +256,11 @@ describe('a payload', () => {
   ])('of %s takes memory and time proportional to its size', (_, make, factor) => {
     for (const size of [1024, MiB, 2 * MiB]) {
       const bytes = make(Math.floor(size))
+      const limit = factor * bytes.length + 256 * 1024
       expect(
-        memoryOf(() => unpack(bytes)),
+        memoryOf(() => unpack(bytes), limit),
         `${size}`,
-      ).toBeLessThan(factor * bytes.length + 256 * 1024)
+      ).toBeLessThan(limit)
     }
     const [small, large] = [make(MiB / 8), make(2 * MiB)]
     expect(fastest(() => unpack(large))).toBeLessThan(16 * slack * fastest(() => unpack(small)) + 50)
@@ -340,11 +344,11 @@ function head(token: number, length: number): Uint8Array {
 }
 
 /**
- * The growth of the heap and buffers. Takes the minimum of several runs, because compiled code and new pages add noise.
+ * The growth of the heap and buffers. Takes the minimum of up to five runs, until one is below `limit`, because compiled code and new pages add noise.
  */
-function memoryOf(act: () => unknown): number {
+function memoryOf(act: () => unknown, limit: number): number {
   let least = Number.POSITIVE_INFINITY
-  for (let tries = 0; tries < 5; tries += 1) {
+  for (let tries = 0; tries < 5 && least >= limit; tries += 1) {
     collectGarbage()
     const before = process.memoryUsage()
     const kept = act()

@@ -10,6 +10,7 @@ import { realClock } from '../../../../src/std/clock.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'
 import { calls, says, startModelEndpoint } from './model-endpoint.ts'
 import { providers } from './providers.ts'
+import { bySuite } from '../../../suite.ts'
 
 const names = Object.keys(providers)
 const endpoints = Object.fromEntries(
@@ -102,7 +103,7 @@ it('adapts any schema so that every provider accepts it', () => {
     const body = { messages: [], tools: [{ function: { name: 'f', parameters } }] }
     expect(names.map((name) => providers[name].problemOf(body)).filter(Boolean)).toEqual([])
   })
-  fc.assert(property, { seed: 39, numRuns: 300 })
+  fc.assert(property, { seed: 39, numRuns: bySuite(75, 300) })
 })
 
 it('keeps what the model needs to know in the adapted schema', () => {

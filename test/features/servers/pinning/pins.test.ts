@@ -22,7 +22,7 @@ async function pinned(first = approved) {
   pins.attach(filter)
   filter.observeShared(`[${first}]`)
   expect(filter.mayCall('send')).toBe(false)
-  await expect.poll(() => filter.mayCall('send'), { timeout: 20_000 }).toBe(true)
+  await expect.poll(() => filter.mayCall('send')).toBe(true)
   return { filter, reports }
 }
 

@@ -147,7 +147,7 @@ describe('the planner', () => {
       expect(w.nodes.filter(({ id, status }) => status === 'down' && w.on(id).length > 0)).toEqual([])
     })
     fc.assert(property, { seed: 20, numRuns: bySuite(200, 5000) })
-  }, 120_000)
+  })
 
   it('places 3,000 replicas evenly on 1,000 nodes, and moves only those of a lost node', () => {
     const nodes = many(1000, (at) => node(`n${at}`, { labels: { zone: `z${at % 5}` } }))
@@ -161,7 +161,7 @@ describe('the planner', () => {
     expect(w.step()).toBe(3)
     w.settle()
     recordDuration(performance.now() - startedAt, 100)
-  }, 120_000)
+  })
 })
 
 it('declares a node down sooner when its link is closed too', () => {

@@ -10,6 +10,7 @@ import { silentLog } from '../../../../src/std/log/log.ts'
 import { ManualClock } from '../../../cluster/consensus/manual-clock.ts'
 import { indexed, member, offer, replica, tools } from '../../../mcp/routing/replicas.ts'
 import { routingOver } from '../../../mcp/routing/router-under-test.ts'
+import { bySuite } from '../../../suite.ts'
 
 const [nodes, servers] = [
   ['n1', 'n2', 'n3'],
@@ -106,6 +107,7 @@ it('equals a catalog and a view that are built from scratch, whenever it is read
       }
       for (const [earlier, expected] of snapshots) expect(contentsOf(earlier)).toBe(expected)
     }),
+    { numRuns: bySuite(30, 100) },
   )
 })
 

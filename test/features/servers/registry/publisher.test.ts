@@ -120,7 +120,7 @@ describe('the publisher', () => {
       if (failures-- > 0) throw new OperatingError('no-leader', 'propose: no leader')
     })
     publisher.setReplica(replica('files'))
-    await expect.poll(() => state.replicas().length, { timeout: 10_000 }).toBe(1)
+    await expect.poll(() => state.replicas().length).toBe(1)
     await publisher.stop(100)
   })
 

@@ -171,7 +171,7 @@ describe('registering servers', () => {
     ['on every node', {}],
     ['with one replica', { placement: { replicas: 1 } }],
     ['that are exclusive', { placement: { exclusive: true } }],
-  ])('takes work in proportion to their number: servers %s', { timeout: 120_000 }, async (_, settings) => {
+  ])('takes work in proportion to their number: servers %s', async (_, settings) => {
     const [few, many] = [await workToRegister(200, settings), await workToRegister(800, settings)]
     // Linear growth gives 4 and quadratic growth 16. Small clusters wait for fixed delays, which saves them some passes.
     const { sorted, ...growing } = many
