@@ -18,8 +18,8 @@ import { bySuite } from '../../suite.ts'
 import { play } from './run.ts'
 import { releasedOptions, scenarioOf } from './scenario.ts'
 
-// Both of the usual seeds have a kill and a sandbox, which the cluster simulator can only imitate.
-const { COMBINATION_SEEDS = bySuite('28,72', '1-50'), COMBINATION_RELEASE, COMBINATION_SHRINK } = process.env
+// Seeds 28 and 72 have a kill and a sandbox, which the cluster simulator can only imitate.
+const { COMBINATION_SEEDS = bySuite('28', '1-50,72'), COMBINATION_RELEASE, COMBINATION_SHRINK } = process.env
 const seeds = COMBINATION_SEEDS.split(',').flatMap((range) => {
   const [first, last = first] = range.split('-').map(Number)
   return Array.from({ length: last - first + 1 }, (_, offset) => first + offset)

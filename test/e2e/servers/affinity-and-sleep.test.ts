@@ -60,7 +60,7 @@ describe('the published memory server', () => {
   })
 })
 
-describe('a server with idleMs', () => {
+describe('a server with idleMs', { tags: ['soak'] }, () => {
   const asleep = async () => {
     for (const node of cluster.nodes) await serverWhen(node, 'lazy', ({ status }) => status === 'sleeping')
   }

@@ -76,7 +76,7 @@ const getTask = (server: string): Promise<unknown> =>
 const isUnknown = { code: -31_003, data: { code: 'outcome-unknown', retry: 'outcome-unknown' } }
 
 describe("a server's per-session state", () => {
-  it('survives a reset of the links between live nodes', { tags: ['soak'], timeout: 60_000 }, async () => {
+  it('survives a reset of the links between live nodes', { timeout: 60_000 }, async () => {
     const all = ['n1', 'n2', 'n3']
     setWays(links, { from: all, to: all, isBothWays: false }, { delayMs: 150 })
     const pid = await who('twice')

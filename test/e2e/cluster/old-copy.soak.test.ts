@@ -61,7 +61,7 @@ it('quarantines an old copy after a leader change, but not a node that crashed',
   expect((await statusOf(n2)).quarantine).toBeNull()
 })
 
-it('quarantines an old copy beside a released node', { tags: ['soak'] }, async () => {
+it('quarantines an old copy beside a released node', async () => {
   const cluster = await startCluster((await releasedBuild(firstRelease)).cli)
   const [n1, n2, released] = cluster.nodes
   await Promise.all([n1.restart(builtCli), n2.restart(builtCli)])
