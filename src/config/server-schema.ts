@@ -14,6 +14,7 @@ import {
   type UserPlacement,
 } from '../model/configured-server.ts'
 import { isServerName } from '../model/ids.ts'
+import type { ServerKey, serverKeys } from '../model/server-keys.ts'
 import {
   amount,
   filled,
@@ -246,7 +247,22 @@ export const serverSchema = z.strictObject({
   retry: overridesOf(policies.retry, 'overrides orchestration.retry'),
 })
 
-export type ServerConfig = z.output<typeof serverSchema>
+export type ServerConfig = Classified<z.output<typeof serverSchema>>
+
+/** A compile error here names a key that `model/server-keys.ts` lacks, or one that only that table has. */
+type Classified<Config, _ extends never = Mismatch<PathsOf<z.output<typeof serverSchema>>, TablePaths>> = Config
+type Mismatch<A, B> = Exclude<A, B> | Exclude<B, A>
+type PathsOf<Config> = { [Key in keyof Config & string]: Key | `${Key}.${MembersOf<Config[Key]>}` }[keyof Config &
+  string]
+/** Lists, and maps whose names the user chooses, have no members. */
+type MembersOf<Value> = Value extends readonly unknown[] | string | number | boolean | null | undefined
+  ? never
+  : string extends keyof Value
+    ? never
+    : keyof Value & string
+type TablePaths = PathsOf<{
+  [Key in ServerKey]: (typeof serverKeys)[Key] extends { readonly members: infer Members } ? Members : null
+}>
 
 type NameFilterShape = Record<'tools' | 'resources' | 'prompts', ReturnType<typeof textList>>
 

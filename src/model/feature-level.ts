@@ -106,6 +106,11 @@ export const levelOf = {
   refusals: 5,
   /** Idempotency keys and sessions record whom they are charged to. */
   holders: 5,
+
+  /** Every node applies a change to running processes if they could not tell, and says whose processes another would replace. */
+  liveSettings: 6,
+  /** The cluster records which names a protected server has served, and which servers an operator has disabled. */
+  protectedNames: 6,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -1,50 +1,23 @@
+/** The feature level that a server's definition needs, so that no older node ignores one of its keys. */
 import { isObject } from '../std/is-object.ts'
+import { keyPaths } from './server-keys.ts'
 
-/**
- * The keys of a server definition that an older node would ignore, by the feature level that they need. A key is a dotted
- * path, and must be null or absent in a `ConfiguredServer` whose entry does not set it. A new value of an older key is
- * listed as `[key, isNew]`.
- */
-const keysByLevel: Readonly<Record<number, readonly NewKey[]>> = {
-  3: [
-    'sandbox',
-    'volume',
-    'rollout',
-    'rateLimit.per',
-    'credentials',
-    'forwardHeaders',
-    'identityHeaders',
-    // Routing and sleep
-    'affinity',
-    'placement.idleMs',
-    // OAuth. Older nodes accept `redirectUri` and `registrationUrl`, which only affect a login.
-    'link.oauth.owner',
-    'link.oauth.resource',
-    'link.oauth.authorizationParameters',
-    'link.oauth.revocationUrl',
-    'link.oauth.clientAuthMethod',
-  ],
-  4: [
-    'fallback',
-    'enforceCapabilities',
-    ['healthCheck.method', (method) => method === 'resources'],
-    'package',
-    'volume.home',
-    'volume.exclude',
-    ['isolation', (value) => value === 'principal'],
-    ['forwardHeaders', isObject],
-  ],
-  5: ['lostState', 'placement.users'],
+type NewKey = {
+  readonly level: number
+  readonly name: string
+  /** Where a definition has the value. */
+  readonly path: readonly string[]
+  /** Null if every value is new. */
+  readonly isNew: ((value: unknown) => boolean) | null
 }
 
-type NewKey = string | readonly [key: string, isNew: (value: unknown) => boolean]
-
-const newKeys = Object.entries(keysByLevel).flatMap(([level, keys]) =>
-  keys.map((each) => {
-    const [key, isNew = null] = typeof each === 'string' ? [each] : each
-    return { level: Number(level), name: key.replace(/^link\./, ''), path: key.split('.'), isNew }
-  }),
-)
+const newKeys = keyPaths.flatMap(({ path: written, own: { level = 1, newerValues } }): NewKey[] => {
+  const key = { name: written.join('.'), path: written[0] === 'oauth' ? ['link', ...written] : written }
+  return [
+    ...(level > 1 ? [{ ...key, level, isNew: null }] : []),
+    ...(newerValues ? [{ ...key, level: newerValues.level, isNew: newerValues.match }] : []),
+  ]
+})
 
 /** The feature level that a definition needs and the keys that need it, or null if every release understands it. */
 export function levelNeededBy(definition: object): { readonly level: number; readonly keys: string[] } | null {

@@ -7,9 +7,10 @@ import type { PlanNode } from '../features/servers/placement/core/model.ts'
 import { planNode } from '../features/servers/placement/plan-input.ts'
 import { Scheduler } from '../features/servers/scheduler.ts'
 import { headroomView } from '../features/servers/placement/views.ts'
-import { RegistryChanges } from '../features/servers/registry/changes.ts'
+import { RegistryChanges, type Revision } from '../features/servers/registry/changes.ts'
 import { coalescingMs } from '../features/servers/registry/coalescing.ts'
 import { publishDeclarations } from '../features/servers/registry/declarations.ts'
+import { AffectedUsers } from '../features/servers/management/affected-users.ts'
 import { Diagnostics } from '../features/servers/management/diagnostics.ts'
 import { Refusals } from '../features/servers/management/refusals.ts'
 import { handleServerFiles } from '../features/servers/files/handlers.ts'
@@ -162,6 +163,7 @@ export function serverViewParts(
 
 function serveOperations(
   parts: Parts<
+    | 'consensus'
     | 'cluster'
     | 'catalog'
     | 'sessions'
@@ -207,8 +209,17 @@ function serveOperations(
   })
   handleServers(operations, queries, (request) => parts.access.allows(request, 'operate'))
   handleServerFiles(operations)
+  const affected = new AffectedUsers({
+    ...views,
+    rpc: peers.rpc,
+    upstreams,
+    units: parts.servers.units,
+    nodesBelow: (level) => parts.consensus.levels.nodes().flatMap(({ id, supports }) => ((supports ?? level) < level ? id : [])),
+  })
+  const foresee = async (revision: Revision): Promise<readonly string[]> => (await affected.forecast(revision)).warnings
   handleServerChanges(operations, {
-    changes: new RegistryChanges(registry, views.replicas, parts.trust),
+    changes: new RegistryChanges(registry, views.replicas, { authority: parts.trust, foresee }),
+    affected,
     queries,
     views,
     hasAuthentication: () => parts.access.isEnabled,

@@ -9,8 +9,10 @@
  * - `published` is all that the node says about the replica, and the driver admits a call by it. While it accepts calls, the
  *   current instance is connected, or is starting and the call waits: after sleep, or for `handoverMs` after a replacement.
  * - A process that serves is given up for a gated spec only after that spec has passed its trial, unless either is exclusive.
+ * - A change that no process could tell ends none that works. It applies to the running instances.
  * - An exclusive instance starts only after every other instance has stopped.
  */
+import { filtersAlike } from '../mcp/upstream/listings/filters.ts'
 import type { ConnectionStatus } from '../mcp/upstream/server/connections.ts'
 import { isolationOf } from '../mcp/upstream/server/isolation-of.ts'
 import { hasOneProcessPerUser } from '../mcp/upstream/server/owners.ts'
@@ -18,10 +20,12 @@ import { acceptsCalls, isSleeping } from '../model/replica.ts'
 import { rolloutSettingsOf } from '../model/rollout-settings.ts'
 import { unreachable } from '../std/assert.ts'
 import { Backoff } from '../std/backoff.ts'
+import { sameValue } from '../std/same-value.ts'
 import { isReady, isStarting, statusOf } from './model.ts'
 import type { Command, Effect, Gate, Instance, Lease, LifecycleOptions } from './model.ts'
 import type { Observation, ReplicaStatus, Trial } from './model.ts'
-import { confinesMore, grantsAlike, keepsUsers, runsAlike, satisfies, type ReplicaSpec } from './spec.ts'
+import { confinesMore, grantsAlike, keepsUsers, runsAlike, satisfies } from './spec.ts'
+import { probesAlike, startsAlike, withLiveSettings, type ReplicaSpec } from './spec.ts'
 
 export class Lifecycle {
   /** Those that have not stopped yet. */
@@ -123,12 +127,49 @@ export class Lifecycle {
     if (current !== null) current.retirement = null
     // A failure stands for the rollout, or the reload, that saw it.
     const isSameGate = trial?.failure === null || trial?.gate.rollout === (gate?.rollout ?? null)
-    if (trial !== null && isSameGate && satisfies(trial.spec, spec)) return
+    if (trial !== null && isSameGate && satisfies(trial.spec, spec) && startsAlike(trial.spec.server, spec.server))
+      return void (trial.instance && this.#reconfigure(trial.instance, spec))
+    // An exclusive server's process is already the new one, so its trial goes on with the new settings.
+    if (trial?.instance && trial.isInPlace && this.#keeps(trial.instance, spec)) {
+      this.trial = { ...trial, spec, gate: gate?.rollout ? { ...trial.gate, rollout: gate.rollout } : trial.gate }
+      return void this.#reconfigure(trial.instance, spec)
+    }
     this.#cancelTrial()
-    if (current !== null && satisfies(current.spec, spec)) current.spec = spec
+    if (current !== null && this.#keeps(current, spec)) this.#applySettings(current, spec, gate)
     else if (gate === null || (gate.rollout === null && current && confinesMore(current.spec.server, spec.server)))
       this.#set(spec)
     else if (!this.#reinstate(spec)) this.#startTrial(spec, gate)
+  }
+
+  /** An instance that has failed, and holds nobody's state, starts over with new settings instead of waiting for its backoff. */
+  #keeps(instance: Instance, spec: ReplicaSpec): boolean {
+    if (!satisfies(instance.spec, spec)) return false
+    if (instance.phase !== 'failed' || startsAlike(instance.spec.server, spec.server)) return true
+    return this.#options.usageOf(instance).hasOwnConnections
+  }
+
+  /** With a gate, a new health check must pass at once. Otherwise the old settings return. */
+  #applySettings(instance: Instance, spec: ReplicaSpec, gate: Gate | null): void {
+    const previous = instance.spec
+    if (!this.#reconfigure(instance, spec)) return
+    for (const old of this.draining)
+      this.#reconfigure(old, { ...old.spec, server: withLiveSettings(old.spec.server, spec.server) })
+    // Only the server knows the entries that the old filters have hidden.
+    if (!filtersAlike(previous.server, spec.server)) this.#wake(instance)
+    if (gate === null || instance.phase !== 'serving' || instance.reason !== '') return
+    if (probesAlike(previous.server, spec.server)) return
+    instance.phase = 'trial'
+    const inPlace = { isInPlace: true, keepsProcess: true, fallback: previous }
+    this.trial = { spec, gate: { ...gate, healthyMs: 0 }, ...inPlace, instance, checkAt: null, failure: null }
+    this.lastFailure = null
+  }
+
+  /** Returns whether any setting has changed. */
+  #reconfigure(instance: Instance, spec: ReplicaSpec): boolean {
+    const isChanged = instance.spec.server !== spec.server && !sameValue(instance.spec.server, spec.server)
+    instance.spec = spec
+    if (isChanged) this.#effects.push({ kind: 'reconfigure', instance })
+    return isChanged
   }
 
   #set(spec: ReplicaSpec): void {
@@ -156,7 +197,7 @@ export class Lifecycle {
     const old = this.draining.find((instance) => isReady(instance) && runsAlike(instance.spec.server, server))
     if (old === undefined) return false
     this.#log('info', 'replica-reinstated')
-    old.spec = spec
+    this.#reconfigure(old, spec)
     this.#promote(old)
     return true
   }
@@ -240,7 +281,9 @@ export class Lifecycle {
     // A rollout decides for itself, and each retry of an exclusive server would interrupt it.
     if (gate.rollout === null && !trial.isInPlace) return
     this.#endTrial(trial)
-    if (fallback !== null) this.#set(fallback)
+    if (fallback === null) return
+    if (trial.keepsProcess) this.#applySettings(instance, fallback, null)
+    else this.#set(fallback)
   }
 
   #cancelTrial(): void {

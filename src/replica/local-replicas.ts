@@ -132,7 +132,7 @@ export class LocalReplicas {
 
   /** The definition that takes the server's calls. During an update it may be older than the registry's. */
   definition(name: ServerName): ConfiguredServer | undefined {
-    return this.#replicas.get(name)?.state.current?.launched.server
+    return this.#replicas.get(name)?.state.current?.spec.server
   }
 
   /** The status of the current instance. Unlike the published one, it is `starting` while calls wait for a replacement. */

@@ -8,9 +8,10 @@ import type { ReplicaSpec } from './spec.ts'
 
 /** One definition of the server on this node, from its first start until it has stopped. It outlives crashes and sleep. */
 export type Instance = Pick<ConnectionStatus, 'offer' | 'isolation' | 'cause'> & {
-  /** As it was started. Later specs that it satisfies do not change it. */
+  /** As it was started. */
   readonly launched: ReplicaSpec
   readonly backoff: Backoff
+  /** The latest spec that it satisfies. Its settings are in force. */
   spec: ReplicaSpec
   phase: Phase
   /** Why it takes no calls, or why it is unhealthy although it does. */
@@ -35,8 +36,10 @@ export type Instance = Pick<ConnectionStatus, 'offer' | 'isolation' | 'cause'> &
 export type Trial = {
   readonly spec: ReplicaSpec
   readonly gate: Gate
-  /** The old and the new process must not run together, so the instance on trial is the current one. */
+  /** The instance on trial is the current one, because the old and the new process must not run together, or are the same. */
   readonly isInPlace: boolean
+  /** Only settings are on trial. */
+  readonly keepsProcess?: boolean
   /** What runs again if a trial in place fails. */
   readonly fallback: ReplicaSpec | null
   /** Null once the trial has failed for good. */
@@ -87,6 +90,8 @@ export type Observation =
 export type Effect =
   /** `check` is answered with `checked`, `stop` with `stopped`, and `sleep` with `slept` unless a client would lose state. */
   | { readonly kind: 'start' | 'check' | 'sleep' | 'stop' | 'kill'; readonly instance: Instance }
+  /** The settings in the instance's spec have changed. */
+  | { readonly kind: 'reconfigure'; readonly instance: Instance }
   /** The sessions that are still pinned to the instance move to the current one. */
   | { readonly kind: 'hand-over'; readonly instance: Instance }
   /** The instance has been replaced, and its users move to the current one. Pinned sessions do so when their time is up. */
@@ -107,6 +112,8 @@ export type Usage = {
   readonly hasSessions: boolean | null
   /** Whether it has been replaced, and still takes some user's calls. */
   readonly hasUsers: boolean
+  /** Whether a user or a session has a process or a connection of its own in it. */
+  readonly hasOwnConnections: boolean
   /** When it will have been unused for that long. */
   idleAt(idleMs: number): number
 }

@@ -12,6 +12,7 @@ import { timeOf } from '../mcp/upstream/server/call-time.ts'
 import { StderrTail } from '../process/child/stderr-tail.ts'
 import { describeStartFailure } from '../process/child/spawn-failure.ts'
 import type { ConnectionOwner, ConnectionProviders, Launch, Upstreams } from '../mcp/upstream/upstreams.ts'
+import type { ConfiguredServer } from '../model/configured-server.ts'
 import type { NodeId, ServerName, SessionId } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { acceptsCalls, reasonFor, reasonForCallers, refusalOf } from '../model/replica.ts'
@@ -264,6 +265,8 @@ export class Replica {
         return connections === null ? this.#prepare(instance) : connections.open()
       case 'check':
         return void this.#check(instance)
+      case 'reconfigure':
+        return this.#reconfigure(instance)
       case 'sleep':
         if (instance.phase === 'serving' && connections?.closeIfUnused()) this.#observe({ kind: 'slept', instance })
         return
@@ -282,6 +285,15 @@ export class Replica {
       default:
         return unreachable(kind)
     }
+  }
+
+  #reconfigure(instance: Instance): void {
+    const { volume } = instance.spec.server
+    this.trafficOf(instance).connections?.reconfigure()
+    if (instance !== this.state.current) return
+    if (volume) this.#options.providers?.().volumes?.resize(this.name, volume.bytesMax)
+    // The published record holds some of the settings.
+    this.#announced = null
   }
 
   async #check(instance: Instance): Promise<void> {
@@ -329,7 +341,8 @@ export class Replica {
         providers,
         upstreams: { programs },
       } = this.#options
-      const launch = prepareLaunch({ ...providers?.(), programs, spec: instance.launched, stopped, fetching })
+      const latest = (): ConfiguredServer => instance.spec.server
+      const launch = prepareLaunch({ ...providers?.(), programs, spec: instance.launched, latest, stopped, fetching })
       if (launch instanceof Promise) launch.then((prepared) => this.#connect(instance, prepared)).catch(fail)
       else this.#connect(instance, launch)
     } catch (error) {
@@ -346,6 +359,7 @@ export class Replica {
     const isAudible = (session: SessionId): boolean =>
       instance === state.current ? this.holderOf(session) === instance : instance !== state.trial?.instance
     const owner: ConnectionOwner = {
+      latest: () => instance.spec.server,
       stderr: traffic.stderr === null ? [this.stderr] : [this.stderr, traffic.stderr],
       refusals: { record: traffic.refusals, server: { name, isRegistered: instance.spec.source === 'api' } },
       onStatus: (status) => this.#observe({ kind: 'status', instance, status }),

@@ -1,8 +1,11 @@
 /** What a replica is asked to run, and when two such requests need different processes. */
 import type { LookupFunction } from 'node:net'
 import type { LinkSource } from '../mcp/upstream/connection/link.ts'
+import { filtersAlike } from '../mcp/upstream/listings/filters.ts'
 import type { ConfiguredServer } from '../model/configured-server.ts'
+import { isPersonal } from '../model/credential-references.ts'
 import type { Amounts } from '../model/routing-policy.ts'
+import { keyPaths, partOf } from '../model/server-keys.ts'
 import { sameValue } from '../std/same-value.ts'
 
 /** Everything that decides whether a running process can stay. */
@@ -35,23 +38,43 @@ export function satisfies(current: ReplicaSpec, wanted: ReplicaSpec): boolean {
   return isSameOrigin && current.source === wanted.source && runsAlike(current.server, wanted.server)
 }
 
-/** These settings are read from the registry, so changing them needs no restart. */
-const liveSettings = {
-  placement: null,
-  domains: null,
-  capabilities: null,
-  metadata: null,
-  retry: null,
-  rollout: null,
-  affinity: null,
-  fallback: null,
+/** Whether no process could tell the two definitions apart. */
+export function runsAlike(a: ConfiguredServer, b: ConfiguredServer): boolean {
+  return a === b || sameValue(processPartOf(a), processPartOf(b))
 }
 
-export function runsAlike(a: ConfiguredServer, b: ConfiguredServer): boolean {
-  // A replica applies `affinity` to its endpoints by itself.
-  if (a.endpoints.length > 1 && a.affinity !== b.affinity) return false
-  return a === b || sameValue({ ...a, ...liveSettings }, { ...b, ...liveSettings })
+const processParts = new WeakMap<ConfiguredServer, unknown>()
+
+function processPartOf(server: ConfiguredServer): unknown {
+  if (processParts.has(server)) return processParts.get(server)
+  // The digest also covers settings of a volume or a package. Only a personal server's connections look values up by it.
+  const part = partOf({ ...server, recipient: isPersonal(server) && server.recipient }, (rule) => rule.needsNewProcess)
+  return processParts.set(server, [part, server.sandbox && asksForGpu(server)]).get(server)
 }
+
+/** A sandbox has the node's GPUs only if the replica or one of its tools reserves some. */
+export function asksForGpu({ placement, tools }: ConfiguredServer): boolean {
+  return [placement, ...Object.values(tools)].some(({ resources }) => (resources['gpu'] ?? 0) > 0)
+}
+
+/** Whether a start that has failed with one definition says that it fails with the other. A limit or a timeout may be the cause. */
+export function startsAlike(a: ConfiguredServer, b: ConfiguredServer): boolean {
+  return a === b || sameValue({ ...a, placement: null }, { ...b, placement: null })
+}
+
+/** Whether a health check that passes under one definition passes under the other. */
+export function probesAlike({ healthCheck: a }: ConfiguredServer, { healthCheck: b }: ConfiguredServer): boolean {
+  return !b.enabled || (a.enabled && a.method === b.method && a.path === b.path && a.timeoutMs <= b.timeoutMs)
+}
+
+/** The definition of a replaced process, with the values of `newer` for the keys that need no new process. */
+export function withLiveSettings(server: ConfiguredServer, newer: ConfiguredServer): ConfiguredServer {
+  const isLive = ([key]: [string, unknown]): boolean => liveFields.has(key)
+  const fields = [...Object.entries(server).filter((each) => !isLive(each)), ...Object.entries(newer).filter(isLive)]
+  return Object.fromEntries(fields) as ConfiguredServer
+}
+
+const liveFields = new Set(keyPaths.flatMap(({ path, rule }) => (rule.needsNewProcess ? [] : path.join('.'))))
 
 /** Whether only the value of a named credential has changed. */
 export function differsBySecrets(a: ConfiguredServer, b: ConfiguredServer): boolean {
@@ -63,13 +86,12 @@ export function confinesMore(old: ConfiguredServer, next: ConfiguredServer): boo
   return Boolean(next.sandbox) && !old.sandbox
 }
 
-/** A process enforces its own filters, so it keeps no sessions once those have changed. */
+/** A replaced process keeps the filters that were written for its tools, so it keeps no sessions once those have changed. */
 export function grantsAlike(a: ConfiguredServer, b: ConfiguredServer): boolean {
-  return sameValue([a.allow, a.deny, a.pinning, a.sandbox], [b.allow, b.deny, b.pinning, b.sandbox])
+  return filtersAlike(a, b) && sameValue(a.sandbox, b.sandbox)
 }
 
 /** Whether each user's old process may serve until the new one runs. A changed filter or a tighter sandbox applies at once. */
 export function keepsUsers(old: ConfiguredServer, next: ConfiguredServer): boolean {
-  const filtersAlike = sameValue([old.allow, old.deny, old.pinning], [next.allow, next.deny, next.pinning])
-  return old.isolation === next.isolation && filtersAlike && !confinesMore(old, next)
+  return old.isolation === next.isolation && filtersAlike(old, next) && !confinesMore(old, next)
 }

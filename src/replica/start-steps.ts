@@ -16,7 +16,7 @@ import { isPersonal, withCredentialValues } from '../model/credential-references
 import { OperatingError } from '../model/operating-error.ts'
 import { assert } from '../std/assert.ts'
 import type { Signal } from '../std/signal.ts'
-import type { ReplicaSpec } from './spec.ts'
+import { asksForGpu, type ReplicaSpec } from './spec.ts'
 
 const startSteps: readonly StartStep[] = [packaged, credentials, fencingToken, devices, volume, sandbox]
 
@@ -25,6 +25,8 @@ type StartStep = (launch: Launch, context: StartContext) => Launch | Promise<Lau
 
 export type StartContext = StartProviders & {
   readonly spec: ReplicaSpec
+  /** The definition with the settings that have changed since. */
+  readonly latest: () => ConfiguredServer
   readonly programs: Programs
   /** Shows the replica as `fetching` until `work` has ended. `what` completes "is fetching". */
   fetching<Result>(what: string, work: Promise<Result>): Promise<Result>
@@ -118,7 +120,8 @@ function volume(launch: Launch, context: StartContext): Launch {
   assert(volumes !== undefined, 'a server with a volume runs only on a node')
   // The volume replaces the sandbox's home, so it starts with what the server has stored there.
   const seed = settings.home && isSandboxed ? programs.homeOf(launch.server) : undefined
-  const attach = (): Promise<AttachedVolume> => context.fetching('its volume', volumes.attach(name, settings, seed))
+  const attach = (): Promise<AttachedVolume> =>
+    context.fetching('its volume', volumes.attach(name, context.latest().volume ?? settings, seed))
   return { ...launch, volume: { directory: volumes.directoryOf(name), attach } }
 }
 
@@ -130,9 +133,7 @@ function sandbox(launch: Launch, { sandboxHost, programs }: StartContext): Launc
   // A personal server spawns nothing before its first call.
   const support = isPersonal(launch.server) ? sandboxHost.support() : null
   if (support?.bubblewrap === null) throw new SandboxRefusal(support.problem)
-  const { placement, tools } = launch.server
-  const mayUseAnyGpu = [placement, ...Object.values(tools)].some(({ resources }) => (resources['gpu'] ?? 0) > 0)
-  const isUnnamed = link.gpus === undefined && mayUseAnyGpu && sandboxHost.offersGpus === true
+  const isUnnamed = link.gpus === undefined && asksForGpu(launch.server) && sandboxHost.offersGpus === true
   const given = isUnnamed ? withLink(launch, { ...link, gpus: 'all' }) : launch
   return programs.confinement(settings, sandboxHost).then((confine) => ({ ...given, confine }))
 }

@@ -57,6 +57,10 @@ export class Traffic implements Usage {
     return this.#options.hasUsers()
   }
 
+  get hasOwnConnections(): boolean {
+    return (this.connections?.perSessionCount ?? 0) > 0
+  }
+
   idleAt(idleMs: number): number {
     const usedAt = this.#startsInAdvance > 0 ? this.#options.clock.monotonic() : this.#usedAt
     return Math.max(usedAt + idleMs, this.#unfinishedUntil)

@@ -110,10 +110,10 @@ describe('a replacement without a gate', () => {
     ])
   })
 
-  it('changes nothing for a setting that needs no new process', async () => {
+  it('keeps the process for a setting that needs no new one, and publishes its record again', async () => {
     const t = await serving()
     t.run('old', { server: { metadata: { owner: 'ops' } } })
-    expect([t.processes.spawns, t.published]).toEqual([1, []])
+    expect([t.processes.spawns, t.published]).toEqual([1, ['ready']])
   })
 })
 

@@ -124,6 +124,7 @@ export class SimulatedProcesses {
         })
       },
       answerClosed: ({ method }) => (method === 'ping' ? Promise.resolve({ kind: 'result', result: '{}' }) : null),
+      reconfigure() {},
       checkHealth: () => Promise.resolve(command === 'sick' ? 'health check failed: status 500' : null),
       adopt: (session) => void this.adopted.push(`${session}>${command}`),
       sessionsEnded() {},

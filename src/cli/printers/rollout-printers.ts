@@ -32,5 +32,6 @@ export function printPlan(terminal: Terminal, plan: UpdatePlan): void {
     ...(['start', 'replace', 'stop'] as const)
       .filter((action) => plan[action].length > 0)
       .map((action) => [action, plan[action].join(' ')] as const),
+    ...(plan.users ? [['users', String(plan.users)] as const] : []),
   ])
 }

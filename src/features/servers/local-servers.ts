@@ -71,6 +71,8 @@ export type LocalServers = {
   unmount(server: ServerName): Promise<void>
   /** Filled by a program that embeds the node. */
   readonly ofSessions: Map<SessionId, SessionServers>
+  /** Undefined if this node names no devices. */
+  readonly units: NamedUnits | undefined
   readonly admission: Admission
   readonly suspended: SuspendedCalls
   readonly resumableCalls: ResumableCalls
@@ -260,6 +262,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
       return upstreams.get(name)?.stopped() ?? Promise.resolve()
     },
     ofSessions: new Map(),
+    units,
     admission,
     suspended,
     resumableCalls,

@@ -62,8 +62,8 @@ export type ConnectionProviders = Pick<ServerOptions, 'pins' | 'notifyStream' | 
   readonly rootsOf?: ((server: ServerName) => RootsSource | undefined) | undefined
 }
 
-/** Where the connections report to. */
-export type ConnectionOwner = Pick<ServerOptions, 'onStatus' | 'onEndpoint' | 'notifySession' | 'refusals'> &
+/** Where the connections get their settings, and report to. */
+export type ConnectionOwner = Pick<ServerOptions, 'latest' | 'onStatus' | 'onEndpoint' | 'notifySession' | 'refusals'> &
   Pick<ConnectionHost, 'stderr'>
 
 /** A program that adds a tool expects to call it at once. */
@@ -108,20 +108,14 @@ export class Upstreams {
     const { server, lookup, links, volume, confine, locate } = launch
     const { accounts, pins, notifyStream, processes, rootsOf } = providers
     const { clients, serverRequests } = this
-    const limits = {
-      ...this.limits,
-      callsInFlightMax: Math.max(this.limits.callsInFlightMax, server.concurrencyMax),
-      handshakeTimeoutMs: server.startTimeoutMs,
-      messageBytesMax: server.messageBytesMax,
-      ...(server.link.kind === 'in-process' && inProcessLimits),
-      ...this.#options.limits,
-    }
+    const limits = this.#limitsOf(server.link.kind === 'in-process', owner.latest)
     const common = {
       log: log.child({ server: server.name }),
       clock,
       random,
       version,
       limits,
+      latest: owner.latest,
       programs: this.programs,
       transit: this.#options.transit,
       ...(lookup && { lookup }),
@@ -157,6 +151,25 @@ export class Upstreams {
     }
     if (forwardedNames(server.forwardHeaders).length > 0) return new HeaderConnections(options, launch)
     return connectEndpoints({ ...options, ...connect(launch) })
+  }
+
+  /** Three limits follow the server's settings, unless the node's options fix them. */
+  #limitsOf(isInProcess: boolean, latest: ConnectionOwner['latest']): UpstreamLimits {
+    const [{ limits: fixed }, { callsInFlightMax }] = [this.#options, this.limits]
+    return {
+      ...this.limits,
+      ...(isInProcess && inProcessLimits),
+      ...fixed,
+      get callsInFlightMax() {
+        return fixed?.callsInFlightMax ?? Math.max(callsInFlightMax, latest().concurrencyMax)
+      },
+      get handshakeTimeoutMs() {
+        return fixed?.handshakeTimeoutMs ?? latest().startTimeoutMs
+      },
+      get messageBytesMax() {
+        return fixed?.messageBytesMax ?? latest().messageBytesMax
+      },
+    }
   }
 
   /** Takes a client's message if it concerns a server-initiated request. Cancellation reaches a call through its signal. */

@@ -30,7 +30,7 @@ export type PoolKey = {
 
 export class PoolShare implements Sender {
   readonly #pool: Pool
-  readonly #requestsMax: number
+  readonly #requestsMax: () => number
   readonly #running = new ChurningMap<number, SharedRequest>()
   readonly #waiting = new Set<SharedRequest>()
   #nextId = 0
@@ -38,7 +38,7 @@ export class PoolShare implements Sender {
   #isDestroyed = false
 
   /** Requests beyond `requestsMax` wait for an earlier one of this share. */
-  constructor(key: PoolKey, requestsMax: number) {
+  constructor(key: PoolKey, requestsMax: () => number) {
     this.#pool = joinPool(key)
     this.#requestsMax = requestsMax
   }
@@ -46,7 +46,7 @@ export class PoolShare implements Sender {
   dispatch(outgoing: OutgoingRequest, handler: ResponseHandler): void {
     if (this.#isDestroyed) return handler.onResponseError(null, clientError('client closed'))
     const request = new SharedRequest(this.#nextId++, outgoing, handler, this.#onEnded)
-    if (this.#running.size < this.#requestsMax) this.#start(request)
+    if (this.#running.size < this.#requestsMax()) this.#start(request)
     else this.#waiting.add(request)
   }
 
@@ -71,7 +71,7 @@ export class PoolShare implements Sender {
     if (this.#waiting.size === 0 || this.#isStarting) return
     this.#isStarting = true
     for (const request of this.#waiting) {
-      if (this.#running.size >= this.#requestsMax) break
+      if (this.#running.size >= this.#requestsMax()) break
       this.#waiting.delete(request)
       this.#start(request)
     }

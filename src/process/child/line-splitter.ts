@@ -16,13 +16,13 @@ export type LineEvents = {
 }
 
 export class LineSplitter {
-  readonly #bytesMax: number
+  bytesMax: number
   readonly #events: LineEvents
   readonly #parts: JsonBuffer
   #skipping = false
 
   constructor(bytesMax: number, events: LineEvents) {
-    this.#bytesMax = bytesMax
+    this.bytesMax = bytesMax
     this.#events = events
     this.#parts = new JsonBuffer(events.large?.shape ?? {})
   }
@@ -32,7 +32,7 @@ export class LineSplitter {
     while (at < chunk.length) {
       const end = chunk.indexOf(0x0a, at)
       if (end === -1) return this.#add(chunk.subarray(at))
-      if (this.#parts.length > 0 || this.#skipping || end - at > this.#bytesMax) {
+      if (this.#parts.length > 0 || this.#skipping || end - at > this.bytesMax) {
         this.#add(chunk.subarray(at, end))
         this.finish()
       } else this.#emit(chunk.toString('utf8', at, end))
@@ -56,7 +56,7 @@ export class LineSplitter {
   #add(piece: Buffer): void {
     if (piece.length === 0) return
     if (this.#skipping) return this.#events.dropped?.(piece)
-    const room = this.#bytesMax - this.#parts.length
+    const room = Math.max(0, this.bytesMax - this.#parts.length)
     this.#parts.add(piece.length > room ? piece.subarray(0, room) : piece)
     if (piece.length <= room) return
     this.#skipping = true

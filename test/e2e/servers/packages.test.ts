@@ -78,7 +78,7 @@ it('rolls back, updates and fails over while the registry is off', async () => {
   await registry.stop()
   expect(await server('rollback', 'notes', '2')).toMatchObject({ code: 0 })
   expect(await run('notes', state)).toEqual(['1.0.0', '1.0.0', 'kept'])
-  const updated = await server('update', 'notes', '--set', 'priority=1')
+  const updated = await server('update', 'notes', '--set', 'protocol=legacy')
   expect(updated).toMatchObject({ code: 0, stderr: expect.stringContaining('it keeps its installed package') })
   await run('notes', `fs.writeFileSync(here + 'data', 'latest')`, { tool: 'write' })
   const [host] = await hostsOf(running(), 'notes')

@@ -48,6 +48,7 @@ export function openLink(
   const limits = { ...defaultLimits, resumeDelayMs: 20, resumeDelayMinMs: 1, ...options.limits }
   const source = httpLinks({
     server,
+    latest: () => server,
     link,
     log,
     clock: countingClock(timers),

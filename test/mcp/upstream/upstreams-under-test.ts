@@ -90,7 +90,7 @@ function serverDefaults(name: string): Omit<ConfiguredServer, 'link'> {
     messageBytesMax: 16 * 1024 * 1024,
     isolation: 'auto',
     isolatedMax: 64,
-    placement: { replicas: null, exclusive: false },
+    placement: { replicas: null, exclusive: false, resources: {} },
     allow: { tools: [], resources: [], prompts: [] },
     deny: { tools: [], resources: [], prompts: [] },
     groups: [],

@@ -26,7 +26,7 @@ async function startHttps(names: readonly string[], authority = trusted) {
   onTestFinished(() => void server.close())
   const get = (hostname: string, host?: string): Promise<number | string | undefined> => {
     const origin = `https://${hostname}:${(server.address() as AddressInfo).port}`
-    const share = new PoolShare({ origin, host, guard: undefined, connectTimeoutMs: 30_000 }, 1)
+    const share = new PoolShare({ origin, host, guard: undefined, connectTimeoutMs: 30_000 }, () => 1)
     onTestFinished(() => share.destroy())
     const probe = new StatusProbe()
     share.dispatch({ origin, path: '/', method: 'GET', headers: host ? { host } : {}, body: null }, probe)

@@ -24,7 +24,7 @@ async function startOrigin() {
   const join = (key: Partial<PoolKey> = {}, requestsMax = 2) => {
     const share = new PoolShare(
       { origin, host: undefined, guard: undefined, connectTimeoutMs: 10_000, ...key },
-      requestsMax,
+      () => requestsMax,
     )
     onTestFinished(() => share.destroy())
     const get = async (path = '/'): Promise<number | string | undefined> => {

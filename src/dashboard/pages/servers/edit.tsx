@@ -180,7 +180,7 @@ const strategies = {
 
 function Plan({ plan, warnings }: Planned): VNode | null {
   if (plan === undefined) return null
-  const { changes, strategy, start, replace, stop, problem } = plan
+  const { changes, strategy, start, replace, stop, users, problem } = plan
   const cell = (value: unknown): VNode =>
     value === null ? <span class="muted">not set</span> : <code class="wrap">{JSON.stringify(value)}</code>
   return (
@@ -205,6 +205,7 @@ function Plan({ plan, warnings }: Planned): VNode | null {
               'Starts on': start.join(', '),
               'Replaced on': replace.join(', '),
               'Stops on': stop.join(', '),
+              'Users who get a new process': String(users ?? ''),
             }}
           />
         </footer>

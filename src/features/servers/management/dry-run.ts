@@ -9,8 +9,12 @@ import { observer } from '../rollout/core/observe.ts'
 import { stopsFirst } from '../registry/during-update.ts'
 import type { UpdatePlan } from '../rollout/operations.ts'
 
-/** What an update would do, as this node sees the cluster now. */
-export function planUpdate(parts: ServerViewParts, { entry, stored, written, ...revision }: Revision): UpdatePlan {
+/** What an update would do, as this node sees the cluster now. `alsoReplaced` are nodes with a reason of their own. */
+export function planUpdate(
+  parts: ServerViewParts,
+  { entry, stored, written, ...revision }: Revision,
+  alsoReplaced: readonly string[] = [],
+): UpdatePlan {
   const { registry, replicas, placementOf } = parts
   const next = registry.entryOf(revision.registration)
   const [from, to] = [maskDefinition(entry.name, stored), maskDefinition(entry.name, written)]
@@ -42,9 +46,10 @@ export function planUpdate(parts: ServerViewParts, { entry, stored, written, ...
   const nodes = problem !== null && revision.isGated ? hosts : planned
   const [a, b] = [entry.resolve(), next.resolve()]
   const isAlike = 'server' in a && 'server' in b && runsAlike(a.server, b.server)
-  const keepsProcesses = problem !== null || (isAlike && entry.placement.exclusive === next.placement.exclusive)
+  const keepsProcesses = isAlike && entry.placement.exclusive === next.placement.exclusive
+  const isReplaced = (node: string): boolean => problem === null && (!keepsProcesses || alsoReplaced.includes(node))
   const start = nodes.filter((node) => !hosts.includes(node))
-  const replace = keepsProcesses ? [] : nodes.filter((node) => hosts.includes(node))
+  const replace = nodes.filter((node) => hosts.includes(node) && isReplaced(node))
   const stop = hosts.filter((node) => !nodes.includes(node))
   const gated = stopsFirst({ ...next, update: { previous: entry, next } }) ? 'stop-first' : 'rolling'
   const strategy = start.length + replace.length + stop.length === 0 ? 'none' : revision.isGated ? gated : 'immediate'

@@ -5,7 +5,7 @@ import { pause } from '../../../std/pause.ts'
 import type { OperationContext, View } from '../../../operations/operation.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { EventStream } from '../../../operations/streams.ts'
-import { planUpdate } from './dry-run.ts'
+import type { AffectedUsers } from './affected-users.ts'
 import { historyView } from '../rollout/history.ts'
 import { serverHistory } from '../rollout/operations.ts'
 import { besideCode } from './data-warnings.ts'
@@ -44,7 +44,7 @@ export function handleServers(
 /** Handles the operations that change the registry. */
 export function handleServerChanges(
   operations: OperationRegistry,
-  { changes, queries, views, hasAuthentication, clock }: ChangeParts,
+  { changes, queries, views, affected, hasAuthentication, clock }: ChangeParts,
 ): void {
   const until = async (isDone: () => boolean, limitMs: number, { signal }: OperationContext): Promise<void> => {
     const deadline = clock.monotonic() + limitMs
@@ -75,8 +75,8 @@ export function handleServerChanges(
   operations.register(serverUpdate, async ({ name, dryRun, ...patch }, context) => {
     if (dryRun === true) {
       const revision = await changes.preview(name, patch, context)
-      const plan = planUpdate(views, revision)
-      return { ...(await show(queries, name, revision.warnings)), rolloutId: null, plan }
+      const { plan, warnings } = await affected.forecast(revision)
+      return { ...(await show(queries, name, [...revision.warnings, ...warnings])), rolloutId: null, plan }
     }
     const changed = await changes.update(name, patch, context)
     if (patch.disabled === true) await withdrawn(name, context)
@@ -89,8 +89,8 @@ export function handleServerChanges(
   operations.register(serverRollback, async ({ name, dryRun, ...target }, context) => {
     if (dryRun === true) {
       const { restored, ...revision } = await changes.previewRollback(name, target, context)
-      const plan = planUpdate(views, revision)
-      return { ...(await show(queries, name, revision.warnings)), rolloutId: null, restored, plan }
+      const { plan, warnings } = await affected.forecast(revision)
+      return { ...(await show(queries, name, [...revision.warnings, ...warnings])), rolloutId: null, restored, plan }
     }
     const changed = await changes.rollback(name, target, context)
     return { ...changed, ...(await show(queries, name, changed.warnings)) }
@@ -120,6 +120,7 @@ type ChangeParts = {
   readonly changes: RegistryChanges
   readonly queries: ServerQueries
   readonly views: ServerViewParts
+  readonly affected: AffectedUsers
   readonly hasAuthentication: () => boolean
   readonly clock: Clock
 }

@@ -1,7 +1,7 @@
 import type { ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
-import { runsAlike } from '../../../replica/spec.ts'
+import { startsAlike } from '../../../replica/spec.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { firstBatch, ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
 import { coalescingMs } from '../registry/coalescing.ts'
@@ -75,7 +75,7 @@ export class Reporter {
     return placement.tables.placements.entries().flatMap(([server, { revision, ...record }]) => {
       if (!record.failures.some((failure) => failure.node === node)) return []
       const entry = registry.entries.get(server)
-      if (entry === undefined || startsAlike(this.#failedAs.get(server), entry)) return []
+      if (entry === undefined || failsAlike(this.#failedAs.get(server), entry)) return []
       const failures = record.failures.filter((failure) => failure.node !== node)
       return [{ server, revision, placement: { ...record, failures } }]
     })
@@ -91,9 +91,9 @@ export type ReporterOptions = LoopPorts & {
 
 const startFailuresMax = 3
 
-function startsAlike(failed: RegistryEntry | undefined, entry: RegistryEntry): boolean {
+function failsAlike(failed: RegistryEntry | undefined, entry: RegistryEntry): boolean {
   if (failed === undefined || failed.restartedAt !== entry.restartedAt) return false
   const [a, b] = [failed.resolve(), entry.resolve()]
   if (a instanceof OperatingError) return b instanceof OperatingError && a.message === b.message
-  return !(b instanceof OperatingError) && runsAlike(a.server, b.server)
+  return !(b instanceof OperatingError) && startsAlike(a.server, b.server)
 }

@@ -335,10 +335,9 @@ export type RunnerOptions = LoopPorts & {
 
 const reasonLengthMax = 500
 
-/** Whether a reload may explain the difference: a registered server inherits these from the node's file. */
+/** Whether a reload may explain the difference: a registered server's sandbox has its bounds from the node's file. */
 function differsByNodeSettings(running: ConfiguredServer, wanted: ConfiguredServer): boolean {
-  const { healthCheck, loadBalancing, circuitBreaker } = running
-  return runsAlike(running, { ...withBoundsOf(running, wanted), healthCheck, loadBalancing, circuitBreaker })
+  return runsAlike(running, withBoundsOf(running, wanted))
 }
 
 /** Whether an update changes only settings that need no new process. */

@@ -2,18 +2,17 @@ import { spreadsUsers, type ConfiguredServer } from '../../../model/configured-s
 import { levelOf } from '../../../model/feature-level.ts'
 import { levelNeededBy } from '../../../model/key-levels.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { redacted } from '../../../model/secrets.ts'
 import { withNamedHosts } from '../../../model/server-defaults.ts'
-import { inputDepthMax, isDeeperThan } from '../../../state/machine/frozen-json.ts'
 import { isObject } from '../../../std/is-object.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { quoted } from '../../../operations/validation.ts'
 import { isFloating, keptByTrustRule, maySeeSecrets, newRequest } from './package-changes.ts'
-import { referenceFor, requestRefresh, retryInstalls } from './package-changes.ts'
+import { keptReference, referenceFor, requestRefresh, retryInstalls } from './package-changes.ts'
 import { allowingPatch, lostAllowances, type Allowances } from './allowances.ts'
 import { isActive, type Rollout } from './core/rollout.ts'
 import type { ChangeAuthority } from './credentials-port.ts'
 import { redirectedCredentials } from './core/redirected-credentials.ts'
+import { checkInput, patchWithinLimit } from './entry-patch.ts'
 import { checkEntry, openEntry, toRegistration } from './registration.ts'
 import type { Registry, RegistryEntry } from './registry.ts'
 import type { ReplicaIndex } from '../../../model/replica-table.ts'
@@ -26,9 +25,11 @@ export class RegistryChanges {
   readonly #registry: Registry
   readonly #replicas: ReplicaIndex
   readonly #authority: ChangeAuthority | undefined
+  readonly #foresee: Foresee | undefined
 
-  constructor(registry: Registry, replicas: ReplicaIndex = () => new Map(), authority?: ChangeAuthority) {
+  constructor(registry: Registry, replicas: ReplicaIndex = () => new Map(), { authority, foresee }: Advisers = {}) {
     this.#authority = authority
+    this.#foresee = foresee
     this.#replicas = replicas
     this.#registry = registry
   }
@@ -120,10 +121,10 @@ export class RegistryChanges {
     const revision = await this.#patched(name, patch, { disabled, force, ifRevision, allowNamedHosts })
     await this.#authority?.authorize(revision, request)
     const facts = { resolvesAgain: false, newRequest: newRequest(this.#registry) }
-    const reference = await referenceFor(this.#registry, revision.server, facts)
-    const caveats = isFloating(revision.server)
-      ? ['a newer version of its package would also replace its processes']
-      : []
+    const kept = keptReference(this.#registry, revision)
+    const reference = kept ?? (await referenceFor(this.#registry, revision.server, facts))
+    const mayMove = kept === undefined && isFloating(revision.server)
+    const caveats = mayMove ? ['a newer version of its package would also replace its processes'] : []
     const registration = withReference(revision.registration, reference)
     return { ...revision, registration, warnings: [...revision.warnings, ...caveats] }
   }
@@ -240,6 +241,8 @@ export class RegistryChanges {
   async #commitWithPackage(revision: Revision, force: boolean, write: Write): Promise<Changed | null> {
     const registry = this.#registry
     const { entry, server, registration, isDisabled } = revision
+    const kept = keptReference(registry, revision)
+    if (kept !== undefined) return this.#commit({ ...revision, registration: withReference(registration, kept) }, write)
     const current = registry.state.tables.registered.get(entry.name)
     if (current?.sealed === registration.sealed && entry.update === undefined) {
       const changed = await this.#commit(
@@ -329,8 +332,9 @@ export class RegistryChanges {
   /** Null if another change got in between. */
   async #commit(revision: Revision, { timeoutMs, request }: Write): Promise<Changed | null> {
     const { state } = this.#registry
-    const { entry, registration, disabled, isGated, warnings } = revision
+    const { entry, registration, disabled, isGated } = revision
     const approve = await this.#authority?.authorize(revision, request)
+    const warnings = [...revision.warnings, ...((await this.#foresee?.(revision)) ?? [])]
     await approve?.()
     const update = { name: entry.name, registration, disabled, revision: entry.revision }
     const isServing = this.#isServing(entry.name)
@@ -357,6 +361,10 @@ export class RegistryChanges {
     return { registration, disabled: disabled === true || config.disabled, warnings, written, server }
   }
 }
+
+/** Returns warnings about what a change will do to running processes. It is asked before the change is committed. */
+type Foresee = (revision: Revision) => Promise<readonly string[]>
+type Advisers = { readonly authority?: ChangeAuthority; readonly foresee?: Foresee }
 
 type Entry = Readonly<Record<string, unknown>>
 type Condition = { readonly ifRevision?: number | undefined }
@@ -386,7 +394,6 @@ type Prepared = {
 }
 
 const updateAttemptsMax = 32
-const entryBytesMax = 512 * 1024
 
 export function notFound(name: string): OperatingError {
   return new OperatingError('not-found', `server ${quoted(name)} not found`)
@@ -446,41 +453,4 @@ function rollbackTarget(entry: RegistryEntry, history: readonly Version[], wante
   if (wanted !== undefined) throw new OperatingError('not-found', `server "${name}" has no version ${wanted}; ${known}`)
   const message = `server "${name}" runs version ${entry.version} and has no other healthy version; ${known}`
   throw new OperatingError('conflict', message)
-}
-
-function checkInput(entry: Entry): void {
-  for (const [field, value] of Object.entries(entry)) {
-    if (isDeeperThan(value, inputDepthMax / 2)) throw new OperatingError('bad-request', `${field}: nested too deeply`)
-    // Sending back what `server show` returned would otherwise overwrite the real secret.
-    if (JSON.stringify(value ?? null).includes(redacted))
-      throw new OperatingError(
-        'bad-request',
-        `${field}: contains "${redacted}"; send the real value or leave the field out`,
-      )
-  }
-  if (bytesOf(entry) > entryBytesMax)
-    throw new OperatingError('too-large', `a server definition is limited to ${entryBytesMax} bytes`)
-}
-
-/** A definition that is already above the limit may still be changed, as long as it does not grow. */
-function patchWithinLimit(stored: Entry, patch: Entry): Entry {
-  const patched = mergePatch(stored, patch)
-  const bytes = bytesOf(patched)
-  if (bytes <= Math.max(entryBytesMax, bytesOf(stored))) return patched
-  const message = `a server definition is limited to ${entryBytesMax} bytes, and this change would make it ${bytes}; set unused keys to null`
-  throw new OperatingError('too-large', message)
-}
-
-function bytesOf(entry: Entry): number {
-  return Buffer.byteLength(JSON.stringify(entry))
-}
-
-/** RFC 7396: objects merge, null deletes, and anything else replaces. */
-function mergePatch(target: unknown, patch: Entry): Entry {
-  const merged = new Map(Object.entries(isObject(target) ? target : {}))
-  for (const [key, value] of Object.entries(patch)) {
-    if (value === null) merged.delete(key)
-    else if (value !== undefined) merged.set(key, isObject(value) ? mergePatch(merged.get(key), value) : value)
-  }
-  return Object.fromEntries(merged)
 }

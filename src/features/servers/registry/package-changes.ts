@@ -3,8 +3,12 @@ import { secretsInCommand } from '../../../mcp/upstream/mask.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { isPinned, readLauncherCommand } from '../../../model/launcher-command.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { partOf } from '../../../model/server-keys.ts'
+import { runsAlike } from '../../../replica/spec.ts'
 import { sha256Hex } from '../../../std/hash.ts'
+import { sameValue } from '../../../std/same-value.ts'
 import type { Registry, RegistryEntry } from './registry.ts'
+import type { Registration } from './state/registry.ts'
 import { historyOf } from './state/versions.ts'
 import { missingUpload, nextReference, type PackageReference } from './core/standing.ts'
 
@@ -38,6 +42,31 @@ export async function referenceFor(
     .flat()
     .map(({ policy, package: reference }) => ({ settings: policy.package, reference }))
   return nextReference(packages.tables, settings, { ...facts, earlier })
+}
+
+/**
+ * The server's present reference, if an update names or changes only keys that need no new process. A patch that is empty, or that
+ * repeats the command and changes nothing, asks for the latest version instead. A failed install begins again with any update.
+ */
+export function keptReference(registry: Registry, update: Update): PackageReference | undefined {
+  const { entry, registration, patch = {} } = update
+  const current = registry.state.tables.registered.get(entry.name)
+  if (current?.package === undefined || entry.package?.failure !== null) return undefined
+  const isSame = current.sealed === registration.sealed
+  const namesProcessKey = Object.entries(partOf(patch, (rule) => rule.needsNewProcess)).some(
+    ([, value]) => !sameValue(value, {}),
+  )
+  if (isSame && (namesProcessKey || Object.keys(patch).length === 0)) return undefined
+  const { isForced: _isForced, ...unforced } = current.package
+  const reference = isSame ? current.package : unforced
+  const [before, after] = [entry.resolve(), registry.entryOf({ ...registration, package: reference }).resolve()]
+  return 'server' in before && 'server' in after && runsAlike(before.server, after.server) ? reference : undefined
+}
+
+type Update = {
+  readonly entry: RegistryEntry
+  readonly registration: Registration
+  readonly patch?: Readonly<Record<string, unknown>>
 }
 
 /** Lets the failed installs of a request begin again now. */

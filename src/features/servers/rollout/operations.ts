@@ -31,6 +31,11 @@ export const updatePlan = z.object({
   start: z.array(z.string()).describe('Nodes that would get a replica.'),
   replace: z.array(z.string()),
   stop: z.array(z.string()),
+  users: z
+    .int()
+    .nullable()
+    .optional()
+    .describe('How many users would lose their own process, and get a new one. Null below feature level 6.'),
   problem: z.string().nullable().describe('Why no node could run the new version.'),
 })
 export type UpdatePlan = View<typeof updatePlan>

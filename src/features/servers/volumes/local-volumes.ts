@@ -84,6 +84,10 @@ export class LocalVolumes implements VolumeProvider {
     }
   }
 
+  resize(server: ServerName, bytesMax: number): void {
+    void this.#volumes.get(server)?.then((volume) => volume.resize(bytesMax))
+  }
+
   of(name: ServerName): Promise<Volume> {
     const volume = this.#volumes.get(name) ?? this.#load(name)
     this.#volumes.set(name, volume)

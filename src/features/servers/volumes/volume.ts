@@ -80,6 +80,10 @@ export class Volume {
     }
   }
 
+  resize(bytesMax: number): void {
+    this.#session?.copy.resize(bytesMax)
+  }
+
   /** Once no process uses the directory, commits what an earlier one has left in it. */
   async handOver(): Promise<void> {
     const released = await this.#acquire()

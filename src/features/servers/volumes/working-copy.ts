@@ -126,6 +126,11 @@ export class WorkingCopy {
     this.#survey.exclude(exclusionOf(settings.exclude))
   }
 
+  /** Applies to the next checkpoint, also while a process runs. */
+  resize(bytesMax: number): void {
+    this.#settings = { ...this.#settings, bytesMax }
+  }
+
   /** Names the processes that write to the directory from now on. */
   follow(processes: Processes | null): void {
     this.#processes?.release()

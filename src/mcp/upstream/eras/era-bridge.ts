@@ -107,7 +107,7 @@ export class EraBridge implements Upstreams {
   }
 
   async #legacyToModern(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
-    const { clients, seek, perform, serverRequests, clock, server, version } = this.#options
+    const { clients, seek, perform, serverRequests, clock, latest, version } = this.#options
     if (call.method.startsWith('tasks/')) return noTasks
     const session = call.origin && (clients.find(call.origin.session) ?? (await seek(call.origin.session)))
     if (session instanceof OperatingError) return { kind: 'rejected', error: session }
@@ -120,7 +120,7 @@ export class EraBridge implements Upstreams {
       serverRequests,
       clock,
       random: this.#options.random,
-      timeoutMs: call.timeoutMs ?? server.timeoutMaxMs,
+      timeoutMs: call.timeoutMs ?? latest().timeoutMaxMs,
       send: (round) => this.#sendModern(round, envelope, (modern) => perform(modern, listener, cancelled)),
     })
   }
@@ -163,7 +163,17 @@ export class EraBridge implements Upstreams {
 
 export type BridgeOptions = Pick<
   ServerOptions,
-  'server' | 'node' | 'version' | 'clients' | 'serverRequests' | 'clock' | 'random' | 'log' | 'roots' | 'notifyStream'
+  | 'server'
+  | 'latest'
+  | 'node'
+  | 'version'
+  | 'clients'
+  | 'serverRequests'
+  | 'clock'
+  | 'random'
+  | 'log'
+  | 'roots'
+  | 'notifyStream'
 > & {
   readonly links: EraLinks
   readonly isolation: () => Isolation

@@ -89,8 +89,8 @@ export class PooledCalls {
   }
 
   async #callLeased(call: Call, leases: SessionLeases, listener: CallListener, cancelled: Signal): Promise<Outcome> {
-    const { server, perform } = this.#options
-    const leased = await leases.lease(listener, timeOf(call, server), cancelled)
+    const { server, latest, perform } = this.#options
+    const leased = await leases.lease(listener, timeOf(call, latest()), cancelled)
     if (leased === null)
       return cancelled.aborted
         ? { kind: 'cancelled' }
@@ -139,14 +139,16 @@ export class PooledCalls {
       if (idle === undefined) return undefined
       this.#end(idle)
     }
-    const { server, clients, clock } = this.#options
+    const { server, latest, clients, clock } = this.#options
     const subscriptions = new StreamSubscriptions()
     let unassigned = subscriptions
     const owner = statelessKeyOf(server, context, client)
     const leases = new SessionLeases({
       clock,
       random: this.#options.random,
-      sizeMax: server.isolatedMax,
+      get sizeMax() {
+        return latest().isolatedMax
+      },
       growthMs: server.link.kind === 'stdio' ? processGrowthMs : 0,
       created: (session) => {
         this.#sessions.set(session.id, { session, subscriptions: unassigned })

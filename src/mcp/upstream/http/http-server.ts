@@ -14,6 +14,7 @@ import type { UpstreamLimits } from '../limits.ts'
 import { makeMask } from '../mask.ts'
 import type { LinkFailure, OutgoingCall } from '../connection/link.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { FixedDefinition } from '../../../model/server-keys.ts'
 import type { SessionCookies } from './http-cookies.ts'
 import { PoolShare } from '../../../net/http-client/pool-share.ts'
 import { StatusProbe } from '../../../net/http-client/status-probe.ts'
@@ -27,7 +28,8 @@ import { holderOf } from '../../../model/caller.ts'
  * headers, which are never logged. Long-lived streams have a separate share, so that they cannot starve calls.
  */
 export type HttpServerOptions = {
-  readonly server: ConfiguredServer
+  readonly server: FixedDefinition
+  readonly latest: () => Pick<ConfiguredServer, 'isolatedMax'>
   readonly link: Extract<ConfiguredServer['link'], { kind: 'http' }>
   readonly log: Log
   readonly clock: Clock
@@ -183,10 +185,10 @@ export class HttpServer {
   #pool(name: PoolName, origin: string): PoolShare {
     let pool = this.#pools[name].get(origin)
     if (pool === undefined) {
-      const { limits, server, lookup } = this.#options
-      const calls = 2 * limits.callsInFlightMax + limits.notificationsInFlightMax
+      const { limits, latest, lookup } = this.#options
+      const calls = (): number => 2 * limits.callsInFlightMax + limits.notificationsInFlightMax
       // Every per-session connection may overlap with one that is closing.
-      const requestsMax = name === 'calls' ? calls : 2 * server.isolatedMax + sparesMax
+      const requestsMax = name === 'calls' ? calls : (): number => 2 * latest().isolatedMax + sparesMax
       const key = { origin, host: this.#headers['host'], guard: lookup, connectTimeoutMs: limits.connectTimeoutMs }
       pool = new PoolShare(key, requestsMax)
       this.#pools[name].set(origin, pool)

@@ -54,6 +54,14 @@ export class ListingFilter {
     })
   }
 
+  /** False for the update of a resource that is hidden. A client may have subscribed to it under earlier patterns. */
+  passes(notification: JsonText): boolean {
+    const { allow, deny } = this.#rules.resources
+    if (allow.length + deny.length === 0) return true
+    if (jsonScalarAt(notification, 'method') !== 'notifications/resources/updated') return true
+    return this.allows('resources', String(jsonScalarAt(notification, 'params', 'uri')))
+  }
+
   isListed(list: ListKind, name: string): boolean {
     return this.allows(kindOf(list), name)
   }

@@ -10,7 +10,7 @@ import { exceedsDepth } from '../../protocol/json-depth.ts'
  * listing and call passes, whichever node or API it came through.
  */
 export class PinFilter {
-  readonly server: ConfiguredServer
+  readonly server: Pick<ConfiguredServer, 'name' | 'pinning'>
   readonly #pins: ToolPins
   readonly #changed: () => void
   #shared: readonly ToolDefinition[] | null = null
@@ -18,9 +18,12 @@ export class PinFilter {
   readonly #perSession = new Map<string, ToolDefinition>()
   /** For each listed name, whether all its definitions are approved. */
   readonly #verdicts = new Map<string, boolean>()
+  /** Pinning was turned on while the server was serving, and the tools that it serves are about to become the first approvals. */
+  #awaitsBaseline: boolean
 
   /** `changed` is called when the replica's listing has to be published again. */
-  constructor(server: ConfiguredServer, pins: ToolPins, changed: () => void) {
+  constructor(server: PinFilter['server'], pins: ToolPins, changed: () => void, { isServing = false } = {}) {
+    this.#awaitsBaseline = isServing && !pins.hasBaseline(server.name)
     this.server = server
     this.#pins = pins
     this.#changed = changed
@@ -58,6 +61,7 @@ export class PinFilter {
 
   /** Applies changed approvals. */
   refresh(): void {
+    this.#awaitsBaseline &&= !this.#pins.hasBaseline(this.server.name)
     this.#evaluate()
     this.#changed()
   }
@@ -76,7 +80,7 @@ export class PinFilter {
   }
 
   get #withholds(): boolean {
-    return this.server.pinning === 'withhold'
+    return this.server.pinning === 'withhold' && !this.#awaitsBaseline
   }
 
   #evaluate(): void {

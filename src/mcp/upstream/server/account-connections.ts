@@ -1,3 +1,4 @@
+import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { SessionId } from '../../../model/ids.ts'
 import type { Offer } from '../../../model/offer.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -31,18 +32,16 @@ export class AccountConnections implements Member {
   /** Why it never became ready. */
   failure: string | null = null
   cause: Cause | null = null
-  readonly #idleMs: number
+  readonly #latest: ServerOptions['latest']
   /** Null before its first call. */
   #isWritten: boolean | null = null
   #isStopped = false
 
   constructor(account: Account, options: ServerOptions) {
-    const { link, timeoutMaxMs } = options.server
     this.account = account
     this.mask = options.mask
     this.upstream = connectEndpoints(options)
-    // A task may still be running until `timeoutMaxMs` after its call.
-    this.#idleMs = Math.max(link.kind === 'stdio' ? processIdleMs : httpIdleMs, timeoutMaxMs)
+    this.#latest = options.latest
   }
 
   /** Its sessions' connections have seats of their own, and the first takes its place. */
@@ -80,7 +79,10 @@ export class AccountConnections implements Member {
   }
 
   keptMs(unusedMs: number): number {
-    return this.upstream.holdsState ? this.#idleMs : this.#idleMs - unusedMs
+    const { link, timeoutMaxMs } = this.#latest()
+    // A task may still be running until `timeoutMaxMs` after its call.
+    const idleMs = Math.max(link.kind === 'stdio' ? processIdleMs : httpIdleMs, timeoutMaxMs)
+    return this.upstream.holdsState ? idleMs : idleMs - unusedMs
   }
 
   openAfter(exits: readonly Promise<void>[]): void {
@@ -94,7 +96,8 @@ export class AccountConnections implements Member {
   }
 }
 
-export type AccountUsersOptions = Pick<ServerOptions, 'server'> & {
+export type AccountUsersOptions = {
+  readonly server: ConfiguredServer
   readonly pool: Pool
   readonly accounts: Accounts
   readonly seats: Seats<AccountConnections>

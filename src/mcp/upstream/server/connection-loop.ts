@@ -6,6 +6,7 @@
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { withLastWords } from '../../../model/replica.ts'
+import type { FixedDefinition } from '../../../model/server-keys.ts'
 import { showsConflict } from '../../../process/child/last-words.ts'
 import { Lifecycle, type Event, type Restart } from '../../../process/lifecycle.ts'
 import { unreachable } from '../../../std/assert.ts'
@@ -37,7 +38,13 @@ export type LoopSettings = Pick<
   ConnectionOptions,
   'roots' | 'log' | 'clock' | 'random' | 'limits' | 'mask' | 'transit' | 'refusals'
 > &
-  Pick<MonitorOptions, 'ping'> & { readonly server: ConfiguredServer; readonly links: LinkSource }
+  Pick<MonitorOptions, 'ping'> & {
+    /** What its processes were started with. */
+    readonly server: FixedDefinition
+    /** The definition in force, for the settings that may change under a running process. It holds no credential's value. */
+    readonly latest: () => ConfiguredServer
+    readonly links: LinkSource
+  }
 
 export type LoopOptions = LoopSettings &
   Pick<ConnectionOptions, 'identity' | 'audience'> & {
@@ -137,6 +144,10 @@ export class ConnectionLoop {
     this.#handle({ kind: 'reopen' })
   }
 
+  reconfigure(): void {
+    this.#attempt?.monitor?.reconfigure()
+  }
+
   /** Closes the connection until it is opened again. Calls in flight end with an unknown outcome. */
   close(): void {
     this.#handle({ kind: 'close' })
@@ -149,8 +160,9 @@ export class ConnectionLoop {
   }
 
   async call(call: Call, { listener, cancelled, continuity }: Sending): Promise<Outcome> {
-    const { clock, server } = this.#options
-    const deadline = clock.monotonic() + timeOf(call, server)
+    const { clock, server, latest } = this.#options
+    const settings = latest()
+    const deadline = clock.monotonic() + timeOf(call, settings)
     this.callers += 1
     try {
       for (let tries = 1; tries <= 2; tries += 1) {
@@ -171,7 +183,7 @@ export class ConnectionLoop {
           if ((mayMiss ? isRefused(call, attempt) : this.#carriers.follow(followed, this.process, call)) || wasBroken)
             return lostState(server.name)
         }
-        const time = callTime(call, server, deadline - clock.monotonic())
+        const time = callTime(call, settings, deadline - clock.monotonic())
         const party = { origin: call.origin, method: call.method, params: call.params, listener }
         const outcome = await connection.call(call, time, party, cancelled)
         if (outcome.kind === 'session-lost') continue

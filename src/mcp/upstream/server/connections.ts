@@ -27,6 +27,8 @@ export type Connections = {
   call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome>
   /** The outcome of a call that needs no connection, such as a list, a ping or a denied tool. Null for any other call. */
   answerClosed(call: Call): Promise<Outcome> | null
+  /** The settings have changed. Most are read when they are needed; this applies those that are not. */
+  reconfigure(): void
   /** Checks the server now. Resolves with null if it passed, or else with the cause. */
   checkHealth(): Promise<string | null>
   /** The session is pinned to this node, so its subscriptions are restored here. */
@@ -44,6 +46,8 @@ export type Connections = {
   /** Why the server's lists are incomplete or out of date, masked. */
   readonly listProblems: readonly string[]
   readonly perSessionCount: number
+  /** Who has called on a connection of their own: a principal's id, or without one the key of the connection. */
+  owners(): readonly string[]
   /** Unset if every caller has a connection of its own. */
   readonly main?: { readonly isUsed: boolean; keep(): void }
   /** Unset if no process or connection can start without a call. */

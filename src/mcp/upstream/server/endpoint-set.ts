@@ -73,6 +73,14 @@ export class EndpointSet implements Connections {
     return this.#best().upstream.allowed(offer)
   }
 
+  owners(): string[] {
+    return this.#endpoints.flatMap(({ upstream }) => upstream.owners())
+  }
+
+  reconfigure(): void {
+    for (const { upstream } of this.#endpoints) upstream.reconfigure()
+  }
+
   checkHealth(): Promise<string | null> {
     return this.#best().upstream.checkHealth()
   }
@@ -115,7 +123,8 @@ export class EndpointSet implements Connections {
       const holder = (call.origin && this.#pins.get(call.origin.session)) ?? this.#best()
       return holder.upstream.call(call, listener, cancelled)
     }
-    const { server, clock } = this.#options
+    const { clock, latest } = this.#options
+    const server = latest()
     const startedAt = clock.monotonic()
     const avoided = this.#unanswered.get(call.id) ?? []
     const refused: Endpoint[] = []
@@ -232,7 +241,8 @@ export class EndpointSet implements Connections {
     failed: readonly Endpoint[],
     principal: string | null = null,
   ): Endpoint | undefined {
-    const { server, clock } = this.#options
+    const { clock, latest } = this.#options
+    const server = latest()
     const pinned = session === null ? undefined : this.#pins.get(session)
     const rankOf = (each: Endpoint): number =>
       (failed.includes(each) ? 16 : 0) +

@@ -5,11 +5,11 @@
  */
 import { callerHeaders, forwardedNames, forwardsAuthorization } from '../../../model/caller-headers.ts'
 import { callerKeys, callerOf } from '../../../model/caller.ts'
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { SessionId } from '../../../model/ids.ts'
 import type { Offer } from '../../../model/offer.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isSecretName } from '../../../model/secrets.ts'
+import type { FixedDefinition } from '../../../model/server-keys.ts'
 import { basicAuthorization } from '../../../model/url-credentials.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
@@ -73,6 +73,15 @@ export class HeaderConnections implements Connections {
     return this.#refusal === '' ? this.#shared.answerClosed(call) : null
   }
 
+  owners(): readonly string[] {
+    return this.#current.owners()
+  }
+
+  reconfigure(): void {
+    this.#shared.reconfigure()
+    this.#personal?.reconfigure()
+  }
+
   checkHealth(): Promise<string | null> {
     return this.#current.checkHealth()
   }
@@ -130,7 +139,7 @@ export class HeaderConnections implements Connections {
 }
 
 /** If the node sent a credential of its own, a 401 is about that credential. */
-function wantsHeaders({ link, forwardHeaders }: ConfiguredServer, { cause }: ConnectionStatus): boolean {
+function wantsHeaders({ link, forwardHeaders }: FixedDefinition, { cause }: ConnectionStatus): boolean {
   if (link.kind !== 'http') return false
   const hasHeader = Object.keys(link.headers).some((name) => name.toLowerCase() === 'authorization')
   const hasOwn = !forwardsAuthorization(forwardHeaders) && (hasHeader || !!link.oauth || !!basicAuthorization(link.url))

@@ -1,6 +1,7 @@
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { ConfiguredServer, HealthCheckPolicy } from '../../../model/configured-server.ts'
 import type { Timer } from '../../../std/clock.ts'
 import type { Log } from '../../../std/log/log.ts'
+import { sameValue } from '../../../std/same-value.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import { HealthProbe, type ProbeFailure, type ProbeOptions } from './health-probe.ts'
 import type { McpConnection } from '../connection/mcp-connection.ts'
@@ -11,8 +12,9 @@ import type { McpConnection } from '../connection/mcp-connection.ts'
  */
 export class HealthMonitor {
   readonly #options: MonitorOptions
-  readonly #probe: HealthProbe
-  readonly #stopped = new LightSignal()
+  #policy: HealthCheckPolicy
+  #probe: HealthProbe
+  #stopped = new LightSignal()
   /** Null while a check runs. */
   #timer: Timer | null = null
   #failures = 0
@@ -25,10 +27,9 @@ export class HealthMonitor {
   #reason = ''
 
   constructor(options: MonitorOptions) {
-    const { healthCheck: policy, link } = options.server
     this.#options = options
-    this.#probe = new HealthProbe({ ...options, policy, stopped: this.#stopped })
-    if (policy.enabled && link.kind !== 'in-process') this.#schedule(policy.intervalMs)
+    this.#policy = options.latest().healthCheck
+    this.#probe = this.#start(this.#policy.intervalMs)
   }
 
   /** Why the server is unhealthy; empty while it is healthy. */
@@ -43,10 +44,28 @@ export class HealthMonitor {
     this.#schedule(0)
   }
 
+  /** Starts over if the policy has changed. An unhealthy server is checked at once, since the old policy may have been at fault. */
+  reconfigure(): void {
+    const policy = this.#options.latest().healthCheck
+    if (this.#stopped.aborted || sameValue(policy, this.#policy)) return
+    this.stop()
+    this.#policy = policy
+    this.#stopped = new LightSignal()
+    this.#failures = 0
+    this.#blockingCalls = null
+    this.#probe = this.#start(this.#reason === '' ? policy.intervalMs : 0)
+    if (!policy.enabled) this.#report('')
+  }
+
   stop(): void {
     this.#timer?.cancel()
     this.#timer = null
     this.#stopped.abort()
+  }
+
+  #start(delayMs: number): HealthProbe {
+    if (this.#policy.enabled && this.#options.server.link.kind !== 'in-process') this.#schedule(delayMs)
+    return new HealthProbe({ ...this.#options, policy: this.#policy, stopped: this.#stopped })
   }
 
   #schedule(ms: number): void {
@@ -54,13 +73,13 @@ export class HealthMonitor {
   }
 
   async #check(): Promise<void> {
-    const { server, connection, clock, log } = this.#options
-    const { intervalMs, logLevel } = server.healthCheck
+    const { connection, clock, log } = this.#options
+    const [{ intervalMs, logLevel }, stopped] = [this.#policy, this.#stopped]
     this.#timer = null
     const startedAt = clock.monotonic()
     if (this.#failures === 0) this.#responses = connection.responses
     let failure = await this.#probe.check()
-    if (this.#stopped.aborted) return
+    if (stopped.aborted) return
     // A server that works through a backlog answers the check late, but it answers something.
     if (failure?.isSilent === true && connection.responses !== this.#responses) failure = null
     this.#responses = connection.responses
@@ -71,11 +90,11 @@ export class HealthMonitor {
   }
 
   #record(failure: ProbeFailure | null): void {
-    const { server, connection, otherCalls } = this.#options
+    const { connection, otherCalls } = this.#options
     this.#failures = failure === null ? 0 : this.#failures + 1
     if (failure?.isSilent !== true) this.#blockingCalls = null
     if (failure === null) return this.#report('')
-    if (this.#failures < server.healthCheck.failureThreshold) return
+    if (this.#failures < this.#policy.failureThreshold) return
     this.#report(`health check failed: ${failure.reason}`)
     if (!failure.isSilent) return
     // Closing takes one more failed check, which also gives the cluster time to learn that the replica is unhealthy.
@@ -97,7 +116,8 @@ export class HealthMonitor {
 export type PendingCall = { readonly isOver: boolean }
 
 export type MonitorOptions = Pick<ProbeOptions, 'links' | 'ping' | 'clock'> & {
-  readonly server: Pick<ConfiguredServer, 'healthCheck' | 'link'>
+  readonly server: Pick<ConfiguredServer, 'link'>
+  readonly latest: () => Pick<ConfiguredServer, 'healthCheck'>
   readonly connection: Pick<McpConnection, 'probe' | 'responses' | 'callsInFlight' | 'close'>
   /** Calls that reach the same process over other connections. */
   readonly otherCalls?: ReadonlySet<PendingCall>

@@ -1,7 +1,7 @@
 import type { Isolation } from '../../../model/isolation.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { FixedDefinition } from '../../../model/server-keys.ts'
 import { parseObject } from '../../protocol/json-rpc.ts'
 import { modernRevision } from '../../protocol/revisions.ts'
 
@@ -11,7 +11,7 @@ import { modernRevision } from '../../protocol/revisions.ts'
  * clients that accept such requests need their own process. `principal` is published as `session`, which every release reads as
  * "not the main connection".
  */
-export function isolationOf(server: ConfiguredServer, shown: Handshake | null): Isolation {
+export function isolationOf(server: FixedDefinition, shown: Handshake | null): Isolation {
   if (server.isolation !== 'auto') return server.isolation === 'shared' ? 'shared' : 'session'
   if (shown !== null && (shown.hasSession || declares(shown.initialize, 'tasks'))) return 'session'
   if (shown !== null && jsonScalarAt(shown.initialize, 'protocolVersion') === modernRevision) return 'shared'

@@ -18,9 +18,8 @@ import { emptyObject } from '../../protocol/modern.ts'
 import { dependsOnState } from '../connection/lost-state.ts'
 import { nodeIdentity, type McpConnection } from '../connection/mcp-connection.ts'
 import { notSent } from '../connection/unanswered.ts'
-import { ListingFilter } from '../listings/listing-filter.ts'
 import { ListingTracker } from '../listings/listing-tracker.ts'
-import type { ListKind } from '../listings/listings.ts'
+import { allLists, type ListKind } from '../listings/listings.ts'
 import { ConnectionLoop, type LoopSettings, type Loss, type Sending } from './connection-loop.ts'
 import type { ConnectionStatus } from './connections.ts'
 import type { PendingCall } from './health-monitor.ts'
@@ -36,6 +35,8 @@ export type MainOptions = LoopSettings &
     readonly otherCalls: ReadonlySet<PendingCall>
     /** Whether a client's own connection has a process or a socket. */
     readonly hasSiblings: () => boolean
+    /** Whether the server's `allow` and `deny` patterns let an entry pass. */
+    readonly isListed: (kind: ListKind, name: string) => boolean
     /** `offer` is not filtered yet. */
     onStatus(status: ConnectionStatus): void
   }
@@ -121,14 +122,26 @@ export class MainConnection {
   stepAside(): readonly Promise<void>[] {
     if (this.#verifying !== null) return [this.#verifying.then(async () => void (await Promise.all(this.stepAside())))]
     const { status, reason } = this.#status
-    // Pinning must see a changed definition even if no client lists the tools.
-    const isWatched = (this.#options.server.pinning ?? 'off') !== 'off'
-    const isNeeded = isWatched || this.#isUsed || this.#loop.callers > 0 || this.sessions.hasSubscribers
+    const isNeeded = this.#isWatched || this.#isUsed || this.#loop.callers > 0 || this.sessions.hasSubscribers
     if (status === 'ready' && reason === '' && !isNeeded) {
       this.#disconnect()
       this.#isAside = true
     }
     return this.#loop.exits
+  }
+
+  reconfigure(): void {
+    this.#loop.reconfigure()
+  }
+
+  /** Fetches the entries that earlier filters have dropped. A process that has stepped aside returns for that. */
+  relist(): void {
+    this.markStale(allLists)
+    if (!this.#isAside) return
+    void this.#loop
+      .open()
+      .then(() => this.settled())
+      .then(() => this.#options.hasSiblings() && this.stepAside())
   }
 
   /** Another connection has ended. The delay spares a start when one client follows another. */
@@ -160,7 +173,7 @@ export class MainConnection {
   /** Checks the server now. Resolves with null if it passed. It avoids `ping`, on which some servers exit. */
   async checkHealth(): Promise<string | null> {
     const { connection } = this.#loop
-    const { healthCheck } = this.#options.server
+    const { healthCheck } = this.#options.latest()
     if (connection === null || !healthCheck.enabled) return null
     const policy = { ...healthCheck, method: healthCheck.method === 'http' ? 'http' : 'list' } as const
     const failure = await new HealthProbe({ ...this.#options, connection, policy, stopped: this.#stopped }).check()
@@ -195,15 +208,14 @@ export class MainConnection {
   }
 
   async #prepare(connection: McpConnection, initialize: JsonText): Promise<() => void> {
-    const { server, log, clock, limits } = this.#options
-    const filter = new ListingFilter(server)
+    const { server, log, clock, limits, isListed } = this.#options
     this.#tracker = new ListingTracker({
       server: server.name,
       log,
       clock,
       limits,
       isRemote: server.link.kind === 'http',
-      isListed: (kind, name) => filter.isListed(kind, name),
+      isListed,
       ask: (method, params) => connection.ask(method, params),
       changed: (offer) => this.#report({ offer }),
     })
@@ -223,6 +235,11 @@ export class MainConnection {
     if (this.#isDispensable) return
     this.#isAside = false
     if (!isRenewable) this.#report({ status: 'failed', reason, cause })
+  }
+
+  /** Pinning must see a changed definition even if no client lists the tools. */
+  get #isWatched(): boolean {
+    return (this.#options.latest().pinning ?? 'off') !== 'off'
   }
 
   /** While other processes serve, the failure of one that had stepped aside says nothing about the server. */

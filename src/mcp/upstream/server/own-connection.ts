@@ -156,7 +156,9 @@ export class OwnConnection implements Member {
     // The record also says which process a subscriber needs after a restart. Subscribing must not use up its notice.
     const ofSubscriber = call.method === 'resources/subscribe' ? this.#continuityOf(call) : undefined
     if (ofSubscriber?.isBroken(this.loop.process) === false && this.shared) ofSubscriber.follow(this.loop.process)
-    const continuity = dependsOnState(call) ? forCall(this.#continuityOf(call), this.#options.server, call) : undefined
+    const continuity = dependsOnState(call)
+      ? forCall(this.#continuityOf(call), this.#options.latest(), call)
+      : undefined
     return this.#audience.call(call, { listener, cancelled, continuity })
   }
 

@@ -8,7 +8,7 @@ import type { Timer } from '../../../std/clock.ts'
 import { jsonMember, type JsonText } from '../../../std/json-text.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
 import { notSent } from '../connection/unanswered.ts'
-import { listAskedBy, listingsTooLarge, type ListKind } from '../listings/listings.ts'
+import { allLists, listAskedBy, listingsTooLarge, type ListKind } from '../listings/listings.ts'
 import { SessionListings, type SessionListingsOptions } from '../listings/session-listings.ts'
 import type { Sending } from './connection-loop.ts'
 import type { ActiveUser, Users } from './connections.ts'
@@ -38,7 +38,7 @@ export class OwnConnections implements Users {
   constructor(options: OwnConnectionsOptions) {
     this.#options = options
     this.#seats = new Seats(options.pool, {
-      quota: options.quota ?? quotaOf(options.server),
+      quota: options.quota ?? quotaOf(options.latest),
       isNested: options.quota !== undefined,
       onRemoved: () => {
         if (this.#seats.size === 1) this.end(spareKey)
@@ -83,6 +83,21 @@ export class OwnConnections implements Users {
     // A client with a cursor has already fetched the first page.
     if (call.origin === null || jsonMember(call.params, 'cursor') !== undefined) return bounded()
     return this.#lists.during({ session: call.origin.session, cancelled: sending.cancelled }, list, bounded)
+  }
+
+  reconfigure(): void {
+    for (const { loop } of this.#seats.all) loop.reconfigure()
+    const server = this.#options.latest()
+    if (!keepsSpare(server) || this.#seats.size > server.isolatedMax) this.end(spareKey)
+  }
+
+  /** The filters have changed, and with them what each session may see of its connection's lists. */
+  relist(): void {
+    for (const own of this.#seats.members) this.#listsChanged(own, allLists)
+  }
+
+  owners(): string[] {
+    return this.open.flatMap(({ wasCalled, principal, key }) => (wasCalled ? (principal?.id ?? key) : []))
   }
 
   keys(): string[] {
@@ -186,8 +201,8 @@ export class OwnConnections implements Users {
 
   /** Only beside a user's process, which shows that users come, and so that the spare never holds a lock that one needs. */
   #addSpare(): void {
-    const { server, version, pool } = this.#options
-    if (!keepsSpare(server) || this.#isAddingSpare) return
+    const { server, latest, version, pool } = this.#options
+    if (!keepsSpare(latest()) || this.#isAddingSpare) return
     this.#isAddingSpare = true
     void pool.advanceStarts.run(async () => {
       this.#isAddingSpare = false
@@ -211,7 +226,7 @@ export class OwnConnections implements Users {
   #use(owner: Owner, isContinued: boolean, claim: Claim): OwnConnection | OperatingError {
     this.#takeSpare(owner)
     return this.#seats.use(owner.key, claim, () => {
-      const { main, clients } = this.#options
+      const { main } = this.#options
       this.#unwatch ??= this.#watchCallers()
       const own: OwnConnection = new OwnConnection(owner, isContinued, this.#options, {
         clearance: () => [...main.stepAside(), ...this.#seats.clearance(own)],
@@ -228,13 +243,17 @@ export class OwnConnections implements Users {
         },
         listsChanged: (kinds) => {
           main.markStale(kinds)
-          this.#lists.outdate(own.loop.connection)
-          for (const session of own.sessions)
-            if (!this.#isStopped && !clients.pooled.has(session)) this.#lists.changed(session, kinds)
+          this.#listsChanged(own, kinds)
         },
       })
       return own
     })
+  }
+
+  #listsChanged(own: OwnConnection, kinds: readonly ListKind[]): void {
+    this.#lists.outdate(own.loop.connection)
+    for (const session of own.sessions)
+      if (!this.#isStopped && !this.#options.clients.pooled.has(session)) this.#lists.changed(session, kinds)
   }
 
   /** A process ends with the credential that it serves, and a caller's also when another node has started one for it. */

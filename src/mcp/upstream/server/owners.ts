@@ -14,6 +14,7 @@ import { spreadsUsers, type ConfiguredServer } from '../../../model/configured-s
 import { isPersonal } from '../../../model/credential-references.ts'
 import type { SessionId } from '../../../model/ids.ts'
 import type { Principal, RequestContext } from '../../../model/principal.ts'
+import type { FixedDefinition } from '../../../model/server-keys.ts'
 import type { Claim, Quota } from '../../../process/pool.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { toJsonText } from '../../../std/json-text.ts'
@@ -41,13 +42,13 @@ export function sessionOwner(session: SessionId, client: ClientSession): Owner {
   return { key: session, kind: 'session', identity: client, idleMs: client.idleMs }
 }
 
-export function statelessOwner(server: ConfiguredServer, client: PooledClient): Owner {
+export function statelessOwner(server: FixedDefinition, client: PooledClient): Owner {
   const idleMs = client.isSpare || (server.link.kind !== 'stdio' && server.isolation === 'auto') ? briefMs : dayMs
   return { key: client.owner, kind: client.isSpare ? 'spare' : 'caller', identity: client, idleMs }
 }
 
 /** A principal's connection stands in for the server itself, so it does not idle out. */
-export function callerOwner({ isolation }: ConfiguredServer, key: string, version: string): Owner {
+export function callerOwner({ isolation }: FixedDefinition, key: string, version: string): Owner {
   const node = nodeIdentity(version)
   if (isolation !== 'principal') return { key, kind: 'caller', identity: node, idleMs: dayMs }
   const home = key === anonymous ? undefined : key
@@ -55,7 +56,7 @@ export function callerOwner({ isolation }: ConfiguredServer, key: string, versio
 }
 
 /** A process that waits for the next new user. Its links are a principal's, so that its stderr is private. */
-export function spareOwner(server: ConfiguredServer, version: string): Owner {
+export function spareOwner(server: FixedDefinition, version: string): Owner {
   return { ...callerOwner(server, spareKey, version), kind: 'spare' }
 }
 
@@ -68,9 +69,18 @@ export function keepsSpare(server: ConfiguredServer): boolean {
   )
 }
 
-export function quotaOf(server: ConfiguredServer): Quota {
-  const { name, isolatedMax, link } = server
-  return { server: name, max: isolatedMax, isProgram: link.kind === 'stdio', isSpread: spreadsUsers(server) }
+export function quotaOf(latest: () => ConfiguredServer): Quota {
+  const { name, link } = latest()
+  return {
+    server: name,
+    isProgram: link.kind === 'stdio',
+    get max() {
+      return latest().isolatedMax
+    },
+    get isSpread() {
+      return spreadsUsers(latest())
+    },
+  }
 }
 
 export function claimOf({ skipsEviction }: Call): Claim {
@@ -95,7 +105,7 @@ type KnownUser = Pick<ActiveUser, 'key' | 'owner'> & {
 }
 
 /** Whether all calls of a user reach one process, so that its sessions cannot stay behind its other clients. */
-export function hasOneProcessPerUser(server: ConfiguredServer): boolean {
+export function hasOneProcessPerUser(server: FixedDefinition): boolean {
   return server.isolation === 'principal' || (server.isolation === 'shared' && isPersonal(server))
 }
 
@@ -108,7 +118,7 @@ export function callerKeyOf(context: RequestContext | undefined): string {
 
 /** Under `auto`, calls lease their connection within one log level, so that level is part of the key. */
 export function statelessKeyOf(
-  { isolation }: ConfiguredServer,
+  { isolation }: FixedDefinition,
   context: RequestContext | undefined,
   { capabilities, clientInfo, logLevel }: ClientEnvelope,
 ): string {

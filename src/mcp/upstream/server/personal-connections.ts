@@ -9,6 +9,7 @@
  * It fails if `AccountFailures` blames it. Only a call can clear it, so the next `open` admits calls again and keeps the reason.
  */
 import { callerKeys, credentialIn } from '../../../model/caller.ts'
+import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { SessionId } from '../../../model/ids.ts'
 import type { Offer } from '../../../model/offer.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -33,11 +34,12 @@ import type { Connections, ConnectionStatus } from './connections.ts'
 import { claimOf, quotaOf } from './owners.ts'
 import type { ServerOptions } from './server-upstreams.ts'
 
-export type PersonalOptions = Omit<ServerOptions, keyof ConnectionOptions> &
-  Pick<ServerOptions, 'server'> & {
-    readonly accounts: Accounts
-    readonly connect: (credentials: ConnectionCredentials) => ConnectionOptions
-  }
+export type PersonalOptions = Omit<ServerOptions, keyof ConnectionOptions> & {
+  /** As it was started. Each account fills its own values in. */
+  readonly server: ConfiguredServer
+  readonly accounts: Accounts
+  readonly connect: (credentials: ConnectionCredentials) => ConnectionOptions
+}
 
 export class PersonalConnections implements Connections {
   readonly users: AccountUsers
@@ -59,7 +61,7 @@ export class PersonalConnections implements Connections {
   constructor(options: PersonalOptions) {
     this.#options = options
     this.#instance = options.random.uuid()
-    this.#quota = quotaOf(options.server)
+    this.#quota = quotaOf(options.latest)
     this.#seats = new Seats(options.pool, { quota: this.#quota })
     this.users = new AccountUsers({ ...options, seats: this.#seats, open: (account) => this.#use(account, 'free') })
     this.#failures = new AccountFailures(options)
@@ -79,6 +81,15 @@ export class PersonalConnections implements Connections {
 
   allowed(offer: Offer): Offer {
     return offer
+  }
+
+  owners(): string[] {
+    const used = this.#seats.members.filter(({ wasCalled, offer }) => wasCalled && offer !== null)
+    return used.map(({ account }) => account.principal?.id ?? account.id)
+  }
+
+  reconfigure(): void {
+    for (const { upstream } of this.#seats.all) upstream.reconfigure()
   }
 
   /** Nobody's account may be used for a check. */
@@ -159,10 +170,10 @@ export class PersonalConnections implements Connections {
   }
 
   async #callOn(own: AccountConnections, call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
-    const { server, clock, accounts } = this.#options
+    const { server, latest, clock, accounts } = this.#options
     let sent = call
     if (own.offer === null) {
-      const timeoutMs = timeOf(call, server)
+      const timeoutMs = timeOf(call, latest())
       const endsAt = clock.monotonic() + timeoutMs
       await within(own.opened.promise, { clock, ms: timeoutMs, cancelled })
       if (cancelled.aborted) return { kind: 'cancelled' }

@@ -37,9 +37,9 @@ import type { McpConnection } from '../connection/mcp-connection.ts'
 import type { ServerRequests } from '../connection/server-requests.ts'
 import { EraBridge } from '../eras/era-bridge.ts'
 import { EraLinks } from '../eras/era-links.ts'
-import { ListingFilter } from '../listings/listing-filter.ts'
+import { Filters } from '../listings/filters.ts'
 import { allLists, ownListMethod, refreshListMethod } from '../listings/listings.ts'
-import { PinFilter, type ToolPins } from '../listings/pin-filter.ts'
+import type { ToolPins } from '../listings/pin-filter.ts'
 import type { Mask } from '../mask.ts'
 import type { Programs } from '../programs.ts'
 import type { LoopSettings, Sending } from './connection-loop.ts'
@@ -87,8 +87,7 @@ export class ServerUpstreams implements Connections {
   readonly #main: MainConnection
   readonly #own: OwnConnections
   readonly #bridge: EraBridge
-  readonly #listingFilter: ListingFilter
-  readonly #pinFilter: PinFilter | undefined
+  readonly #filters: Filters
   /** Calls on other connections to an HTTP server, which can block the health checks of the main one. */
   readonly #otherCalls = new Set<PendingCall>()
   /** The filtered listings. They are retained while the server is not ready. */
@@ -96,13 +95,13 @@ export class ServerUpstreams implements Connections {
   #writing: ReadonlySet<string> | null = null
   /** Whether the server has been ready since it was opened, which fixes its isolation. */
   #wasReady = false
-  #wasOpened = false
   /** The only principal that has used the shared process. Null once there is no need to watch. */
   #soleUser: string | null | undefined
 
   constructor(given: ServerOptions) {
-    const { server, pins } = given
+    const { server } = given
     const notifySession: ServerOptions['notifySession'] = (session, message) => {
+      if (!this.#filters.listing.passes(message)) return
       if (!this.#bridge.pooled.receive(session, message)) given.notifySession(session, message)
     }
     const links = new EraLinks(given.links, given)
@@ -110,13 +109,12 @@ export class ServerUpstreams implements Connections {
     this.#options = options
     this.#links = links
     if (server.link.kind !== 'stdio' || server.isolation !== 'auto' || given.owner !== undefined) this.#soleUser = null
-    if (pins !== undefined && (server.pinning ?? 'off') !== 'off')
-      this.#pinFilter = new PinFilter(server, pins, () => this.#main.status.status === 'ready' && this.#publish())
-    this.#listingFilter = new ListingFilter(server, this.#pinFilter)
+    this.#filters = new Filters(given.latest, given.pins, () => this.#main.status.status === 'ready' && this.#publish())
     this.#main = new MainConnection({
       ...options,
       otherCalls: this.#otherCalls,
       hasSiblings: () => this.#own.isInUse,
+      isListed: (kind, name) => this.#filters.listing.isListed(kind, name),
       onStatus: (status) => this.#onStatus(status),
     })
     this.#own = new OwnConnections({
@@ -128,7 +126,7 @@ export class ServerUpstreams implements Connections {
       mayWrite: (call) => this.mayWrite(call),
       continuityOf: (owner, call) => this.#continuityOf(owner, call),
       offered: () => this.#main.settled().then(() => this.#offer),
-      allowed: (kind, list) => this.#listingFilter.listed(kind, list),
+      allowed: (kind, list) => this.#filters.listing.listed(kind, list),
     })
     this.#bridge = new EraBridge({
       ...options,
@@ -145,7 +143,7 @@ export class ServerUpstreams implements Connections {
 
   get status(): ConnectionStatus {
     const status = { ...this.#main.status, offer: this.#offer }
-    if (status.status !== 'ready' || !this.#pinFilter?.isWaiting) return status
+    if (status.status !== 'ready' || !this.#filters.pin?.isWaiting) return status
     const reason = `server ${this.#options.server.name} waits for its tools to be pinned, which needs a quorum and feature level 2`
     return { ...status, status: 'starting', reason, isWithheld: true }
   }
@@ -181,7 +179,7 @@ export class ServerUpstreams implements Connections {
   }
 
   allowed(offer: Offer): Offer {
-    return this.#listingFilter.offered(offer)
+    return this.#filters.listing.offered(offer)
   }
 
   mayWrite(call: Call): boolean {
@@ -194,13 +192,28 @@ export class ServerUpstreams implements Connections {
     return [this.#options.mask]
   }
 
+  owners(): string[] {
+    return this.#own.owners()
+  }
+
+  reconfigure(): void {
+    const { status, offer } = this.#main.status
+    this.#writing = null
+    if (this.#filters.update(status === 'ready' ? (offer?.tools ?? null) : null)) {
+      this.#main.relist()
+      this.#own.relist()
+      if (status === 'ready') this.#publish()
+    }
+    this.#main.reconfigure()
+    this.#own.reconfigure()
+  }
+
   checkHealth(): Promise<string | null> {
     return this.#main.checkHealth()
   }
 
   open(): void {
-    if (this.#pinFilter && !this.#wasOpened) this.#options.pins?.attach(this.#pinFilter)
-    this.#wasOpened = true
+    this.#filters.attach()
     this.#main.open()
   }
 
@@ -213,7 +226,7 @@ export class ServerUpstreams implements Connections {
   }
 
   async stop(): Promise<void> {
-    if (this.#pinFilter) this.#options.pins?.detach(this.#pinFilter)
+    this.#filters.detach()
     const stopped = [this.#main.stop(), this.#own.stop()]
     this.#bridge.pooled.stop()
     await Promise.all(stopped)
@@ -221,19 +234,19 @@ export class ServerUpstreams implements Connections {
   }
 
   call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
-    if (this.#pinFilter?.isWaiting) {
+    if (this.#filters.pin?.isWaiting) {
       const error = new OperatingError('server-unavailable', this.status.reason, { retry: 'elsewhere' })
       return Promise.resolve({ kind: 'not-sent', error })
     }
     if (call.method === ownListMethod) return this.#ownList(call)
     if (call.method === refreshListMethod && call.origin === null) return this.#main.refreshList(call)
-    const refusal = this.#listingFilter.refusal(call)
+    const refusal = this.#filters.listing.refusal(call)
     if (refusal !== null) return Promise.resolve(refusal)
-    return this.#listingFilter.answered(call.method, this.#bridge.call(call, listener, cancelled))
+    return this.#filters.listing.answered(call.method, this.#bridge.call(call, listener, cancelled))
   }
 
   answerClosed(call: Call): Promise<Outcome> | null {
-    const outcome = this.#listingFilter.refusal(call) ?? (isPassive(call) ? passiveAnswer(call, this.#offer) : null)
+    const outcome = this.#filters.listing.refusal(call) ?? (isPassive(call) ? passiveAnswer(call, this.#offer) : null)
     return outcome && Promise.resolve(outcome)
   }
 
@@ -256,7 +269,7 @@ export class ServerUpstreams implements Connections {
 
   /** A notification is filtered like a call, because a server may execute a method without an id. */
   notify(session: SessionId, { method, params }: { readonly method: string; readonly params: JsonText | null }): void {
-    if (this.#listingFilter.refusal({ method, params: params ?? asJsonText('{}') }) !== null) return
+    if (this.#filters.listing.refusal({ method, params: params ?? asJsonText('{}') }) !== null) return
     this.#own.notify(session, notificationText(method, params ?? undefined))
   }
 
@@ -286,12 +299,12 @@ export class ServerUpstreams implements Connections {
   }
 
   #callMain(call: Call, sending: Sending): Promise<Outcome> {
-    const { owner, server } = this.#options
+    const { owner, latest } = this.#options
     if (this.#soleUser !== null) this.#noteUser(call)
     const continuity = owner !== undefined && dependsOnState(call) ? this.#continuityOf(owner, call) : undefined
     return this.#main.sessions.call(
       call,
-      continuity === undefined ? sending : { ...sending, continuity: forCall(continuity, server, call) },
+      continuity === undefined ? sending : { ...sending, continuity: forCall(continuity, latest(), call) },
     )
   }
 
@@ -342,25 +355,25 @@ export class ServerUpstreams implements Connections {
    * Nearly every HTTP server issues sessions, and few keep anything in them, so there the operator has to say so. A process may keep
    * anything, unless all its tools are read-only and the entry takes their word for it.
    */
-  readonly #keepsState = ({ hasSession }: McpConnection, trustsHints = !this.#options.server.lostState): boolean => {
+  readonly #keepsState = ({ hasSession }: McpConnection, trustsHints = !this.#options.latest().lostState): boolean => {
     const { link, isolation } = this.#options.server
     if (link.kind !== 'stdio') return isolation !== 'auto' && (hasSession || link.kind === 'in-process')
     return !trustsHints || this.#isOfSessions || this.#writingTools.size > 0
   }
 
   get #writingTools(): ReadonlySet<string> {
-    const { tools } = this.#options.server
+    const { tools } = this.#options.latest()
     const policyOf = (tool: string): ToolPolicy | undefined => (Object.hasOwn(tools, tool) ? tools[tool] : undefined)
     return (this.#writing ??= new Set(writingTools([{ offer: this.#offer }], policyOf)))
   }
 
   #continuityOf(owner: string, call: Call): Continuity | undefined {
-    const { processes, server } = this.#options
+    const { processes, server, latest } = this.#options
     // Where calls without a session are balanced, every call may find another process.
-    if (processes === undefined || (server.isolation !== 'session' && effectiveAffinity(server) === 'none'))
+    if (processes === undefined || (server.isolation !== 'session' && effectiveAffinity(latest()) === 'none'))
       return undefined
     const use = { server: server.name, owner, client: clientKeyOf(call) }
-    const trustsHints = trustsReadOnlyHints(server, call)
+    const trustsHints = trustsReadOnlyHints(latest(), call)
     return callerContinuity(processes, use, {
       appliesTo: (connection) => this.#keepsState(connection, trustsHints),
       mayWrite: () => this.mayWrite(call) || (!trustsHints && this.#isUnmarkedTool(call)),
@@ -370,7 +383,7 @@ export class ServerUpstreams implements Connections {
   /** A tool that the operator has not marked as read-only. */
   #isUnmarkedTool(call: Call): boolean {
     const tool = toolNameOf(call)
-    return tool !== null && this.#options.server.tools[tool]?.readOnly !== true
+    return tool !== null && this.#options.latest().tools[tool]?.readOnly !== true
   }
 
   #noteUser(call: Call): void {
@@ -383,7 +396,7 @@ export class ServerUpstreams implements Connections {
   #onStatus({ status, offer }: ConnectionStatus): void {
     const { clients, server, node, isEndpoint } = this.#options
     if (status === 'ready' && offer !== null) {
-      this.#pinFilter?.observeShared(offer.tools)
+      this.#filters.pin?.observeShared(offer.tools)
       this.#bridge.setTools(offer.tools)
     }
     const isFirstReady = status === 'ready' && !this.#wasReady
@@ -396,7 +409,7 @@ export class ServerUpstreams implements Connections {
 
   #publish(): void {
     const { offer } = this.#main.status
-    this.#offer = offer && this.#listingFilter.offered(offer)
+    this.#offer = offer && this.#filters.listing.offered(offer)
     this.#writing = null
     this.#options.onStatus(this.status)
   }

@@ -100,7 +100,7 @@ class StdioLink implements Link {
       tooLong: (beginning) => {
         outline = new MessageOutline()
         outline.push(Buffer.from(beginning))
-        skippedBytes = messageBytesMax
+        skippedBytes = this.#options.limits.messageBytesMax
       },
       dropped: (piece) => {
         if (this.#hasEnded) return
@@ -137,6 +137,7 @@ class StdioLink implements Link {
         {
           output: (chunk) => {
             isSilent = false
+            lines.bytesMax = this.#options.limits.messageBytesMax
             lines.push(chunk)
           },
           drained,

@@ -20,6 +20,8 @@ export type VolumeProvider = {
   directoryOf(server: ServerName): string
   /** Resolves once the previous process has detached, and the directory holds the newest checkpoint. A new volume starts with the files in `seed`. */
   attach(server: ServerName, settings: VolumeSettings, seed?: string): Promise<AttachedVolume>
+  /** Changes the limit of an attached volume. */
+  resize(server: ServerName, bytesMax: number): void
 }
 
 export type AttachedVolume = {

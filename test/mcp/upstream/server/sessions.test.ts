@@ -430,7 +430,7 @@ it("restores a session's subscription in its principal's process after an update
   const a = addSession(test, 'a')
   await test.call(name, '', {}, { session: a, method: 'resources/subscribe', params: '{"uri":"a://1"}' })
   addSession(test, 'a', { subscriptions: subscriptionsTo('a://1'), ...pinned })
-  test.run({ ...server, timeoutMs: 20_000 })
+  test.run({ ...server, link: { ...server.link, env: { ...server.link.env, VERSION: '2' } } })
   await waitFor('a new main process, and then a new one of the principal', () => pids().length === 4)
   await expectStateLoss(test, a)
   expect((await who(test, a)).said).toEqual(['notifications/initialized', 'subscribe a://1'])

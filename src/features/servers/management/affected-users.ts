@@ -1,0 +1,96 @@
+/** Asks the nodes whose processes an update would replace, so that its author learns of it beforehand. */
+import type { NamedUnits } from '../../../mcp/calls/named-units.ts'
+import { levelOf } from '../../../model/feature-level.ts'
+import type { NodeId, ServerName } from '../../../model/ids.ts'
+import type { Amounts } from '../../../model/routing-policy.ts'
+import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
+import type { LocalReplicas } from '../../../replica/local-replicas.ts'
+import { sha256Hex } from '../../../std/hash.ts'
+import { sameValue } from '../../../std/same-value.ts'
+import type { Revision } from '../registry/changes.ts'
+import type { UpdatePlan } from '../rollout/operations.ts'
+import { asNull } from './diagnostics.ts'
+import { planUpdate } from './dry-run.ts'
+import type { ServerViewParts } from './views.ts'
+
+export type AffectedUsersParts = ServerViewParts & {
+  readonly rpc: Rpc
+  readonly upstreams: Pick<LocalReplicas, 'get'>
+  readonly units: NamedUnits | undefined
+  /** The members that run a release below this feature level, as far as this node knows. */
+  readonly nodesBelow: (level: number) => readonly string[]
+}
+
+export type Forecast = { readonly plan: UpdatePlan; readonly warnings: readonly string[] }
+
+/** `users` are digests. `changesUnits`: the replica would get other named devices, which its processes are told at their start. */
+type NodeAnswer = { readonly users: readonly string[]; readonly changesUnits: boolean }
+
+const readUsers: RpcMethod<{ server: ServerName; resources: Amounts }, NodeAnswer> = { name: 'servers.users' }
+
+export class AffectedUsers {
+  readonly #parts: AffectedUsersParts
+
+  constructor(parts: AffectedUsersParts) {
+    this.#parts = parts
+    parts.rpc.handle(readUsers, ({ server, resources }) => {
+      const replica = parts.upstreams.get(server)
+      const { current = null, draining = [] } = replica?.state ?? {}
+      const instances = current === null ? draining : [current, ...draining]
+      const owners = instances.flatMap((each) => replica?.trafficOf(each).connections?.owners() ?? [])
+      return {
+        // The key of a session's connection is the session's id.
+        users: [...new Set(owners)].map((owner) => sha256Hex(owner).slice(0, 16)),
+        changesUnits: current !== null && !sameValue(current.spec.units, parts.units?.namedAmong(resources)),
+      }
+    })
+  }
+
+  async forecast(revision: Revision): Promise<Forecast> {
+    const { registry, replicas, nodesBelow } = this.#parts
+    const { entry, server } = revision
+    if (registry.state.featureLevel < levelOf.liveSettings) {
+      const older = nodesBelow(levelOf.liveSettings).filter((node) =>
+        replicas()
+          .get(entry.name)
+          ?.has(node as NodeId),
+      )
+      const plan = { ...planUpdate(this.#parts, revision), users: null }
+      const isInDoubt = older.length > 0 && plan.changes.length > 0 && plan.strategy === 'none'
+      return { plan, warnings: isInDoubt ? [mayReplace(older)] : [] }
+    }
+    const planned = planUpdate(this.#parts, revision)
+    const keepsUnits = sameValue(entry.policy.placement.resources, server.placement.resources)
+    const answers = await this.#ask(revision, keepsUnits ? [...planned.replace, ...planned.stop] : undefined)
+    const withOtherUnits = [...answers].flatMap(([node, answer]) => (answer?.changesUnits ? node : []))
+    const plan = withOtherUnits.length === 0 ? planned : planUpdate(this.#parts, revision, withOtherUnits)
+    const affected = [...plan.replace, ...plan.stop]
+    const users = new Set(affected.flatMap((node) => answers.get(node)?.users ?? [])).size
+    const silent = affected.filter((node) => answers.get(node) === null)
+    const warnings = users === 0 || revision.isDisabled ? [] : [newProcesses(users, server.link.kind, silent)]
+    return { plan: { ...plan, users }, warnings }
+  }
+
+  /** Null for a node that does not answer. */
+  async #ask({ entry, server }: Revision, only?: readonly string[]): Promise<Map<string, NodeAnswer | null>> {
+    const { rpc, replicas, reachable } = this.#parts
+    const hosts = [...(replicas().get(entry.name)?.values() ?? [])].flatMap(({ node }) =>
+      only?.includes(node) === false ? [] : [node],
+    )
+    const input = { server: entry.name, resources: server.placement.resources }
+    const ask = async (node: NodeId): Promise<NodeAnswer | null> =>
+      reachable(node) ? rpc.request(node, readUsers, input, { timeoutMs: 1000 }).catch(asNull) : null
+    return new Map(await Promise.all(hosts.map(async (node) => [node, await ask(node)] as const)))
+  }
+}
+
+function newProcesses(users: number, transport: string, silent: readonly string[]): string {
+  const who = users === 1 ? '1 user' : `${users} users`
+  const what = transport === 'stdio' ? 'process' : 'connection'
+  const uncounted = silent.length === 0 ? '' : `; those on ${silent.join(', ')} could not be counted`
+  return `this change gives ${who} a new ${what}, without what the server keeps in memory for them${uncounted}`
+}
+
+function mayReplace(nodes: readonly string[]): string {
+  return `an older release runs on ${nodes.join(', ')}, which may replace the server's processes for this change`
+}

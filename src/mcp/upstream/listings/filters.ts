@@ -1,0 +1,65 @@
+/** The filters that a server's settings ask for. They follow a change while the server's processes go on. */
+import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { JsonText } from '../../../std/json-text.ts'
+import { sameValue } from '../../../std/same-value.ts'
+import { ListingFilter } from './listing-filter.ts'
+import { PinFilter, type ToolPins } from './pin-filter.ts'
+
+type Settings = Pick<ConfiguredServer, 'name' | 'allow' | 'deny' | 'pinning'>
+
+/** Whether clients see the same part of what the server lists. */
+export function filtersAlike(a: Settings, b: Settings): boolean {
+  return sameValue([a.allow, a.deny, a.pinning], [b.allow, b.deny, b.pinning])
+}
+
+export class Filters {
+  listing: ListingFilter
+  /** Undefined without pinning. */
+  pin: PinFilter | undefined
+  readonly #latest: () => Settings
+  readonly #pins: ToolPins | undefined
+  readonly #approvalsChanged: () => void
+  #settings: Settings
+  #isAttached = false
+
+  constructor(latest: () => Settings, pins: ToolPins | undefined, approvalsChanged: () => void) {
+    this.#latest = latest
+    this.#pins = pins
+    this.#approvalsChanged = approvalsChanged
+    this.#settings = latest()
+    this.pin = this.#pinFilter({ isServing: false })
+    this.listing = new ListingFilter(this.#settings, this.pin)
+  }
+
+  /** Follows the cluster's approvals from now on. */
+  attach(): void {
+    if (this.pin && !this.#isAttached) this.#pins?.attach(this.pin)
+    this.#isAttached = true
+  }
+
+  detach(): void {
+    if (this.pin) this.#pins?.detach(this.pin)
+    this.#isAttached = false
+  }
+
+  /** Returns whether the filters have changed. `tools` is the server's list, if it is serving. */
+  update(tools: JsonText | null): boolean {
+    const before = this.#settings
+    this.#settings = this.#latest()
+    if (filtersAlike(before, this.#settings)) return false
+    if (before.pinning !== this.#settings.pinning) {
+      const wasAttached = this.#isAttached
+      this.detach()
+      this.pin = this.#pinFilter({ isServing: tools !== null })
+      if (wasAttached) this.attach()
+      if (tools !== null) this.pin?.observeShared(tools)
+    }
+    this.listing = new ListingFilter(this.#settings, this.pin)
+    return true
+  }
+
+  #pinFilter(state: { readonly isServing: boolean }): PinFilter | undefined {
+    if (this.#pins === undefined || (this.#settings.pinning ?? 'off') === 'off') return undefined
+    return new PinFilter(this.#settings, this.#pins, this.#approvalsChanged, state)
+  }
+}
