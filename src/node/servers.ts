@@ -214,7 +214,8 @@ function serveOperations(
     rpc: peers.rpc,
     upstreams,
     units: parts.servers.units,
-    nodesBelow: (level) => parts.consensus.levels.nodes().flatMap(({ id, supports }) => ((supports ?? level) < level ? id : [])),
+    nodesBelow: (level) =>
+      parts.consensus.levels.nodes().flatMap(({ id, supports }) => ((supports ?? level) < level ? id : [])),
   })
   const foresee = async (revision: Revision): Promise<readonly string[]> => (await affected.forecast(revision)).warnings
   handleServerChanges(operations, {

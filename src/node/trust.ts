@@ -1,8 +1,11 @@
-/** Wires the trust rule. It loads with the first change of a server, or the first request that it may have to refuse. */
+/** Wires the trust rule. It loads with the first change of a server, or the first request that it may have to refuse, or the first group. */
 import { credentialsState } from '../features/security/credentials/state.ts'
 import type { Uses } from '../features/security/trust/core/reach.ts'
+import { serverFreeNames } from '../features/security/trust/operations.ts'
+import { ServedNames } from '../features/security/trust/served-names.ts'
 import { trustState } from '../features/security/trust/state.ts'
 import type { Trust, TrustPorts, TrustSubject } from '../features/security/trust/trust.ts'
+import { coalescingMs } from '../features/servers/registry/coalescing.ts'
 import type { ChangeAuthority } from '../features/servers/registry/credentials-port.ts'
 import { volumesState } from '../features/servers/volumes/state.ts'
 import { namesUsedBy } from '../features/workflows/definition/uses.ts'
@@ -16,7 +19,17 @@ import type { Parts } from './parts.ts'
 
 export type TrustChecks = ChangeAuthority & { readonly operations: Stage<Invoke>; readonly guardCalls: Stage<Receive> }
 
-type TrustParts = Parts<'access' | 'catalog' | 'cluster' | 'policies' | 'servers' | 'storedCredentials'>
+type TrustParts = Parts<
+  | 'access'
+  | 'catalog'
+  | 'cluster'
+  | 'consensus'
+  | 'isLeader'
+  | 'operations'
+  | 'policies'
+  | 'servers'
+  | 'storedCredentials'
+>
 
 /** Besides the changes of servers, which the registry submits once it has worked out the new definition. */
 const checkedOperations: ReadonlyMap<string, TrustSubject> = new Map([
@@ -24,6 +37,8 @@ const checkedOperations: ReadonlyMap<string, TrustSubject> = new Map([
   ['workflow.delete', 'workflow'],
   ['group.apply', 'group'],
   ['group.delete', 'group'],
+  ['server.approve', 'pins'],
+  ['server.unpin', 'pins'],
   ['volume.import', 'volume'],
   ['volume.export', 'volume'],
 ])
@@ -32,7 +47,8 @@ export function wireTrust(parts: TrustParts): TrustChecks {
   const { access, servers } = parts
   let loading: Promise<Trust> | undefined
   const load = (): Promise<Trust> =>
-    (loading ??= import('../features/security/trust/trust.ts').then(({ Trust }) => new Trust(portsOf(parts))))
+    (loading ??= import('../features/security/trust/trust.ts').then(({ Trust }) => new Trust(portsOf(parts, names))))
+  const names = startServedNames(parts, load)
   const invokeIfTrusted = async (kind: TrustSubject, invocation: Invocation, next: Invoke): Promise<unknown> => {
     await (await load()).authorize(kind, invocation)
     return next(invocation)
@@ -44,6 +60,8 @@ export function wireTrust(parts: TrustParts): TrustChecks {
   return {
     authorize: async (change, request) => (await load()).servers.authorize(change, request),
     mayReplaceCode: async (change, request) => (await load()).servers.mayReplaceCode(change, request),
+    authorizeAbort: async (name, request) => (await load()).servers.authorizeAbort(name, request),
+    authorizeSwitch: async (...change) => (await load()).servers.authorizeSwitch(...change),
     beforeRemoval: async (name, request) => (await load()).servers.beforeRemoval(name, request),
     operations: (next) => (invocation) => {
       const { operation, input, context } = invocation
@@ -59,7 +77,42 @@ export function wireTrust(parts: TrustParts): TrustChecks {
   }
 }
 
-function portsOf({ access, catalog, cluster, policies, servers, storedCredentials }: TrustParts): TrustPorts {
+function startServedNames(parts: TrustParts, load: () => Promise<Trust>): ServedNames {
+  const { access, catalog, config, isLeader, storedCredentials } = parts
+  const { registry } = parts.servers
+  const state = parts.cluster.module(trustState)
+  const hasGroups = (): boolean =>
+    catalog.definitions.size > 0 || [...registry.entries.values()].some(({ policy }) => policy.groups.length > 0)
+  const names = new ServedNames({
+    ...parts,
+    state,
+    isNeeded: () => access.isEnabled && (config.mcp.naming !== 'always' || hasGroups()),
+    // Only a node whose file has a server knows whether it sees a secret.
+    isRecorder: (server) => (registry.entries.get(server)?.source === 'api' ? isLeader() : !!registry.own(server)),
+    loadJudge: async () => (await load()).exposure,
+  })
+  parts.stops.add('served-names', () => names.stop())
+  const record = (): void => names.catalogChanged(coalescingMs(registry.entries.size))
+  const review = (): void => {
+    names.trustChanged()
+    record()
+  }
+  catalog.onChanged(record)
+  // A new leader takes over the recording.
+  parts.consensus.onNews(record)
+  storedCredentials.listings.onBuilt((own) => names.ownCatalogBuilt(own))
+  registry.onChange(review)
+  for (const source of [access.policies, parts.policies.declared]) source.onChanged(review)
+  for (const module of [storedCredentials.named.state, storedCredentials.personal.state]) module.watch(review)
+  parts.operations.register(serverFreeNames, async ({ name }, { timeoutMs }) => ({
+    name,
+    freed: await state.propose('freeNames', name, { timeoutMs }),
+  }))
+  return names
+}
+
+function portsOf(parts: TrustParts, names: ServedNames): TrustPorts {
+  const { access, catalog, cluster, policies, servers, storedCredentials } = parts
   const { named, personal } = storedCredentials
   const workflows = cluster.module(workflowState)
   const { tables } = workflows
@@ -80,6 +133,8 @@ function portsOf({ access, catalog, cluster, policies, servers, storedCredential
     usesOf,
     registry: servers.registry,
     catalog: () => catalog.current(),
+    definitionOf: (group) => catalog.definitions.get(group),
+    holdersOf: (...name) => names.holdersOf(...name),
     policies: () => policies.declared.current,
     barrier: (timeoutMs) => workflows.barrier(timeoutMs),
     state: cluster.module(trustState),

@@ -20,6 +20,7 @@ import {
 } from '../../features/servers/management/operations.ts'
 import type { LogLine } from '../../features/servers/management/operations.ts'
 import { namesLoopback } from '../../model/hosts.ts'
+import { serverFreeNames } from '../../features/security/trust/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { pause } from '../../std/pause.ts'
 import {
@@ -90,6 +91,7 @@ export function addServer(program: Command, context: CommandContext): void {
     .option('--no-wait', 'do not wait for a rolling restart, or for the search for a newer package')
   addRolloutVerbs(verb)
   verb('remove <name>', 'stop and remove a registered server', remove)
+  verb('free-names <name>', 'let other servers have the tool names that a protected server has served', freeNames)
   verb('logs <name>', "print a server's recent stderr", logs)
     .option('-f, --follow', 'keep printing new lines until interrupted')
     .option('--node <id>', 'only lines from this node')
@@ -237,6 +239,12 @@ async function restart(invocation: Invocation): Promise<void> {
 
 async function remove(invocation: Invocation): Promise<void> {
   report(invocation, 'removed', await invocation.client.call(serverRemove, { name: invocation.name }))
+}
+
+async function freeNames({ terminal, client, options, name }: Invocation): Promise<void> {
+  const body = await client.call(serverFreeNames, { name })
+  if (options.json) printJson(terminal, body)
+  else say(terminal, body.freed === 0 ? `no name is reserved for server ${name}` : `freed the names of server ${name}`)
 }
 
 function report({ terminal, options, name }: Invocation, state: string, body: unknown): void {

@@ -45,6 +45,7 @@ server credentials tracker
 server diff tracker
 server approve tracker --all
 server unpin tracker
+server free-names tracker
 server volume list
 server volume export memory memory.tar
 server volume import memory memory.tar

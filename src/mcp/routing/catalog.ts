@@ -18,10 +18,11 @@ import type { ListingEntry, ListKind } from './listing.ts'
 import { listingContents } from './listing-contents.ts'
 import type { ListingContents, ListingFault } from './listing-contents.ts'
 import type { Collision, PublicLists, ListingSource } from './public-lists.ts'
+import type { ReservedNames } from './reserved-names.ts'
 
 /**
  * What the cluster serves at `/mcp`, `/mcp/group/{group}` and `/mcp/{server}`. The catalog depends only on the set of
- * replicas, the group definitions and the naming policy, so it is identical on every node. Choosing a replica for a call
+ * replicas, the group definitions, the reserved names and the naming policy, so it is identical on every node. Choosing a replica for a call
  * is the router's job.
  */
 export type Catalog = {
@@ -37,6 +38,8 @@ export type Catalog = {
   readonly collisions: readonly Collision[]
   /** Parts of listings that were invalid and were omitted or repaired. */
   readonly faults: readonly CatalogFault[]
+  /** Undefined if no name is reserved. */
+  readonly reserved?: ReservedNames | undefined
   /** Finds a matching server that is defined but has no replica, and so is not in `servers`. Only for error messages. */
   readonly findAbsent?: (matches: (server: string) => boolean) => AbsentServer | undefined
   /** Set on one caller's catalog. A server that it does not affect has the entries and the public names of the shared one. */
@@ -98,6 +101,7 @@ export class CatalogBuilder {
   readonly #naming: Naming
   readonly #parts = new Map<ServerName, ServerPart>()
   #definitions: ReadonlyMap<string, GroupDefinition>
+  #reserved: ReservedNames | undefined
   /** Sorted. Null after a server was added or removed. */
   #names: readonly ServerName[] | null = null
   #combined: CombinedScopes | null = null
@@ -124,11 +128,20 @@ export class CatalogBuilder {
     this.#combined = null
   }
 
+  setReserved(reserved: ReservedNames | undefined): void {
+    this.#reserved = reserved
+    this.#combined = null
+  }
+
   /** Later changes do not affect the result. */
   snapshot(): Catalog {
     this.#names ??= [...this.#parts.keys()].sort(compareIds)
     const parts = new Map(this.#names.map((name) => [name, this.#parts.get(name) as ServerPart]))
-    this.#combined ??= new CombinedScopes(parts, this.#naming, this.#definitions)
+    this.#combined ??= new CombinedScopes(parts, {
+      naming: this.#naming,
+      definitions: this.#definitions,
+      reserved: this.#reserved,
+    })
     return catalogOf(parts, this.#combined)
   }
 }
@@ -140,6 +153,7 @@ function catalogOf(parts: Parts, combined: CombinedScopes): Catalog {
   let faults: CatalogFault[] | undefined
   const catalog: Catalog = {
     servers: new Map(Array.from(parts, ([server, part]) => [server, part.catalog])),
+    reserved: combined.reserved,
     get all() {
       return combined.all
     },

@@ -14,14 +14,21 @@ import { curatedGroup, type CuratedGroup } from './curated-group.ts'
 import { withViews, type Endpoint } from './links.ts'
 import { Listing, type ListKind } from './listing.ts'
 import { claimsOf, publicLists, type Collision, type ListingSource, type PublicLists } from './public-lists.ts'
+import type { ReservedNames } from './reserved-names.ts'
 
 type Merged = { readonly scope: CatalogScope; readonly collisions: readonly Collision[] }
+type Rules = {
+  readonly naming: Naming
+  readonly definitions: ReadonlyMap<string, GroupDefinition>
+  readonly reserved: ReservedNames | undefined
+}
 type Overlay = { readonly shared: CombinedScopes; readonly own: Parts }
 
 export class CombinedScopes {
   readonly #parts: Parts
   readonly #naming: Naming
   readonly #definitions: ReadonlyMap<string, GroupDefinition>
+  readonly #reserved: ReservedNames | undefined
   readonly #overlay: Overlay | undefined
   #all: Merged | undefined
   #mergedGroups: ReadonlyMap<string, Merged> | undefined
@@ -30,7 +37,8 @@ export class CombinedScopes {
   #claimants: ReadonlyMap<string, readonly ServerName[]> | undefined
   #affected: ReadonlySet<ServerName> | undefined
 
-  constructor(parts: Parts, naming: Naming, definitions: ReadonlyMap<string, GroupDefinition>, overlay?: Overlay) {
+  constructor(parts: Parts, { naming, definitions, reserved }: Rules, overlay?: Overlay) {
+    this.#reserved = reserved
     this.#parts = parts
     this.#naming = naming
     this.#definitions = definitions
@@ -39,7 +47,12 @@ export class CombinedScopes {
 
   /** `own` replaces some of the servers. */
   overlaid(own: Parts): CombinedScopes {
-    return new CombinedScopes(new Map([...this.#parts, ...own]), this.#naming, this.#definitions, { shared: this, own })
+    const rules = { naming: this.#naming, definitions: this.#definitions, reserved: this.#reserved }
+    return new CombinedScopes(new Map([...this.#parts, ...own]), rules, { shared: this, own })
+  }
+
+  get reserved(): ReservedNames | undefined {
+    return this.#reserved
   }
 
   get all(): CatalogScope {
@@ -98,7 +111,11 @@ export class CombinedScopes {
         prompts: of('prompts'),
       }
     }
-    const { lists, collisions } = publicLists(this.#sources([...replaced]), { path: '/mcp', naming })
+    const { lists, collisions } = publicLists(this.#sources([...replaced]), {
+      path: '/mcp',
+      naming,
+      reserved: this.#reserved,
+    })
     const endpoint = this.#endpoint([...this.#parts.keys()], layered(lists), { naming })
     const own = withViews(endpoint, { ...endpoint.lists, ...lists })
     return {
@@ -137,11 +154,11 @@ export class CombinedScopes {
 
   #curate(group: string, members: readonly ServerName[], servers: Parts): CuratedGroup | undefined {
     const definition = this.#definitions.get(group)
-    return definition && curatedGroup({ path: pathOf(group), definition, members, servers })
+    return definition && curatedGroup({ path: pathOf(group), reserved: this.#reserved, definition, members, servers })
   }
 
   #merge(names: readonly ServerName[], at: { readonly path: string; readonly naming: Naming }): Merged {
-    const { lists, collisions } = publicLists(this.#sources(names), at)
+    const { lists, collisions } = publicLists(this.#sources(names), { ...at, reserved: this.#reserved })
     return { scope: withViews(this.#endpoint(names, lists, { naming: at.naming })), collisions }
   }
 

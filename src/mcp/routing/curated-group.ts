@@ -4,8 +4,9 @@ import type { ServerName } from '../../model/ids.ts'
 import { toJsonText, withJsonMember } from '../../std/json-text.ts'
 import { includesServer, namesServer, selectionOf } from './group-selection.ts'
 import { Listing, type ListingEntry } from './listing.ts'
-import { publicLists, type Collision, type ListingSource, type PublicLists } from './public-lists.ts'
+import { publicLists, reservedAt, type Collision, type ListingSource, type PublicLists } from './public-lists.ts'
 import { publicName } from './public-name.ts'
+import { withoutReserved, type ReservedNames } from './reserved-names.ts'
 
 export type Curation = Pick<GroupDefinition, 'instructions' | 'discovery'> & {
   /** The servers that contribute only chosen tools and prompts. */
@@ -15,6 +16,7 @@ export type Curation = Pick<GroupDefinition, 'instructions' | 'discovery'> & {
 
 export type GroupInput = {
   readonly path: string
+  readonly reserved?: ReservedNames | undefined
   readonly definition: GroupDefinition
   /** The servers whose `groups` name the group. */
   readonly members: readonly ServerName[]
@@ -29,7 +31,7 @@ export type CuratedGroup = {
   readonly curation: Curation
 }
 
-export function curatedGroup({ path, definition, members, servers }: GroupInput): CuratedGroup {
+export function curatedGroup({ path, reserved, definition, members, servers }: GroupInput): CuratedGroup {
   const parts = [...servers].flatMap(([server, { source }]) => {
     const isWhole = members.includes(server) || includesServer(definition, server)
     const selection = source && selectionOf(definition, source, isWhole)
@@ -39,20 +41,23 @@ export function curatedGroup({ path, definition, members, servers }: GroupInput)
   })
   const { lists, collisions } = publicLists(
     parts.flatMap(({ selection }) => selection?.source ?? []),
-    { path, naming: 'conditional' },
+    { path, naming: 'conditional', reserved },
   )
   // A view calls its server's tools by their original names, which therefore must not lead to another server.
   const withViews = parts.flatMap(({ source }) => (source?.contents.hasViews === true ? [source] : []))
-  const isReserved = ({ server, name }: ListingEntry): boolean =>
+  const isTaken = ({ server, name }: ListingEntry): boolean =>
     Object.hasOwn(definition.tools, name) ||
     withViews.some((other) => other.server !== server && other.contents.lists.tools.some(({ own }) => own === name))
   const included = lists.tools.entries
-    .map((entry) => (isReserved(entry) ? withPrefix(entry) : withPrefixedAlias(entry)))
+    .map((entry) => (isTaken(entry) ? withPrefix(entry) : withPrefixedAlias(entry)))
     .filter(({ name }) => !Object.hasOwn(definition.tools, name))
   const renamed = parts.flatMap(({ selection }) => selection?.renamed ?? [])
   const partial = new Set(parts.filter(({ isWhole }) => !isWhole).map(({ server }) => server))
   return {
-    lists: { ...lists, tools: new Listing('tools', [...included, ...renamed]) },
+    lists: {
+      ...lists,
+      tools: new Listing('tools', [...withoutReserved(included, reservedAt({ path, reserved }, 'tools')), ...renamed]),
+    },
     collisions,
     servers: parts.map(({ server }) => server),
     curation: { instructions: definition.instructions, discovery: definition.discovery, partial, definition },

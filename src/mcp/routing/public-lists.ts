@@ -14,6 +14,7 @@ import type { ListingEntry, ListKind } from './listing.ts'
 import type { ListingContents } from './listing-contents.ts'
 import { fittedName, publicName, literalName } from './public-name.ts'
 import { qualifiedTemplate, qualifiedUri } from './qualified-uri.ts'
+import { withoutReserved, type NamedList, type ReservedNames } from './reserved-names.ts'
 
 /**
  * The lists of an endpoint that several servers share. Tools and prompts are named by its policy, and resources keep
@@ -41,9 +42,12 @@ export type Collision = {
   readonly own: string
 }
 
+/** An endpoint, and how it names entries. */
+export type Site = { readonly path: string; readonly naming: Naming; readonly reserved?: ReservedNames | undefined }
+
 export function publicLists(
   sources: readonly ListingSource[],
-  at: { readonly path: string; readonly naming: Naming },
+  at: Site,
 ): { readonly lists: PublicLists; readonly collisions: readonly Collision[] } {
   const collisions: Collision[] = []
   // The first server in this order keeps a contested name.
@@ -75,14 +79,16 @@ export function publicLists(
         }
         shown.set(name, entry)
       }
-    return new Listing(list, [...shown.values()])
+    const entries = [...shown.values()]
+    if (at.reserved === undefined || (list !== 'tools' && list !== 'prompts')) return new Listing(list, entries)
+    return new Listing(list, withoutReserved(entries, reservedAt(at, list)))
   }
   const unchanged = (_: ServerName, own: string): string => own
   const lists = {
-    tools: merged('tools', names('tools', sources, at.naming)),
+    tools: merged('tools', names('tools', sources, at)),
     resources: merged('resources', unchanged),
     resourceTemplates: merged('resourceTemplates', unchanged),
-    prompts: merged('prompts', names('prompts', sources, at.naming)),
+    prompts: merged('prompts', names('prompts', sources, at)),
   }
   return { lists, collisions }
 }
@@ -156,23 +162,27 @@ function withoutClashingSchema(tool: JsonText, ids: readonly string[], schemasBy
   return tool
 }
 
+/** Whether a name at the endpoint is out of a server's reach. */
+export function reservedAt(
+  { path, reserved }: Omit<Site, 'naming'>,
+  list: NamedList,
+): (name: string, claimant: ServerName) => boolean {
+  return (name, claimant) => reserved?.(path, list, name, claimant) !== undefined
+}
+
 function names(
-  list: 'tools' | 'prompts',
+  list: NamedList,
   sources: readonly ListingSource[],
-  naming: Naming,
+  at: Site,
 ): (server: ServerName, own: string) => string {
-  switch (naming) {
-    case 'always':
-      return publicName
-    case 'never':
-      return (_, own) => fittedName(own)
-    case 'conditional': {
-      const holders = new Map<string, number>()
-      for (const { contents } of sources)
-        for (const { own } of contents.lists[list]) holders.set(own, (holders.get(own) ?? 0) + 1)
-      return (server, own) => ((holders.get(own) ?? 0) > 1 ? publicName(server, own) : fittedName(own))
-    }
-  }
+  if (at.naming === 'always') return publicName
+  const isReserved = reservedAt(at, list)
+  const claimants = new Map<string, number>()
+  for (const { server, contents } of at.naming === 'never' ? [] : sources)
+    for (const { own } of contents.lists[list])
+      if (!isReserved(fittedName(own), server)) claimants.set(own, (claimants.get(own) ?? 0) + 1)
+  return (server, own) =>
+    (claimants.get(own) ?? 0) > 1 || isReserved(fittedName(own), server) ? publicName(server, own) : fittedName(own)
 }
 
 /** Orders servers by descending priority, then by name. */

@@ -1,6 +1,7 @@
 /** How the API shows a group. */
 import type { Catalog, CatalogScope } from '../../../mcp/routing/catalog.ts'
 import { publicName } from '../../../mcp/routing/public-name.ts'
+import { reservationWarnings } from '../../../mcp/routing/reserved-names.ts'
 import type { GroupDefinition } from '../../../model/group.ts'
 import type { View } from '../../../operations/operation.ts'
 import { isObject } from '../../../std/is-object.ts'
@@ -30,7 +31,10 @@ export function groupSummary({
     discovery: defined?.definition.discovery ?? 'list',
     servers: [...lists.servers],
     toolCount: lists.tools.entries.length,
-    warnings: defined === undefined ? [] : groupWarnings(defined, { catalog, lists }),
+    warnings: [
+      ...(defined === undefined ? [] : groupWarnings(defined, { catalog, lists })),
+      ...reservationWarnings(catalog.reserved, { path: `/mcp/group/${name}`, scope: lists }),
+    ],
   }
 }
 

@@ -1,61 +1,35 @@
-/** Gathers what the versions of a registered server can see, and applies the trust rule to a change. */
+/** Applies the trust rule to the changes of a server: its code, who reaches it, and its name. */
 import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
 import { nameOf } from '../../../model/caller.ts'
-import type { CredentialKind } from '../../../model/credential-references.ts'
 import { levelOf } from '../../../model/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { systemContext, type RequestContext } from '../../../model/principal.ts'
-import { isSecretName } from '../../../model/secrets.ts'
-import type { ServerPolicy } from '../../../model/server-policy.ts'
-import { hasSandboxPerPrincipal } from '../../../model/step-directory.ts'
-import type { ModuleHandle } from '../../../state/module-handle.ts'
+import type { RequestContext } from '../../../model/principal.ts'
+import { toPolicy } from '../../../model/server-policy.ts'
 import { firstBatch } from '../../../state/reconcile-loop.ts'
-import { isObject } from '../../../std/is-object.ts'
 import type { ChangeAuthority, CodeChange, ServerChange } from '../../servers/registry/credentials-port.ts'
 import { alreadyExists } from '../../servers/registry/changes.ts'
-import { openEntry } from '../../servers/registry/registration.ts'
-import type { Registry, RegistryEntry } from '../../servers/registry/registry.ts'
-import { historyOf } from '../../servers/registry/state/versions.ts'
-import { writtenSecrets } from '../../servers/registry/trust-domain.ts'
-import type { Authorizer } from '../access/authorizer.ts'
-import { isBoundKey, type NamedCredentials } from '../credentials/named/named-credentials.ts'
-import type { PersonalCredentials } from '../credentials/personal/personal-credentials.ts'
 import { checkExchange } from '../identity/registration.ts'
+import { widening, type Version } from './core/server-access.ts'
 import {
   authorsOf,
   codeOf,
   describeRefusal,
+  describeWidening,
   forbiddingSecret,
   hasSameCode,
-  protectingSecret,
 } from './core/server-rule.ts'
 import type { Entry, Exposure, Secret } from './core/server-rule.ts'
 import { grantCredentials } from './credential-grants.ts'
-import type { GuardReach } from './guard-reach.ts'
-import { reservedNamesMax, type trustState } from './state.ts'
-import { isUploadOf, uploadOf } from './uploads.ts'
-
-export type ServerTrustPorts = {
-  readonly access: Pick<Authorizer, 'allows' | 'policies'>
-  readonly registry: Registry
-  readonly named: NamedCredentials
-  readonly personal: PersonalCredentials
-  readonly guards: Pick<GuardReach, 'ofServer'>
-  /** Whether the cluster or any user has logged in to the server. */
-  readonly hasLogin: (server: string) => boolean
-  /** The latest claim of the volume that is stored under this name, if there is one. */
-  readonly volumeWriter: (server: string) => number | undefined
-  readonly state: ModuleHandle<typeof trustState>
-}
-
-/** One version, as far as the rule concerns it. */
-type Definition = { readonly entry: Entry; readonly credentials: ServerChange['server']['credentials'] }
-type PastDefinition = Definition & { readonly by: string | null; readonly version: number }
+import { isBound, type Definition, type PastDefinition } from './server-exposure.ts'
+import type { ServerExposure, ServerTrustPorts } from './server-exposure.ts'
+import { reservedNamesMax } from './state.ts'
 
 export class ServerTrust implements ChangeAuthority {
   readonly #ports: ServerTrustPorts
+  readonly #exposure: ServerExposure
 
-  constructor(ports: ServerTrustPorts) {
+  constructor(ports: ServerTrustPorts, exposure: ServerExposure) {
+    this.#exposure = exposure
     this.#ports = ports
   }
 
@@ -66,13 +40,21 @@ export class ServerTrust implements ChangeAuthority {
     if (isAdmin && server.credentials === undefined) return () => Promise.resolve()
     await named.prepare()
     await checkExchange(server, access.policies.current.jwt?.issuer)
-    const history = stored === undefined ? [] : this.#historyOf(server.name)
+    const history = stored === undefined ? [] : this.#exposure.historyOf(server.name)
     const secret = isAdmin ? undefined : this.#forbiddingSecret(change, history, nameOf(request))
     if (secret?.kind === 'volume' && stored === undefined && this.#ports.registry.entries.has(server.name))
       throw alreadyExists(server.name)
     if (secret !== undefined) throw new OperatingError('denied', describeRefusal(server.name, secret))
+    const before = this.#ports.registry.state.tables.registered.get(server.name)?.policy
+    if (!isAdmin && stored !== undefined && before !== undefined) {
+      const versions = {
+        before: { entry: stored, policy: before },
+        after: { entry: written, policy: toPolicy(server) },
+      }
+      this.#refuseWidening(versions, nameOf(request), change.patch)
+    }
     if (!isAdmin && stored === undefined) await this.#authorizeName(server.name, nameOf(request))
-    const isOwnOrAdmins = (by: string | null): boolean => by === nameOf(request) || this.#isAdmin(by)
+    const isOwnOrAdmins = (by: string | null): boolean => by === nameOf(request) || this.#exposure.isAdmin(by)
     const earlier = history.find(({ entry }) => hasSameCode(entry, written))
     return grantCredentials(this.#ports, change, {
       by: named.approverOf(request),
@@ -88,19 +70,74 @@ export class ServerTrust implements ChangeAuthority {
     // The rule compares entries, so it is shown one whose code differs from that of every version.
     const written = { ...change.written, resolvedAgain: true }
     return (
-      this.#forbiddingSecret({ ...change, written }, this.#historyOf(change.server.name), nameOf(request)) === undefined
+      this.#forbiddingSecret({ ...change, written }, this.#exposure.historyOf(change.server.name), nameOf(request)) ===
+      undefined
     )
+  }
+
+  /** An operator may end an update of their own, or one whose end widens nothing. */
+  async authorizeAbort(name: string, request: RequestContext): Promise<void> {
+    const { access, registry, named } = this.#ports
+    if (access.allows(request, 'admin')) return
+    await named.prepare()
+    const { version = 0, previous = 0 } = registry.entries.get(name)?.rollout ?? {}
+    const history = this.#exposure.historyOf(name)
+    const [before, after] = [version, previous].map((wanted) => history.find((each) => each.version === wanted))
+    const isOwn = history.every((each) => each.version <= previous || each.by === nameOf(request))
+    if (before && after && !isOwn) this.#refuseWidening({ before, after }, nameOf(request))
+  }
+
+  /** Enabling a protected server widens access to it, unless an operator has disabled it. The result records who disables it. */
+  async authorizeSwitch(name: string, disabled: boolean, request: RequestContext): Promise<() => Promise<void>> {
+    const { access, registry, state, named } = this.#ports
+    const nothing = (): Promise<void> => Promise.resolve()
+    if (!access.policies.current.isEnabled || !state.supports('setDisabledByOperator')) return nothing
+    await Promise.all([registry.state.barrier(), named.prepare()])
+    const entry = registry.entries.get(name)
+    if (entry?.source !== 'api') return nothing
+    const guard = access.allows(request, 'admin') ? undefined : this.#exposure.guardOf(name, nameOf(request))
+    const wasOperator = state.tables.disabledByOperator.has(name)
+    if (!disabled && entry.disabled && guard !== undefined && !wasOperator)
+      throw new OperatingError('denied', describeWidening(name, guard, 'enable it, unless an operator has disabled it'))
+    const isOperator = guard !== undefined && (wasOperator || !entry.disabled)
+    if (!disabled || isOperator === wasOperator) return nothing
+    return async () => void (await state.propose('setDisabledByOperator', { name, isOperator }))
+  }
+
+  /** Approving a tool that a registered server withholds offers it to the server's users. */
+  authorizePins(name: string, request: RequestContext): void {
+    const entry = this.#ports.registry.entries.get(name)
+    if (entry?.source !== 'api' || entry.policy.pinning !== 'withhold') return
+    const guard = this.#exposure.guardOf(name, nameOf(request))
+    if (guard !== undefined)
+      throw new OperatingError('denied', describeWidening(name, guard, 'approve the tools that it withholds'))
+  }
+
+  #refuseWidening(versions: { before: Version; after: Version }, caller: string | null, patch?: Entry): void {
+    const { name } = versions.before.policy
+    const widened = widening({ ...versions, roleHeldTo: (group) => this.#exposure.roleHeldTo(group) })
+    const guard = widened && this.#exposure.guardOf(name, caller, patch)
+    if (widened === undefined || guard === undefined) return
+    const action = `make this change of ${widened.key}, which would ${widened.effect}`
+    throw new OperatingError('denied', describeWidening(name, guard, action))
   }
 
   /** Throws unless the caller may read or replace the volume of the server, which its code reads and writes. */
   authorizeVolume(server: string, request: RequestContext): void {
-    if (this.#ports.access.allows(request, 'admin') || this.#hasNoSecretsFrom(server, nameOf(request))) return
+    if (this.#ports.access.allows(request, 'admin') || this.#exposure.hasNoSecretsFrom(server, nameOf(request))) return
     throw new OperatingError('denied', `the volume of server "${server}" may hold secrets; only an admin can use it`)
   }
 
   async beforeRemoval(name: string, request: RequestContext): Promise<void> {
     await this.#bequeathName(name, request)
     await this.#bequeathVolume(name, request)
+    const { access, registry, state } = this.#ports
+    if (registry.entries.get(name)?.source !== 'api') return
+    if (state.tables.disabledByOperator.has(name))
+      await state.propose('setDisabledByOperator', { name, isOperator: false })
+    const hasNames = state.tables.servedNames.keys({ prefix: `${name} `, limit: 1 }).length > 0
+    if (hasNames && (access.allows(request, 'admin') || this.#exposure.isOpenTo(name, nameOf(request))))
+      await state.propose('freeNames', name)
   }
 
   /** Users, workflows and groups go on calling a name, so removing a server must not be a way to replace its code. */
@@ -110,7 +147,7 @@ export class ServerTrust implements ChangeAuthority {
     await registry.state.barrier()
     if (registry.entries.get(name)?.source !== 'api') return
     const { reservedNames } = state.tables
-    if (access.allows(request, 'admin') || !this.#isProtectedFrom(name, nameOf(request))) {
+    if (access.allows(request, 'admin') || !this.#exposure.isProtectedFrom(name, nameOf(request))) {
       if (reservedNames.has(name)) await state.propose('reserveName', { name, heirs: null })
       return
     }
@@ -122,33 +159,33 @@ export class ServerTrust implements ChangeAuthority {
         `server "${name}" sees secrets that you may not use, and the cluster cannot reserve its name ${cause}; disable it, or ask an admin to remove it`,
       )
     }
-    const authors = new Set(this.#historyOf(name).flatMap(({ by }) => by ?? []))
-    await state.propose('reserveName', { name, heirs: [...authors].filter((by) => !this.#isProtectedFrom(name, by)) })
+    const authors = new Set(this.#exposure.historyOf(name).flatMap(({ by }) => by ?? []))
+    await state.propose('reserveName', {
+      name,
+      heirs: [...authors].filter((by) => !this.#exposure.isProtectedFrom(name, by)),
+    })
   }
 
   /** Throws unless the caller, who is no admin, may add a server of this name. */
   async #authorizeName(name: string, caller: string | null): Promise<void> {
     const { registry, state } = this.#ports
     await registry.state.barrier()
+    // `a___b` is both the tool `_b` of server `a` and the tool `b` of server `a_`.
+    const twin = name.endsWith('_') ? name.slice(0, -1) : `${name}_`
+    if ((registry.entries.has(twin) || state.tables.reservedNames.has(twin)) && !this.#exposure.isOpenTo(twin, caller))
+      throw new OperatingError(
+        'denied',
+        `the tools of server "${name}" could have the same names as those of the protected server "${twin}"; choose another name`,
+      )
     if (registry.entries.get(name)?.source === 'api') {
       // A removal could overtake this request. The repetition of the caller's own request is left to the log.
-      const isRepeated = this.#historyOf(name).every(({ by }) => by === caller)
-      if (!isRepeated && this.#isProtectedFrom(name, caller)) throw alreadyExists(name)
+      const isRepeated = this.#exposure.historyOf(name).every(({ by }) => by === caller)
+      if (!isRepeated && this.#exposure.isProtectedFrom(name, caller)) throw alreadyExists(name)
     } else if (state.tables.reservedNames.get(name)?.some((heir) => heir === caller) === false)
       throw new OperatingError(
         'denied',
         `server "${name}" would get the calls of a removed server of that name, whose code you could not change; choose another name, or ask an admin to add it`,
       )
-  }
-
-  /** Whether the registered server's own secrets keep the caller from replacing its code. */
-  #isProtectedFrom(server: string, caller: string | null): boolean {
-    const history = this.#historyOf(server)
-    const running = this.#ports.registry.state.tables.registered.get(server)?.version ?? 1
-    const current = history.find(({ version }) => version === running)
-    if (current === undefined) return true
-    const secrets = this.#secretsOf(server, current, { caller, history })
-    return protectingSecret({ entry: current.entry, secrets }) !== undefined
   }
 
   /** A record that is missing or void leaves the volume to admins, so a failure here does not stop the removal. */
@@ -157,18 +194,16 @@ export class ServerTrust implements ChangeAuthority {
     const writer = volumeWriter(name)
     if (writer === undefined || !state.isEnabled || !access.policies.current.isEnabled) return
     // A server that never had the volume says nothing about it.
-    if (registry.entries.get(name)?.source !== 'api' || !this.#historyOf(name).some(({ entry }) => entry['volume']))
+    if (
+      registry.entries.get(name)?.source !== 'api' ||
+      !this.#exposure.historyOf(name).some(({ entry }) => entry['volume'])
+    )
       return
-    const only = [null, nameOf(request)].find((caller) => this.#hasNoSecretsFrom(name, caller))
+    const only = [null, nameOf(request)].find((caller) => this.#exposure.hasNoSecretsFrom(name, caller))
     const outdated = firstBatch(state.tables.volumeHeirs.keys().filter((each) => volumeWriter(each) === undefined))
     await ignoreRefusal(
       state.propose('setVolumeHeir', { name, heir: only === undefined ? null : { writer, only }, outdated }),
     )
-  }
-
-  /** Whether only admins have written what the server runs. */
-  isAdminsServer(server: string): boolean {
-    return authorsOf(this.#historyOf(server)).every((by) => this.#isAdmin(by))
   }
 
   #forbiddingSecret(change: CodeChange, history: readonly PastDefinition[], caller: string | null): Secret | undefined {
@@ -178,12 +213,12 @@ export class ServerTrust implements ChangeAuthority {
     const reader = { caller, history, patch }
     const exposure = (each: Definition): Exposure => ({
       entry: each.entry,
-      secrets: this.#secretsOf(name, each, reader),
+      secrets: this.#exposure.secretsOf(name, each, reader),
     })
-    const own = this.#secretsOf(name, { entry: written, credentials: server.credentials }, reader)
+    const own = this.#exposure.secretsOf(name, { entry: written, credentials: server.credentials }, reader)
     // Personal values are bound to a definition, so a new one gets none unless it differs only in what the binding omits.
     const secrets = own.filter(({ kind }) => kind !== 'personal' || !isBound(written) || stored !== undefined)
-    const received = this.#callsReceivedBy(name, caller)
+    const received = this.#exposure.callsReceivedBy(name, caller)
     secrets.push(...received)
     const [path, storedPath] = [written, stored ?? {}].map((entry) => codeOf(entry)['healthCheck.path'])
     if (path !== undefined && path !== storedPath && hasLogin(name)) secrets.push({ kind: 'login', name })
@@ -194,82 +229,11 @@ export class ServerTrust implements ChangeAuthority {
     return forbiddingSecret({
       next: { entry: written, secrets },
       current: current && { ...current, secrets: [...current.secrets, ...received] },
-      mergesHomes: before !== undefined && hasSandboxPerPrincipal(before) && !hasSandboxPerPrincipal(server),
       history: history.map((each) => ({
         ...exposure(each),
-        isRestorable: isBound(each.entry) || this.#isAdmin(each.by),
+        isRestorable: isBound(each.entry) || this.#exposure.isAdmin(each.by),
       })),
     })
-  }
-
-  /** The calls that reach whatever runs under this name, although their callers named a server that the caller may not change. */
-  #callsReceivedBy(server: string, caller: string | null): Secret[] {
-    const policy = this.#ports.guards.ofServer(server)
-    const first = [...this.#ports.registry.entries.values()].find(
-      (entry) => entry.name !== server && this.#fallsBackTo(entry, server, caller),
-    )
-    return [
-      ...(policy === undefined ? [] : [{ kind: 'checked', name: policy } as const]),
-      ...(first === undefined ? [] : [{ kind: 'fallback', name: first.name } as const]),
-    ]
-  }
-
-  /** Whether a protected server lists the fallback. Every version counts, because a rollback brings its list back. */
-  #fallsBackTo({ name, source, policy }: RegistryEntry, fallback: string, caller: string | null): boolean {
-    const { registry, guards } = this.#ports
-    const lists = (each: Pick<ServerPolicy, 'fallback'>): boolean =>
-      each.fallback?.some((to) => to === fallback) === true
-    if (source !== 'api') return lists(policy)
-    if (!historyOf(registry.state.tables, name).some(({ registration }) => lists(registration.policy))) return false
-    return guards.ofServer(name) !== undefined || this.#seesSecrets(name, caller)
-  }
-
-  /** What the definition can see and the caller could not use directly. */
-  #secretsOf(server: string, { entry, credentials }: Definition, reader: Reader): Secret[] {
-    const { named, personal } = this.#ports
-    const { caller, history, patch } = reader
-    const of = (kind: Secret['kind'], names: readonly string[]): Secret[] => names.map((name) => ({ kind, name }))
-    const namesOf = (kind: CredentialKind): readonly string[] => credentials?.[kind] ?? []
-    const isOthers = (name: string): boolean => {
-      const credential = named.state.tables.credentials.get(name)
-      return credential !== undefined && credential.setBy !== caller
-    }
-    const getsValues = (name: string): boolean => {
-      const use = { name, server, recipient: named.recipientOf(server, entry) }
-      return personal.reaches(use) || (!isBound(entry) && personal.isOpenTo(use))
-    }
-    const isKnown = (value: string): boolean => {
-      if (JSON.stringify(patch ?? null).includes(JSON.stringify(value).slice(1, -1))) return true
-      const first = history.find((each) => writtenSecrets(each.entry).some((secret) => secret.value === value))
-      // Who first wrote a value is certain only while the history is complete.
-      return first === undefined || (history[0]?.version === 1 && first.by === caller)
-    }
-    const upload = uploadOf(entry)
-    const forwarded = entry['forwardHeaders'] ?? []
-    const headers = (isObject(forwarded) ? Object.entries(forwarded) : [forwarded]).flat() as string[]
-    return [
-      ...of('credential', namesOf('credential').filter(isOthers)),
-      ...of('personal', namesOf('personal').filter(getsValues)),
-      ...of('exchange', credentials?.hasTokenExchange ? [server] : []),
-      ...of('upload', upload === undefined || isUploadOf(this.#ports.registry, upload, caller) ? [] : [upload]),
-      ...of('forwarded', headers.filter(isSecretName)),
-      ...of(
-        'written',
-        writtenSecrets(entry).flatMap(({ place, value }) => (isKnown(value) ? [] : [place])),
-      ),
-    ]
-  }
-
-  /** Whether no version of a registered server sees anything that the caller could not use. Null stands for every caller. */
-  #hasNoSecretsFrom(server: string, caller: string | null): boolean {
-    const isRegistered = this.#ports.registry.entries.get(server)?.source === 'api'
-    return isRegistered && this.#callsReceivedBy(server, caller).length === 0 && !this.#seesSecrets(server, caller)
-  }
-
-  #seesSecrets(server: string, caller: string | null): boolean {
-    const history = this.#historyOf(server)
-    // No principal has an empty name, whereas null is the author of what was written without authentication.
-    return history.some((each) => this.#secretsOf(server, each, { caller: caller ?? '', history }).length > 0)
   }
 
   #mayInherit(server: string, caller: string | null): boolean {
@@ -277,41 +241,4 @@ export class ServerTrust implements ChangeAuthority {
     const [writer, heir] = [volumeWriter(server), state.tables.volumeHeirs.get(server)]
     return writer === undefined || (heir?.writer === writer && (heir.only ?? caller) === caller)
   }
-
-  #historyOf(server: string): PastDefinition[] {
-    const { registry } = this.#ports
-    return historyOf(registry.state.tables, server).flatMap(({ registration, by, version }) => {
-      try {
-        return [
-          {
-            entry: openEntry(server, registration, registry),
-            credentials: registration.policy.credentials,
-            by,
-            version,
-          },
-        ]
-      } catch (error) {
-        // After a restore that discarded the secrets, such a version can never run again.
-        if (error instanceof OperatingError) return []
-        throw error
-      }
-    })
-  }
-
-  /** Null stands for a change without authentication. A token's roles are not known after its request. */
-  #isAdmin(name: string | null): boolean {
-    if (name === null || name === nameOf(systemContext)) return true
-    const { access } = this.#ports
-    const keys = [...access.policies.current.activeKeys.values()]
-    return keys.some((principal) => principal.id === name && access.allows({ principal }, 'admin'))
-  }
-}
-
-const isBound = (entry: Entry): boolean => Object.keys(codeOf(entry)).every(isBoundKey)
-
-type Reader = {
-  readonly caller: string | null
-  readonly history: readonly PastDefinition[]
-  /** The caller knows what it has just sent. */
-  readonly patch?: Entry | undefined
 }

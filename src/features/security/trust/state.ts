@@ -1,4 +1,8 @@
-/** Who may give the name or the volume of a removed server to a new one. The server's history, which says what it saw, goes with it. */
+/**
+ * What the trust rule must remember: who may give the name or the volume of a removed server to a new one, since the server's history
+ * goes with it; the names that protected servers have served; and which of them an operator has disabled.
+ */
+import { levelOf } from '../../../model/feature-level.ts'
 import { defineModule, table } from '../../../state/machine/module.ts'
 
 type VolumeHeir = {
@@ -21,6 +25,12 @@ type Reservation = { readonly name: string; readonly heirs: readonly string[] | 
 
 export const reservedNamesMax = 10_000
 
+const servedNamesMax = { ofServer: 20_000, inAll: 200_000 }
+
+/** A name at one endpoint. Neither a server's name nor a path has a space. */
+export const servedNameOf = (path: string, list: string, name: string): string => `${path} ${list} ${name}`
+export const servedNameKey = (server: string, served: string): string => `${server} ${served}`
+
 export const trustState = defineModule({
   name: 'trust',
   level: 4,
@@ -28,6 +38,10 @@ export const trustState = defineModule({
     volumeHeirs: table<VolumeHeir>(),
     /** Level 5. The heirs of each name. */
     reservedNames: table<readonly string[]>(),
+    /** Level 6. By `servedNameKey`. */
+    servedNames: table<true>(),
+    /** Level 6. The protected servers that were last disabled by a principal who may not widen access to them. */
+    disabledByOperator: table<true>(),
   },
   commands: {
     setVolumeHeir({ tables }, { name, heir, outdated }: Bequest) {
@@ -40,6 +54,29 @@ export const trustState = defineModule({
       else tables.reservedNames.set(name, heirs)
       return null
     },
+    serveNames({ tables: { servedNames } }, { server, names }: { server: string; names: readonly string[] }) {
+      const keys = names.map((name) => servedNameKey(server, name)).filter((key) => !servedNames.has(key))
+      const own = servedNames.keys({ prefix: servedNameKey(server, '') }).length
+      const room = Math.min(servedNamesMax.ofServer - own, servedNamesMax.inAll - servedNames.size)
+      for (const key of keys.slice(0, Math.max(0, room))) servedNames.set(key, true)
+      return keys.length <= room ? 'done' : 'full'
+    },
+    /** Returns how many there were. */
+    freeNames({ tables: { servedNames } }, server: string): number {
+      const { size } = servedNames
+      servedNames.clear({ prefix: servedNameKey(server, '') })
+      return size - servedNames.size
+    },
+    setDisabledByOperator({ tables }, { name, isOperator }: { name: string; isOperator: boolean }) {
+      if (isOperator) tables.disabledByOperator.set(name, true)
+      else tables.disabledByOperator.delete(name)
+      return null
+    },
   },
-  commandLevels: { reserveName: 5 },
+  commandLevels: {
+    reserveName: 5,
+    serveNames: levelOf.protectedNames,
+    freeNames: levelOf.protectedNames,
+    setDisabledByOperator: levelOf.protectedNames,
+  },
 })

@@ -5,12 +5,15 @@
  *
  * For a server, it covers everything that decides what runs or where a request goes, both before and after the change, and what
  * versions leave to each other in a volume (core/server-rule.ts). It asks what the result can see: credentials, another's upload, the
- * calls of a guard or of a server that falls back to it, and other users' processes and homes. Only definitions that see the same
+ * calls of a guard or of a server that falls back to it. Only definitions that see the same
  * secrets share a sandbox home (registry/trust-domain.ts). Bringing back an old version grants nothing new (credential-grants.ts).
+ *
+ * Any operator may narrow access to such a protected server, but not widen it (core/server-access.ts), nor take the names that it
+ * has served (served-names.ts). `model/server-keys.ts` says which keys are code, and which decide access.
  *
  * For a workflow, it covers those that run without their principal choosing them: a policy's guard, and whatever a guard, a
  * schedule or an unfinished run starts by name. Policies live in nodes' files, so only an admin stands for them. A group is
- * covered where a role is held to it.
+ * covered where a role is held to it, and where it gives a protected server's name to another tool (group-trust.ts).
  */
 import type { Call } from '../../../mcp/calls/call.ts'
 import { callerKeys, nameOf } from '../../../model/caller.ts'
@@ -20,10 +23,13 @@ import type { Invocation } from '../../../operations/registry.ts'
 import type { RegistryEntry } from '../../servers/registry/registry.ts'
 import type { Authorizer } from '../access/authorizer.ts'
 import { reachOf, type Uses } from './core/reach.ts'
+import { authorizeGroup, type GroupTrustPorts } from './group-trust.ts'
 import { GuardReach, type GuardReachPorts } from './guard-reach.ts'
-import { ServerTrust, type ServerTrustPorts } from './server-trust.ts'
+import { ServerExposure, type ServerTrustPorts } from './server-exposure.ts'
+import { ServerTrust } from './server-trust.ts'
 
 export type TrustPorts = Omit<ServerTrustPorts, 'guards' | 'access'> &
+  Pick<GroupTrustPorts, 'definitionOf' | 'holdersOf'> &
   GuardReachPorts & {
     readonly access: Authorizer
     /** Schedules and unfinished runs. */
@@ -38,10 +44,11 @@ export type StandingWork = {
   readonly uses: Uses | undefined
 }
 
-export type TrustSubject = 'workflow' | 'group' | 'volume'
+export type TrustSubject = 'workflow' | 'group' | 'volume' | 'pins'
 
 export class Trust {
   readonly servers: ServerTrust
+  readonly exposure: ServerExposure
   readonly #ports: TrustPorts
   readonly #guards: GuardReach
   readonly #isAdmins = new WeakMap<RegistryEntry, boolean>()
@@ -49,36 +56,31 @@ export class Trust {
   constructor(ports: TrustPorts) {
     this.#ports = ports
     this.#guards = new GuardReach(ports)
-    this.servers = new ServerTrust({ ...ports, guards: this.#guards })
+    const ofServers = { ...ports, guards: this.#guards }
+    this.exposure = new ServerExposure(ofServers)
+    this.servers = new ServerTrust(ofServers, this.exposure)
   }
 
-  /** Throws unless the caller may change the named workflow or group, or use the named volume. */
+  /** Throws unless the caller may change the named workflow or group, use the named volume, or approve the named server's tools. */
   async authorize(kind: TrustSubject, { input, context }: Invocation): Promise<void> {
     const name = String(input?.['name'])
     await this.#ports.barrier(context.timeoutMs)
     if (kind === 'volume') this.servers.authorizeVolume(name, context.request)
-    else if (kind === 'group') this.#authorizeGroup(name, context.request)
-    else this.#authorizeWorkflow(name, context.request)
+    else if (kind === 'pins') this.servers.authorizePins(name, context.request)
+    else if (kind === 'group') {
+      const text = input?.['definition'] as string | undefined
+      await authorizeGroup(this.#ports, this.exposure, { name, text, request: context.request })
+    } else this.#authorizeWorkflow(name, context.request)
   }
 
   /** An operator's server can take over a tool name that has no server in it. A guard's call must not follow it there. */
   refuseGuardCall({ server }: Call): OperatingError | null {
     const entry = this.#ports.registry.entries.get(server)
     if (entry?.source !== 'api' || this.#guards.naming(server) !== undefined) return null
-    if (!this.#isAdmins.has(entry)) this.#isAdmins.set(entry, this.servers.isAdminsServer(server))
+    if (!this.#isAdmins.has(entry)) this.#isAdmins.set(entry, this.exposure.isAdminsServer(server))
     if (this.#isAdmins.get(entry) === true) return null
     const message = `a guard does not call server ${server}, which an operator may have written, unless the tool is named as ${server}__TOOL`
     return new OperatingError('denied', message)
-  }
-
-  #authorizeGroup(name: string, request: RequestContext): void {
-    const { access } = this.#ports
-    const [role] = [...access.policies.current.roles].find(([, { groups }]) => groups?.includes(name)) ?? []
-    if (role === undefined || access.grantsOf(request).isUnrestricted) return
-    throw new OperatingError(
-      'denied',
-      `group ${name} decides what role "${role}" may use; only a principal that may use every tool, prompt and resource can change it`,
-    )
   }
 
   #authorizeWorkflow(name: string, request: RequestContext): void {

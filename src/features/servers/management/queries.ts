@@ -16,7 +16,14 @@ import { ineligibleNodes } from './eligibility.ts'
 import type { serverList, serverLogs, serverMatrix, serverShow, ServerView } from './operations.ts'
 import type { Refusals } from './refusals.ts'
 import { serverView, serverViews, type ServerViewParts } from './views.ts'
-import { limitedSandboxes, refusedProgram, serverWarnings, sharedProcess, unknownFallbacks } from './warnings.ts'
+import {
+  limitedSandboxes,
+  prefixedNames,
+  refusedProgram,
+  serverWarnings,
+  sharedProcess,
+  unknownFallbacks,
+} from './warnings.ts'
 
 /** Answers questions about servers from this node's state, with diagnostics from the nodes that run them. */
 export class ServerQueries {
@@ -88,6 +95,7 @@ export class ServerQueries {
         : [
             ...serverWarnings(entry, published),
             ...unknownFallbacks(entry, registry.entries),
+            ...prefixedNames(entry.name, catalog()),
             ...limitedSandboxes(entry, published, registry),
             ...refusedProgram(published, registry.remedyFor),
             ...sharedProcess(entry, published, {

@@ -1,5 +1,8 @@
 import { spreadsUsers } from '../../../model/configured-server.ts'
 import path from 'node:path'
+import type { Catalog } from '../../../mcp/routing/catalog.ts'
+import { reservationWarnings } from '../../../mcp/routing/reserved-names.ts'
+import type { ServerName } from '../../../model/ids.ts'
 import { writingToolsOf } from '../../../mcp/routing/writing-tools.ts'
 import { realPath } from '../../../process/sandbox/real-path.ts'
 import { singleFileWarning } from '../../../model/sandbox.ts'
@@ -21,6 +24,15 @@ export function serverWarnings(entry: RegistryEntry, replicas: readonly Replica[
 export function unknownFallbacks({ policy }: RegistryEntry, servers: ReadonlyMap<string, unknown>): string[] {
   const unknown = policy.fallback?.filter((name) => !servers.has(name)) ?? []
   return unknown.map((name) => `its fallback ${name} is not a server of the cluster; add it, or correct the name`)
+}
+
+/** The server's tools and prompts that have a prefix because their names stay with a protected server. */
+export function prefixedNames(server: ServerName, catalog: Catalog): string[] {
+  if (catalog.reserved === undefined) return []
+  const groups = [...catalog.groups].map(([group, scope]) => ({ path: `/mcp/group/${group}`, scope }))
+  return [{ path: '/mcp', scope: catalog.all }, ...groups].flatMap((endpoint) =>
+    endpoint.scope.servers.has(server) ? reservationWarnings(catalog.reserved, { ...endpoint, server }) : [],
+  )
 }
 
 function ignoredReplicas({ policy }: RegistryEntry): string | null {

@@ -1,5 +1,6 @@
 import { buildCatalog, CatalogBuilder } from '../../../mcp/routing/catalog.ts'
 import type { AbsentServer, Catalog } from '../../../mcp/routing/catalog.ts'
+import type { ReservedNames } from '../../../mcp/routing/reserved-names.ts'
 import type { GroupDefinition } from '../../../model/group.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import type { Naming } from '../../../model/naming.ts'
@@ -66,6 +67,17 @@ export class CatalogSource {
     this.#builder.setGroups(groups)
     this.#version = -1
     this.changed()
+  }
+
+  setReserved(reserved: ReservedNames | undefined): void {
+    this.#builder.setReserved(reserved)
+    this.#version = -1
+    this.changed()
+  }
+
+  /** The groups that have a definition. */
+  get definitions(): ReadonlyMap<string, GroupDefinition> {
+    return this.#groups
   }
 
   /** Lets errors name the servers that have no replica. */

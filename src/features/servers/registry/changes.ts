@@ -76,6 +76,9 @@ export class RegistryChanges {
     checkInput(patch)
     if (disabled !== undefined && Object.keys(patch).length === 0) {
       if (ifRevision !== undefined) await state.barrier(timeoutMs).then(() => this.registered(name, ifRevision))
+      await (
+        await this.#authority?.authorizeSwitch(name, disabled, write.request)
+      )?.()
       if ((await state.propose('setDisabled', { name, disabled }, { timeoutMs })) === 'not-found') throw notFound(name)
       return { warnings: [], rolloutId: null }
     }
@@ -120,6 +123,7 @@ export class RegistryChanges {
     await this.#registry.state.barrier(timeoutMs)
     const revision = await this.#patched(name, patch, { disabled, force, ifRevision, allowNamedHosts })
     await this.#authority?.authorize(revision, request)
+    if (disabled !== undefined) await this.#authority?.authorizeSwitch(name, disabled, request)
     const facts = { resolvesAgain: false, newRequest: newRequest(this.#registry) }
     const kept = keptReference(this.#registry, revision)
     const reference = kept ?? (await referenceFor(this.#registry, revision.server, facts))
@@ -139,6 +143,7 @@ export class RegistryChanges {
       const entry = this.registered(name, ifRevision)
       const rollout = updateToEnd(entry, version)
       if (rollout !== undefined) {
+        await this.#authority?.authorizeAbort(name, write.request)
         const failure = rollout.failure ?? { node: null, reason: 'rolled back on request' }
         const decided = [{ name, revision: rollout.revision, decision: { kind: 'abort', failure } } as const]
         const [isApplied] = await state.propose('decideRollouts', decided, { timeoutMs: write.timeoutMs })
@@ -164,8 +169,8 @@ export class RegistryChanges {
     const version = update?.previous ?? target.version
     const earlier = rollbackTarget(entry, historyOf(state.tables, name), version)
     const revision = await this.#restored(entry, earlier)
-    // The end of an update leaves running what runs already.
     if (update === undefined) await this.#authority?.authorize(revision, write.request)
+    else await this.#authority?.authorizeAbort(name, write.request)
     return { ...revision, restored: earlier.version }
   }
 
@@ -334,6 +339,7 @@ export class RegistryChanges {
     const { state } = this.#registry
     const { entry, registration, disabled, isGated } = revision
     const approve = await this.#authority?.authorize(revision, request)
+    if (disabled !== null) await (await this.#authority?.authorizeSwitch(entry.name, disabled, request))?.()
     const warnings = [...revision.warnings, ...((await this.#foresee?.(revision)) ?? [])]
     await approve?.()
     const update = { name: entry.name, registration, disabled, revision: entry.revision }

@@ -14,6 +14,10 @@ export type RegistryCredentials = {
 export type ChangeAuthority = {
   /** Throws unless the caller may make the change. Returns a function that binds credentials to the new definition. */
   authorize(change: ServerChange, request: RequestContext): Promise<() => Promise<void>>
+  /** Throws unless the caller may end the server's unfinished update. */
+  authorizeAbort(name: string, request: RequestContext): Promise<void>
+  /** Throws unless the caller may disable or enable the server. Returns a function to call before the change. */
+  authorizeSwitch(name: string, disabled: boolean, request: RequestContext): Promise<() => Promise<void>>
   /** Whether the caller may give the server newer code under the same definition. Null stands for a file's server with secrets. */
   mayReplaceCode(change: CodeChange | null, request: RequestContext): Promise<boolean>
   /** Records who may take over what the server leaves behind. Throws if its name cannot be kept safe. */
@@ -29,7 +33,7 @@ export type ServerChange = {
 }
 
 export type CodeChange = Omit<ServerChange, 'server'> & {
-  readonly server: Pick<ConfiguredServer, 'name' | 'credentials' | 'volume' | 'sandbox' | 'isolation'>
+  readonly server: Pick<ConfiguredServer, 'name' | 'credentials' | 'volume'>
 }
 
 type Entry = Readonly<Record<string, unknown>>

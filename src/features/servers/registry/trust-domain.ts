@@ -29,4 +29,16 @@ export function writtenSecrets({ args, env }: Entry): { readonly place: string; 
   )
 }
 
+/** The secrets that the entry of an HTTP server spells out: in its URLs, its headers and its OAuth client. */
+export function linkSecrets({ url, endpoints, headers, oauth }: Entry): ReturnType<typeof writtenSecrets> {
+  const urls = [url, endpoints].flat().flatMap((each) => (isObject(each) ? each['url'] : each) ?? [])
+  const within = (place: string, values: Entry): ReturnType<typeof writtenSecrets> =>
+    writtenSecrets(values).map(({ value }) => ({ place, value }))
+  return [
+    ...within('its URL', { args: urls }),
+    ...within('headers', { env: headers }),
+    ...within('oauth', { env: { clientSecret: (isObject(oauth) && oauth['clientSecret']) || '' } }),
+  ]
+}
+
 const secretLengthMin = 8

@@ -126,7 +126,7 @@ export class ListingFilter {
  * The ways in which a server may interpret a name or pattern. Many servers, including the official SDK, normalize URIs,
  * and file servers decode them. So `x:/a/../b`, `X:/b` and `x:/%62` may all mean `x:/b`.
  */
-function readingsOf(kind: Kind, name: string): readonly string[] {
+export function readingsOf(kind: Kind, name: string): readonly string[] {
   return kind === 'resources' ? [...new Set([name, hrefOf(name), hrefOf(decoded(name))])] : [name]
 }
 

@@ -25,6 +25,7 @@ export class PersonalListings {
   /** The write in progress, by account and server. */
   readonly #writes = new Map<string, Promise<void>>()
   #ownLists: OwnListings['of'] = () => undefined
+  #built: (catalog: Catalog) => void = () => undefined
 
   constructor(ports: PersonalListingPorts) {
     this.#ports = ports
@@ -34,6 +35,11 @@ export class PersonalListings {
   /** Adds what the connections of single clients list. */
   include(own: Pick<OwnListings, 'of'>): void {
     this.#ownLists = (context) => own.of(context)
+  }
+
+  /** Calls the listener with each new catalog of a caller. */
+  onBuilt(listener: (catalog: Catalog) => void): void {
+    this.#built = listener
   }
 
   /** The cluster's catalog with the caller's own listings. It is the same object until either changes. */
@@ -101,7 +107,9 @@ export class PersonalListings {
         return offer === null || parts === undefined ? offer : { ...offer, ...parts }
       }
     const servers = [...digests.keys(), ...(lists?.keys() ?? [])] as ServerName[]
-    return overlaidCatalog(whole, new Map(servers.map((server) => [server, ownOffer(server)])))
+    const own = overlaidCatalog(whole, new Map(servers.map((server) => [server, ownOffer(server)])))
+    this.#built(own)
+    return own
   }
 
   /** Undefined after a restore with `--discard-secrets`. */

@@ -1,4 +1,5 @@
 /** The trust rule for a change of a registered server. It decides from facts that the caller of these functions has gathered. */
+import { partOf } from '../../../../model/server-keys.ts'
 import { sameValue } from '../../../../std/same-value.ts'
 
 export type Entry = Readonly<Record<string, unknown>>
@@ -16,8 +17,7 @@ export type Secret = {
     | 'checked'
     | 'fallback'
     | 'volume'
-    | 'state'
-    | 'homes'
+    | 'file'
   readonly name: string
 }
 
@@ -28,18 +28,12 @@ export type ServerFacts = {
   readonly next: Exposure
   /** Absent for a new server. */
   readonly current: Exposure | undefined
-  /** Each principal has a home of its own before the change, and not after it. */
-  readonly mergesHomes: boolean
   /** Every version. `isRestorable`: credentials are bound to all of its code, or an admin wrote it. */
   readonly history: readonly (Exposure & { readonly isRestorable: boolean })[]
 }
 
 /** The secret that forbids the change, or undefined. */
-export function forbiddingSecret({ next, current, history, mergesHomes }: ServerFacts): Secret | undefined {
-  // Whoever cannot change the code must not get at its users' state by sharing their process either.
-  if (current?.secrets.length && separatesUsers(current.entry) && !separatesUsers(next.entry))
-    return { kind: 'state', name: String(current.entry['isolation']) }
-  if (current?.secrets.length && mergesHomes) return { kind: 'homes', name: String(current.entry['isolation']) }
+export function forbiddingSecret({ next, current, history }: ServerFacts): Secret | undefined {
   if (current !== undefined && hasSameCode(current.entry, next.entry)) return undefined
   // Homes are kept apart by what their processes see, but all versions share one volume.
   const onVolume = next.entry['volume'] ? history.filter(({ entry }) => entry['volume']).flatMap(secretsOf) : []
@@ -47,6 +41,10 @@ export function forbiddingSecret({ next, current, history, mergesHomes }: Server
     // Anyone could replace the code of a version without secrets, and so get the calls of this one's users.
     const dropped = protectingSecret(next) === undefined ? current && protectingSecret(current) : undefined
     if (dropped !== undefined) return dropped
+    // A credential that was taken away must not return.
+    const isTaken = (secret: Secret): boolean => !current?.secrets.some((each) => sameValue(each, secret))
+    const regained = next.secrets.find((each) => ['credential', 'personal'].includes(each.kind) && isTaken(each))
+    if (regained !== undefined) return regained
     // An earlier version gets back only what it was given then.
     const isSeenAnyway = (secret: Secret): boolean => next.secrets.some((each) => sameValue(each, secret))
     return next.secrets.find(({ kind }) => !restorable.has(kind)) ?? onVolume.find((each) => !isSeenAnyway(each))
@@ -62,11 +60,10 @@ export function protectingSecret({ entry, secrets }: Exposure): Secret | undefin
   return secrets.find((each) => !mayDrop(each))
 }
 
-/** The parts of an entry that decide what runs, or where a request goes. A key that is not known to be a setting counts. */
+/** The parts of an entry that decide what runs, or where a request goes. */
 export function codeOf(entry: Entry): Entry {
-  const path = (entry['healthCheck'] as { readonly path?: unknown } | null | undefined)?.path
-  const parts = Object.entries({ ...entry, 'healthCheck.path': path })
-  return Object.fromEntries(parts.filter(([key, value]) => !settings.has(key) && (value ?? false) !== false))
+  const parts = Object.entries(partOf(entry, ({ trust }) => trust === 'code'))
+  return Object.fromEntries(parts.filter(([, value]) => (value ?? false) !== false))
 }
 
 export function hasSameCode(a: Entry, b: Entry): boolean {
@@ -92,35 +89,32 @@ export function describeRefusal(server: string, { kind, name }: Secret): string 
     checked: `sees the calls that policy "${name}" checks; only an admin can add it or change what it runs`,
     upload: `has or would get the files of upload ${name.slice(0, 12)}, which another principal sent; only an admin or a principal that has uploaded the same files can add it or change what it runs`,
     fallback: `gets the calls of server "${name}" as its fallback; only a principal that may change what "${name}" runs can add it or change what it runs`,
-    homes: `gives each user a home with isolation: ${name}, and sees secrets that you may not use; only an admin can let them share one`,
-    state: `keeps its users apart with isolation: ${name}, and sees secrets that you may not use; only an admin can let them share a process`,
+    file: 'is defined in a file, and may see secrets; only an admin can make this change',
     volume: `would take over the stored volume of an earlier server of that name, which may hold secrets; ask an admin to make this change or to delete the volume, or choose another name`,
   }
   return `server "${server}" ${reasons[kind]}`
 }
 
-const separatesUsers = ({ isolation }: Entry): boolean => isolation === 'principal' || isolation === 'session'
+/** `action` completes "only an admin can". */
+export function describeWidening(server: string, { kind, name }: Secret, action: string): string {
+  const causes: Record<Secret['kind'], string> = {
+    credential: `has credential "${name}"`,
+    personal: `has its users' credential "${name}"`,
+    exchange: "gets tokens in its callers' names",
+    forwarded: `gets its callers' header "${name}"`,
+    login: 'has a stored login',
+    written: `holds a secret in ${name}`,
+    checked: `sees the calls that policy "${name}" checks`,
+    upload: 'runs files that another principal sent',
+    fallback: `gets the calls of server "${name}" as its fallback`,
+    volume: 'has the volume of an earlier server',
+    file: 'is defined in a file, and may see secrets',
+  }
+  const who = kind === 'credential' ? 'an admin or the principal that set the credential' : 'an admin'
+  return `server "${server}" ${causes[kind]}, so only ${who} can ${action}`
+}
+
 const secretsOf = ({ secrets }: Exposure): readonly Secret[] => secrets
 
 /** These are bound to a definition, so an earlier one cannot get more than it had. */
 const restorable: ReadonlySet<Secret['kind']> = new Set(['credential', 'personal', 'written', 'upload'])
-
-const settings: ReadonlySet<string> = new Set(
-  [
-    ['type', 'protocol', 'disabled', 'priority', 'isolation', 'isolatedMax', 'affinity', 'placement', 'rollout'],
-    ['timeoutMs', 'timeoutMaxMs', 'startTimeoutMs', 'concurrencyMax', 'queueMax', 'messageBytesMax', 'rateLimit'],
-    [
-      'pinning',
-      'allow',
-      'deny',
-      'groups',
-      'whenUnavailable',
-      'domains',
-      'capabilities',
-      'enforceCapabilities',
-      'metadata',
-      'tools',
-    ],
-    ['lostState', 'loadBalancing', 'healthCheck', 'circuitBreaker', 'retry'],
-  ].flat(),
-)
