@@ -14,6 +14,7 @@ import { endGroup, signalGroup } from './process-group.ts'
 import { TurnBudget } from '../../std/turn-budget.ts'
 import type { ConfiguredServer } from '../../model/configured-server.ts'
 import type { RefusalSource } from '../../model/refusal.ts'
+import type { SiteSettings } from '../site/settings.ts'
 import { childEnvironment } from './environment.ts'
 import { describeSpawnFailure } from './spawn-failure.ts'
 import { spawnIsolated } from './spawn-isolated.ts'
@@ -25,6 +26,8 @@ import { spawnIsolated } from './spawn-isolated.ts'
 export type ChildOptions = {
   readonly server: ConfiguredServer
   readonly link: Extract<ConfiguredServer['link'], { kind: 'stdio' }>
+  /** The node's settings of npm or uv, for a launcher in a sandbox. */
+  readonly site?: SiteSettings | undefined
   readonly records: ChildRecords
   readonly mask: Mask
   /** Receives each stderr line, with known secrets masked and without the log's rate limit. */
@@ -82,7 +85,8 @@ export class Child {
       })
     this.#record()
     this.#watch()
-    if (options.link.package?.notice) options.onStderr?.(`quorate: ${options.link.package.notice}`)
+    const { notice, warnings = [] } = options.link.package ?? {}
+    for (const text of notice ? [notice, ...warnings] : warnings) options.onStderr?.(`quorate: ${text}`)
   }
 
   /** Undefined if the spawn failed. */

@@ -3,9 +3,8 @@ import { existsSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { readLauncherCommand, type LauncherCommand } from '../../model/launcher-command.ts'
 import type { Environment } from '../../net/http-client/proxy-settings.ts'
+import type { SiteSettings } from '../site/settings.ts'
 import { readHead, realPath } from './real-path.ts'
-import { expanded, nodePrefixOf, npmSettingsOf, type Site } from './site-settings.ts'
-import { findOnPath } from './support.ts'
 
 export type InstalledTool = {
   readonly name: string
@@ -20,22 +19,21 @@ export type InstalledTool = {
 type Entry = { readonly command: string; readonly args: readonly string[] }
 
 /** npx also looks in and above its working directory. `cwd` is null if it could not see that. */
-export function installedToolsOf(entry: Entry, site: Site, cwd: string | null): InstalledTool[] {
+export function installedToolsOf(
+  entry: Entry,
+  site: SiteSettings,
+  env: Environment,
+  cwd: string | null,
+): InstalledTool[] {
   const command = readLauncherCommand(entry.command, entry.args)
   if (typeof command === 'string') return []
-  if (command.installer === 'npm') return [...npmTools(command, npmPrefixOf(entry, site), cwd)]
+  if (site.tool === 'npm') return [...npmTools(command, realPath(site.prefix).path, cwd)]
   const isIsolated = entry.args.slice(0, entry.args.length - command.args.length).some(asksForNewEnvironment)
-  const tool = isIsolated ? null : uvTool(command, site.env)
+  const tool = isIsolated ? null : uvTool(command, env)
   return tool === null ? [] : [tool]
 }
 
 const asksForNewEnvironment = (word: string): boolean => word === '--isolated' || word.endsWith('@latest')
-
-function npmPrefixOf({ command }: Entry, site: Site): string {
-  const usual = nodePrefixOf(findOnPath(command, site.env['PATH'] ?? '', '/'), site.env)
-  const { prefix = usual } = expanded(npmSettingsOf(site, usual), site.env)
-  return realPath(prefix).path
-}
 
 function* npmTools({ specs, program }: LauncherCommand, prefix: string, cwd: string | null): Generator<InstalledTool> {
   const above = (folder: string): string[] => (folder === '/' ? [folder] : [folder, ...above(path.dirname(folder))])

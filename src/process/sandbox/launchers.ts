@@ -1,18 +1,23 @@
 /**
- * What package launchers such as npx and uvx need in a sandbox. Their settings files hold tokens and stay hidden, so the
- * node reads the registry URLs and the policies from them, and passes those on without credentials.
+ * What package launchers such as npx and uvx need in a sandbox. The node's settings files hold tokens and stay hidden, so the
+ * sandbox gets a copy without credentials, the files that the settings name, and access to the registries.
  */
 import { existsSync } from 'node:fs'
 import path from 'node:path'
+import { stringify as stringifyToml } from 'smol-toml'
 import { hostAndPortOf } from '../../model/hosts.ts'
 import { readLauncherCommand, sourceHostsOf } from '../../model/launcher-command.ts'
-import { isObject } from '../../std/is-object.ts'
+import type { SandboxSettings } from '../../model/sandbox.ts'
 import type { Environment } from '../../net/http-client/proxy-settings.ts'
+import { isProxyKey, isRegistryKey, type NpmSite } from '../site/npm.ts'
+import { npmrcOf, npmVariables, only, parseIni } from '../site/npmrc.ts'
+import { hasUrlCredentials, withoutUrlCredentials } from '../site/secrets.ts'
+import { withheld, withheldSecret, type SiteSettings } from '../site/settings.ts'
+import { isTable, mapTexts, textsIn, type UvSite, type UvTable } from '../site/uv.ts'
 import { installedToolsOf } from './installed-tools.ts'
-import { isWithinAny, type GeneratedFile } from './mount-plan.ts'
+import { isWithinAny, mountAround, type GeneratedFile, type Mount } from './mount-plan.ts'
 import { readHead, realPath } from './real-path.ts'
-import { expanded, nodePrefixOf, npmPolicyIn, npmrcOf, npmSettingsOf, npmVariables, parseIni } from './site-settings.ts'
-import { uvPolicyIn, uvPolicyVariables, uvSettingsOf, type Site } from './site-settings.ts'
+import { settingFilesOf, type SettingFiles } from './setting-files.ts'
 
 export type LauncherNeeds = {
   /** Defaults for the server's environment. */
@@ -25,116 +30,206 @@ export type LauncherNeeds = {
   readonly commands: readonly string[]
   readonly files: readonly string[]
   readonly generated: readonly GeneratedFile[]
+  /** The paths that the node's settings name, and the settings that do not apply whatever is mounted. */
+  readonly needed: SettingFiles['needed']
+  readonly warnings: readonly string[]
 }
 
 type Entry = { readonly command: string; readonly args: readonly string[]; readonly env: Environment }
+type Confinement = Pick<SandboxSettings, 'write' | 'network'>
+/** `passed` has the name and the value of each setting that may name a path. */
+type ToolNeeds = Omit<LauncherNeeds, 'needed'> & { readonly passed: readonly (readonly [string, string])[] }
 
 const npmrc = '/run/quorate/npmrc'
+const nothing: LauncherNeeds = {
+  env: {},
+  nodeHosts: [],
+  entryHosts: [],
+  proxy: {},
+  commands: [],
+  files: [],
+  generated: [],
+  needed: [],
+  warnings: [],
+}
 
-/** `program` is where the command was found. Settings files under `writable` are ignored: the server may have written them. */
+/** `site` is undefined unless the command follows the settings of npm or uv. */
 export function launcherNeeds(
   entry: Entry,
-  program: string | null,
+  site: SiteSettings | undefined,
   env: Environment,
-  writable: readonly string[],
+  sandbox: Confinement,
 ): LauncherNeeds {
-  const untrusted = writable.map((each) => realPath(each).path)
-  const read = (file: string): string => {
-    const real = realPath(file)
-    return [real, ...real.symlinks].some((each) => isWithinAny(each.path, untrusted)) ? '' : readHead(real.path)
-  }
-  const name = path.basename(entry.command)
-  const isNpm = /^(?:npx|npm|pnpx|pnpm|yarn|bunx)$/.test(name)
-  if (!isNpm && !/^(?:uvx|uv|pipx)$/.test(name))
-    return { env: {}, nodeHosts: [], entryHosts: [], proxy: {}, commands: [], files: [], generated: [] }
-  const needs = isNpm ? npmNeeds(entry, program, { env, read }) : pythonNeeds(entry, { env, read })
+  const writable = sandbox.write.map((each) => realPath(each).path)
+  if (site === undefined) return path.basename(entry.command) === 'pipx' ? pipNeeds(entry, env, writable) : nothing
+  const { passed, ...needs } = site.tool === 'npm' ? npmNeeds(entry, site, sandbox) : uvNeeds(entry, site, env, sandbox)
+  const named = settingFilesOf(passed, { concealed: [env['HOME'] ?? '/', '/etc', ...site.files], writable })
   const command = readLauncherCommand(entry.command, entry.args)
-  if (typeof command === 'string') return needs
   // A launcher that could not see a program of the node would fetch a package of that name, which may be anybody's.
-  const [tool = null] = installedToolsOf(entry, { env, read }, null)
+  const [tool = null] = installedToolsOf(entry, site, env, null)
   return {
     ...needs,
     env: { ...needs.env, ...tool?.env },
-    entryHosts: [...needs.entryHosts, ...sourceHostsOf(command)],
-    commands: [...needs.commands, ...(tool ? [tool.path, `${tool.path}/bin/python`] : [])],
-    files: [...needs.files, ...(tool ? [tool.path, ...tool.files] : [])],
+    entryHosts: [...needs.entryHosts, ...(typeof command === 'string' ? [] : sourceHostsOf(command))],
+    commands: [...needs.commands, ...named.commands, ...(tool ? [tool.path, `${tool.path}/bin/python`] : [])],
+    files: [...needs.files, ...named.files, ...(tool ? [tool.path, ...tool.files] : [])],
+    generated: [...needs.generated, ...named.generated],
+    needed: named.needed,
+    warnings: [
+      ...site.ignored.map((file) =>
+        withheld(site.tool, `file ${file}`, 'the server can write to it; narrow sandbox.write'),
+      ),
+      ...needs.warnings,
+    ],
   }
 }
 
-function npmNeeds({ args, env }: Entry, program: string | null, site: Site): LauncherNeeds {
+/** Names each of the node's settings that does not apply in a sandbox with these mounts. */
+export function settingWarnings(
+  { needed, warnings }: LauncherNeeds,
+  site: SiteSettings,
+  mounts: readonly Mount[],
+): string[] {
+  const isVisible = (file: string): boolean => /^(?:read|write|text)$/.test(mountAround(file, mounts)?.kind ?? '')
+  const why = (file: string): string =>
+    `the sandbox hides ${file}; move what it needs out of the node's private files and out of sandbox.denyRead, or name a narrower path`
+  const hidden = needed.filter((each) => !isVisible(each.path))
+  return [...warnings, ...hidden.map((each) => withheld(site.tool, each.setting, why(each.path)))]
+}
+
+/** With a network of its own, the node uses the proxy on the sandbox's behalf. Otherwise the launcher has to. */
+function proxyRule(
+  tool: SiteSettings['tool'],
+  proxies: readonly (readonly [string, unknown])[],
+  { network }: Confinement,
+): { omitted: string[]; warnings: string[] } {
+  if (network !== 'host') return { omitted: proxies.map(([key]) => key), warnings: [] }
+  const omitted = proxies.filter(([, url]) => hasUrlCredentials(String(url))).map(([key]) => key)
+  const why = "a package's code could read its password; remove sandbox.network: host"
+  return { omitted, warnings: omitted.map((key) => withheld(tool, key, why)) }
+}
+
+function npmNeeds({ args, env }: Entry, site: NpmSite, sandbox: Confinement): ToolNeeds {
   const fromEntry = npmVariables(env)
-  const written = npmSettingsOf(site, nodePrefixOf(program, site.env))
-  const configured: Record<string, string> = { registry: 'https://registry.npmjs.org/', ...expanded(written, site.env) }
-  const policy = npmrcOf(npmPolicyIn(configured))
-  const flagged = flagValues(args, ['--registry'])
-  const isRegistry = (key: string): boolean => /^(?:@.+:)?registry$/.test(key)
-  const inherited = Object.entries(configured).filter(([key]) => isRegistry(key) && !(key in fromEntry))
-  const named = Object.entries(fromEntry).filter(([key]) => isRegistry(key))
-  const { cafile, nodedir } = configured
-  const settings = [
+  const configured: Record<string, string> = { registry: 'https://registry.npmjs.org/', ...site.settings }
+  const proxies = Object.entries(configured).filter(([key]) => isProxyKey(key) || key === 'noproxy')
+  const { omitted, warnings } = proxyRule('npm', proxies, sandbox)
+  if (sandbox.network !== 'host' && 'local-address' in configured) {
+    omitted.push('local-address')
+    warnings.push(withheld('npm', 'local-address', 'the sandbox has a network of its own; set sandbox.network: host'))
+  }
+  const passed = only(configured, (key) => !omitted.includes(key) && !(key in fromEntry))
+  const inherited = Object.entries(passed).filter(([key]) => isRegistryKey(key))
+  const named = Object.entries(fromEntry).filter(([key]) => isRegistryKey(key))
+  const { nodedir, ...others } = passed
+  // pnpm, Yarn and Bun do not all read the global file.
+  const variables = [
     ...inherited.map(([key, url]) => [key, withoutCredentials(url)] as const),
-    ...(cafile === undefined || 'cafile' in fromEntry ? [] : [['cafile', cafile] as const]),
-    ...(policy === '' ? [] : [['globalconfig', npmrc] as const]),
+    ...Object.entries(only(passed, (key) => key === 'cafile')),
+    ['globalconfig', npmrc] as const,
     ['update_notifier', 'false'] as const,
   ]
+  const secrets = Object.keys(site.secrets).filter((key) => !(key in fromEntry))
   return {
-    env: Object.fromEntries(settings.map(([key, value]) => [`npm_config_${key}`, value])),
+    env: Object.fromEntries(variables.map(([key, value]) => [`npm_config_${key}`, value])),
     nodeHosts: hostsOf(inherited.map(([, url]) => url)),
-    entryHosts: hostsOf([...named.map(([, url]) => url), ...flagged]),
+    entryHosts: hostsOf([...named.map(([, url]) => url), ...flagValues(args, ['--registry'])]),
     proxy: proxyVariables({
       // npm uses either proxy for both schemes, and prefers this one.
       http: configured['https-proxy'] ?? configured['proxy'],
-      bypass: configured['noproxy'],
+      bypass: configured['noproxy']?.split(/\s+/),
     }),
     commands: ['git'],
-    files: [cafile ?? [], nodedir === undefined ? [] : path.join(nodedir, 'include/node')].flat(),
-    generated: policy === '' ? [] : [{ path: npmrc, text: policy, exists: false }],
+    files: [],
+    generated: [{ path: npmrc, text: withoutUrlCredentials(npmrcOf(passed)), exists: false }],
+    passed: Object.entries({ ...others, ...(nodedir && { nodedir: path.join(nodedir, 'include/node') }) }),
+    warnings: [...warnings, ...secrets.map((key) => withheldSecret('npm', key))],
   }
 }
 
-const defaultIndexVariables = ['UV_DEFAULT_INDEX', 'UV_INDEX_URL', 'PIP_INDEX_URL']
-const extraIndexVariables = ['UV_INDEX', 'UV_EXTRA_INDEX_URL', 'PIP_EXTRA_INDEX_URL']
 const indexFlags = ['--default-index', '--index-url', '-i', '--index', '--extra-index-url']
 const pypi = 'https://pypi.org/simple'
 
-function pythonNeeds({ command, args, env }: Entry, { env: nodeEnv, read }: Site): LauncherNeeds {
-  const isPip = path.basename(command) === 'pipx'
-  const urlsIn = (source: Environment, names: readonly string[]): string[] =>
-    names.filter((name) => name.startsWith(isPip ? 'PIP' : 'UV')).flatMap((name) => indexUrls(source[name]))
-  const home = nodeEnv['HOME'] ?? '/'
-  const configHome = nodeEnv['XDG_CONFIG_HOME'] ?? path.join(home, '.config')
-  const uvFiles = isPip ? [] : uvSettingsOf({ env: nodeEnv, read })
-  const policy = uvPolicyIn(uvFiles).trim()
-  const fromFiles = isPip
-    ? [path.join(configHome, 'pip/pip.conf'), '/etc/pip.conf'].map(read).map(pipIndexes)
-    : uvFiles.map(uvIndexes)
-  const [main = pypi] = [...urlsIn(nodeEnv, defaultIndexVariables), ...fromFiles.flatMap((each) => each.main)]
-  const extra = [...urlsIn(nodeEnv, extraIndexVariables), ...fromFiles.flatMap((each) => each.extra)]
-  const named = urlsIn(env, [...defaultIndexVariables, ...extraIndexVariables])
-  const flagged = flagValues(args, indexFlags).flatMap(indexUrls)
-  const isMainNamed = urlsIn(env, defaultIndexVariables).length + flagValues(args, indexFlags.slice(0, 3)).length > 0
-  const pythons = nodeEnv['UV_PYTHON_INSTALL_DIR'] ?? path.join(home, '.local/share/uv/python')
-  const hasPythons = !isPip && realPath(pythons).kind === 'directory'
+/** The indexes that an entry names, and whether one of them replaces the default index. */
+function indexesOf(
+  { args, env }: Entry,
+  main: readonly string[],
+  extra: readonly string[],
+): { hosts: string[]; hasMain: boolean } {
+  const urlsIn = (names: readonly string[]): string[] => names.flatMap((name) => indexUrls(env[name]))
+  return {
+    hosts: hostsOf([...urlsIn([...main, ...extra]), ...flagValues(args, indexFlags).flatMap(indexUrls)]),
+    hasMain: urlsIn(main).length + flagValues(args, indexFlags.slice(0, 3)).length > 0,
+  }
+}
+
+function uvNeeds(entry: Entry, site: UvSite, nodeEnv: Environment, sandbox: Confinement): ToolNeeds {
+  const mainNames = ['UV_DEFAULT_INDEX', 'UV_INDEX_URL']
+  const named = indexesOf(entry, mainNames, ['UV_INDEX', 'UV_EXTRA_INDEX_URL', 'UV_FIND_LINKS'])
+  const proxies = Object.entries(site.table).filter(([key]) => /^(?:https?|no)-proxy$/.test(key))
+  const { omitted, warnings } = proxyRule('uv', proxies, sandbox)
+  const indexes = [site.table['index'] ?? []].flat()
+  const isMain = (index: unknown): boolean => isTable(index) && index['default'] === true
+  if (named.hasMain) omitted.push('index-url', ...mainNames)
+  const kept = named.hasMain && 'index' in site.table ? { index: indexes.filter((each) => !isMain(each)) } : {}
+  const entries = Object.entries({ ...site.table, ...kept }).filter(([key]) => !omitted.includes(key))
+  const table = mapTexts(Object.fromEntries(entries), (_, text) => withoutUrlCredentials(text)) as UvTable
+  const variables = Object.entries(site.variables)
+    .filter(([name]) => !omitted.includes(name) && !(name in entry.env))
+    .map(([name, value]) => [name, withoutUrlCredentials(value)] as const)
+  const texts = Object.entries(table).flatMap(([key, value]) =>
+    textsIn(value, key).map(([, text]) => [key, text] as const),
+  )
+  const passed = [...texts, ...variables]
+  const hasMain =
+    named.hasMain || indexes.some(isMain) || passed.some(([name]) => ['index-url', ...mainNames].includes(name))
+  const sources = passed.filter(([name]) => !/proxy$|insecure/i.test(name)).flatMap(([, value]) => indexUrls(value))
+  const data = nodeEnv['XDG_DATA_HOME'] || path.join(nodeEnv['HOME'] ?? '/', '.local/share')
+  const pythons = site.variables['UV_PYTHON_INSTALL_DIR'] ?? path.join(data, 'uv/python')
+  const hasPythons = realPath(pythons).kind === 'directory'
+  const secrets = [...site.secretKeys, ...site.secretVariables.filter((name) => !(name in entry.env))]
   return {
     env: {
-      ...(!isPip && uvPolicyVariables(nodeEnv)),
-      ...(!isMainNamed &&
-        (isPip || main !== pypi) && { [isPip ? 'PIP_INDEX_URL' : 'UV_DEFAULT_INDEX']: withoutCredentials(main) }),
-      ...(extra.length > 0 && {
-        [isPip ? 'PIP_EXTRA_INDEX_URL' : 'UV_INDEX']: extra.map(withoutCredentials).join(' '),
-      }),
+      ...Object.fromEntries(variables.filter(([name]) => name !== 'UV_PYTHON_INSTALL_DIR')),
       ...(hasPythons && { UV_PYTHON_INSTALL_DIR: pythons }),
     },
-    nodeHosts: hostsOf([...(isMainNamed ? [] : [main]), ...extra]),
-    entryHosts: hostsOf([...named, ...flagged]),
-    proxy: Object.assign(
-      {},
-      ...fromFiles.map((each) => each.proxy).toReversed(),
-      isPip && proxyVariables({ http: nodeEnv['PIP_PROXY'] }),
-    ) as Environment,
+    nodeHosts: hostsOf([...(hasMain ? [] : [pypi]), ...sources]),
+    entryHosts: named.hosts,
+    proxy: proxyVariables({
+      http: site.table['http-proxy'],
+      https: site.table['https-proxy'],
+      bypass: site.table['no-proxy'],
+    }),
     commands: ['uv', 'git', ...pythonsOn(nodeEnv['PATH'] ?? '')],
     files: hasPythons ? [pythons] : [],
-    generated: policy === '' ? [] : [{ path: '/etc/uv/uv.toml', text: policy, exists: false }],
+    generated: entries.length === 0 ? [] : [{ path: '/etc/uv/uv.toml', text: stringifyToml(table), exists: false }],
+    passed,
+    warnings: [...warnings, ...secrets.map((name) => withheldSecret('uv', name))],
+  }
+}
+
+/** pipx gets only the node's indexes and proxy. */
+function pipNeeds(entry: Entry, nodeEnv: Environment, writable: readonly string[]): LauncherNeeds {
+  const configHome = nodeEnv['XDG_CONFIG_HOME'] ?? path.join(nodeEnv['HOME'] ?? '/', '.config')
+  const files = [path.join(configHome, 'pip/pip.conf'), '/etc/pip.conf']
+    .map(realPath)
+    .filter((real) => ![real, ...real.symlinks].some((each) => isWithinAny(each.path, writable)))
+    .map((real) => parseIni(readHead(real.path)))
+  const urlsOf = (variable: string, key: string): string[] =>
+    [nodeEnv[variable], ...files.map((settings) => settings[key])].flatMap(indexUrls)
+  const [main = pypi] = urlsOf('PIP_INDEX_URL', 'index-url')
+  const extra = urlsOf('PIP_EXTRA_INDEX_URL', 'extra-index-url')
+  const named = indexesOf(entry, ['PIP_INDEX_URL'], ['PIP_EXTRA_INDEX_URL'])
+  return {
+    ...nothing,
+    env: {
+      ...(!named.hasMain && { PIP_INDEX_URL: withoutCredentials(main) }),
+      ...(extra.length > 0 && { PIP_EXTRA_INDEX_URL: extra.map(withoutCredentials).join(' ') }),
+    },
+    nodeHosts: hostsOf([...(named.hasMain ? [] : [main]), ...extra]),
+    entryHosts: named.hosts,
+    proxy: proxyVariables({ http: urlsOf('PIP_PROXY', 'proxy')[0] }),
+    commands: ['uv', 'git', ...pythonsOn(nodeEnv['PATH'] ?? '')],
   }
 }
 
@@ -143,32 +238,6 @@ function pythonsOn(searchPath: string): string[] {
   const names = ['python', 'python3', ...Array.from({ length: 13 }, (_, index) => `python3.${index + 8}`)]
   const folders = searchPath.split(':').filter((folder) => path.isAbsolute(folder))
   return folders.flatMap((folder) => names.map((name) => path.join(folder, name))).filter((file) => existsSync(file))
-}
-
-type Indexes = { readonly main: readonly string[]; readonly extra: readonly string[]; readonly proxy: Environment }
-
-function uvIndexes(settings: Readonly<Record<string, unknown>>): Indexes {
-  const tables = [settings['index']].flat().filter(isObject)
-  const urls = (isDefault: boolean): unknown[] =>
-    tables.filter((each) => (each['default'] === true) === isDefault && !each['explicit']).map((each) => each['url'])
-  return {
-    main: [...urls(true), settings['index-url']].flatMap(indexUrls),
-    extra: [...urls(false), settings['extra-index-url']].flat().flatMap(indexUrls),
-    proxy: proxyVariables({
-      http: settings['http-proxy'],
-      https: settings['https-proxy'],
-      bypass: settings['no-proxy'],
-    }),
-  }
-}
-
-function pipIndexes(text: string): Indexes {
-  const settings = parseIni(text)
-  return {
-    main: indexUrls(settings['index-url']),
-    extra: indexUrls(settings['extra-index-url']),
-    proxy: proxyVariables({ http: settings['proxy'] }),
-  }
 }
 
 function proxyVariables(settings: { http: unknown; https?: unknown; bypass?: unknown }): Environment {

@@ -17,6 +17,7 @@ import { childEnvironment } from '../child/environment.ts'
 import { launcherHome } from '../child/launcher-home.ts'
 import { signalGroup } from '../child/process-group.ts'
 import { spawnIsolated } from '../child/spawn-isolated.ts'
+import { warnOfSettings } from '../site/settings.ts'
 import { commandLine, type OwnNetwork, type Source } from './command-line.ts'
 import { denialIn, hiddenFile, missedInHome } from './denials.ts'
 import { proxyRefusal, type EgressPolicy } from './egress-rules.ts'
@@ -34,7 +35,7 @@ import { homeLinksOf } from './home-links.ts'
 import { homeOf } from './homes.ts'
 import { SandboxRefusal, type SandboxHost } from './host.ts'
 import { withLayer } from './layer.ts'
-import { launcherNeeds, type LauncherNeeds } from './launchers.ts'
+import { launcherNeeds, settingWarnings, type LauncherNeeds } from './launchers.ts'
 import { MemoryLimit } from './memory-limit.ts'
 import { mountAround, planMounts, withMoved, type Mount } from './mount-plan.ts'
 import { forwardedMax, nameServerAddress, planNetwork, proxyAddress } from './network-plan.ts'
@@ -51,6 +52,8 @@ import { versionManagerNeeds, type ManagerNeeds } from './version-managers.ts'
 
 /** One run of a stdio server under bubblewrap, with its network and its memory limit. */
 export class Sandbox implements Confinement {
+  /** The node's settings of npm or uv that do not apply here. Known after `spawn`. */
+  settingWarnings: readonly string[] = []
   readonly #options: ChildOptions
   readonly #settings: SandboxSettings
   readonly #host: SandboxHost
@@ -170,11 +173,12 @@ export class Sandbox implements Confinement {
     const searchPath = link.env['PATH'] ?? process.env['PATH'] ?? ''
     const program = findOnPath(link.command, searchPath, cwd)
     if (program === null) throw Object.assign(new Error('command not found'), { code: 'ENOENT' })
-    const launcher = launcherNeeds(link, program, process.env, this.#settings.write)
+    const launcher = launcherNeeds(link, this.#options.site, process.env, this.#settings)
     const managers = versionManagerNeeds(program, searchPath, cwd, process.env)
     const home = homeOf(this.#host.dataDir, server)
     this.#home = link.env['HOME'] ?? home
     const mounts = (this.#mounts = this.#planMounts(home, launcher, managers))
+    this.#warnOfSettings(launcher, mounts)
     const gpus = link.gpus && gpuAccess(link.gpus)
     if (gpus !== undefined && gpus.missing.length > 0) {
       const advice = `the sandbox found no NVIDIA device file for ${link.gpus === 'all' ? 'any GPU' : `GPU ${gpus.missing.join(', ')}`}; load the driver on the node, or set sandbox: false for another kind of device`
@@ -217,6 +221,15 @@ export class Sandbox implements Confinement {
     if (child.pid !== undefined) limit?.watch(child.pid, clock, () => this.#stop(limit.reason))
     log.info('sandbox-started', { group: child.pid, network, memoryLimit: limit?.method ?? 'none' })
     return child
+  }
+
+  #warnOfSettings(launcher: LauncherNeeds, mounts: readonly Mount[]): void {
+    const { site, link } = this.#options
+    this.settingWarnings = site === undefined ? [] : settingWarnings(launcher, site, mounts)
+    // An install reports them once, and they travel with its package.
+    if (link.package === undefined) warnOfSettings(this.settingWarnings, this.#options)
+    for (const advice of [...this.settingWarnings, ...(link.package?.warnings ?? [])])
+      this.#reports.onRefusal?.({ kind: 'other', target: null, advice, isAllowable: false })
   }
 
   #planMounts(home: string, launcher: LauncherNeeds, managers: ManagerNeeds): Mount[] {

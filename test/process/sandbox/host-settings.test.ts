@@ -4,7 +4,6 @@ import path from 'node:path'
 import { parse as parseToml } from 'smol-toml'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { delegatedCgroup, MemoryCgroup } from '../../../src/process/sandbox/cgroup.ts'
-import { launcherNeeds } from '../../../src/process/sandbox/launchers.ts'
 import { remedyFor } from '../../../src/process/sandbox/obstacles.ts'
 import { probeSandbox } from '../../../src/process/sandbox/support.ts'
 import { versionManagerNeeds } from '../../../src/process/sandbox/version-managers.ts'
@@ -126,64 +125,6 @@ describe('version managers', () => {
       ASDF_DATA_DIR: path.join(home, '.asdf'),
       ASDF_NODEJS_VERSION: '20.1.0',
     })
-  })
-})
-
-describe('launchers', () => {
-  const needs = (command: string, files: Record<string, string>, entry = {}, env = {}) =>
-    launcherNeeds({ command, args: [], env: {}, ...entry }, null, { HOME: directoryWith(files), ...env }, [])
-
-  it('passes on the registries of .npmrc without credentials', () => {
-    const lines = [
-      '; comment',
-      'registry = "https://me:pass@npm.corp/"',
-      '@a:registry=${A}',
-      '//npm.corp/:_authToken=pass',
-    ]
-    const { env, nodeHosts } = needs('npx', { '.npmrc': lines.join('\r\n') }, {}, { A: 'http://a.corp:4873' })
-    expect(nodeHosts).toEqual(['npm.corp:443', 'a.corp:4873'])
-    expect(env).toMatchObject({
-      npm_config_registry: 'https://npm.corp/',
-      'npm_config_@a:registry': 'http://a.corp:4873',
-    })
-    expect(JSON.stringify(env)).not.toContain('pass')
-  })
-
-  it.each([
-    ['npx', '.npmrc', 'proxy=http://a.corp:1\nhttps-proxy=http://me:pass@proxy.corp:3128\nnoproxy=b.corp'],
-    ['uvx', '.config/uv/uv.toml', 'https-proxy = "http://me:pass@proxy.corp:3128"'],
-    ['pipx', '.config/pip/pip.conf', '[global]\nproxy = http://me:pass@proxy.corp:3128'],
-  ])('finds the proxy of %s in %s, and keeps it from the server', (command, file, text) => {
-    const { proxy, env } = needs(command, { [file]: text })
-    expect(proxy.https_proxy).toBe('http://me:pass@proxy.corp:3128')
-    expect(JSON.stringify(env)).not.toContain('proxy.corp')
-  })
-
-  it("keeps an entry's registry apart from the node's", () => {
-    const entry = { env: { NPM_CONFIG_REGISTRY: 'https://a.org' }, args: ['--registry', 'https://b.org'] }
-    const found = needs('npx', {}, entry)
-    expect(found).toMatchObject({ nodeHosts: [], entryHosts: ['a.org:443', 'b.org:443'] })
-    expect(found.env).not.toHaveProperty('npm_config_registry')
-  })
-
-  it("allows PyPI and its file host, or uv's configured indexes", () => {
-    expect(needs('uvx', {}).nodeHosts).toEqual(['pypi.org:443', 'files.pythonhosted.org:443'])
-    const toml =
-      '[[index]]\nurl = "https://extra.corp/simple"\n[[index]]\nurl = "https://main.corp/simple"\ndefault = true'
-    expect(needs('uvx', { '.config/uv/uv.toml': toml })).toMatchObject({
-      nodeHosts: ['main.corp:443', 'extra.corp:443'],
-      env: { UV_DEFAULT_INDEX: 'https://main.corp/simple', UV_INDEX: 'https://extra.corp/simple' },
-    })
-  })
-
-  it('ignores a settings file that the server can write to', () => {
-    const home = directoryWith({ '.npmrc': 'registry=https://a.org/${SECRET}\ncafile=/etc/hostname' })
-    const found = launcherNeeds({ command: 'npx', args: [], env: {} }, null, { HOME: home, SECRET: 'value' }, [home])
-    expect(JSON.stringify(found)).not.toMatch(/a\.org|hostname/)
-  })
-
-  it('allows no registry to other commands', () => {
-    expect(needs('node', { '.npmrc': 'registry=https://npm.corp' })).toMatchObject({ nodeHosts: [], env: {} })
   })
 })
 

@@ -125,7 +125,7 @@ export async function prepareLaunch(
       const copy = await copyOf(layer === undefined ? account : baseAccount)
       copies.touch(layer ?? copy)
       const isRepair = await repairIfDue(copy, outcome)
-      const { own, isInVolume = false, isRewritten, shownAt, notice } = notesOf(copy)
+      const { own, isInVolume = false, isRewritten, shownAt, notice, warnings } = notesOf(copy)
       const place = link.env[volumeVariable] ?? ''
       if (isInVolume && own !== null) {
         // Files that name their own copy differ from node to node.
@@ -140,7 +140,9 @@ export async function prepareLaunch(
       const located = installed
         ? installedLink({ ...link, cwd }, code, installed)
         : uploadedLink(link, code, isInVolume ? placeInVolume(place) : code)
-      return located.package ? { ...located, package: { ...located.package, layer, shownAt, notice } } : located
+      return located.package
+        ? { ...located, package: { ...located.package, layer, shownAt, notice, warnings } }
+        : located
     },
   }
 }

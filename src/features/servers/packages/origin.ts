@@ -22,20 +22,21 @@ const originSchema = z.object({
   files: z.array(z.string()),
   /** For the server's log, at each start. */
   notice: z.string().max(10_000).optional(),
+  /** The node's settings that did not apply to the install. */
+  warnings: z.array(z.string()).optional(),
 })
 
 export type Origin = z.output<typeof originSchema>
 
 /** What a copy remembers of its origin. */
-export type Placement = { readonly shownAt?: string; readonly isRewritten?: true; readonly notice?: string }
+export type Placement = { readonly shownAt?: string; readonly isRewritten?: true } & Pick<Origin, 'notice' | 'warnings'>
 
 const originBytesMax = 2 ** 25
 const textBytesMax = 2 ** 26
 
 /** Adapts the new copy in `staged`, which is about to become `code`. */
 export function placeCopy(staged: string, code: string, isSandboxed: boolean): Placement {
-  const { builtAt, files, notice } = originOf(staged)
-  const told = notice === undefined ? {} : { notice }
+  const { builtAt, files, ...told } = originOf(staged)
   if (builtAt === undefined) return told
   if (isSandboxed && path.resolve(builtAt).startsWith(`${sandboxCache}/`))
     return { ...told, shownAt: path.resolve(builtAt) }

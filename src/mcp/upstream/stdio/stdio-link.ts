@@ -12,6 +12,7 @@ import type { UpstreamLimits } from '../limits.ts'
 import { notSent, oversized } from '../connection/unanswered.ts'
 import { describeSpawnFailure, describeStartFailure } from '../../../process/child/spawn-failure.ts'
 import { SandboxRefusal } from '../../../process/sandbox/host.ts'
+import { toolOf } from '../../../process/site/tools.ts'
 import { resultBulk } from '../../protocol/bulk.ts'
 import { contentOf, type RawMessage } from '../../../std/large-json.ts'
 import { byteLengthOf } from '../../../std/response-writer.ts'
@@ -66,11 +67,26 @@ class StdioLink implements Link {
     this.#options = options
     this.#events = events
     assert(!options.server.sandbox || options.confine !== undefined, 'a server with a sandbox is confined')
-    if (options.locate === undefined) this.#queueStart()
+    if (options.locate === undefined) this.#prepareStart()
     else
       this.#locating = options.locate(options, this.#outcome).then(
         (link) => {
           this.#options = { ...options, link }
+          if (!this.#hasEnded) this.#prepareStart()
+        },
+        (error: unknown) => this.#end(options.mask(describeStartFailure(error))),
+      )
+  }
+
+  #prepareStart(): void {
+    const options = this.#options
+    const tool = toolOf(options.link.command)
+    if (tool === null) return this.#queueStart()
+    import('../../../process/site/settings.ts')
+      .then(({ withSiteSettings }) => withSiteSettings(tool, options))
+      .then(
+        (prepared) => {
+          this.#options = prepared
           if (!this.#hasEnded) this.#queueStart()
         },
         (error: unknown) => this.#end(options.mask(describeStartFailure(error))),

@@ -9,7 +9,8 @@ import { readLauncherCommand } from '../../../../model/launcher-command.ts'
 import { describeError, OperatingError } from '../../../../model/operating-error.ts'
 import { installTimeoutMsDefault } from '../../../../model/package.ts'
 import { installedToolsOf } from '../../../../process/sandbox/installed-tools.ts'
-import { readHead } from '../../../../process/sandbox/real-path.ts'
+import { npmVariables } from '../../../../process/site/npmrc.ts'
+import { siteSettingsOf, warnOfSettings, type SiteSettings } from '../../../../process/site/settings.ts'
 import { removeNoFollow } from '../../../../std/no-follow.ts'
 import { packTree, scanDirectory } from '../archive.ts'
 import type { PackageTree } from '../core/tree.ts'
@@ -65,8 +66,12 @@ export async function install(order: InstallOrder, ports: InstallPorts): Promise
     const { command } = workspace.subject.link
     const optOut = order.origin === 'file' ? 'set package: false' : 'use --no-package'
     const ending = `${runtime}; to run ${path.basename(command)} itself on each node, ${optOut}`
-    return { kind: 'failed', error: text + remedy + ending, output }
+    const warnings = Array.from(workspace.warnings, (each) => `; ${each}`)
+      .join('')
+      .slice(0, errorLengthMax)
+    return { kind: 'failed', error: text + remedy + warnings + ending, output }
   } finally {
+    warnOfSettings([...(workspace?.warnings ?? [])], ports)
     removeNoFollow(Buffer.from(order.scratch), ports.stopping).catch(
       (error: unknown) => ports.stopping.aborted || ports.log.warn('package-files-stay', { error }),
     )
@@ -102,11 +107,14 @@ class Attempt {
     const advice = (): string =>
       `it was still ${this.#step} after ${timeoutMs / 1000} s; check the registry, or raise package.timeoutMs`
     this.#enter('resolving')
-    const installer = await this.#installer()
+    const { subject } = this.#workspace
+    const site = await siteSettingsOf(subject.command.installer, { ...subject, clock }, process.env)
+    this.#workspace.site = site
+    const installer = await this.#installer(site)
     const earlier = builds === undefined ? null : (await blobs.read(builds.lock)).toString()
     let lock: string
     try {
-      lock = await this.#within(timeoutMs, advice, (signal) => this.#resolve(installer, earlier, signal))
+      lock = await this.#within(timeoutMs, advice, (signal) => this.#resolve(installer, site, earlier, signal))
     } catch (error) {
       if (basis === undefined || this.#order.signal.aborted) throw error
       return {
@@ -130,7 +138,12 @@ class Attempt {
     return { kind: 'installed', package: { ...named, python, lock: stored, builds: { [kind]: build } } }
   }
 
-  async #resolve(installer: Installer, earlier: string | null, signal: AbortSignal): Promise<string> {
+  async #resolve(
+    installer: Installer,
+    site: SiteSettings,
+    earlier: string | null,
+    signal: AbortSignal,
+  ): Promise<string> {
     const search = new AbortController()
     const late = (): void => search.abort(failure(`the registry did not answer within ${searchTimeoutMs / 1000} s`))
     const timer = this.#order.basis && this.#ports.clock.after(searchTimeoutMs, late)
@@ -140,18 +153,18 @@ class Attempt {
     }
     try {
       const either = AbortSignal.any([signal, search.signal])
-      if (earlier === null) await refuseOwnTools(this.#workspace.subject, installer, either)
+      if (earlier === null) await refuseOwnTools(this.#workspace.subject, site, installer, either)
       return await installer.resolve(earlier, { signal: either, onChosen })
     } finally {
       timer?.cancel()
     }
   }
 
-  async #installer(): Promise<Installer> {
-    const { server, command } = this.#workspace.subject
+  async #installer(site: SiteSettings): Promise<Installer> {
+    const { server } = this.#workspace.subject
     const { builds } = this.#order
-    if (command.installer === 'npm') return npmInstaller(this.#workspace)
-    return uvInstaller(this.#workspace, builds === undefined ? null : (await runtimeOf(builds, server)).program)
+    if (site.tool === 'npm') return npmInstaller(this.#workspace, site)
+    return uvInstaller(this.#workspace, site, builds === undefined ? null : (await runtimeOf(builds, server)).program)
   }
 
   #enter(step: InstallStep): void {
@@ -187,8 +200,9 @@ class Attempt {
       : await filesWith(secrets, code, tree)
     if (leak !== undefined)
       throw failure(`the install has written a registry's credential to ${leak}, so its result was discarded`)
-    if (builtAt !== undefined || notice !== undefined) {
-      const origin: Origin = { builtAt, notice, files: await filesWith(builtAt ? [builtAt] : [], code, tree) }
+    const warnings = this.#workspace.warnings.size === 0 ? undefined : [...this.#workspace.warnings]
+    if ((builtAt ?? notice ?? warnings) !== undefined) {
+      const origin: Origin = { builtAt, notice, warnings, files: await filesWith(builtAt ? [builtAt] : [], code, tree) }
       const text = JSON.stringify(origin)
       await removeNoFollow(Buffer.from(path.join(code, originFile)))
       fs.writeFileSync(path.join(code, originFile), text, { flag: 'wx' })
@@ -227,11 +241,18 @@ async function filesWith(texts: readonly string[], root: string, tree: PackageTr
 /** The registry's package of that name may be anybody's. */
 async function refuseOwnTools(
   { server, link }: InstallSubject,
+  site: SiteSettings,
   installer: Installer,
   signal: AbortSignal,
 ): Promise<void> {
   const env = server.sandbox ? process.env : { ...process.env, ...link.env }
-  for (const tool of installedToolsOf(link, { env, read: readHead }, server.sandbox ? null : process.cwd()))
+  const { prefix } = server.sandbox ? {} : npmVariables(link.env)
+  for (const tool of installedToolsOf(
+    link,
+    { ...site, ...(prefix && { prefix }) },
+    env,
+    server.sandbox ? null : process.cwd(),
+  ))
     if ((await installer.isFromRegistry?.(tool, signal)) !== true)
       throw failure(
         `${tool.name} is installed on the node, at ${tool.path}, and ${path.basename(link.command)} would run that, which cannot become a package; for the registry's package of that name, write ${tool.name}@latest`,

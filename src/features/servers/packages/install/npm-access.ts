@@ -7,43 +7,56 @@
 import { createHash } from 'node:crypto'
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
-import { readHead } from '../../../../process/sandbox/real-path.ts'
-import { expanded, nodePrefixOf, npmPolicyIn, npmSettingsOf } from '../../../../process/sandbox/site-settings.ts'
-import { npmVariables, withoutUrlCredentials, type NpmSettings } from '../../../../process/sandbox/site-settings.ts'
-import { findOnPath } from '../../../../process/sandbox/support.ts'
+import { isProxyKey, isRegistryKey, type NpmSite } from '../../../../process/site/npm.ts'
+import { asVariables, expanded, npmVariables, only, type NpmSettings } from '../../../../process/site/npmrc.ts'
+import { withoutUrlCredentials } from '../../../../process/site/secrets.ts'
+import { withheldSecret } from '../../../../process/site/settings.ts'
 import type { InstallSubject } from './workspace.ts'
 
 export type NpmAccess = {
   /** The node's settings that npm would not find by itself. A registry's URL may contain a password. */
   readonly settings: NpmSettings
+  /** Those that install scripts need with their password. */
+  readonly proxies: NpmSettings
+  /** They name the node's files of settings. */
+  readonly variables: Readonly<Record<string, string>>
   readonly credentials: NpmSettings
+  readonly warnings: readonly string[]
   readonly scriptShell: string
 }
 
-const credentialKey = /^(?:\/\/.+:)?(?:_auth|_authToken|_password|username)$/i
-const registryKey = /^(?:@.+:)?registry$/
+const isCredentialKey = (key: string): boolean =>
+  /^(?:\/\/.+:)?(?:_auth|_authToken|_password|username|certfile|keyfile)$/i.test(key)
 
-export function npmAccessOf({ server, link, command }: InstallSubject): NpmAccess {
-  const shared = Object.fromEntries(Object.entries(link.env).filter(([, value]) => !value.includes('${personal:')))
+export function npmAccessOf({ server, link, command }: InstallSubject, site: NpmSite): NpmAccess {
+  const shared = only(link.env, (_, value) => !value.includes('${personal:'))
   const fromEntry = npmVariables(shared)
   const flagged: NpmSettings = Object.fromEntries(command.options.map((option) => option.slice(2).split(/=(.*)/s)))
-  const { env } = process
-  const written = npmSettingsOf({ env, read: readHead }, nodePrefixOf(findOnPath('npm', env['PATH'] ?? '', '/'), env))
-  const fromNode = expanded(written, { ...env, ...shared })
   // The node's file may say which variable holds a registry's token, and the entry may set that.
-  const ofEntry = Object.entries(written).filter(([, value]) => /^\$\{\w+\??\}$/.test(value))
-  const inherited = only(server.sandbox ? expanded(Object.fromEntries(ofEntry), shared) : fromNode, credentialKey)
-  const effective = { ...fromNode, ...fromEntry, ...flagged }
+  const fromNode = expanded(site.written, { ...process.env, ...shared })
+  const ofEntry = only(site.written, (_, value) => /^\$\{\w+\??\}$/.test(value))
+  const inherited = only(server.sandbox ? expanded(ofEntry, shared) : fromNode, isCredentialKey)
+  const settings = {
+    ...site.settings,
+    ...only(fromNode, (key) => isRegistryKey(key) && site.origins.get(key) !== 'file'),
+  }
+  const effective = { ...settings, ...fromEntry, ...flagged }
   const registry = registryOf(command.specs[0] ?? '', effective)
   const token = shared['NPM_TOKEN']
+  // A sandbox passes them on by itself. Otherwise, npm does not see the node's variables or its directory.
+  const isMissing = (key: string): boolean => !server.sandbox && site.origins.get(key) !== 'file' && !(key in fromEntry)
+  const isWritten = (key: string): boolean =>
+    isRegistryKey(key) ? !server.sandbox : isMissing(key) && !isProxyKey(key)
   return {
-    // A sandbox finds them by itself. Otherwise, npm does not see the node's variables or its directory.
-    settings: server.sandbox ? {} : { ...npmPolicyIn(expanded(written, env)), ...only(fromNode, registryKey) },
+    settings: only(settings, isWritten),
+    proxies: only(settings, (key) => isMissing(key) && isProxyKey(key)),
+    variables: asVariables(only(site.places, (key) => isMissing(key) && /^(?:prefix|\w+config)$/.test(key))),
     credentials: {
       ...(token && registry !== null && { [`${registry}:_authToken`]: token }),
       ...inherited,
-      ...only(fromEntry, credentialKey),
+      ...only(fromEntry, isCredentialKey),
     },
+    warnings: Object.keys(only(site.secrets, isMissing)).map((key) => withheldSecret('npm', key)),
     scriptShell: effective['script-shell'] ?? 'sh',
   }
 }
@@ -54,10 +67,6 @@ function registryOf(spec: string, settings: NpmSettings): string | null {
   if (!URL.canParse(url)) return null
   const { host, pathname } = new URL(url)
   return `//${host}${pathname.replace(/\/?$/, '/')}`
-}
-
-function only(settings: NpmSettings, keys: RegExp): NpmSettings {
-  return Object.fromEntries(Object.entries(settings).filter(([key]) => keys.test(key)))
 }
 
 /** npm's cache records the URL of each request, and the headers on which the answer varies. A record is its hash, a tab and JSON. */

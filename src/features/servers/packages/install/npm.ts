@@ -11,7 +11,9 @@ import { existsSync, lstatSync, mkdirSync, rmSync, writeFileSync } from 'node:fs
 import path from 'node:path'
 import type { LauncherCommand } from '../../../../model/launcher-command.ts'
 import { npmArchiveOf } from '../../../../process/sandbox/installed-tools.ts'
-import { npmrcOf, withoutUrlCredentials } from '../../../../process/sandbox/site-settings.ts'
+import type { NpmSite } from '../../../../process/site/npm.ts'
+import { asVariables, npmrcOf, only } from '../../../../process/site/npmrc.ts'
+import { withoutUrlCredentials } from '../../../../process/site/secrets.ts'
 import { removeNoFollow } from '../../../../std/no-follow.ts'
 import { anyKind, runtimeOf } from '../runtime.ts'
 import { urlCredentialsIn, type Installed, type Installer } from './installer.ts'
@@ -40,10 +42,11 @@ case "$2" in *${serverMark}*) exit ;; esac
 exec "$QUORATE_SHELL" "$@"
 `
 
-export function npmInstaller(workspace: Workspace): Installer {
+export function npmInstaller(workspace: Workspace, site: NpmSite): Installer {
   const { code, home, project, cache, settings, tokens, subject } = workspace
   const { command } = subject
-  const access = npmAccessOf(subject)
+  const access = npmAccessOf(subject, site)
+  for (const warning of access.warnings) workspace.warnings.add(warning)
   const given = [...command.specs, ...command.options, ...Object.values({ ...access.settings, ...settings })]
   for (const token of given.flatMap(urlCredentialsIn)) tokens.add(token)
   for (const [key, token] of Object.entries(access.credentials)) if (!key.endsWith('username')) tokens.add(token)
@@ -54,7 +57,9 @@ export function npmInstaller(workspace: Workspace): Installer {
     // Each node installs from its own registry or mirror, and none has the directory that a path names.
     ['--omit-lockfile-registry-resolved', '--install-links', '--install-strategy=hoisted'],
   ].flat()
-  const common = { npm_config_fetch_retries: '1', npm_config_fetch_retry_mintimeout: '1000', ...settings }
+  // A registry that is down should fail the install soon, unless the site has chosen otherwise.
+  const retries = only({ 'fetch-retries': '1', 'fetch-retry-mintimeout': '1000' }, (key) => !(key in site.settings))
+  const common = { ...asVariables(retries), ...access.variables, ...settings }
   // npm 10 prepares a git repository even so, and the repository's own .npmrc could name any program as git.
   const withoutScripts = { ...common, npm_config_ignore_scripts: 'true', npm_config_git: 'git' }
   const write = (folder: string, name: string, text: string): void =>
@@ -84,13 +89,13 @@ export function npmInstaller(workspace: Workspace): Installer {
     await npm('install', ['--prefer-offline'], mirrors, signal)
     await removeNoFollow(Buffer.from(path.join(project, 'node_modules')))
     removeCredentialsFromCache(cache)
-    write(project, '.npmrc', withoutUrlCredentials(npmrcOf(access.settings)))
+    write(project, '.npmrc', withoutUrlCredentials(npmrcOf(access.settings)) + npmrcOf(access.proxies))
     return mirrors
   }
 
   function writeProject(): void {
     writeFileSync(shell, scriptShell, { mode: 0o700 })
-    write(project, '.npmrc', npmrcOf({ ...access.settings, ...access.credentials }))
+    write(project, '.npmrc', npmrcOf({ ...access.settings, ...access.proxies, ...access.credentials }))
     write(project, 'package.json', manifestOf('{}'))
   }
 
@@ -147,7 +152,12 @@ export function npmInstaller(workspace: Workspace): Installer {
         const place = /^npm info run \S+ \w+ (node_modules\/\S+)/.exec(line)?.[1]
         if (place !== undefined) ran.add(place)
       }
-      const variables = { ...localHeaders(), ...env, ...mirrors, QUORATE_SHELL: access.scriptShell }
+      const variables = {
+        ...(!('nodedir' in site.settings) && localHeaders()),
+        ...env,
+        ...mirrors,
+        QUORATE_SHELL: access.scriptShell,
+      }
       await workspace.run(subject.link.command, args, variables, signal, onLine)
       workspace.adopt(path.join(cache, folder))
       if (workspace.read(`${main.own}/package.json`) === null)

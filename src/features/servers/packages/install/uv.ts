@@ -6,22 +6,21 @@
 import { readdirSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { isRegistryToken } from '../../../../model/launcher-command.ts'
-import { uvPolicyVariables, withoutUrlCredentials } from '../../../../process/sandbox/site-settings.ts'
+import { withoutUrlCredentials } from '../../../../process/site/secrets.ts'
+import { withheldSecret, yieldsTo } from '../../../../process/site/settings.ts'
+import type { UvSite } from '../../../../process/site/uv.ts'
 import { pythonKind } from '../runtime.ts'
 import { urlCredentialsIn, type Installed, type Installer } from './installer.ts'
 import { failure, type Workspace } from './workspace.ts'
 
 /** `interpreter` is set for a further build of a package. Otherwise uvx chooses one. */
-export function uvInstaller(workspace: Workspace, interpreter: string | null): Installer {
+export function uvInstaller(workspace: Workspace, site: UvSite, interpreter: string | null): Installer {
   const { home, cache, cacheAsSeen, settings, tokens, subject } = workspace
   const { specs, options, runtimeOption } = subject.command
-  const isIndex = (name: string): boolean =>
-    /^UV_(?:DEFAULT_INDEX|INDEX|(?:EXTRA_)?INDEX_URL|INDEX_\w+_(?:USERNAME|PASSWORD))$/.test(name)
-  // A sandbox finds the node's indexes by itself, and a build's code must not see their credentials there.
-  const fromNode = subject.server.sandbox ? [] : Object.entries(process.env).filter(([name]) => isIndex(name))
+  // A sandbox passes on the node's settings by itself, and a build's code must not see their credentials there.
+  const fromNode = subject.server.sandbox ? [] : nodeVariablesFor(workspace, site)
   const fromEntry = Object.entries(subject.link.env).filter(([name]) => name.startsWith('UV_') && isRegistryToken(name))
   const env: Record<string, string> = {
-    ...uvPolicyVariables(process.env),
     ...(Object.fromEntries([...fromNode, ...fromEntry]) as Record<string, string>),
     ...settings,
     UV_CACHE_DIR: cacheAsSeen,
@@ -71,6 +70,17 @@ export function uvInstaller(workspace: Workspace, interpreter: string | null): I
       }
     },
   }
+}
+
+/** With these, uv finds the node's files by itself. */
+function nodeVariablesFor({ settings, warnings }: Workspace, site: UvSite): [string, string | undefined][] {
+  for (const name of site.secretVariables) warnings.add(withheldSecret('uv', name))
+  const isNeeded = (name: string): boolean =>
+    /^XDG_(?:CONFIG_(?:HOME|DIRS)|DATA_HOME)$/.test(name) || (name.startsWith('UV_') && isRegistryToken(name))
+  return [
+    ...Object.entries(process.env).filter(([name]) => isNeeded(name)),
+    ...Object.entries({ ...site.places, ...site.variables }).filter(([name]) => !yieldsTo(settings, name)),
+  ]
 }
 
 const normalized = (name: string): string => name.toLowerCase().replaceAll(/[-_.]+/g, '-')

@@ -8,10 +8,13 @@ import path from 'node:path'
 import { stripVTControlCharacters } from 'node:util'
 import { makeMask, type Mask } from '../../../../mcp/upstream/mask.ts'
 import { homeOf } from '../../../../process/sandbox/homes.ts'
+import type { Sandbox } from '../../../../process/sandbox/sandbox.ts'
 import type { SandboxHost } from '../../../../process/sandbox/host.ts'
-import { Child, type ChildOptions, type Confinement } from '../../../../process/child/child-process.ts'
+import { Child, type ChildOptions } from '../../../../process/child/child-process.ts'
 import { lastWordsOf } from '../../../../process/child/last-words.ts'
 import { describeSpawnFailure, describeStartFailure } from '../../../../process/child/spawn-failure.ts'
+import type { SiteSettings } from '../../../../process/site/settings.ts'
+import { toolOf } from '../../../../process/site/tools.ts'
 import type { ConfiguredServer } from '../../../../model/configured-server.ts'
 import type { ServerName } from '../../../../model/ids.ts'
 import { isInstallSetting, sourceHostsOf, type LauncherCommand } from '../../../../model/launcher-command.ts'
@@ -58,6 +61,9 @@ export class Workspace {
   readonly output: string[] = []
   /** As `HOST:PORT`. */
   readonly refusedHosts = new Set<string>()
+  /** The node's settings of the installer, once it has been asked, and those that do not apply. */
+  site: SiteSettings | undefined
+  readonly warnings = new Set<string>()
   readonly #root: string
   readonly #ports: ProcessPorts
 
@@ -128,17 +134,19 @@ export class Workspace {
     const ended = deferred<string>()
     // Under the server's own name, the process would be killed with a replica, and count as one of its processes.
     const recordName = `${options.server.name}.install` as ServerName
+    const sandbox = confinement?.(onStderr)
     let child: Child
     try {
       child = new Child(
         { ...options, server: { ...options.server, name: recordName }, onStderr },
         { output, drained: () => undefined, ended: ended.resolve },
-        confinement?.(onStderr),
+        sandbox,
       )
     } catch (error) {
       const isSpawn = error instanceof Error && 'code' in error
       throw failure(`${program} ${isSpawn ? describeSpawnFailure(error, options.link) : describeStartFailure(error)}`)
     }
+    for (const warning of sandbox?.settingWarnings ?? []) this.warnings.add(warning)
     // A script that asks a question must not wait for the answer.
     child.closeInput()
     const abort = (): void => ended.resolve('was stopped')
@@ -176,13 +184,14 @@ export class Workspace {
     const place = { directory: this.cache, shownAt: this.cacheAsSeen, programs: [] }
     const link = { ...given, command, args, env, cwd: this.project, package: place }
     const { trustDomain: _domain, ...rest } = server
-    return { server: { ...rest, volume: null, link }, link, mask: this.mask, records, limits, clock, log }
+    const site = toolOf(command) === null ? undefined : this.site
+    return { server: { ...rest, volume: null, link }, link, site, mask: this.mask, records, limits, clock, log }
   }
 
-  async #confinement(options: ChildOptions): Promise<((onStderr: (text: string) => void) => Confinement) | undefined> {
+  async #confinement(options: ChildOptions): Promise<((onStderr: (text: string) => void) => Sandbox) | undefined> {
     const { sandbox, package: settings } = this.subject.server
     if (!sandbox) return undefined
-    const { Sandbox } = await import('../../../../process/sandbox/sandbox.ts')
+    const loaded = await import('../../../../process/sandbox/sandbox.ts')
     const node = this.#ports.sandboxHost
     const host: SandboxHost = {
       dataDir: this.#root,
@@ -196,7 +205,7 @@ export class Workspace {
       allowHosts: [...sandbox.allowHosts, ...(settings?.installHosts ?? []), ...sourceHostsOf(this.subject.command)],
       memory: sandbox.memory && Math.max(sandbox.memory, memoryMin),
     }
-    return (onStderr) => new Sandbox({ ...options, onStderr }, confined, host)
+    return (onStderr) => new loaded.Sandbox({ ...options, onStderr }, confined, host)
   }
 }
 

@@ -1,0 +1,153 @@
+/**
+ * A site's settings of npm and uv hold wherever a node runs those tools.
+ *
+ * A launcher does not find them by itself: it gets few of the node's variables, an install runs in another directory, and a sandbox
+ * hides the files, which also hold tokens. So before each start the node asks the tool, and passes on everything that is not known to
+ * be a secret or to describe the node's own directories. A setting that we have never heard of therefore holds too. One that is kept
+ * back is named in a warning.
+ *
+ * This file serves a launcher outside a sandbox, and `sandbox/launchers.ts` one inside.
+ */
+import path from 'node:path'
+import { describeError, OperatingError } from '../../model/operating-error.ts'
+import type { Environment } from '../../net/http-client/proxy-settings.ts'
+import type { ChildOptions } from '../child/child-process.ts'
+import { launcherHome } from '../child/launcher-home.ts'
+import { isWithinAny } from '../sandbox/mount-plan.ts'
+import { realPath } from '../sandbox/real-path.ts'
+import { findOnPath } from '../sandbox/support.ts'
+import { ask, type Site } from './ask.ts'
+import { isProxyKey, npmSiteOf, type NpmSite } from './npm.ts'
+import { asVariables, npmVariables, only } from './npmrc.ts'
+import { withoutUrlCredentials } from './secrets.ts'
+import type { Tool } from './tools.ts'
+import { uvSiteOf, type UvSite } from './uv.ts'
+
+export type SiteSettings = NpmSite | UvSite
+
+type Launcher = Pick<ChildOptions, 'server' | 'link' | 'clock'>
+type Variables = Readonly<Record<string, string>>
+
+/** Rejects if the tool cannot read its settings, because nothing may then be installed without them. */
+export async function siteSettingsOf(tool: Tool, launcher: Launcher, env: Environment): Promise<SiteSettings> {
+  const { sandbox } = launcher.server
+  const writable = sandbox ? sandbox.write.map((each) => realPath(each).path) : []
+  const isUntrusted = (file: string): boolean => {
+    const real = realPath(file)
+    return [real, ...real.symlinks].some((each) => isWithinAny(each.path, writable))
+  }
+  const program = programOf(tool, launcher, env)
+  const runtime = tool === 'npm' ? findOnPath('node', env['PATH'] ?? '', '/') : null
+  const mayRun = program !== null && ![program, runtime ?? program].some(isUntrusted)
+  // RUST_LOG would replace the log that --verbose asks for.
+  const site: Site = {
+    env,
+    isUntrusted,
+    ask: mayRun ? (args) => ask(program, args, { ...env, RUST_LOG: undefined }, launcher.clock) : null,
+  }
+  try {
+    return await (tool === 'npm' ? npmSiteOf(site) : uvSiteOf(site))
+  } catch (error) {
+    // pnpm, Yarn and Bun work without npm.
+    if (tool === 'npm' && !/(?:^|\/)np[mx]$/.test(launcher.link.command)) return npmSiteOf({ ...site, ask: null })
+    throw new OperatingError('server-failed', `the node's ${tool} cannot read its settings: ${describeError(error)}`)
+  }
+}
+
+/** The question runs outside any sandbox, so a registered entry that needs one does not choose the program. */
+function programOf(tool: Tool, { server, link }: Launcher, env: Environment): string | null {
+  const nodePath = env['PATH'] ?? ''
+  const mayChoose = !server.sandbox || link.sandboxBounds === undefined
+  const launcher = findOnPath(link.command, link.env['PATH'] ?? nodePath, path.resolve(link.cwd ?? '.'))
+  const folder = launcher === null ? null : path.dirname(launcher)
+  const isAllowed = folder !== null && (mayChoose || nodePath.split(':').includes(folder))
+  return (isAllowed ? findOnPath(tool, folder, '/') : null) ?? findOnPath(tool, nodePath, '/')
+}
+
+export const withheld = (tool: Tool, name: string, why: string): string =>
+  `the node's ${tool} setting ${name} does not apply, because ${why}`
+
+export const withheldSecret = (tool: Tool, name: string): string =>
+  withheld(tool, name, "it looks like a secret, which a package's code could read")
+
+/** What a launcher outside a sandbox needs beside the files that it reads itself. The server inherits it, so it has no credential. */
+export function unconfinedNeeds(
+  site: SiteSettings,
+  { server, link }: Pick<Launcher, 'server' | 'link'>,
+  env: Environment,
+): { readonly env: Variables; readonly warnings: readonly string[] } {
+  // These stand for the node's files, and were not chosen by the entry.
+  const standIns: Variables = server.volume?.home ? launcherHome(env) : {}
+  const own = only(
+    link.env,
+    (name, value) => !/^(?:npm_config_userconfig|UV_CONFIG_FILE)$/.test(name) || standIns[name] !== value,
+  )
+  const needs = site.tool === 'npm' ? npmVariablesOf(site, own, standIns) : uvVariablesOf(site, own, env)
+  return { env: { ...needs.env, ...own }, warnings: needs.warnings }
+}
+
+function npmVariablesOf(site: NpmSite, entry: Variables, standIns: Variables): ReturnType<typeof unconfinedNeeds> {
+  const ofEntry = npmVariables(entry)
+  const refersToEntry = (key: string): boolean =>
+    Object.keys(entry).some((name) => site.written[key]?.includes(`\${${name}`))
+  const isMissing = (key: string): boolean =>
+    site.origins.get(key) === 'variable' && !(key in ofEntry) && !refersToEntry(key)
+  const settings = Object.entries(only({ ...site.places, ...site.settings }, isMissing)).map(
+    ([key, value]) => [key, isProxyKey(key) ? value : withoutUrlCredentials(value)] as const,
+  )
+  return {
+    env: {
+      ...only(standIns, (name) => name === 'npm_config_userconfig' && !('userconfig' in ofEntry)),
+      ...asVariables(Object.fromEntries(settings)),
+    },
+    warnings: Object.keys(only(site.secrets, isMissing)).map((key) => withheldSecret('npm', key)),
+  }
+}
+
+function uvVariablesOf(site: UvSite, entry: Variables, env: Environment): ReturnType<typeof unconfinedNeeds> {
+  const variables: Record<string, string> = {
+    ...site.places,
+    ...only(site.variables, (name) => !yieldsTo(entry, name)),
+  }
+  for (const [name, value] of Object.entries(variables)) variables[name] = withoutUrlCredentials(value)
+  const warnings = site.secretVariables.filter((name) => !(name in entry)).map((name) => withheldSecret('uv', name))
+  if (env['XDG_CONFIG_DIRS']) variables['XDG_CONFIG_DIRS'] = env['XDG_CONFIG_DIRS']
+  // XDG_CONFIG_HOME would also move the server's own files, so the user's file is named directly if it is the only one.
+  const folder = env['XDG_CONFIG_HOME'] || path.join(env['HOME'] ?? '/', '.config')
+  const [first, second] = site.files
+  const isFound = folder === path.join(entry['HOME'] ?? env['HOME'] ?? '/', '.config')
+  if (first !== path.join(folder, 'uv/uv.toml') || isFound || 'UV_CONFIG_FILE' in entry || 'XDG_CONFIG_HOME' in entry)
+    return { env: variables, warnings }
+  if (second !== undefined && !('HOME' in entry)) return { env: { ...variables, XDG_CONFIG_HOME: folder }, warnings }
+  if (second !== undefined)
+    warnings.push(
+      withheld('uv', `file ${second}`, `a server with its own home reads only ${first}; use a package or a sandbox`),
+    )
+  return { env: { ...variables, UV_CONFIG_FILE: first }, warnings }
+}
+
+/** Whether the entry sets this variable of uv under its other name. */
+export function yieldsTo(entry: Environment, name: string): boolean {
+  const names = ['UV_DEFAULT_INDEX', 'UV_INDEX_URL']
+  return names.includes(name) && names.some((each) => each in entry)
+}
+
+/** For the server's log and the node's. */
+export function warnOfSettings(
+  warnings: readonly string[],
+  { log, onStderr }: Pick<ChildOptions, 'log' | 'onStderr'>,
+): void {
+  for (const text of warnings) {
+    log.warn('site-setting-withheld', { text })
+    onStderr?.(`quorate: ${text}`)
+  }
+}
+
+/** Prepares the start of a launcher that is not a package. */
+export async function withSiteSettings<Options extends ChildOptions>(tool: Tool, options: Options): Promise<Options> {
+  const site = await siteSettingsOf(tool, options, process.env)
+  if (options.server.sandbox) return { ...options, site }
+  const { env, warnings } = unconfinedNeeds(site, options, process.env)
+  warnOfSettings(warnings, options)
+  return { ...options, link: { ...options.link, env } }
+}
