@@ -30,6 +30,9 @@ const shards = (name: string, count: number, files: readonly string[]): SoakPart
 /** One part for each folder of `test/e2e`, and one for `test/demo`. */
 const folderOf = (file: string): string => file.replace('test/', '').split('/').slice(0, -1).slice(0, 2).join('-')
 
+/** At the size that a newcomer runs. */
+const onMacos = ['env', 'QUORATE_SOAK=', 'sh', '-c', 'npm test && npm run test:integration']
+
 export const soakParts: readonly SoakPart[] = [
   tests(
     'in-process',
@@ -52,6 +55,7 @@ export const soakParts: readonly SoakPart[] = [
   suite('deploy', ['bash', 'test/deploy/run.sh']),
   suite('published', ['bash', 'test/published/run.sh']),
   suite('interop', ['bash', 'test/interop/run.sh']),
+  { name: 'macos', command: ['bash', 'scripts/as-macos.sh', ...onMacos], files: [] },
   script('kill-leader'),
   script('availability'),
   script('partition', '--all'),

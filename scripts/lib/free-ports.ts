@@ -1,4 +1,5 @@
 /** Finds free loopback ports, and never gives the same one to two callers. */
+import { createSocket, type Socket } from 'node:dgram'
 import { createServer, type Server } from 'node:net'
 
 /**
@@ -8,11 +9,6 @@ const lowest = 20_000
 const highest = 32_000
 const triesMax = 500
 
-/**
- * An allocated port is reserved by listening on it at another loopback address until this process ends. Other processes
- * then skip it before it is used and while a node is down. A system without that address only checks current use.
- */
-const claimHost = '127.0.0.2'
 const given = new Set<number>()
 
 export async function freePorts(count: number): Promise<number[]> {
@@ -27,17 +23,27 @@ export async function freePorts(count: number): Promise<number[]> {
   return ports
 }
 
-/** False if the port is in use or reserved. */
+/**
+ * False if the port is in use or reserved. A port is reserved by holding the UDP port of its number until this process ends. Other
+ * processes then skip it before it is used and while a node is down.
+ */
 export async function reservePort(port: number): Promise<boolean> {
-  const held = await listen(port, claimHost)
-  if (held === 'EADDRINUSE') return false
+  const held = await claim(port)
+  if (held === null) return false
   const found = await listen(port, '127.0.0.1')
   const isFree = typeof found !== 'string'
   if (isFree) await new Promise((resolve) => found.close(resolve))
-  if (typeof held === 'string') return isFree
   if (isFree) held.unref()
   else held.close()
   return isFree
+}
+
+function claim(port: number): Promise<Socket | null> {
+  return new Promise((resolve) => {
+    const socket = createSocket('udp4')
+    socket.once('error', () => socket.close(() => resolve(null)))
+    socket.bind({ port, address: '127.0.0.1', exclusive: true }, () => resolve(socket))
+  })
 }
 
 function listen(port: number, host: string): Promise<Server | string> {

@@ -2,7 +2,7 @@
  * Finds processes through /proc, or ps where there is none. A process is identified by pid and start time, because a
  * pid may be reused before it is signalled.
  */
-import { execFileSync } from 'node:child_process'
+import { spawnSync } from 'node:child_process'
 import { existsSync, readFileSync, readdirSync } from 'node:fs'
 
 export type ProcessName = { readonly pid: number; readonly started: string }
@@ -14,8 +14,16 @@ const hasProc = existsSync('/proc/self/stat')
 
 /** The running process with this pid. Null if there is none or it is a zombie. */
 export function findProcess(pid: number): ProcessName | null {
-  const entry = hasProc ? readEntry(pid) : (listWithPs().find((entry) => entry.pid === pid) ?? null)
+  const entry = entryOf(pid)
   return entry === null ? null : { pid: entry.pid, started: entry.started }
+}
+
+export function isAlive(pid: number): boolean {
+  return entryOf(pid) !== null
+}
+
+export function parentOf(pid: number): number | undefined {
+  return entryOf(pid)?.parent
 }
 
 export function isRunning(name: ProcessName): boolean {
@@ -35,7 +43,7 @@ export function signalProcess(name: ProcessName, signal: NodeJS.Signals): boolea
 
 /** All current descendants of the process. */
 export function descendantsOf(pid: number): ProcessName[] {
-  const all = hasProc ? listFromProc() : listWithPs()
+  const all = hasProc ? listFromProc() : listWithPs('-A')
   const found: ProcessName[] = []
   const pending = [pid]
   for (let parent = pending.pop(); parent !== undefined; parent = pending.pop()) {
@@ -56,12 +64,17 @@ export function cpuMs(pid: number): number | null {
 
 /** The process's resident memory in bytes, or null if the system does not report it. */
 export function residentBytes(pid: number): number | null {
+  if (!hasProc) return Number(ps('-o', 'rss=', '-p', String(pid))) * 1024 || null
   try {
     const kib = /^VmRSS:\s+(\d+) kB$/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]
     return kib === undefined ? null : Number(kib) * 1024
   } catch {
     return null
   }
+}
+
+function entryOf(pid: number): ProcessEntry | null {
+  return hasProc ? readEntry(pid) : (listWithPs('-p', String(pid))[0] ?? null)
 }
 
 function listFromProc(): ProcessEntry[] {
@@ -86,8 +99,16 @@ function readStat(pid: number): string[] | null {
   }
 }
 
-function listWithPs(): ProcessEntry[] {
-  const text = execFileSync('ps', ['-A', '-o', 'pid=,ppid=,stat=,lstart='], { encoding: 'utf8' })
+/** Prints nothing if no process matches. */
+function ps(...args: string[]): string {
+  const { stdout, error } = spawnSync('ps', args, { encoding: 'utf8' })
+  if (error !== undefined) throw error
+  return stdout
+}
+
+function listWithPs(...selection: string[]): ProcessEntry[] {
+  // POSIX takes all that follows a "=" for the column's title, so each column has its own option.
+  const text = ps(...selection, ...['pid=', 'ppid=', 'stat=', 'lstart='].flatMap((column) => ['-o', column]))
   return text.split('\n').flatMap((line) => {
     const [, pid, parent, state = '', started] = /^\s*(\d+)\s+(\d+)\s+(\S+)\s+(.+?)\s*$/.exec(line) ?? []
     if (pid === undefined || started === undefined || state.startsWith('Z')) return []

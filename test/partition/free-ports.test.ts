@@ -11,7 +11,7 @@ async function another(): Promise<typeof freePortsModule> {
 }
 
 describe('a free port', () => {
-  it.runIf(process.platform === 'linux')('is given to only one caller, even before it is listened on', async () => {
+  it('is given to only one caller, even before it is listened on', async () => {
     const [one, other] = [await another(), await another()]
     const [port = 0] = await one.freePorts(1)
     const random = vi.spyOn(Math, 'random').mockReturnValueOnce((port - 20_000 + 0.5) / 12_000)

@@ -1,4 +1,4 @@
-import { readFile, rm, mkdtemp } from 'node:fs/promises'
+import { rm, mkdtemp } from 'node:fs/promises'
 import { connect } from 'node:net'
 import type { Socket } from 'node:net'
 import { tmpdir } from 'node:os'
@@ -10,6 +10,7 @@ import { encodeFrame } from '../../../src/net/wire/frame.ts'
 import { encodeHandshakeMessage, encodeHello } from '../../../src/net/wire/handshake-codec.ts'
 import { helloOf } from '../../net/transport/rig.ts'
 import { RawClient } from '../../net/transport/strangers.ts'
+import { residentBytes } from '../../../scripts/lib/processes.ts'
 import { waitFor } from '../../wait.ts'
 import { mutate } from '../../net/wire/mutate.ts'
 import { putUntilDone, request } from '../http-json.ts'
@@ -58,7 +59,7 @@ describe.each(['raft', 'peer'] as const)('the %s listener', (kind) => {
     Array.from({ length: count }, (_, at) => make(at))
 
   it('disconnects a peer that does not speak WebSocket, and keeps running', async () => {
-    const before = await residentBytes()
+    const before = residentBytes(node.pid)
     await offend(kind, [
       ...times(60, () => bytes(1 + random.below(5000))),
       ...times(40, () => mutate(random, upgrade, bytes(200))),
@@ -68,7 +69,7 @@ describe.each(['raft', 'peer'] as const)('the %s listener', (kind) => {
   })
 
   it('disconnects and counts a peer that violates the WebSocket protocol', async () => {
-    const before = await residentBytes()
+    const before = residentBytes(node.pid)
     const countedBefore = await rejected(kind)
     await offend(kind, [
       after(webSocketFrame({ declared: 2n ** 63n - 1n })),
@@ -92,7 +93,7 @@ describe.each(['raft', 'peer'] as const)('the %s listener', (kind) => {
   })
 
   it('disconnects a peer that floods it before authenticating, with fragments, pings or an endless frame', async () => {
-    const before = await residentBytes()
+    const before = residentBytes(node.pid)
     const head = webSocketFrame({ isFinal: false, payload: bytes(1) })
     await offend(kind, [
       after(head, ...times(20_000, () => webSocketFrame({ opcode: 0x0, isFinal: false, payload: bytes(1) }))),
@@ -106,7 +107,7 @@ describe.each(['raft', 'peer'] as const)('the %s listener', (kind) => {
   })
 
   it('disconnects a peer that sends a partial or altered handshake', async () => {
-    const before = await residentBytes()
+    const before = residentBytes(node.pid)
     const countedBefore = await rejected(kind)
     const hello = dialerHello(kind, lane)
     await offend(kind, [
@@ -122,7 +123,7 @@ describe.each(['raft', 'peer'] as const)('the %s listener', (kind) => {
   })
 
   it('disconnects a peer that posts an invalid, oversized or incomplete join request', async () => {
-    const before = await residentBytes()
+    const before = residentBytes(node.pid)
     const post = (header: string, body: Uint8Array): Uint8Array =>
       Buffer.concat([Buffer.from(`POST /join HTTP/1.1\r\nHost: x\r\n${header}\r\n\r\n`), body])
     const whole = (body: Uint8Array): Uint8Array => post(`Content-Length: ${body.length}`, body)
@@ -139,7 +140,7 @@ describe.each(['raft', 'peer'] as const)('the %s listener', (kind) => {
   })
 
   it('disconnects thousands of silent or half-closed connections', async () => {
-    const before = await residentBytes()
+    const before = residentBytes(node.pid)
     const idle = times(3000, (at) => (at % 2 === 0 ? new Uint8Array(0) : upgrade))
     await Promise.all([offend(kind, idle, connectingMax), offense(kind, upgrade, true)])
     await expectWell(kind, lane, before)
@@ -189,12 +190,7 @@ async function expectWell(kind: 'raft' | 'peer', lane: string, residentBefore: n
   friend.socket.terminate()
   expect(node.said()).not.toMatch(/InvariantError|TypeError|RangeError/)
   // Allows for uncollected garbage and allocator overhead. At most 4 MiB is accepted before authentication.
-  expect((await residentBytes()) - residentBefore).toBeLessThan(128 * 1024 * 1024)
-}
-
-async function residentBytes(): Promise<number> {
-  const [, kib] = /VmRSS:\s+(\d+) kB/.exec(await readFile(`/proc/${node.pid}/status`, 'utf8')) ?? []
-  return Number(kib) * 1024
+  expect(residentBytes(node.pid) - residentBefore).toBeLessThan(128 * 1024 * 1024)
 }
 
 async function rejected(kind: 'raft' | 'peer'): Promise<number> {

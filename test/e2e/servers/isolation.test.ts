@@ -1,6 +1,5 @@
 /** Whose process a call reaches on a cluster with authentication, and what a client learns when that process is replaced. */
 import { execFile } from 'node:child_process'
-import { readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
@@ -12,6 +11,7 @@ import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { isAlive } from '../../mcp/upstream/upstreams-under-test.ts'
+import { parentOf } from '../../../scripts/lib/processes.ts'
 import { waitFor } from '../../wait.ts'
 import { answering, modernRequest } from '../modern-client.ts'
 import { apiKeysOf, keyOf, send, sendUntil } from '../security/principals.ts'
@@ -372,8 +372,7 @@ it('tells a principal whose node was drained', async () => {
 })
 
 it('tells the clients of a principal whose node has died', async () => {
-  const hostOf = (pid) =>
-    cluster.nodes.find((node) => readFileSync(`/proc/${pid}/status`, 'utf8').includes(`PPid:\t${node.pid}\n`))
+  const hostOf = (pid) => cluster.nodes.find((node) => node.pid === parentOf(pid))
   // The drain may have moved its process.
   const host = hostOf(await waitFor('a process', async () => (await overHttp(n1, 'ada')('own__count')).pid))
   const survivor = cluster.nodes.find((node) => node !== host)

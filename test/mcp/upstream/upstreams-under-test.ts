@@ -1,4 +1,4 @@
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import type { Call, Flow, Outcome } from '../../../src/mcp/calls/call.ts'
@@ -251,12 +251,4 @@ export function recordedLog(): RecordedLog {
   return at({})
 }
 
-/** Whether the process exists and is not a zombie. */
-export function isAlive(pid: number): boolean {
-  try {
-    const text = readFileSync(`/proc/${pid}/stat`, 'latin1')
-    return text.slice(text.lastIndexOf(')') + 2).split(' ')[0] !== 'Z'
-  } catch {
-    return false
-  }
-}
+export { isAlive } from '../../../scripts/lib/processes.ts'
