@@ -34,6 +34,7 @@ beforeAll(async () => {
     npm_config_registry: registry.url,
     npm_config_from_variable: 'variable',
     UV_CONSTRAINT: `${root}/site/pins.txt`,
+    UV_SYSTEM_PYTHON: '1',
     UV_PYTHON_DOWNLOADS: 'never',
   }
   // npm passes its own settings to the scripts that it runs.

@@ -40,8 +40,8 @@ const credentialKey = /^(?:\/\/|_|-auth)|^(?:username|password|email|otp|key|cer
 export const isRegistryKey = (key: string): boolean => /^(?:@.+:)?registry$/.test(key)
 export const isProxyKey = (key: string): boolean => /^(?:https?-)?proxy$/.test(key)
 
-/** `file` is null for variables and defaults. A value is null if npm hides it. Overridden keys are left out. */
-type Level = { readonly name: string; readonly file: string | null; readonly values: Map<string, string | null> }
+/** `file` is null for variables and defaults. A value that npm hides is empty or has `***`. Overridden keys are left out. */
+type Level = { readonly name: string; readonly file: string | null; readonly values: Map<string, string> }
 
 /** The flag with which npm passes over a level. One level can name the file of the next, so npm is then asked again. */
 const skipping: Readonly<Record<string, string>> = {
@@ -83,12 +83,12 @@ async function levelsOf({ ask, env }: Site, flags: readonly string[]): Promise<L
   return levels
 }
 
-function valueOf(shown: string): string | null {
+function valueOf(shown: string): string {
   try {
     const values = [JSON.parse(shown) as unknown].flat().filter((each) => typeof each !== 'object')
-    return shown.includes('***') ? null : values.join(listSeparator)
+    return values.join(listSeparator)
   } catch {
-    return null
+    return ''
   }
 }
 
@@ -99,7 +99,7 @@ function usualLevels(env: Environment): Level[] {
     .map(([name, file]) => ({
       name,
       file,
-      values: new Map(Object.keys(writtenIn(file, env)).map((key) => [key, null])),
+      values: new Map(Object.keys(writtenIn(file, env)).map((key) => [key, ''])),
     }))
     .filter(({ values }) => values.size > 0)
 }
@@ -117,7 +117,7 @@ function describe(levels: readonly Level[], env: Environment): Omit<NpmSite, 'ig
     const filled = expanded(texts, env)
     Object.assign(written, texts)
     for (const [key, shown] of values) {
-      const value = shown ?? filled[key] ?? ''
+      const value = shown === '' || shown.includes('***') ? (filled[key] ?? shown) : shown
       // npx exports its own answer, and the path of its own node-gyp, to the program that it starts.
       const isExported = key === 'yes' || (key === 'node-gyp' && value.includes('/node_modules/node-gyp/'))
       if (value === '' || (file === null && isExported)) continue

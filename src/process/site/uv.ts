@@ -30,7 +30,7 @@ export type UvSite = {
 /** These describe one run of uv, such as the `uv run` that has started the node, or commands that install nothing. */
 const invocationVariable = /^UV_(?:INTERNAL_|RUN_RECURSION|PUBLISH_|PROJECT|WORKING_DIR|INSTALL_DIR$)/
 const placeVariable = /^UV_(?:CONFIG_FILE|NO_(?:SYSTEM_)?CONFIG|(?:PYTHON_)?CACHE_DIR|TOOL_DIR|\w+_BIN_DIR)$/
-const omittedKey = /^(?:cache-dir|publish-url|check-url)$/
+const omittedKey = /^(?:cache-dir|no-cache|publish-url|check-url)$/
 /** Their values are paths even if they do not look like one. */
 const locationName = /(?:index|url|links|constraints?|overrides?|exclude|dir|file)$/i
 
@@ -65,9 +65,8 @@ export async function uvSiteOf(site: Site): Promise<UvSite> {
 
 /** uv prints its settings in no stable format, but its log names their files. */
 async function filesOf({ ask, env }: Site): Promise<string[]> {
-  const named = env['UV_CONFIG_FILE']
-  if (named) return [path.resolve(named)]
   const log = (await ask?.(['tool', 'run', '--verbose', '--color=never', '--show-settings', 'none']))?.stderr ?? ''
+  if (env['UV_CONFIG_FILE']) return [path.resolve(env['UV_CONFIG_FILE'])]
   if (/ (?:user|system) configuration in: /.test(log))
     return Array.from(log.matchAll(/Found (?:user|system) configuration in: `?(.+?)`?$/gm), ([, file = '']) => file)
   // Without that log, the documented places are all that is known.

@@ -38,7 +38,8 @@ async function needs(command: string, files: Record<string, string>, entry = {},
   return { ...launcherNeeds(link, site, env, server.sandbox), home }
 }
 
-const namedIn = (warnings: readonly string[]) => warnings.map((each) => /setting (.*?) does not apply/.exec(each)[1])
+const namedIn = (warnings: readonly string[]): string[] =>
+  warnings.map((each) => /setting (.*?) does not apply/.exec(each)[1])
 
 it('passes on the registries of .npmrc without credentials', async () => {
   const lines = [

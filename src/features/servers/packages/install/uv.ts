@@ -53,7 +53,12 @@ export function uvInstaller(workspace: Workspace, site: UvSite, interpreter: str
       ].flat()
       const onLine = (line: string): void => void (/^Resolved \d+ package/.test(line) && onChosen())
       const environment = path.resolve((await workspace.run(command, args, env, signal, onLine)).trim(), '../..')
-      const frozen = await workspace.run(workspace.installer, ['pip', 'freeze', `--python=${environment}`], env, signal)
+      const frozen = await workspace.run(
+        workspace.installer,
+        ['pip', 'freeze', '--no-config', `--python=${environment}`],
+        env,
+        signal,
+      )
       const place = environment.replace(cacheAsSeen, () => cache)
       workspace.adopt(place)
       python = /^version(?:_info)? *= *(\d+\.\d+)/m.exec(workspace.read('pyvenv.cfg') ?? '')?.[1] ?? ''
