@@ -49,6 +49,7 @@ export const pathsOf = {
     'partition',
     'replica/processes',
     'replica/sleep',
+    'process/sandbox/launchers',
     'simulation',
     'state/fuzz',
     'state/reads',

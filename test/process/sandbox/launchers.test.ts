@@ -1,4 +1,4 @@
-/** What a launcher gets of the node's settings. npm is the real one, and so is uv if it is installed. */
+/** What a launcher gets of the node's settings. npm is the real one. test/sandbox/site-settings.test.ts has the real uv. */
 import { mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
@@ -22,7 +22,7 @@ async function siteWith(command: string, files: Record<string, string>, entry, v
   const apart = { npm_config_prefix: home, XDG_CONFIG_DIRS: `${home}/xdg` }
   mkdirSync(`${home}/xdg/uv`, { recursive: true })
   writeFileSync(`${home}/xdg/uv/uv.toml`, '', { flag: 'a' })
-  const env = { PATH: process.env['PATH'], HOME: home, ...apart, ...filled(variables) }
+  const env = { PATH: command === 'npx' ? process.env['PATH'] : home, HOME: home, ...apart, ...filled(variables) }
   const launcher = filled({ link: { command, args: [], env: {}, ...entry }, server: { sandbox } })
   const tool = toolOf(command)
   const site = tool === null ? undefined : await siteSettingsOf(tool, { ...launcher, clock: realClock }, env)
