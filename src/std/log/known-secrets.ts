@@ -31,8 +31,8 @@ export class KnownSecrets {
     if (this.isEmpty || text.length < decodedLengthMin) return []
     if (this.#values.length > valuesMax) return [{ start: 0, end: text.length }]
     const { whole, heads } = (this.#searches ??= searchesFor(this.#values))
-    if (heads.isEmpty && !(undoesEscapes && mayHaveEscapes.test(text))) return whole.find(text)
-    const views = undoesEscapes ? viewsOf(text) : [text]
+    const views = viewsOf(text, undoesEscapes)
+    if (heads.isEmpty && views.length === 1) return whole.find(text)
     const spans: Span[] = []
     for (const [depth, view] of views.entries()) {
       if (view === views[depth - 1]) continue
@@ -108,7 +108,7 @@ const valuesMax = 4096
 /** Of all values together. The shortest ones come first, and of the others only the first `headLength` characters count. */
 const wholeCharactersMax = 128 * 1024
 const headLength = 48
-/** Undoing escapes costs time per escape. A longer text is searched only for the forms in `encodings`. */
+/** Undoing escapes costs time per escape. In a longer text, only those of JSON are undone. */
 const decodedCharactersMax = 256 * 1024
 
 function encodings(value: string): string[] {
@@ -139,6 +139,9 @@ const controls: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', 
 
 /** A text without these is the same after every layer. */
 const mayHaveEscapes = /[%\\&\s+'"\p{Cc}]/u
+
+/** What `JSON.stringify` of a value would not write in this way: other encoders' escapes, and nested JSON. */
+const hasOtherJsonEscapes = /\\[u/\\]/
 
 const layers: readonly Layer[] = [
   // URLs, also when encoded repeatedly.
@@ -171,11 +174,56 @@ function decode(text: string, layer: Layer): string {
   return text.replaceAll(layer.pattern, layer.decode)
 }
 
+/** Equals `decode` with the second layer, at a cost that does not depend on the number of escapes. */
+function withoutJsonEscapes(text: string): string {
+  const units = new Uint16Array(text.length)
+  let length = 0
+  for (let at = 0; at < text.length;) {
+    let code = text.charCodeAt(at++)
+    if (code === backslash) {
+      while (text.charCodeAt(at) === backslash) at++
+      const kind = text.charAt(at)
+      const digits = kind === 'u' ? 4 : kind === 'x' ? 2 : kind === 'U' ? 8 : 0
+      code = digits === 0 ? (controlCodes[text.charCodeAt(at)] ?? -1) : hexAt(text, at + 1, digits)
+      if (code < 0) continue
+      at += 1 + digits
+      if (code > 0xff_ff) {
+        const pair = String.fromCodePoint(Math.min(code, 0x10_ff_ff))
+        units[length++] = pair.charCodeAt(0)
+        code = pair.charCodeAt(1)
+      }
+    }
+    units[length++] = code
+  }
+  return Buffer.from(units.buffer, 0, 2 * length).toString('utf16le')
+}
+
+const backslash = 0x5c
+const controlCodes = Int8Array.from(
+  { length: 128 },
+  (_, code) => controls[String.fromCharCode(code)]?.charCodeAt(0) ?? -1,
+)
+const hexDigits = Int8Array.from({ length: 128 }, (_, code) =>
+  '0123456789abcdef'.indexOf(String.fromCharCode(code).toLowerCase()),
+)
+
+/** Negative unless all the digits are hexadecimal. */
+function hexAt(text: string, start: number, digits: number): number {
+  let value = 0
+  for (let at = start; at < start + digits; at++) {
+    const digit = hexDigits[text.charCodeAt(at)] ?? -1
+    if (digit < 0) return -1
+    value = value * 16 + digit
+  }
+  return value
+}
+
 /** The text as it is, then after each layer. */
-function viewsOf(text: string): string[] {
+function viewsOf(text: string, isThorough = true): string[] {
   const views = [text]
-  if (text.length <= decodedCharactersMax && mayHaveEscapes.test(text))
-    for (const layer of layers) views.push(decode(views.at(-1) ?? '', layer))
+  if (!isThorough || text.length > decodedCharactersMax)
+    return hasOtherJsonEscapes.test(text) ? [text, text, withoutJsonEscapes(text)] : views
+  if (mayHaveEscapes.test(text)) for (const layer of layers) views.push(decode(views.at(-1) ?? '', layer))
   return views
 }
 
@@ -183,6 +231,7 @@ function viewsOf(text: string): string[] {
 function inSource(spans: readonly Span[], views: readonly string[], depth: number): readonly Span[] {
   const [layer, source] = [layers[depth - 1], views[depth - 1]]
   if (spans.length === 0 || layer === undefined || source === undefined) return spans
+  if (source === views[depth]) return inSource(spans, views, depth - 1)
   const escapes = source.matchAll(layer.pattern)
   let next = escapes.next().value
   /** How far the source is ahead of the view, up to `next`. */

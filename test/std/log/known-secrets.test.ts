@@ -57,6 +57,35 @@ it('masks the common encodings in a text that is too long to decode', () => {
   expect(new KnownSecrets(['pass"word/1']).mask(`${filler}pass\\"word/1`).slice(-12)).toBe('\\n[redacted]')
 })
 
+const unicode =
+  (pattern, isUpper = false) =>
+  (text) =>
+    text.replaceAll(/[^]/g, (each) => {
+      const digits = hex(each.charCodeAt(0), 4)
+      return pattern.test(each) ? `\\u${isUpper ? digits.toUpperCase() : digits}` : each > '~' ? each : json(each)
+    })
+const jsonEncoders = {
+  '.NET': unicode(/[^ -~]|["&'+<>`]/, true),
+  Go: unicode(/[<>&]/),
+  Gson: unicode(/[<>&=']/),
+  Python: unicode(/[^ -~]/),
+  PHP: (text) => unicode(/[^ -~]/)(text).replaceAll('/', '\\/'),
+  'every character': unicode(/[^\\]/),
+}
+
+it.each(Object.keys(jsonEncoders))('masks the JSON of %s in a long text, also when it is nested', (name) => {
+  const random = new Random(1)
+  const filler = `${'x'.repeat(300_000)}\\u00e9\\\\n\\x4\\U0001F600\\uzz\\"`
+  for (let round = 0; round < 10; round++) {
+    const secret = secretOf(random)
+    const once = jsonEncoders[name](secret)
+    const text = `${filler}(${once}) (${json(once)}) (${jsonEncoders[name](Buffer.from(secret).toString('base64'))})`
+    expect(new KnownSecrets([secret]).mask(text).slice(filler.length), secret).toBe(
+      '([redacted]) ([redacted]) ([redacted])',
+    )
+  }
+})
+
 function stream(secret) {
   const lines = []
   const timers = new Set()
