@@ -100,6 +100,7 @@ const featureImports: Record<string, readonly string[]> = {
   workflows: ['observability/tracing'],
   observability: ['cluster', 'clients', 'servers', 'workflows/state'],
   'cluster-state': ['kv', 'cluster/membership', 'clients/sessions', 'servers/registry', 'state-modules.ts'],
+  'holding-sources.ts': ['cluster', 'clients', 'servers', 'security', 'workflows'],
   'state-modules.ts': ['cluster', 'clients', 'servers', 'security', 'workflows'],
 }
 

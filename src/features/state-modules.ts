@@ -16,6 +16,7 @@ import { namedCredentialsState } from './security/credentials/named/state.ts'
 import { approvalsState } from './security/approvals/state.ts'
 import { policiesState } from './security/policies/state.ts'
 import { personalCredentialsState } from './security/credentials/personal/state.ts'
+import { authorsState } from './security/holdings/state.ts'
 import { trustState } from './security/trust/state.ts'
 import { packagesState } from './servers/registry/state/packages.ts'
 import { pinningState } from './servers/pinning/state.ts'
@@ -39,6 +40,7 @@ export const stateModules: readonly StateModule[] = [
   namedCredentialsState,
   personalCredentialsState,
   trustState,
+  authorsState,
   groupsState,
   pinningState,
   registryState,

@@ -111,6 +111,8 @@ export const levelOf = {
   liveSettings: 6,
   /** The cluster records which names a protected server has served, and which servers an operator has disabled. */
   protectedNames: 6,
+  /** The cluster records which secrets of a key have leaked, and the authors of groups, workflows and join tokens. */
+  holdings: 6,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

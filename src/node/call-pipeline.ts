@@ -39,6 +39,7 @@ type StageProviders = {
   readonly keyed: KeyedCalls
   readonly serveBuiltinTools: Stage<Receive>
   readonly storeVolumeChanges: Stage<Execute>
+  readonly noteAuthors: Stage<Invoke>
 }
 
 type PipelineParts = Parts<
@@ -72,7 +73,7 @@ type PipelineParts = Parts<
 export function declarePipelines(parts: PipelineParts, providers: StageProviders): void {
   const { node, access, calls, catchUp, draining, metrics, operations, servers, sessionSettings, traffic, waiting } =
     parts
-  const { audit, limiter, keyed, serveBuiltinTools, storeVolumeChanges } = providers
+  const { audit, limiter, keyed, serveBuiltinTools, storeVolumeChanges, noteAuthors } = providers
   const countCall = addCallMetrics(metrics)
   const recentCalls = startRecentCalls(parts)
   const recordMetrics = (end: CallEnd): void => {
@@ -163,6 +164,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     parts.trust.operations,
     // Last, so that only an authorized request learns of a drain or delays it.
     drainOperations(node, draining, traffic),
+    // A drain waits for the note too.
+    noteAuthors,
     // Only an authorized request may open a connection to a personal server.
     loadListingsFirst(parts),
   ]

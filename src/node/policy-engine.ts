@@ -12,6 +12,7 @@ import { Sender, type SenderOptions } from '../features/security/approvals/sende
 import type { approvalsState } from '../features/security/approvals/state.ts'
 import { holdsClaim, Sweeper } from '../features/security/approvals/sweeper.ts'
 import { awaitedApprovals, Waiters } from '../features/security/approvals/waiters.ts'
+import { openRoutesOf } from '../features/security/policies/core/open-routes.ts'
 import { PolicySet } from '../features/security/policies/core/policy-set.ts'
 import { Enforcer, type EnforcerOptions } from '../features/security/policies/enforcer.ts'
 import { explain, testedPrincipal, toolCounts } from '../features/security/policies/explain.ts'
@@ -45,6 +46,7 @@ export type PolicyEngineParts = Parts<
   | 'isLeader'
   | 'listingLoader'
   | 'nextCallId'
+  | 'operations'
   | 'peers'
   | 'servers'
   | 'sessions'
@@ -94,7 +96,7 @@ export function startPolicyEngine(parts: PolicyEngineParts, ports: PolicyEngineP
       const { keys } = access.policies.current
       return explain(
         policies(),
-        { catalog: catalog(request), workflows: workflows.keys() },
+        { catalog: catalog(request), workflows: workflows.keys(), routes: openRoutesOf(parts.operations.list()) },
         input,
         principal ? testedPrincipal(principal, keys) : request.principal,
       )
@@ -146,16 +148,20 @@ function revocationTest({
   consensus: { sealer },
 }: PolicyEngineParts): (approval: Approval) => boolean {
   const { grants } = cluster.module(authorizationState).tables
-  const proofs = new WeakMap<Approval, { readonly key: string; readonly grant: string | undefined }>()
+  const proofs = new WeakMap<Approval, { readonly key: string; readonly context: RequestContext | undefined }>()
   return (approval) => {
+    const policy = access.policies.current
+    if (approval.decisions.some(({ by, at }) => by !== null && policy.hasLeaked(by, { at }))) return true
     if (approval.step !== null) return false
     const proof = proofs.get(approval) ?? {
       key: callerKeyOf(sealer, approval) ?? '',
-      grant: openCall(sealer, approval)?.context?.grant,
+      context: openCall(sealer, approval)?.context,
     }
     if (!sealer.isLocked) proofs.set(approval, proof)
-    if (proof.grant !== undefined && !grants.has(proof.grant)) return true
-    return isOfApiKey(proof.key) && !access.policies.current.activeKeys.has(credentialIn(proof.key))
+    const { grant, principal, workflow } = proof.context ?? {}
+    if (grant !== undefined && !grants.has(grant)) return true
+    if (workflow === undefined && policy.isLeaked(principal)) return true
+    return isOfApiKey(proof.key) && !policy.activeKeys.has(credentialIn(proof.key))
   }
 }
 

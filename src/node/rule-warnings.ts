@@ -1,4 +1,5 @@
 /** Examines the rules that are in force on this node. */
+import { openRoutesOf } from '../features/security/policies/core/open-routes.ts'
 import { ruleWarnings } from '../features/security/rules/core/lint.ts'
 import type { Subject } from '../features/security/rules/core/subject.ts'
 import { workflowState } from '../features/workflows/state/module.ts'
@@ -9,7 +10,14 @@ type PolicyWarnings = { readonly policies: object; readonly find: (subject: Subj
 
 /** Monitors poll the status, so the answer is kept until something that it depends on changes. */
 export function watchRules(
-  { config, access, catalog, cluster, servers }: Parts<'access' | 'catalog' | 'cluster' | 'servers'>,
+  {
+    config,
+    access,
+    catalog,
+    cluster,
+    operations,
+    servers,
+  }: Parts<'access' | 'catalog' | 'cluster' | 'operations' | 'servers'>,
   policyWarnings: () => PolicyWarnings | undefined,
 ): () => string[] {
   const workflows = cluster.module(workflowState)
@@ -27,6 +35,7 @@ export function watchRules(
     const subject: Subject = {
       origin: 'cluster',
       catalog: current,
+      builtinRoutes: openRoutesOf(operations.list()),
       servers: Array.from(servers.registry.entries.values(), (entry) => entry.policy),
       workflows: workflows.tables.workflows.keys().map((name) => ({ name, isScheduled: schedules.has(name) })),
       access: { isEnabled, hasHook: access.policies.hasHook, roles, keys, jwt },

@@ -252,11 +252,11 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     history,
   }
   const { limiter, authentication } = startAccess(parts, audit, authenticate)
-  wirePeople(parts, () => certificates?.chain ?? null)
+  const { noteAuthors } = wirePeople(parts, () => certificates?.chain ?? null)
   const builtin = wireBuiltinServer(parts)
   const { serveBuiltinTools } = builtin
   const { volumes, stage: storeVolumeChanges } = wireVolumes(parts)
-  declarePipelines(parts, { audit, limiter, keyed, serveBuiltinTools, storeVolumeChanges })
+  declarePipelines(parts, { audit, limiter, keyed, serveBuiltinTools, storeVolumeChanges, noteAuthors })
   const features: ServerFeatures = {
     volumes,
     packages: wirePackages(parts),

@@ -7,10 +7,10 @@ import { urlsOf } from '../cluster-address.ts'
 import { durationOption, withClient, type CommandContext, type NodeOptions } from '../command.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { printJson, timeText } from '../printers/printers.ts'
-import { say, warn, type Terminal } from '../printers/terminal.ts'
+import { say, shellWord, warn, type Terminal } from '../printers/terminal.ts'
 import { callOnce, exchange, holderOf } from '../saved-keys.ts'
 import { SavedLogins, type Destination } from '../saved-logins.ts'
-import { warnOfUnconfirmed } from './key.ts'
+import { sayHoldings, warnOfUnconfirmed } from './key.ts'
 
 export type RotateOptions = NodeOptions & { readonly overlap?: string; readonly endGrants?: boolean }
 
@@ -73,7 +73,9 @@ async function rotateSaved(
   return done.rotated
 }
 
-function print(terminal: Terminal, rotated: Rotated, { json }: RotateOptions, where: string): void {
+function print(terminal: Terminal, rotated: Rotated, { json, endGrants }: RotateOptions, where: string): void {
+  if (endGrants && rotated.ended === undefined)
+    warn(terminal, 'the node has not reported what has ended; repeat this command, with an upgraded node')
   if (json === true) return printJson(terminal, rotated)
   const { name, key, overlapEndsAt, unconfirmed = [] } = rotated
   terminal.stdout.write(`${key}\n`)
@@ -81,4 +83,19 @@ function print(terminal: Terminal, rotated: Rotated, { json }: RotateOptions, wh
   if (overlapEndsAt !== undefined)
     say(terminal, `the old secret ${overlapEndsAt === null ? 'has ended' : `works until ${timeText(overlapEndsAt)}`}`)
   warnOfUnconfirmed(terminal, unconfirmed, 'old secret')
+  if (rotated.ended !== undefined) printRemedy(terminal, rotated)
+}
+
+function printRemedy(terminal: Terminal, { principal = '', ended, stays, unattributed, warnings = [] }: Rotated): void {
+  const whole = (holdings: Rotated['ended'] = []): NonNullable<Rotated['ended']> =>
+    holdings.map(({ kind, text, names }) => ({
+      kind,
+      text: names === undefined ? text : `${text.slice(0, text.indexOf('('))}(${names.join(', ')})`,
+    }))
+  if (ended?.length === 0) say(terminal, 'the key had left nothing pending')
+  sayHoldings(terminal, 'ended', ended)
+  sayHoldings(terminal, 'these stay, so check them', whole(stays))
+  const audit = `${terminal.self} audit list --principal ${shellWord(principal)}`
+  sayHoldings(terminal, `only "${audit}" shows whether it made these`, whole(unattributed))
+  for (const warning of warnings) warn(terminal, warning)
 }

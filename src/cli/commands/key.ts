@@ -36,7 +36,7 @@ export function addKey(program: Command, context: CommandContext): void {
   )
   talksToNode(key.command('rotate [name]').description('give an API key a new secret (default: your own key)'))
     .option('--overlap <duration>', 'how long the old secret still works, such as 1h (default: it ends at once)')
-    .option('--end-grants', 'also sign out the MCP clients that the key has allowed, if it has leaked')
+    .option('--end-grants', 'the key has leaked: end what it has left pending, and list what stays')
     .action((name: string | undefined, options: RotateOptions) =>
       context.run(async () => (await import('./key-rotate.ts')).rotate(context, name, options)),
     )
@@ -153,7 +153,8 @@ function revoke(context: CommandContext, name: string, options: RevokeOptions): 
     // The node refuses the last admin key, and says why.
     if (held?.isActive && !held.isLastAdmin) {
       sayHoldings(terminal, `revoking key ${name} deletes`, held.deletes)
-      sayHoldings(terminal, 'it leaves behind', held.leaves)
+      sayHoldings(terminal, 'it leaves behind', [...held.leaves, ...(held.made ?? [])])
+      sayHoldings(terminal, 'only the audit log shows whether it made these', held.unattributed)
       say(terminal, `to replace only its secret, use "${terminal.self} key rotate" instead`)
       if ((await askYesOrNo(terminal, 'Revoke it? [y/N] ')) !== true)
         throw new OperatingError('cancelled', 'not confirmed; nothing was changed')

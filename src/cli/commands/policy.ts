@@ -82,5 +82,7 @@ async function test(context: CommandContext, tool: string, options: TestOptions)
       { title: 'EFFECT', text: (row) => row.effect },
       { title: 'REASON', text: (row) => row.reason ?? `false: ${row.when}`, max: 400 },
     ])
+    // An older node sends none.
+    for (const warning of body.warnings ?? []) say(terminal, `warning: ${warning}`)
   })
 }

@@ -1,7 +1,7 @@
 import { callerKeys } from '../../model/caller.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { isGuardCall, type Principal, type RequestContext } from '../../model/principal.ts'
-import { isOneOff, type RunSpec } from './state/records.ts'
+import { isOneOff, type Run, type RunSpec } from './state/records.ts'
 
 /** A run belongs to the principal that its steps act as. Undefined if there is no such run. */
 export function isRunOf(spec: RunSpec | undefined, principal: Principal): boolean | undefined {
@@ -12,6 +12,11 @@ export function isRunOf(spec: RunSpec | undefined, principal: Principal): boolea
 export function boundsOf(spec: RunSpec): RequestContext {
   const { context } = spec
   return isOneOff(spec) && context.workflow === undefined ? { ...context, isOneOff: true } : context
+}
+
+/** Whether the run starts no further steps, or has been asked not to. */
+export function isStopping({ progress, controls }: Run): boolean {
+  return progress.phase !== 'steps' || progress.stop !== undefined || controls.some(({ kind }) => kind === 'cancel')
 }
 
 /** The run of a guard holds other principals' arguments and results, and decides about their calls. */

@@ -277,3 +277,16 @@ it('tests a policy for a fresh key under its own id', () =>
     },
     [{ name: 'never', tools: ['desk__pin'], deny: 'No' }],
   ))
+
+it('says that a policy on another built-in tool leaves its route open', () =>
+  play(
+    async ({ cluster }) => {
+      const open = [expect.stringMatching(/^policy "set_state": .*PUT \/v1\/kv.*quorate__set_state\) stays open/)]
+      await cluster.time.sleep(2000)
+      expect((await cluster.admin('GET /policies')).warnings).toEqual(open)
+      expect((await cluster.admin('GET /status')).warnings).toEqual(expect.arrayContaining(open))
+      const tested = async (tool) => (await cluster.admin('POST /policies/test', { tool })).warnings
+      expect([await tested('quorate__set_state'), await tested('quorate__execute_workflow')]).toEqual([open, []])
+    },
+    ['set_state', 'execute_workflow'].map((name) => ({ name, tools: [`quorate__${name}`], deny: 'No' })),
+  ))

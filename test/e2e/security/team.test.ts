@@ -85,6 +85,16 @@ it('a key signs in with "login", and each client is told how to trust the CA', a
   )
 })
 
+it('the remedy for a leaked key says what it has ended and what stays', async () => {
+  const env = { ...adminEnv, QUORATE_API_KEY: (await operator('key create kim --role admin')).stdout.trim() }
+  for (const line of ['invite mallory --role admin', 'key create spare --role admin'])
+    await as('kim', `${line} --url ${urls}`, env)
+  const { stderr } = await operator('key rotate kim --end-grants')
+  expect(stderr).toMatch(
+    /ended:\s+1 open invitation \(mallory\).*stay.*1 key \(spare\).*audit list --principal key:kim/s,
+  )
+})
+
 it("a colleague's client calls a tool after one command, and after a rotation and the loss of a node", async () => {
   const link = await linkFor('ada')
   fs.mkdirSync(at('ada/.cursor'), { recursive: true })

@@ -18,7 +18,7 @@ import { Holdings, PersonFields, personOf } from './person.tsx'
 
 export function KeysPage(): VNode {
   const query = useQuery('key.list', { limit: pageSize, after: route.value.parameters.after }, { events: /^access-/ })
-  const [created, setCreated] = useState<{ name: string; key: string } | null>(null)
+  const [created, setCreated] = useState<Output<'key.create'> | Output<'key.rotate'> | null>(null)
   const [invited, setInvited] = useState<Output<'invitation.create'> | null>(null)
   const isOn = identity.value?.authentication === true
   const empty = (
@@ -48,6 +48,7 @@ export function KeysPage(): VNode {
       {created && (
         <NewSecret title={`New key ${created.name}`} secret={created.key} onDismiss={() => setCreated(null)} />
       )}
+      {created && 'overlapEndsAt' in created && <Remedy rotated={created} />}
       {invited && <NewLink invited={invited} onDismiss={() => setInvited(null)} />}
       <Card title="Keys">
         <Loaded query={query}>
@@ -121,10 +122,23 @@ export function RotateKey(props: {
           </select>
         </Field>
         <label>
-          <input type="checkbox" name="endGrants" /> The key has leaked: also sign out the clients that it has allowed
+          <input type="checkbox" name="endGrants" /> The key has leaked: also end what it has left pending
         </label>
       </Dialog>
     </DialogButton>
+  )
+}
+
+function Remedy({ rotated }: { rotated: Output<'key.rotate'> }): VNode {
+  return (
+    <>
+      <Holdings title="Ended" holdings={rotated.ended} />
+      <Holdings title="These stay, so check them" holdings={rotated.stays} />
+      <Holdings title="Only the audit log shows whether it made these" holdings={rotated.unattributed} />
+      {rotated.warnings?.map((warning) => (
+        <p key={warning}>Warning: {warning}.</p>
+      ))}
+    </>
   )
 }
 
@@ -146,11 +160,11 @@ function RevokeKey({ name }: { name: string }): VNode {
 }
 
 function Consequences({ name }: { name: string }): VNode {
-  const { deletes, leaves, isLastAdmin } = useQuery('key.holdings', { name }).data ?? {}
+  const { deletes, leaves = [], made = [], isLastAdmin } = useQuery('key.holdings', { name }).data ?? {}
   return (
     <>
       <Holdings title="This deletes" holdings={deletes} />
-      <Holdings title="It leaves behind" holdings={leaves} />
+      <Holdings title="It leaves behind" holdings={[...leaves, ...made]} />
       {isLastAdmin && (
         <label>
           <input type="checkbox" name="force" required /> This is the last admin key. Revoke it anyway.

@@ -47,7 +47,7 @@ export function Holdings({
   holdings = [],
 }: {
   title: string
-  holdings?: Output<'key.holdings'>['leaves']
+  holdings?: Output<'key.holdings'>['leaves'] | undefined
 }): VNode | null {
   if (holdings.length === 0) return null
   return (

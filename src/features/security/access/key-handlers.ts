@@ -1,28 +1,24 @@
 /** Handles the operations on API keys. A key is a person: it keeps its identity through rotations, and ends with a revocation. */
 import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { keyNameOf, systemContext, type Principal } from '../../../model/principal.ts'
+import { keyNameOf, systemContext } from '../../../model/principal.ts'
 import type { View } from '../../../operations/operation.ts'
 import { pageOf } from '../../../operations/paging.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import type { Random } from '../../../std/random.ts'
+import { endsOnLeak, viewsOf, type Holding, type Holdings, type HoldingViews } from '../holdings/holdings.ts'
 import { createdKeyPrefix } from './authenticator.ts'
 import type { Authorizer } from './authorizer.ts'
 import { principalOf, type KnownKey } from './core/policy.ts'
 import { denial } from './enforcement.ts'
-import { keyCreate, keyHoldings, keyList, keyRevoke, keyRotate, type holdings } from './operations.ts'
-import { createdKeysMax } from './state.ts'
-
-export type Holdings = View<typeof holdings>
+import { keyCreate, keyHoldings, keyList, keyRevoke, keyRotate } from './operations.ts'
+import { createdKeysMax, type CreatedKey } from './state.ts'
 
 export type KeyPorts = {
   readonly access: Authorizer
-  /** What ends with the principal's key. */
-  readonly heldByKey: (principal: Principal) => Holdings
-  /** What belongs to a principal's id, and so passes to the next key that has it. */
-  readonly heldByName: (id: string) => Holdings
+  readonly holdings: Holdings
   /** Returns the nodes that have not applied what is committed. */
   readonly confirmEverywhere: () => Promise<readonly string[]>
   readonly clock: Clock
@@ -32,7 +28,7 @@ export type KeyPorts = {
 const catchUpMs = 2000
 
 export function handleKeys(operations: OperationRegistry, ports: KeyPorts): void {
-  const { access, heldByKey, heldByName, confirmEverywhere, clock, random } = ports
+  const { access, holdings, confirmEverywhere, clock, random } = ports
   const { policies } = access
   const { state } = policies
 
@@ -47,7 +43,7 @@ export function handleKeys(operations: OperationRegistry, ports: KeyPorts): void
     if (result === 'name-taken') throw nameTaken(name)
     if (result === 'full') throw tooManyKeys()
     const view = keyView({ ...record, isFresh: fresh || undefined })
-    return { ...view, key, takesOver: heldByName(view.principal) }
+    return { ...view, key, takesOver: heldByName(holdings, view.principal) }
   })
 
   operations.register(keyList, async (page) => {
@@ -61,11 +57,16 @@ export function handleKeys(operations: OperationRegistry, ports: KeyPorts): void
   operations.register(keyHoldings, async ({ name }, { timeoutMs }) => {
     await state.barrier(timeoutMs)
     const holders = activeKeysNamed(access, name).map(principalOf)
+    const [holder] = holders
+    const fated = (fate: 'ends' | 'stays'): HoldingViews =>
+      viewsOf(holders.flatMap((each) => holdings.of(each, ({ onRevoke }) => onRevoke === fate)))
     return {
       isActive: holders.length > 0,
       isLastAdmin: adminsBesides(access, name)?.length === 0,
-      deletes: [...new Map(holders.flatMap(heldByKey).map((each) => [each.text, each])).values()],
-      leaves: heldByName(holders[0]?.id ?? `key:${name}`),
+      deletes: fated('ends'),
+      leaves: heldByName(holdings, holder?.id ?? `key:${name}`),
+      made: fated('stays'),
+      unattributed: holder === undefined ? [] : holdings.unattributed(holder, { names: true }),
     }
   })
 
@@ -90,17 +91,24 @@ export function handleKeys(operations: OperationRegistry, ports: KeyPorts): void
     // An outgoing secret may have leaked, so it must not take the key from the holder of the current one.
     const from = { firstHash, count: own === undefined ? count - Number(isRepeat) : (principal?.rotations ?? 0) }
     const change = { name, from, hash, overlapMs, endsGrants: endGrants }
-    const rotated = await state.propose('rotateKey', change, { timeoutMs })
+    // Other nodes start to end these as soon as they see the rotation.
+    const pending = endGrants ? holdings.of(principalOf(old), endsOnLeak) : []
+    const command = endGrants && state.supports('rotateLeaked') ? 'rotateLeaked' : 'rotateKey'
+    const rotated = await state.propose(command, change, { timeoutMs })
     if (rotated === 'secret-taken') throw secretTaken()
     if (rotated === 'changed')
       throw new OperatingError('conflict', `key "${name}" has been rotated or revoked since; use its current secret`)
     const overlapEndsAt = rotated.rotation?.outgoing?.until ?? null
-    return { ...keyView(rotated), key, overlapEndsAt, unconfirmed: await confirmEverywhere() }
+    const isAdmin = access.allows(request, 'admin')
+    const remedy = endGrants ? await endLeak(ports, rotated, pending, isAdmin) : {}
+    return { ...keyView(rotated), key, overlapEndsAt, unconfirmed: await confirmEverywhere(), ...remedy }
   })
 
   operations.register(keyRevoke, async ({ name, force }, { request, timeoutMs }) => {
     await policies.publish()
     await state.barrier(timeoutMs)
+    // The name may be a secret that was given by mistake, which must not reach the log.
+    if (!policies.current.keys.some((key) => key.name === name)) throw noSuchKey()
     // The embedding program needs no key.
     const admins = force || request.principal?.id === systemContext.principal?.id ? null : adminsBesides(access, name)
     if (admins?.length === 0) throw lastAdmin(name)
@@ -111,6 +119,39 @@ export function handleKeys(operations: OperationRegistry, ports: KeyPorts): void
     if (!result) throw noSuchKey()
     return { name, revoked: true as const, unconfirmed: await confirmEverywhere() }
   })
+}
+
+/** Reports a failure as a warning, because the caller needs the new secret. */
+async function endLeak(
+  { holdings, access }: KeyPorts,
+  key: CreatedKey,
+  before: readonly Holding[],
+  isAdmin: boolean,
+): Promise<Pick<View<typeof keyRotate.output>, 'ended' | 'stays' | 'unattributed' | 'warnings'>> {
+  const principal = principalOf(key)
+  const ended = holdings.leaked(principal, [...before, ...holdings.of(principal, endsOnLeak)])
+  const warnings: string[] = []
+  await holdings.end(ended).catch((error: unknown) => {
+    if (!(error instanceof OperatingError)) throw error
+    warnings.push(`not all of it has ended yet (${error.message}); the nodes finish that once they have a leader`)
+  })
+  const endedIds = new Set(ended.map(({ id, source }) => `${source.kind}/${id}`))
+  const stays = holdings.of(principal, () => true).filter(({ id, source }) => !endedIds.has(`${source.kind}/${id}`))
+  const unattributed = holdings.unattributed(principal, { names: isAdmin })
+  if (key.rotation?.outgoing !== undefined)
+    warnings.push('the leaked secret keeps its rights during the overlap; rotate again without one to end it')
+  if (!access.policies.state.supports('rotateLeaked'))
+    warnings.push(
+      'below feature level 6, no join token is ended, and a node of 0.5.0 may let a request in flight through',
+    )
+  else if (unattributed.some(({ kind }) => kind === 'join-tokens'))
+    warnings.push('join tokens without a recorded author still work; end them with "quorate token revoke"')
+  return { ended: viewsOf(ended), stays: viewsOf(stays), unattributed, warnings }
+}
+
+/** What belongs to a principal's id, and so passes to the next key that has it. */
+export function heldByName(holdings: Holdings, id: string): HoldingViews {
+  return viewsOf(holdings.of({ id, roles: [] }, ({ onRevoke }) => onRevoke === 'passes'))
 }
 
 export function drawKey(random: Random): string {

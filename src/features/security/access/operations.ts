@@ -1,5 +1,6 @@
 /** Operations on API keys and on the caller's identity. */
 import { z } from 'zod'
+import { holdingKinds } from '../../../model/holding.ts'
 import { accessNamePattern } from '../../../model/principal.ts'
 import { integerBetween, timestamp } from '../../../operations/fields.ts'
 import { defineOperation } from '../../../operations/operation.ts'
@@ -9,6 +10,9 @@ export const name = z
   .string()
   .refine((text) => accessNamePattern.test(text), 'expected 1 to 64 letters, digits, spaces or . _ @ : / -')
 const strings = z.array(z.string())
+
+/** Whether a name has the form of a key or of an invitation's secret. */
+export const isSecret = (text: unknown): boolean => typeof text === 'string' && /^q[ki]1\./.test(text)
 
 export const keyLifeMs = integerBetween(1, 3650 * 86_400_000)
 export const roleNames = z.array(name).min(1).max(64)
@@ -21,10 +25,13 @@ export const newKey = z
 
 export const holdings = z.array(
   z.object({
-    kind: z.enum(['files', 'accounts', 'grants', 'invitations', 'credentials', 'servers', 'schedules', 'runs']),
+    kind: z.enum(holdingKinds),
     text: z.string(),
+    names: strings.optional().describe('Up to 10,000 names, if `text` shows only the first five.'),
   }),
 )
+
+const unattributed = holdings.describe('What the key may have made or changed, whose author only the audit log has.')
 
 const key = z.object({
   name: z.string(),
@@ -106,6 +113,8 @@ export const keyHoldings = defineOperation({
     isLastAdmin: z.boolean(),
     deletes: holdings,
     leaves: holdings.describe('What belongs to the principal, and outlives the key.'),
+    made: holdings.describe('What else it has made that outlives it. No later key takes this over.'),
+    unattributed,
   }),
   permission: 'admin',
   mutates: false,
@@ -114,7 +123,8 @@ export const keyHoldings = defineOperation({
 export const keyRotate = defineOperation({
   name: 'key.rotate',
   summary: 'Give an API key a new secret',
-  description: 'Its processes, files, accounts, grants and runs stay. Every key with a role may rotate itself.',
+  description:
+    'Its processes, files, accounts, grants and runs stay, unless `endGrants` ends them. Every key with a role may rotate itself.',
   method: 'POST',
   path: '/v1/keys/{name}/rotate',
   input: z.strictObject({
@@ -122,12 +132,25 @@ export const keyRotate = defineOperation({
     overlapMs: integerBetween(0, 30 * 86_400_000)
       .default(0)
       .describe('How long the old secret still works.'),
-    endGrants: z.boolean().default(false).describe('Also sign out the MCP clients that the key has allowed.'),
+    endGrants: z
+      .boolean()
+      .default(false)
+      .describe('The old secret has leaked: end what it has left pending, and list what stays.'),
     newKey,
   }),
-  output: keyWithSecret.extend({ overlapEndsAt: timestamp.nullable(), unconfirmed }),
+  output: keyWithSecret.extend({
+    overlapEndsAt: timestamp.nullable(),
+    unconfirmed,
+    ended: holdings.optional().describe('With `endGrants`, like the next three fields.'),
+    stays: holdings.optional(),
+    unattributed: unattributed.optional(),
+    warnings: strings.optional(),
+  }),
   permission: 'admin',
   mutates: true,
+  audit: {
+    fields: ({ name: given }, output) => (output === undefined && isSecret(given) ? { target: undefined } : {}),
+  },
 })
 
 export const keyRevoke = defineOperation({

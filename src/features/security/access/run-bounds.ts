@@ -3,7 +3,7 @@
  * retry and child run inherits, so one check in the call pipeline covers them all.
  *
  * - The grant: a run that a client's token has started ends with that token's grant.
- * - The key: a one-off run ends with its key. The run of a stored workflow belongs to the key's name (`Policy.refresh`).
+ * - The key: a one-off run ends with its key, or with a secret that has leaked. The run of a stored workflow belongs to the key's name (`Policy.refresh`).
  * - The endpoint: what a token for one group does through a built-in tool stays within that group (`Authorizer.mayCall`).
  */
 import type { CallGuard } from '../../../mcp/calls/stages.ts'
@@ -45,6 +45,7 @@ export class RunBounds {
   /** What has ended that a run with this context depends on, or null. */
   endOf(context: RequestContext): 'key' | 'grant' | null {
     if (context.isOneOff && this.hasKeyEnded(context.principal)) return 'key'
+    if (context.isOneOff && this.#ports.policies.current.isLeaked(context.principal)) return 'key'
     return this.#hasGrantEnded(context) ? 'grant' : null
   }
 

@@ -32,7 +32,7 @@ export type Invitation = {
   readonly name: string
   readonly roles: readonly string[]
   readonly isFresh: boolean
-  /** The link works only while this principal could create the key itself. */
+  /** The link works only while this very key could create the new one itself. Up to 0.5.0, it has no `rotations`. */
   readonly inviter: Principal
   readonly createdAt: number
   readonly expiresAt: number
@@ -68,6 +68,8 @@ const specs = {
   declarations: table<{ readonly index: number; readonly declaration: Declaration }>(),
   /** By name. */
   keys: table<CreatedKey>({ expiresAt: ({ expiresAt }) => (expiresAt === null ? null : expiresAt + retentionMs) }),
+  /** Level 6. By name: the key's secrets from before rotation number `count` have leaked. */
+  leaks: table<{ readonly firstHash: string; readonly count: number }>(),
   /** Hashes of revoked file keys. They are kept so that an old file cannot bring a key back. */
   revoked: table<true>(),
   /** By the hash of the link's secret. They share the module with the keys, so that one entry uses up a link and creates its key. */
@@ -85,6 +87,7 @@ export const accessState = defineModule({
     declareRefreshGrace: levelOf.refreshGrace,
     createFreshKey: levelOf.people,
     rotateKey: levelOf.people,
+    rotateLeaked: levelOf.holdings,
     revokeUnlessLast: levelOf.people,
     invite: levelOf.people,
     uninvite: levelOf.people,
@@ -113,6 +116,19 @@ export const accessState = defineModule({
       return true
     },
     rotateKey,
+    /** Like `rotateKey` with `endsGrants`, and the leak stays known through later rotations. */
+    rotateLeaked(context, input: NewSecret) {
+      const { keys, leaks } = context.tables
+      const key = rotateKey(context, input)
+      if (typeof key === 'string' || key.rotation === undefined) return key
+      for (const name of leaks.keys()) if (!keys.has(name)) leaks.delete(name)
+      const { firstHash, count, at } = key.rotation
+      leaks.set(key.name, { firstHash, count })
+      // The rotation itself may have been an earlier, plain one with the same secret.
+      const marked = { ...key, rotation: { ...key.rotation, grantsEndedAt: at } }
+      keys.set(key.name, marked)
+      return marked
+    },
     invite(context, { hash, lifeMs, ...fields }: NewInvitation) {
       const { tables, time } = context
       if (isTaken(context, fields.name)) return 'name-taken'

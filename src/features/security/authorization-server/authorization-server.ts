@@ -70,7 +70,7 @@ export class AuthorizationServer {
     if (key.startsWith(createdKeyPrefix)) await ignoreRefusal(state.barrier())
     const holder = (): Principal => {
       const principal = policies.current.principalOfKey(sha256Hex(key))
-      if (principal !== undefined) return principal
+      if (principal !== undefined && !policies.current.isLeaked(principal)) return principal
       throw new OperatingError('unauthenticated', 'this API key is unknown, expired or revoked')
     }
     const code = await this.#create(request, holder(), address)

@@ -14,8 +14,17 @@ import { pageOf } from '../../../operations/paging.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { assert } from '../../../std/assert.ts'
 import { sha256Hex } from '../../../std/hash.ts'
-import { checkGrantable, drawKey, keyView, nameTaken, secretTaken, tooManyKeys } from '../access/key-handlers.ts'
+import {
+  checkGrantable,
+  drawKey,
+  heldByName,
+  keyView,
+  nameTaken,
+  secretTaken,
+  tooManyKeys,
+} from '../access/key-handlers.ts'
 import type { KeyPorts } from '../access/key-handlers.ts'
+import { isSecret } from '../access/operations.ts'
 import { invitationsMax, type AcceptRefusal, type Invitation } from '../access/state.ts'
 import * as declared from './operations.ts'
 import { certificatesIn, pinOf, rootOf } from './pins.ts'
@@ -34,7 +43,7 @@ const linkedUrlsMax = 3
 const catchUpMs = 2000
 
 export function handleInvitations(operations: OperationRegistry, ports: InvitationPorts): void {
-  const { access, heldByName, random } = ports
+  const { access, holdings, random } = ports
   const { state } = access.policies
   const { invitations } = state.tables
 
@@ -43,9 +52,9 @@ export function handleInvitations(operations: OperationRegistry, ports: Invitati
     await state.barrier(timeoutMs)
     checkGrantable(access, roles)
     assert(request.principal !== null, 'an admin is authenticated')
-    const { id, keyId, roles: held } = request.principal
-    const inviter = { id, roles: held, ...(keyId !== undefined && { keyId }) }
-    const left = heldByName(`key:${name}`)
+    const { id, keyId, rotations = 0, roles: held } = request.principal
+    const inviter = { id, roles: held, ...(keyId !== undefined && { keyId, rotations }) }
+    const left = heldByName(holdings, `key:${name}`)
     const isFresh = input.fresh ?? left.length > 0
     const ca = input.ca === undefined ? ownCa(ports) : checkedCa(input.ca)
     const token = invitationPrefix + random.bytes(24).toString('base64url')
@@ -71,8 +80,13 @@ export function handleInvitations(operations: OperationRegistry, ports: Invitati
   })
 
   operations.register(declared.invitationRevoke, async ({ name }, { timeoutMs }) => {
-    if (await state.propose('uninvite', name, { timeoutMs })) return { name, revoked: true as const }
-    const advice = 'if it was accepted, use "quorate key revoke"'
+    await state.barrier(timeoutMs)
+    // The name may be a secret that was given by mistake, which must not reach the log.
+    const isOpen = invitations.values().some((each) => each.name === name && each.acceptedAt === null)
+    if (isOpen && (await state.propose('uninvite', name, { timeoutMs }))) return { name, revoked: true as const }
+    const advice = isSecret(name)
+      ? 'this looks like a secret, and its link still works; give the name from "quorate invite --list"'
+      : 'if it was accepted, use "quorate key revoke"'
     throw new OperatingError('not-found', `no open invitation has this name; ${advice}`)
   })
 
@@ -134,11 +148,16 @@ function viewOf(ports: InvitationPorts, invitation: Invitation): InvitationView 
 }
 
 function statusOf({ access, clock }: InvitationPorts, invitation: Invitation): InvitationView['status'] {
-  const { name, inviter, expiresAt, acceptedAt } = invitation
+  const { name, inviter, createdAt, expiresAt, acceptedAt } = invitation
   if (acceptedAt !== null) return 'accepted'
   if (expiresAt <= clock.now()) return 'expired'
-  const isNameTaken = access.policies.current.keys.some((key) => key.name === name && key.status === 'active')
-  return isNameTaken || !access.allows({ principal: inviter }, 'admin') ? 'void' : 'pending'
+  const policy = access.policies.current
+  const isNameTaken = policy.keys.some(
+    (key) => key.name === name && (key.status === 'active' || (key.createdAt ?? 0) > createdAt),
+  )
+  // A later key of the inviter's name is another key.
+  const hasInviterEnded = policy.hasEnded(inviter) || policy.hasLeaked(inviter.id, { ...inviter, at: createdAt })
+  return isNameTaken || hasInviterEnded || !access.allows({ principal: inviter }, 'admin') ? 'void' : 'pending'
 }
 
 function refusal(reason: AcceptRefusal | 'void'): OperatingError {
@@ -148,7 +167,7 @@ function refusal(reason: AcceptRefusal | 'void'): OperatingError {
     unknown: 'this cluster does not know the link: it was revoked or replaced, or is old; ask for a new one',
     used: 'the invitation has been used; if that was not you, ask an administrator to revoke its key',
     expired: 'the invitation has expired; ask for a new one',
-    void: 'the invitation is void, because its inviter is no longer an admin or its name is taken; ask for a new one',
+    void: 'the invitation is void, because the key that made it has ended, leaked or lost its rights, or its name is taken; ask for a new one',
   }[reason === 'name-taken' ? 'void' : reason]
   return new OperatingError('unauthenticated', message)
 }

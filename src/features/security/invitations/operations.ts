@@ -16,7 +16,7 @@ const invitation = z.object({
   roles: z.array(z.string()),
   status: z
     .enum(['pending', 'accepted', 'expired', 'void'])
-    .describe('`void`: its inviter is no longer an admin, or another key has its name.'),
+    .describe('`void`: the key that made it has ended, leaked or lost its rights, or another key has its name.'),
   fresh: z.boolean(),
   createdBy: z.string(),
   createdAt: timestamp,

@@ -4,6 +4,7 @@ import { principalVariable } from '../../../expressions/principal.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import { findQualifiedTool } from '../../../mcp/routing/name-lookup.ts'
 import { placeholdersIn } from '../../../mcp/routing/personal-servers.ts'
+import { builtinServerName } from '../../../model/builtin-server.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Principal } from '../../../model/principal.ts'
 import type { View } from '../../../operations/operation.ts'
@@ -11,6 +12,7 @@ import { quoted } from '../../../operations/validation.ts'
 import { asJsonText } from '../../../std/json-text.ts'
 import { principalOf, type KnownKey } from '../access/core/policy.ts'
 import { judge, type Finding } from './core/judge.ts'
+import { openRoutesWarning } from './core/open-routes.ts'
 import type { PolicySet } from './core/policy-set.ts'
 import type { policyTest } from './operations.ts'
 
@@ -42,7 +44,15 @@ export function testedPrincipal(given: NonNullable<TestInput['principal']>, keys
 
 export function explain(
   policies: PolicySet,
-  { catalog, workflows }: { readonly catalog: Catalog; readonly workflows: readonly string[] },
+  {
+    catalog,
+    workflows,
+    routes,
+  }: {
+    readonly catalog: Catalog
+    readonly workflows: readonly string[]
+    readonly routes?: ReadonlyMap<string, string>
+  },
   input: Pick<TestInput, 'tool' | 'arguments'>,
   principal: Principal | null,
 ): View<typeof policyTest.output> {
@@ -62,7 +72,10 @@ export function explain(
     findings.filter((each) => each.effect === effect && each.policy.mode === 'enforce'),
   )
   const { id, roles } = principalVariable(principal)
+  const own = entry?.server === builtinServerName ? entry.own : ''
+  const isBound = decisive !== undefined && routes?.has(own) === true
   return {
+    warnings: isBound ? [`policy "${decisive.policy.name}": ${openRoutesWarning([own], routes)}`] : [],
     tool: rules.tool,
     principal: { id, roles },
     decision: decisive === undefined || decisive.effect === 'none' ? 'allow' : decisive.effect,

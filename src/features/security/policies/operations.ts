@@ -70,6 +70,7 @@ export const policyTest = defineOperation({
         }),
       )
       .describe('Every policy that names the tool.'),
+    warnings: z.array(z.string()),
   }),
   permission: 'read',
   mutates: false,

@@ -1,5 +1,5 @@
 /** On the leader: cancels the runs whose key or grant has ended. The call pipeline already denies their steps. */
-import { boundsOf } from '../run-owner.ts'
+import { boundsOf, isStopping } from '../run-owner.ts'
 import type { RuntimeOptions } from './options.ts'
 
 /** A key that is new in another node's file may not have been replicated yet. */
@@ -35,8 +35,7 @@ export class RevokedRuns {
   #endOf(id: string): 'key' | 'grant' | null {
     const { specs, runs } = this.#options.state.tables
     const [spec, run] = [specs.get(id), runs.get(id)]
-    if (spec === undefined || spec.parent !== undefined || run?.progress.phase !== 'steps') return null
-    if (run.progress.stop !== undefined || run.controls.some(({ kind }) => kind === 'cancel')) return null
+    if (spec === undefined || spec.parent !== undefined || run === undefined || isStopping(run)) return null
     return this.#options.bounds.endOf(boundsOf(spec))
   }
 }

@@ -1,6 +1,7 @@
 import type { JwtConfig } from '../../../../config/sections/auth.ts'
 import type { AuthorizationServerConfig } from '../../../../config/sections/authorization-server.ts'
 import { credentialKey, credentialKeyOf } from '../../../../model/caller.ts'
+import type { Origin } from '../../../../model/holding.ts'
 import { isGuardCall, systemContext, type Principal } from '../../../../model/principal.ts'
 import type { ReadonlyTables } from '../../../../state/machine/module.ts'
 import { sha256Hex } from '../../../../std/hash.ts'
@@ -29,6 +30,8 @@ export class Policy {
   readonly #principalByHash = new Map<string, Principal>()
   readonly #principalByOutgoingHash = new Map<string, Principal>()
   readonly #grantsEndedAt = new Map<string, number>()
+  /** By principal id. */
+  readonly #leaks = new Map<string, Leak>()
   /** The roles of active keys, by principal id. */
   readonly #keyRoles = new Map<string, readonly string[]>()
   #activeKeys: Map<string, Principal> | undefined
@@ -50,6 +53,10 @@ export class Policy {
     for (const key of tables.keys.values())
       keys.set(key.hash, { ...key, source: 'api', status: (key.expiresAt ?? Infinity) > now ? 'active' : 'expired' })
     for (const key of keys.values()) this.#add(key, now)
+    for (const key of this.#keys) {
+      const leak = leakOf(key, tables)
+      if (leak !== null) this.#leaks.set(leak.principal.id, leak)
+    }
   }
 
   get keys(): readonly KnownKey[] {
@@ -111,6 +118,25 @@ export class Policy {
     return grantedAt <= (this.#grantsEndedAt.get(credential) ?? -1) ? undefined : this.activeKeys.get(credential)
   }
 
+  /** The active keys that have had a rotation with `endGrants`. */
+  get leaks(): readonly Leak[] {
+    return [...this.#leaks.values()]
+  }
+
+  /** Whether a record of this principal was made with a secret that has since been declared leaked. */
+  hasLeaked(id: string, { keyId, rotations, at = Infinity }: Origin): boolean {
+    const leak = this.#leaks.get(id)
+    if (leak === undefined || (keyId ?? leak.principal.keyId) !== leak.principal.keyId) return false
+    // The number also covers a request that the rotation has overtaken, or that came during an overlap.
+    return rotations !== undefined && leak.count !== undefined ? rotations < leak.count : at <= leak.at
+  }
+
+  /** `hasLeaked` for the principal of a request or of a stored context. */
+  isLeaked(principal: Principal | null | undefined): boolean {
+    if (!principal || this.#leaks.size === 0) return false
+    return this.hasLeaked(principal.id, { keyId: principal.keyId, rotations: principal.rotations ?? 0 })
+  }
+
   /** Whether the principal's own API key is no longer valid, even if another key has its name now. */
   hasEnded(principal: Principal | null | undefined): boolean {
     return principal?.keyId !== undefined && !this.activeKeys.has(credentialKey(principal))
@@ -152,6 +178,17 @@ export class Policy {
 
 export type KnownKey = FileKey &
   Partial<CreatedKey> & { readonly source: 'file' | 'api'; readonly status: 'active' | 'expired' | 'revoked' }
+
+/** `at` is the log time of the rotation, and `count` its number. Below feature level 6, a later rotation loses the number. */
+export type Leak = { readonly principal: Principal; readonly at: number; readonly count: number | undefined }
+
+function leakOf(key: KnownKey, tables: Tables): Leak | null {
+  const { name, status, rotation } = key
+  if (status !== 'active' || rotation?.grantsEndedAt === undefined) return null
+  const [at, stored] = [rotation.grantsEndedAt, tables.leaks.get(name)]
+  const earlier = stored?.firstHash === rotation.firstHash ? stored.count : undefined
+  return { principal: principalOf(key), at, count: at === rotation.at ? rotation.count : earlier }
+}
 
 /** A rotation leaves `id` and `keyId` alone, and with them everything that belongs to the key. */
 export function principalOf({ name, hash, roles, isFresh, rotation }: FileKey & Partial<CreatedKey>): Principal {

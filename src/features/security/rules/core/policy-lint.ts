@@ -5,6 +5,7 @@ import { builtinServerName, workflowServerName } from '../../../../model/builtin
 import type { ServerName } from '../../../../model/ids.ts'
 import { suggestion } from '../../../../std/suggestion.ts'
 import { wildcardMatcher } from '../../../../std/wildcard.ts'
+import { openRoutesWarning } from '../../policies/core/open-routes.ts'
 import { mayName, namesOf, type PolicySet, type ToolRules } from '../../policies/core/policy-set.ts'
 import { conditionProblems } from './condition-lint.ts'
 import { hasKnownTools, placeOf, type Subject } from './subject.ts'
@@ -26,6 +27,7 @@ export function* policyWarnings(policies: PolicySet, subject: Subject): Generato
       ...policy.tools.flatMap((pattern) => patternProblem(pattern, { own, targets, unlisted }, subject) ?? []),
       ...conditionProblems(rule, { tools: own.map(({ rules }) => rules), mayNameOthers }, subject),
       ...actionProblems(policy, unlisted, subject),
+      ...openRoutes(policy, subject),
       ...skippedSchedules(policies, policy, subject),
     ]
     for (const problem of problems) yield `policy "${policy.name}": ${problem}`
@@ -97,6 +99,18 @@ function* actionProblems(
   if (origin === 'cluster' && access.isEnabled && access.jwt === null && !access.hasHook)
     for (const role of (approval?.roles ?? []).filter((each) => !access.roles.has(each)))
       yield `there is no role "${role}" to approve its calls${suggestion(role, [...access.roles.keys()])}`
+}
+
+/** `*` is meant for the servers' tools. A tool that is off counts only if the pattern names the built-in server. */
+function openRoutes({ tools: patterns }: PolicyConfig, { builtinRoutes, catalog }: Subject): string[] {
+  if (builtinRoutes === undefined) return []
+  const listed = new Set(catalog.servers.get(builtinServerName)?.tools.entries.map(({ own }) => own))
+  const isNamed = (own: string): boolean =>
+    patterns
+      .filter((pattern) => pattern !== '*' && (listed.has(own) || pattern.startsWith(`${builtinServerName}__`)))
+      .some((pattern) => namesOf(builtinServerName, own).some((name) => wildcardMatcher(pattern)(name)))
+  const named = [...builtinRoutes.keys()].filter((own) => isNamed(own))
+  return named.length === 0 ? [] : [openRoutesWarning(named, builtinRoutes)]
 }
 
 function skippedSchedules(policies: PolicySet, policy: PolicyConfig, { workflows, catalog }: Subject): string[] {

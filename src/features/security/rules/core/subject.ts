@@ -8,6 +8,8 @@ import type { Role } from '../../access/core/grants.ts'
 export type Subject = {
   /** A file lacks the servers, groups and keys of other files and of the API. */
   readonly origin: 'cluster' | 'file'
+  /** The HTTP route of each built-in tool's operation, by the tool's own name. */
+  readonly builtinRoutes?: ReadonlyMap<string, string>
   readonly catalog: Catalog
   /** Every defined server, also if it has no replica. */
   readonly servers: readonly Pick<ConfiguredServer, 'name' | 'deny' | 'sandbox'>[]

@@ -1,0 +1,19 @@
+import type { SessionId } from '../../../model/ids.ts'
+import { isSessionOf } from '../../../model/session-owner.ts'
+import { tablesOf, type HoldingSource } from '../../../state/holding-source.ts'
+import { sessionSettingsState } from './state/settings.ts'
+
+/** After a revocation, sessions lose their processes and expire. */
+export const sessionHoldings: HoldingSource = {
+  kind: 'sessions',
+  noun: 'MCP session',
+  tables: tablesOf(sessionSettingsState, 'roots', 'unmounted', 'holders'),
+  onLeak: 'ends',
+  onRevoke: 'unlisted',
+  list: ({ sessions }, principal) =>
+    sessions
+      .all()
+      .filter(({ id }) => isSessionOf(id, principal))
+      .map(({ id, path, openedAt }) => ({ id, name: path, origin: { at: openedAt } })),
+  end: ({ sessions }, { id }) => sessions.close(id as SessionId),
+}

@@ -1,0 +1,94 @@
+/**
+ * What every replicated table holds for a principal. A table belongs to a source, or is unrecorded, or is impersonal; a test fails
+ * for one that is none of these.
+ */
+import type { HoldingSource } from '../state/holding-source.ts'
+import { groupHoldings } from './clients/groups/holdings.ts'
+import { sessionHoldings } from './clients/sessions/holdings.ts'
+import { joinHoldings, joinTokenHoldings } from './cluster/membership/holdings.ts'
+import { invitationHoldings, keyHoldingSource } from './security/access/holdings.ts'
+import { approvalHoldings, heldCallHoldings } from './security/approvals/holdings.ts'
+import { grantHoldings } from './security/authorization-server/holdings.ts'
+import { accountHoldings, credentialHoldings } from './security/credentials/holdings.ts'
+import { processHoldings } from './servers/processes/holdings.ts'
+import { serverHoldings, uploadHoldings } from './servers/registry/holdings.ts'
+import { boundRunHoldings, runHoldings, scheduleHoldings, workflowHoldings } from './workflows/holdings.ts'
+
+/** In the order in which they are shown. */
+export const holdingSources: readonly HoldingSource[] = [
+  processHoldings,
+  accountHoldings,
+  grantHoldings,
+  invitationHoldings,
+  joinTokenHoldings,
+  boundRunHoldings,
+  heldCallHoldings,
+  approvalHoldings,
+  sessionHoldings,
+  keyHoldingSource,
+  joinHoldings,
+  credentialHoldings,
+  serverHoldings,
+  uploadHoldings,
+  groupHoldings,
+  workflowHoldings,
+  scheduleHoldings,
+  runHoldings,
+]
+
+/** What principals change without a trace in the state, and its tables. Only the audit log has the authors. */
+export const unrecordedTables: Readonly<Record<string, readonly string[]>> = {
+  'the key-value store': [],
+  volumes: ['volumes.volumes', 'volumes.blobs'],
+  'pinned tools': ['pinning.revisions', 'pinning.pins'],
+  // The tokens of a personal account are in these tables too, and end with it.
+  "servers' logins": ['credentials.grants', 'credentials.leases'],
+  "servers' state and older versions": [
+    'servers.disabled',
+    'servers.restarts',
+    'packages.refreshes',
+    'trust.volumeHeirs',
+    'trust.reservedNames',
+    'trust.disabledByOperator',
+    'trust.servedNames',
+  ],
+  'the state of runs and schedules': [],
+  nodes: ['forcedDrains.nodes'],
+}
+
+/** Nothing in these acts for a principal or is a principal's work. */
+export const impersonalTables: readonly string[] = [
+  // What nodes declare and report.
+  'access.flags',
+  'access.declarations',
+  'access.revoked',
+  'policies.declarations',
+  'groups.declared',
+  'servers.declared',
+  'servers.profiles',
+  'placement.placements',
+  'processes.servers',
+  'audit.chains',
+  'packages.resolutions',
+  'packages.packages',
+  'packages.jobs',
+  'packages.holdings',
+  'packages.blobs',
+  'keyring.wrapped',
+  'keyring.rotation',
+  'keyring.progress',
+  // Indexes of other tables.
+  'workflows.definitionUses',
+  'workflows.slots',
+  'workflows.queue',
+  'workflows.unfinished',
+  'workflows.finished',
+  'workflows.children',
+  'workflows.groupSizes',
+  'workflows.groupQueue',
+  'workflows.quotaRuns',
+  'authors.writes',
+  // They expire, and serve only a caller who has a valid credential.
+  'call-keys.keys',
+  'affinity.pins',
+]

@@ -1,0 +1,19 @@
+import { credentialKey } from '../../../model/caller.ts'
+import { tablesOf, type HoldingSource } from '../../../state/holding-source.ts'
+import { authorizationState } from './state.ts'
+
+/** A grant includes its code, which may not have been redeemed. `removeEndedGrants` deletes it. */
+export const grantHoldings: HoldingSource = {
+  kind: 'grants',
+  noun: 'client sign-in',
+  tables: tablesOf(authorizationState, 'grants', 'leases'),
+  onLeak: 'ends',
+  onRevoke: 'ends',
+  list({ module }, principal) {
+    const credential = credentialKey(principal)
+    return module(authorizationState)
+      .tables.grants.entries()
+      .filter(([, { owner }]) => owner === credential)
+      .map(([id, { client, createdAt }]) => ({ id, name: client.name, origin: { at: createdAt } }))
+  },
+}

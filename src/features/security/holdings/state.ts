@@ -1,0 +1,33 @@
+/** Who has written the things whose own records do not say so. */
+import { levelOf } from '../../../model/feature-level.ts'
+import type { Origin } from '../../../model/holding.ts'
+import { defineModule, table } from '../../../state/machine/module.ts'
+
+export type Author = Origin & { readonly id: string }
+
+/** The entry follows the write that it describes. If it is lost, `version` differs from the thing's, whose author is then unknown. */
+type Authorship = { readonly version: number | string | null; readonly by: readonly Author[] }
+
+type Note = Pick<Authorship, 'version'> & {
+  readonly key: string
+  readonly author: Author
+  /** The records of things that are gone. */
+  readonly outdated: readonly string[]
+}
+
+const authorsMax = 32
+
+export const authorsState = defineModule({
+  name: 'authors',
+  level: levelOf.holdings,
+  /** By `OPERATION/ID`. */
+  tables: { writes: table<Authorship>() },
+  commands: {
+    note({ tables: { writes }, time }, { key, version, author, outdated }: Note): null {
+      for (const each of outdated) writes.delete(each)
+      const others = (writes.get(key)?.by ?? []).filter(({ id }) => id !== author.id)
+      writes.set(key, { version, by: [...others, { ...author, at: time }].slice(-authorsMax) })
+      return null
+    },
+  },
+})

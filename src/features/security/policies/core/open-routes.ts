@@ -1,0 +1,23 @@
+/** A policy binds a built-in tool, but not the HTTP route of its operation. Otherwise `quorate__*` would lock the admins out. */
+import { builtinServerName } from '../../../../model/builtin-server.ts'
+import type { Operation } from '../../../../operations/operation.ts'
+import { oneOffTool } from './policy-set.ts'
+
+/** The routes that the policies on their tools leave open, by the tool's own name. */
+export function openRoutesOf(operations: readonly Pick<Operation, 'tool' | 'method' | 'path'>[]): Map<string, string> {
+  return new Map(
+    operations.flatMap(({ tool, method, path }) =>
+      tool === undefined || tool.name === oneOffTool ? [] : [[tool.name, `${method} ${path}`] as const],
+    ),
+  )
+}
+
+const shownMax = 3
+
+/** `tools` are keys of `routes`, and there is at least one. */
+export function openRoutesWarning(tools: readonly string[], routes: ReadonlyMap<string, string>): string {
+  const shown = tools.slice(0, shownMax).map((own) => `${routes.get(own)} (${builtinServerName}__${own})`)
+  const more = tools.length > shownMax ? ` and ${tools.length - shownMax} more` : ''
+  const instead = tools.includes('run_workflow') ? ', or a policy on workflows__NAME' : ''
+  return `it does not bind the HTTP API and the CLI, so ${shown.join(', ')}${more} ${tools.length === 1 ? 'stays' : 'stay'} open; restrict that with roles${instead}`
+}

@@ -1,0 +1,30 @@
+/** The things that the cluster holds for a principal, or that a principal has made. */
+export const holdingKinds = [
+  'files',
+  'accounts',
+  'grants',
+  'invitations',
+  'credentials',
+  'servers',
+  'schedules',
+  'runs',
+  'held-calls',
+  'approvals',
+  'sessions',
+  'join-tokens',
+  'nodes',
+  'keys',
+  'groups',
+  'workflows',
+  'uploads',
+  'other',
+] as const
+
+export type HoldingKind = (typeof holdingKinds)[number]
+
+/** What a record says about the secret that made it. `at` is log time, and `rotations` is that of the principal. */
+export type Origin = {
+  readonly keyId?: string | undefined
+  readonly rotations?: number | undefined
+  readonly at?: number | undefined
+}
