@@ -15,8 +15,7 @@ import type { ChildLimits } from './limits.ts'
  */
 export function startTimeOf(pid: number): string | null {
   if (onLinux) return readStat(pid)?.startTime ?? null
-  const text = ps(['-o', 'lstart=', '-p', String(pid)]).trim()
-  return text === '' ? null : text
+  return ps(['-o', 'lstart=', '-p', String(pid)])?.trim() || null
 }
 
 /** Whether any process of the group is alive, even if its leader has exited. */
@@ -35,13 +34,13 @@ function livingMember(group: number, known: number): number | null {
     if ((error as NodeJS.ErrnoException).code === 'ESRCH') return null
   }
   if (!onLinux) {
-    const isAlive = ps(['-axo', 'pgid=,stat='])
-      .split('\n')
+    const isAlive = ps(['-A', '-o', 'pgid=', '-o', 'stat='])
+      ?.split('\n')
       .some((line) => {
         const [pgid, state] = line.trim().split(/\s+/)
         return Number(pgid) === group && state?.startsWith('Z') === false
       })
-    return isAlive ? known : null
+    return isAlive === false ? null : known
   }
   const isMember = (pid: number): boolean => {
     const stat = readStat(pid)
@@ -127,10 +126,11 @@ function readStat(pid: number): Stat | undefined {
   return { parent: Number(parent), group: Number(group), startTime, isZombie: state === 'Z' || state === 'X' }
 }
 
-function ps(args: readonly string[]): string {
+/** Null if `ps` fails, as it also does when no process matches. */
+function ps(args: readonly string[]): string | null {
   try {
     return execFileSync('ps', args, { encoding: 'utf8', stdio: ['ignore', 'pipe', 'ignore'] })
   } catch {
-    return ''
+    return null
   }
 }

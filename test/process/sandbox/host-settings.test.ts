@@ -1,4 +1,14 @@
-import { chownSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs'
+import {
+  chownSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  realpathSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { parse as parseToml } from 'smol-toml'
@@ -9,7 +19,7 @@ import { probeSandbox } from '../../../src/process/sandbox/support.ts'
 import { versionManagerNeeds } from '../../../src/process/sandbox/version-managers.ts'
 
 function directoryWith(files: Record<string, string>): string {
-  const root = mkdtempSync(path.join(tmpdir(), 'quorate-host-'))
+  const root = realpathSync(mkdtempSync(path.join(tmpdir(), 'quorate-host-')))
   onTestFinished(() => rmSync(root, { recursive: true }))
   for (const [name, text] of Object.entries(files)) {
     mkdirSync(path.dirname(path.join(root, name)), { recursive: true })

@@ -125,8 +125,9 @@ describe('a stdio server', () => {
       const { names } = resultOf(await test.call('echo', 'environment')).structuredContent as { names: string[] }
       expect(names).toContain('GIVEN')
       expect(names).toContain('PATH')
+      // macOS adds the last one to every process.
       const allowed =
-        /^(PATH|HOME|USER|LOGNAME|SHELL|TERM|LANG|LC_.*|TMPDIR|TZ|GIVEN|.*_(PROXY|proxy)|.*_CA(_BUNDLE|_CERTS)?|SSL_CERT_.*)$/
+        /^(PATH|HOME|USER|LOGNAME|SHELL|TERM|LANG|LC_.*|TMPDIR|TZ|GIVEN|.*_(PROXY|proxy)|.*_CA(_BUNDLE|_CERTS)?|SSL_CERT_.*|__CF_USER_TEXT_ENCODING)$/
       expect(names.filter((name) => !allowed.test(name))).toEqual([])
     } finally {
       delete process.env['QUORATE_SECRET']
