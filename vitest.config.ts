@@ -22,11 +22,13 @@ function filesIn(mode: string): string[] {
   }
 }
 
-/** Tests share their worker's modules, which saves most of a run's imports. A file that replaces modules or measures the heap gets its own. */
+/** Tests share their worker's modules, which saves most of a run's imports. A file that replaces modules or measures its process gets its own. */
 function needsOwnWorker(file: string): boolean {
   return (
     file.endsWith('.isolated.test.ts') ||
-    /\bvi\.(?:mock|doMock|resetModules)\(|collectGarbage|--expose-gc/.test(sourceOf(file))
+    /\bvi\.(?:mock|doMock|resetModules)\(|collectGarbage|--expose-gc|memoryUsage|getActiveResourcesInfo/.test(
+      sourceOf(file),
+    )
   )
 }
 

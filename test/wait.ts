@@ -6,14 +6,18 @@ export async function waitFor<T>(
   what: string | (() => string),
   probe: () => T | undefined | null | false | Promise<T | undefined | null | false>,
   deadlineMs = 30_000,
-  intervalMs = 10,
+  intervalMs?: number,
 ): Promise<T> {
-  const deadline = performance.now() + deadlineMs
+  const started = performance.now()
   for (;;) {
-    const value = await probe()
+    const probed = probe()
+    const value = await probed
     if (value !== undefined && value !== null && value !== false) return value
-    if (performance.now() > deadline)
+    const waitedMs = performance.now() - started
+    if (waitedMs > deadlineMs)
       throw new Error(`waited ${deadlineMs} ms for ${typeof what === 'string' ? what : what()}`)
-    await new Promise((resolve) => setTimeout(resolve, intervalMs))
+    // An asynchronous probe takes CPU from the nodes that it asks, so a test slows down during a long wait. Benchmarks keep their precision.
+    const slowerMs = probed instanceof Promise && 'VITEST' in process.env ? Math.min(waitedMs / 20, 50) : 0
+    await new Promise((resolve) => setTimeout(resolve, intervalMs ?? Math.max(10, slowerMs)))
   }
 }

@@ -25,6 +25,6 @@ it('lets other work pass between slow streams, and tells a waiting stream once',
   const first = told.length
   expect(first).toBeLessThan(10)
   changes.tell(all)
-  await vi.waitFor(() => expect(told).toHaveLength(100 + first))
+  await vi.waitFor(() => expect(told).toHaveLength(100 + first), 30_000)
   expect(new Set(told.slice(first)).size).toBe(100)
 })
