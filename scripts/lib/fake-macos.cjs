@@ -34,6 +34,11 @@ for (const owner of [fs, fs.promises])
   for (const name of Object.keys(owner).filter((each) => readers.test(each)))
     changeArguments(owner, name, (args) => (isKernelPath(args[0]) ? args.with(0, `/absent${args[0]}`) : args))
 
+// The build contains the loader of LevelDB, which therefore chooses the library for macOS.
+changeArguments(process, 'dlopen', (args) =>
+  args.with(1, args[1].replace(/(?<=\/prebuilds\/)darwin-[^/]+/, `linux-${process.arch}`)),
+)
+
 // No machine has this address, which is reserved for documentation, so listening fails with EADDRNOTAVAIL.
 const bindable = (host) => (/^127\.(?!0\.0\.1$)[\d.]+$/.test(host) ? '192.0.2.1' : host)
 changeArguments(net.Server.prototype, 'listen', (args) =>
