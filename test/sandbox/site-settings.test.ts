@@ -30,6 +30,9 @@ beforeAll(async () => {
     HOME: `${root}/home`,
     PATH: `${root}/bin:${process.env['PATH']}`,
     XDG_CONFIG_DIRS: `${root}/absent:${root}/xdg`,
+    // A launcher that has lost the site's registry must not reach a public one.
+    ...Object.fromEntries(['https_proxy', 'HTTPS_PROXY'].map((name) => [name, registry.url])),
+    ...Object.fromEntries(['no_proxy', 'NO_PROXY'].map((name) => [name, '127.0.0.1'])),
     SITE_DATE: '2021-01-01',
     npm_config_registry: registry.url,
     npm_config_from_variable: 'variable',
