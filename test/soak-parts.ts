@@ -24,8 +24,12 @@ const script = (name: string, ...args: string[]): SoakPart => ({
   command: ['npx', 'tsx', `scripts/${name}.ts`, ...args],
   files: [],
 })
+/** Without files there are no shards, because Vitest would then run everything. */
 const shards = (name: string, count: number, files: readonly string[]): SoakPart[] =>
-  Array.from({ length: count }, (_, at) => ({ ...tests(`${name}-${at + 1}`, files), shard: `${at + 1}/${count}` }))
+  Array.from({ length: files.length === 0 ? 0 : count }, (_, at) => ({
+    ...tests(`${name}-${at + 1}`, files),
+    shard: `${at + 1}/${count}`,
+  }))
 
 /** One part for each folder of `test/e2e`, and one for `test/demo`. */
 const folderOf = (file: string): string => file.replace('test/', '').split('/').slice(0, -1).slice(0, 2).join('-')
