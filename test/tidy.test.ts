@@ -98,10 +98,11 @@ const featureImports: Record<string, readonly string[]> = {
   servers: ['cluster', 'clients/sessions'],
   security: ['clients/groups', 'clients/idempotency', 'clients/run-once', 'cluster/reload', 'servers/registry'],
   workflows: ['observability/tracing'],
+  settings: ['security/access', 'security/policies', 'servers/registry', 'clients/groups'],
   observability: ['cluster', 'clients', 'servers', 'workflows/state'],
   'cluster-state': ['kv', 'cluster/membership', 'clients/sessions', 'servers/registry', 'state-modules.ts'],
-  'holding-sources.ts': ['cluster', 'clients', 'servers', 'security', 'workflows'],
-  'state-modules.ts': ['cluster', 'clients', 'servers', 'security', 'workflows'],
+  'holding-sources.ts': ['cluster', 'clients', 'servers', 'security', 'settings', 'workflows'],
+  'state-modules.ts': ['cluster', 'clients', 'servers', 'security', 'settings', 'workflows'],
 }
 
 // A folder of features/servers/ imports only from those before it. The files beside the folders assemble them.

@@ -26,6 +26,11 @@ export function validateGroups(source: Source): Config['groups'] | null {
   return validateWith(configSchema.pick({ groups: true }), source)?.groups ?? null
 }
 
+/** For a source that has only sections which the cluster can store. */
+export function validateSettings(source: Source): Pick<Config, 'auth' | 'policies' | 'alerts' | 'llm'> | null {
+  return validateWith(configSchema.pick({ auth: true, policies: true, alerts: true, llm: true }), source)
+}
+
 let serversSchema: z.ZodType<Pick<Config, 'mcpServers'>> | undefined
 
 function validateWith<Parsed>(schema: z.ZodType<Parsed>, source: Source): Parsed | null {

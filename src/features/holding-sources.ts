@@ -12,6 +12,7 @@ import { grantHoldings } from './security/authorization-server/holdings.ts'
 import { accountHoldings, credentialHoldings } from './security/credentials/holdings.ts'
 import { processHoldings } from './servers/processes/holdings.ts'
 import { serverHoldings, uploadHoldings } from './servers/registry/holdings.ts'
+import { settingHoldings } from './settings/holdings.ts'
 import { boundRunHoldings, runHoldings, scheduleHoldings, workflowHoldings } from './workflows/holdings.ts'
 
 /** In the order in which they are shown. */
@@ -31,6 +32,7 @@ export const holdingSources: readonly HoldingSource[] = [
   serverHoldings,
   uploadHoldings,
   groupHoldings,
+  settingHoldings,
   workflowHoldings,
   scheduleHoldings,
   runHoldings,

@@ -20,6 +20,7 @@ import { authorsState } from './security/holdings/state.ts'
 import { trustState } from './security/trust/state.ts'
 import { packagesState } from './servers/registry/state/packages.ts'
 import { pinningState } from './servers/pinning/state.ts'
+import { settingsState } from './settings/state.ts'
 import { volumesState } from './servers/volumes/state.ts'
 
 /** The state modules of all features. Nodes, `snapshot restore` and `raft recover` all use this list. */
@@ -47,4 +48,5 @@ export const stateModules: readonly StateModule[] = [
   sessionSettingsState,
   placementState,
   forcedDrainsState,
+  settingsState,
 ]

@@ -113,6 +113,8 @@ export const levelOf = {
   protectedNames: 6,
   /** The cluster records which secrets of a key have leaked, and the authors of groups, workflows and join tokens. */
   holdings: 6,
+  /** Roles, the issuer, the sign-in client, policies, alerts and the model can be stored in the cluster. */
+  storedSettings: 6,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -17,6 +17,7 @@ export const holdingKinds = [
   'groups',
   'workflows',
   'uploads',
+  'settings',
   'other',
 ] as const
 

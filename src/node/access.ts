@@ -21,7 +21,19 @@ import type { NodeBase, Parts } from './parts.ts'
 import type { AuditRecorder } from '../features/security/audit/recorder.ts'
 
 export function makeAuthorizer(
-  parts: Pick<NodeBase, 'node' | 'config' | 'consensus' | 'cluster' | 'catalog' | 'operations' | 'clock' | 'random'>,
+  parts: Pick<
+    NodeBase,
+    | 'node'
+    | 'config'
+    | 'consensus'
+    | 'cluster'
+    | 'catalog'
+    | 'operations'
+    | 'clock'
+    | 'random'
+    | 'storedSettings'
+    | 'newDisk'
+  >,
   hasHook: boolean,
 ): Authorizer {
   const { node, config, cluster, catalog, operations, clock } = parts
@@ -31,6 +43,8 @@ export function makeAuthorizer(
     auth: config.auth,
     hasHook,
     state: cluster.module(accessState),
+    stored: parts.storedSettings,
+    isHeld: parts.newDisk.kind !== null,
     sealer,
     clock,
   })
@@ -62,6 +76,7 @@ export function startAccess(
     | 'gateway'
     | 'revocations'
     | 'servers'
+    | 'storedSettings'
   >,
   audit: AuditRecorder,
   hook: Authenticate | undefined,
@@ -118,11 +133,14 @@ function wireStartGate(parts: Parts<'consensus' | 'catchUp' | 'access' | 'peers'
   })
 }
 
-function replicateSettings(parts: Parts<'consensus' | 'catchUp' | 'reloader' | 'events' | 'access'>): void {
+function replicateSettings(
+  parts: Parts<'consensus' | 'catchUp' | 'reloader' | 'events' | 'access' | 'storedSettings'>,
+): void {
   const { access, consensus, reloader, events } = parts
   const replicateAgain = wireFileSection(parts, 'auth', access.policies)
   consensus.sealer.onUnlocked(replicateAgain)
   const announce = (): void => void (access.isEnabled && events.publish('access-changed', {}))
   access.policies.state.watch(announce)
+  parts.storedSettings.onChanged(['auth.roles', 'auth.jwt', 'auth.login'], announce)
   reloader.handle(['auth'], () => announce)
 }

@@ -1,5 +1,6 @@
 /** Wires alerts into a node: what each rule observes, and which node posts to the webhook. */
 import path from 'node:path'
+import type { AlertsConfig } from '../config/sections/alerts.ts'
 import { Alerts } from '../features/observability/alerts/alerts.ts'
 import {
   highLatency,
@@ -17,6 +18,7 @@ import { FailedRuns } from '../features/observability/alerts/core/failed-runs.ts
 import { StuckRuns } from '../features/observability/alerts/core/stuck-runs.ts'
 import type { Condition } from '../features/observability/alerts/core/tracker.ts'
 import { SharedConditions } from '../features/observability/alerts/shared-conditions.ts'
+import type { Webhook } from '../features/observability/alerts/webhook.ts'
 import type { Usage } from '../features/observability/history/process-usage.ts'
 import { pendingApprovals } from '../features/security/approvals/core/notifications.ts'
 import { troubledServers } from '../features/servers/management/views.ts'
@@ -49,17 +51,18 @@ export function startAlerts(
     | 'policies'
     | 'shedder'
     | 'missingCopies'
+    | 'settings'
   >,
 ): Alerts {
   const { recorder, processes } = parts.history
-  const { node, config, cluster, peers, reloader, events, metrics, stops, clock } = parts
-  let settings = config.alerts
-  const canSend = (): boolean => settings.enabled && settings.webhook.url !== null
+  const { node, config, cluster, peers, events, metrics, stops, clock } = parts
+  const settings = (): AlertsConfig & { readonly webhook: Webhook } => {
+    const { value, guard } = parts.settings.local.get('alerts')
+    return guard === undefined ? value : { ...value, webhook: { ...value.webhook, guard } }
+  }
+  const canSend = (): boolean => settings().enabled && settings().webhook.url !== null
   if (canSend()) peers.gossip.setState(senderKey, 'true')
-  reloader.handle(['alerts'], (reloaded) => () => {
-    settings = reloaded.alerts
-    peers.gossip.setState(senderKey, String(canSend()))
-  })
+  parts.settings.local.onChanged('alerts', () => peers.gossip.setState(senderKey, String(canSend())))
   const shared = new SharedConditions(peers.rpc, clock)
   const stuckRuns = new StuckRuns(cluster.module(workflowState).tables)
   const failedRuns = new FailedRuns(cluster.module(workflowState).tables)
@@ -78,13 +81,13 @@ export function startAlerts(
     files: parts.disk.files,
     file: path.join(config.node.dataDir, 'alerts.json'),
     sender: { cluster: config.cluster.name, node },
-    settings: () => settings,
+    settings,
     metrics,
     publish: (kind, alert) => events.publish(kind, alert),
     // Not the leader: there may be none, or it may have no webhook.
     isSender: () => canSend() && memberIds(parts).find((id) => id === node || isOtherSender(id)) === node,
     observe(open) {
-      const { rules, intervalMs } = settings
+      const { rules, intervalMs } = settings()
       const own = [
         ...highLatency(node, recorder.recentCalls(rules.high_latency.windowMs), rules.high_latency),
         ...resourcesExhausted(node, observeResources(parts, processes.total, limits), rules.resource_exhaustion),

@@ -55,6 +55,7 @@ export function wireOperations(
     | 'toolCalls'
     | 'history'
     | 'policies'
+    | 'settings'
   >,
   groupWarnings: () => string[],
 ): void {
@@ -105,6 +106,7 @@ function nodeStatus(
     | 'namings'
     | 'publisher'
     | 'policies'
+    | 'settings'
     | 'autopilot'
     | 'drains'
     | 'missingCopies'
@@ -134,7 +136,7 @@ function nodeStatus(
       ...featureWarnings(),
       ...auditWarnings(members(), stateOf),
       ...(isLevelSettled(parts)
-        ? [consensus.levels, parts.access.policies, parts.policies].flatMap((each) => each.warnings())
+        ? [consensus.levels, parts.access.policies, parts.policies, parts.settings].flatMap((each) => each.warnings())
         : []),
     ],
     reachable: (other) => peers.reachable(other),

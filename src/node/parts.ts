@@ -29,6 +29,9 @@ import type { Scaling } from '../features/cluster/scaling/scaling.ts'
 import type { Reloader } from '../features/cluster/reload/reloader.ts'
 import type { Policies } from './policies.ts'
 import type { TrustChecks } from './trust.ts'
+import type { Settings } from './settings.ts'
+import type { NewDisk } from '../features/settings/new-disk.ts'
+import type { StoredSettings } from '../features/settings/stored-settings.ts'
 import type { Stops } from './shutdown.ts'
 import type { ToolCalls } from '../features/clients/tools/tool-calls.ts'
 import type { Traffic } from '../features/cluster/drain/traffic.ts'
@@ -88,6 +91,8 @@ export type NodeBase = {
   readonly access: Authorizer
   readonly revocations: Revocations
   readonly storedCredentials: StoredCredentials
+  readonly storedSettings: StoredSettings
+  readonly newDisk: NewDisk
 }
 
 /** The parts that exist once the peer listener is open. */
@@ -118,6 +123,7 @@ export type NodeParts = NodeNetwork &
     readonly userMoves: UserMoves
     readonly policies: Policies
     readonly trust: TrustChecks
+    readonly settings: Settings
     readonly history: { readonly recorder: Recorder; readonly processes: ProcessUsage }
     readonly model: Model | undefined
     /** Null unless the node is a pod of `cluster.statefulSet`. */

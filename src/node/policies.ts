@@ -27,13 +27,17 @@ export type Policies = {
 }
 
 export function wirePolicies(
-  parts: PolicyEngineParts & Parts<'catchUp' | 'events' | 'metrics' | 'operations' | 'reloader'>,
+  parts: PolicyEngineParts &
+    Parts<'catchUp' | 'events' | 'metrics' | 'operations' | 'reloader' | 'storedSettings' | 'newDisk'>,
   audit: AuditRecorder,
 ): Policies {
   const { node, config, cluster, operations, events, metrics, stops, log } = parts
   const state = cluster.module(approvalsState)
   const approvals = new OpenApprovals(state)
-  const policies = new DeclaredPolicies(node, config.policies, cluster.module(policiesState))
+  const policies = new DeclaredPolicies(node, config.policies, cluster.module(policiesState), {
+    stored: parts.storedSettings,
+    isHeld: parts.newDisk.kind !== null,
+  })
   const decisions = metrics.eventCounter(
     'quorate_policy_decisions_total',
     'Calls that a policy denied, held or checked on this node.',

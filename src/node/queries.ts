@@ -27,11 +27,12 @@ export function wireQueries(
     | 'toolCalls'
     | 'model'
     | 'sessionSettings'
+    | 'settings'
   >,
 ): void {
   const { access, operations, servers, sessions, events, reloader, stops, log } = parts
   let { config } = parts
-  reloader.handle(['gather', 'llm', 'query', 'orchestration.failFast'], (reloaded) => () => void (config = reloaded))
+  reloader.handle(['gather', 'query', 'orchestration.failFast'], (reloaded) => () => void (config = reloaded))
   const catchUp = (): Promise<void> => ignoreRefusal(sessions.catchUp(catchUpMs))
   const activity = new Activity({
     publish: (kind, data) => events.publish(kind, data),
@@ -44,6 +45,10 @@ export function wireQueries(
     activity,
     catchUp,
     config: () => config,
+    llm() {
+      const { value, guard } = parts.settings.local.get('llm')
+      return { ...value, guard }
+    },
     policyOf: servers.policyOf,
     index: new ToolIndex(),
     reportFailures: (failures) => activity.reportFailures(failures),

@@ -37,6 +37,10 @@ import { releaseMemoryWhenIdle } from './memory.ts'
 import { wireCredentials } from './credentials.ts'
 import { wireModernMcp } from './modern-mcp.ts'
 import { wirePinning } from './pinning.ts'
+import { wireSettings } from './settings.ts'
+import { openNewDisk } from '../features/settings/new-disk.ts'
+import { settingsState } from '../features/settings/state.ts'
+import { StoredSettings } from '../features/settings/stored-settings.ts'
 import { wireTrust } from './trust.ts'
 import { wirePackages } from './packages.ts'
 import { wireVolumes } from './volumes.ts'
@@ -94,8 +98,14 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const traffic = new Traffic(clock)
   const drainingMembers = new DrainingMembers(() => cluster.state.drains())
   const operations = new OperationRegistry()
+  const newDisk = await openNewDisk(foundation.disk.files, config.node.dataDir, consensus.hadState)
+  const storedSettings = new StoredSettings({
+    state: cluster.module(settingsState),
+    sealer: consensus.sealer,
+    allowHosts: config.registry.allowHosts,
+  })
   const access = makeAuthorizer(
-    { node, config, consensus, cluster, catalog, operations, clock, random },
+    { node, config, consensus, cluster, catalog, operations, storedSettings, newDisk, clock, random },
     authenticate !== undefined,
   )
   const catchUp = new CatchUp({
@@ -104,6 +114,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     async read(timeoutMs) {
       await cluster.barrier(timeoutMs)
       await consensus.levels.reconcile(timeoutMs)
+      await ignoreRefusal(parts.settings.keepLostFiles())
       await ignoreRefusal(access.policies.publish())
     },
     done() {
@@ -155,6 +166,8 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     tracer,
     operations,
     access,
+    storedSettings,
+    newDisk,
     revocations: makeRevocations({ access, catchUp, stops, clock, random, log }),
     storedCredentials: makeStoredCredentials({ consensus, cluster, catalog, access, log }),
   }
@@ -239,6 +252,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     scaling,
     policies,
     trust: wireTrust({ ...network, policies }),
+    settings: wireSettings({ ...network, policies }, model !== undefined),
     ...network,
     ...membership,
     calls,

@@ -25,6 +25,8 @@ export type Operation<Input extends z.ZodType = z.ZodType, Output extends z.ZodT
   /** A JSON schema, `eventStream` or `byteStream`. It types and documents the result, and is not checked at run time. */
   readonly output: Output
   readonly permission: Permission
+  /** No pattern of a role grants it, because its caller could give itself or others more than its role has. */
+  readonly needsPermissionItself?: true
   /** Whether it can change anything. Clients never repeat such a request after an unknown outcome. */
   readonly mutates: boolean
   /**

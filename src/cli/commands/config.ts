@@ -21,8 +21,9 @@ import type { ReplicaStatus } from '../../replica/model.ts'
 import { standalone } from '../../replica/spec.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { printsJson, wholeNumberOption, type CommandContext } from '../command.ts'
-import { fileOf, loadFor } from '../config-file.ts'
+import { printsJson, talksToNode, wholeNumberOption, type CommandContext, type NodeOptions } from '../command.ts'
+import { fileOf, loadFor, usualFile } from '../config-file.ts'
+import { addConfigAdopt, showCluster } from './config-cluster.ts'
 import { addConfigReload } from './config-reload.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { printJson, printRows } from '../printers/printers.ts'
@@ -31,6 +32,7 @@ import { say, warn } from '../printers/terminal.ts'
 import { readServerCertificate } from '../../config/certificates.ts'
 
 type FileOptions = { readonly config?: string; readonly json?: boolean }
+type ShowOptions = FileOptions & NodeOptions & { readonly cluster?: boolean }
 type ValidateOptions = FileOptions & { readonly connect?: boolean; readonly timeout: string }
 
 export function addConfig(program: Command, context: CommandContext): void {
@@ -42,13 +44,15 @@ export function addConfig(program: Command, context: CommandContext): void {
     .action((file: string | undefined, options: ValidateOptions) =>
       context.run(() => validate(context, withFile(options, file))),
     )
-  printsJson(
+  talksToNode(
     config.command('show [file]').description('print each effective value and its origin, with secrets masked'),
   )
     .option('--config <file>', 'configuration file (default: cluster.yaml)')
-    .action((file: string | undefined, options: FileOptions) =>
+    .option('--cluster', "show a running cluster's roles, issuer, policies, alerts and model instead")
+    .action((file: string | undefined, options: ShowOptions) =>
       context.run(() => show(context, withFile(options, file))),
     )
+  addConfigAdopt(config, context)
   addConfigReload(config, context)
 }
 
@@ -185,8 +189,12 @@ function reasonOf(status: ReplicaStatus | undefined, timeoutMs: number): string 
   return status?.status === 'failed' ? status.reason : `not ready within ${timeoutMs} ms (--timeout)`
 }
 
-async function show(context: CommandContext, options: FileOptions): Promise<ExitCode> {
+async function show(context: CommandContext, options: ShowOptions): Promise<ExitCode> {
   const { terminal } = context
+  if (options.cluster === true && options.config !== undefined)
+    throw new OperatingError('bad-request', '--cluster asks a running node, and reads no file; give one of the two')
+  if (options.cluster === true) return showCluster(context, options)
+  if (options.url !== undefined) throw new OperatingError('bad-request', '--url needs --cluster')
   const rows = showConfig(loadFor(terminal, { file: options.config, flags: [], needsSecret: false }))
   if (options.json === true) printJson(terminal, rows)
   else
@@ -195,6 +203,11 @@ async function show(context: CommandContext, options: FileOptions): Promise<Exit
       { title: 'VALUE', text: (row) => shown(row.value) },
       { title: 'FROM', text: (row) => row.origin },
     ])
+  if (fileOf(options.config) === null)
+    say(
+      terminal,
+      `there is no ${usualFile} here, so these are the defaults and the environment's values; for a running cluster's settings: ${terminal.self} config show --cluster`,
+    )
   return exitCodes.done
 }
 

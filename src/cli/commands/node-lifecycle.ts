@@ -21,11 +21,11 @@ import type { ExitCode } from '../exit-codes.ts'
 import { printJson } from '../printers/printers.ts'
 import { oneLine, say, type Terminal } from '../printers/terminal.ts'
 import { announceDrainPlan, printDrainPlan } from '../printers/drain-plan.ts'
+import { warnOfDeparture } from './config-cluster.ts'
 import { warnOfFailedMoves, warnOfOnlyReplicas } from './drain-warnings.ts'
 
 type LeaveOptions = NodeOptions & { readonly dryRun?: boolean; readonly force?: boolean }
 type DrainOptions = LeaveOptions & { readonly cancel?: boolean; readonly wait?: boolean }
-type RemoveOptions = NodeOptions & { readonly force?: boolean }
 
 const dryRunHelp = 'only show which servers would move, become unavailable or lose data'
 const forceHelp = 'finish at node.drainTimeoutMs, even if a server then has no replica'
@@ -44,11 +44,12 @@ export function addNodeLifecycle(node: Command, context: CommandContext): void {
     .option('--force', `${forceHelp}, or stored data has too few copies`)
     .action((id: string | undefined, options: LeaveOptions) => context.run(() => leave(context, id, options)))
   talksToNode(node.command('remove <id>').description('remove a permanently failed node'))
+    .option('--dry-run', 'only name the settings that would end with it')
     .option('--force', 'remove the node even if it may be alive, or may hold a needed copy of stored data')
-    .action((id: string, options: RemoveOptions) => context.run(() => remove(context, id, options)))
+    .action((id: string, options: LeaveOptions) => context.run(() => remove(context, id, options)))
   talksToNode(node.command('replace <id>').description('let a node that has lost its disk return under its id'))
     .option('--force', 'replace the node even if it may be alive, or may hold a needed copy of stored data')
-    .action((id: string, options: RemoveOptions) => context.run(() => replace(context, id, options)))
+    .action((id: string, options: LeaveOptions) => context.run(() => replace(context, id, options)))
 }
 
 function drain(context: CommandContext, id: string, options: DrainOptions): Promise<ExitCode> {
@@ -134,6 +135,7 @@ function leave(context: CommandContext, given: string | undefined, options: Leav
     const { node: asked } = await client.call(clusterStatus, {})
     const id = given ?? asked
     const before = (await client.call(nodeList, {})).members
+    await warnOfDeparture(terminal, client, { id })
     if (options.dryRun === true) return printPlan(terminal, await client.call(nodeLeave, { id, dryRun: true }), options)
     const body = await withPlan(terminal, client, id, client.call(nodeLeave, { id, force: options.force }))
     say(terminal, `${id} is draining and will leave when its calls finish`)
@@ -172,22 +174,25 @@ function witnessOf(client: ApiClient, others: readonly MemberView[]): ApiClient 
   return client.at(http)
 }
 
-function remove(context: CommandContext, id: string, options: RemoveOptions): Promise<ExitCode> {
+function remove(context: CommandContext, id: string, options: LeaveOptions): Promise<ExitCode> {
   const { terminal } = context
   return withClient(context, options, async (client) => {
+    await warnOfDeparture(terminal, client, { id })
+    if (options.dryRun === true) return say(terminal, `${id} was not removed`)
     const body = await client.call(nodeRemove, { id, force: options.force })
     await until(context, client, (members) => !members.some((each) => each.id === id))
     const rest = await restOf(client)
-    tell(context, {
-      options,
-      body,
-      text: `removed ${id}; ${rest}; next, to replace it: ${onward(terminal, options, 'token create')}`,
-    })
+    // A token alone would give a node without a certificate.
+    const next = client.url.startsWith('https:')
+      ? `${terminal.self} init DIR --add-node HOST`
+      : onward(terminal, options, 'token create')
+    tell(context, { options, body, text: `removed ${id}; ${rest}; next, to replace it: ${next}` })
   })
 }
 
-function replace(context: CommandContext, id: string, options: RemoveOptions): Promise<ExitCode> {
+function replace(context: CommandContext, id: string, options: LeaveOptions): Promise<ExitCode> {
   return withClient(context, options, async (client) => {
+    await warnOfDeparture(context.terminal, client, { id, isReplaced: true })
     const body = await client.call(nodeReplace, { id, force: options.force }, { timeoutMs: 30_000 })
     const token = onward(context.terminal, options, 'token create')
     const text = `the cluster awaits ${id}; start it with an empty data directory; if it lacks the current cluster secret, add --token-file with a token from: ${token}`

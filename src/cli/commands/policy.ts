@@ -50,7 +50,7 @@ function list(context: CommandContext, options: NodeOptions): Promise<ExitCode> 
         { title: 'MODE', text: (row) => row.mode },
         { title: 'TOOLS', text: (row) => row.tools.join(',') },
         { title: 'MATCHED', text: (row) => String(row.toolCount) },
-        { title: 'FROM', text: (row) => row.nodes.join(',') },
+        { title: 'FROM', text: (row) => row.nodes.join(',') || 'stored' },
         { title: 'WHEN', text: (row) => row.when ?? '-', max: 100 },
       ])
     for (const warning of body.warnings) say(terminal, `warning: ${warning}`)

@@ -149,6 +149,7 @@ snapshot restore backup.snap --data-dir data --node-id n1 --secret-file secret
 config validate
 config validate --connect # Also start every server once
 config show --config n1/cluster.yaml
+config show --cluster # The roles, issuer, policies, alerts and model in force
 config reload
 `
   .trim()

@@ -3,6 +3,7 @@ import { z } from 'zod'
 import { isLoopbackHost } from '../../model/addresses.ts'
 import { groupNamePattern } from '../../model/group.ts'
 import { accessNamePattern, builtinRoleNames } from '../../model/principal.ts'
+import { suggestion } from '../../std/suggestion.ts'
 import { filled, optionalText, optionalWholeNumber, requiredText, structure, text, textList } from '../keys.ts'
 import type { Source } from '../source.ts'
 import { authorizationServerKey, checkAuthorizationServer } from './authorization-server.ts'
@@ -117,11 +118,16 @@ export function isSecureUrl(value: string): boolean {
   return protocol === 'https:' || (protocol === 'http:' && isLoopbackHost(hostname.replaceAll(/[[\]]/g, '')))
 }
 
-export function checkAuth(auth: AuthConfig, source: Pick<Source, 'reject' | 'warn'>): void {
+type Findings = Pick<Source, 'reject' | 'warn'>
+
+export function checkAuth(auth: AuthConfig, source: Findings): void {
   const known = [...new Set([...builtinRoleNames, ...Object.keys(auth.roles)])]
   const checkRoles = (roles: readonly string[], path: (string | number)[]): void => {
-    for (const each of roles)
-      if (!known.includes(each)) source.reject(path, `unknown role "${each}"; expected one of ${known.join(', ')}`)
+    for (const each of roles.filter((role) => !known.includes(role)))
+      source.warn(
+        path,
+        `the role "${each}" is not in this file, and grants nothing unless the cluster has it${suggestion(each, known)}`,
+      )
   }
   if (auth.staleMaxMs !== null && auth.staleMaxMs > 0 && auth.staleMaxMs < 1000)
     source.reject(['auth', 'staleMaxMs'], 'expected at least 1000 milliseconds, or 0 for no limit')
@@ -137,16 +143,26 @@ export function checkAuth(auth: AuthConfig, source: Pick<Source, 'reject' | 'war
     if (roles.length === 0) source.warn(path, 'has no roles, so it can use nothing; add roles: [client]')
     checkRoles(roles, [...path, 'roles'])
   }
-  if (auth.jwt !== null) {
-    checkRoles(auth.jwt.defaultRoles, ['auth', 'jwt', 'defaultRoles'])
-    if (auth.jwt.jwksUrl === null && !isSecureUrl(auth.jwt.issuer))
-      source.reject(['auth', 'jwt', 'issuer'], `expected ${secureUrl.expected}; otherwise set jwksUrl`)
-  }
+  if (auth.jwt !== null) checkRoles(auth.jwt.defaultRoles, ['auth', 'jwt', 'defaultRoles'])
   if (auth.login !== null && auth.jwt === null)
     source.reject(['auth', 'login'], 'needs auth.jwt in the same file, which names the issuer')
-  else if (auth.login && !(auth.login.authorizationUrl && auth.login.tokenUrl) && !isSecureUrl(auth.jwt?.issuer ?? ''))
+  checkIssuer(auth, source)
+  checkRoleDefinitions(auth.roles, source)
+}
+
+export function checkIssuer(
+  { jwt, login }: { readonly jwt: JwtConfig | null; readonly login: LoginConfig | null },
+  source: Findings,
+): void {
+  if (jwt === null || isSecureUrl(jwt.issuer)) return
+  if (jwt.jwksUrl === null)
+    source.reject(['auth', 'jwt', 'issuer'], `expected ${secureUrl.expected}; otherwise set jwksUrl`)
+  if (login !== null && !(login.authorizationUrl && login.tokenUrl))
     source.reject(['auth', 'login'], 'needs authorizationUrl and tokenUrl, because auth.jwt.issuer is not an https URL')
-  for (const [each, { rateLimit: _, ...lists }] of Object.entries(auth.roles)) {
+}
+
+export function checkRoleDefinitions(roles: AuthConfig['roles'], source: Findings): void {
+  for (const [each, { rateLimit: _, ...lists }] of Object.entries(roles)) {
     const path = ['auth', 'roles', each]
     if (!name.test(each)) source.reject(path, `expected ${name.expected}`)
     if (builtinRoleNames.includes(each) && Object.values(lists).flat().length > 0)

@@ -82,7 +82,7 @@ export type PolicyConfig = z.output<typeof policy>
 
 export function checkPolicies(
   policies: readonly PolicyConfig[],
-  auth: AuthConfig,
+  auth: AuthConfig | null,
   source: Pick<Source, 'reject' | 'warn'>,
 ): void {
   if (Buffer.byteLength(JSON.stringify(policies)) > sectionBytesMax)
@@ -103,7 +103,8 @@ export function checkPolicies(
     if (problem !== null) reject(problem, 'when')
     if (each.check?.tool.startsWith(`${builtinServerName}__`))
       reject('a built-in tool cannot be a guard', 'check', 'tool')
-    for (const role of hasAuthentication(auth) ? (each.approval?.roles ?? []) : [])
+    if (auth === null || !hasAuthentication(auth)) continue
+    for (const role of each.approval?.roles ?? [])
       if (!builtinRoleNames.includes(role) && !Object.hasOwn(auth.roles, role))
         source.warn(['policies', index, 'approval', 'roles'], `this file does not define the role "${role}"`)
   }

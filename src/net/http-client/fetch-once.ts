@@ -1,12 +1,15 @@
 import type { LookupFunction } from 'node:net'
 import { OperatingError } from '../../model/operating-error.ts'
+import type { AddressGuard } from '../../std/address-guard.ts'
 import { openPool } from './http-pool.ts'
 import { trusting } from './trust.ts'
 
 /** Sends one small request on a connection of its own. It follows no redirect, and fails with `connection-failed`. */
 export async function fetchOnce(url: string | URL, request: SingleRequest): Promise<Response> {
   const { origin, pathname, search } = new URL(url)
-  const { purpose, body, headers, skipsBody, timeoutMs, signal, lookup, direct, bytesMax = responseBytesMax } = request
+  const { purpose, body, headers, skipsBody, timeoutMs, signal, guard, direct, bytesMax = responseBytesMax } = request
+  const { lookup = guard?.lookup } = request
+  guard?.check(origin)
   const options = {
     maxResponseSize: bytesMax,
     ...(request.isUnverified && { connect: { rejectUnauthorized: false } }),
@@ -53,6 +56,7 @@ export type SingleRequest = {
   readonly signal?: AbortSignal
   /** A DNS lookup that may refuse a host, also behind a proxy. */
   readonly lookup?: LookupFunction
+  readonly guard?: AddressGuard | undefined
   /** For a service of the node's own platform: uses no proxy, and trusts only this authority. */
   readonly direct?: { readonly ca: string }
   /** Accepts any certificate. Only for a request without a secret, whose response the caller verifies itself. */

@@ -4,6 +4,7 @@ import { encodeSnapshot } from '../../../src/features/cluster-state/snapshot.ts'
 import { revisionGap } from '../../../src/features/cluster/backup/bootstrap-files.ts'
 import { restoredImage } from '../../../src/features/cluster/backup/core/restored-image.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
+import { newDiskFileName } from '../../../src/model/settings.ts'
 import { MemoryDisk, MemoryLogStore } from '../../doubles/memory-log-store.ts'
 import { MemorySnapshots, MemorySnapshotStore } from '../../doubles/memory-snapshot-store.ts'
 import type { Cluster } from './cluster.ts'
@@ -70,6 +71,8 @@ export async function restoreBackup(cluster: Cluster): Promise<void> {
   for (const machine of cluster.machines) {
     machine.log = Object.assign(new MemoryDisk(), { generation: machine.log.generation })
     machine.snapshots = new MemorySnapshots()
+    machine.disk.system.put(`${machine.dataDir}/${newDiskFileName}`, 'restored')
+    machine.disk.system.syncAll()
     await new MemorySnapshotStore(machine.snapshots).write(snapshot, bytes)
     const store = new MemoryLogStore(machine.log)
     await store.open({ nodeId: machine.id })

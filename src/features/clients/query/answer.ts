@@ -1,4 +1,5 @@
 import type { Config } from '../../../config/schema.ts'
+import type { AddressGuard } from '../../../std/address-guard.ts'
 import type { ListingEntry } from '../../../mcp/routing/listing.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { PolicyLookup } from '../../../model/server-policy.ts'
@@ -80,6 +81,8 @@ export async function answerQuery(
 
 export type QueryPorts = Omit<ResourcePorts, 'config'> & {
   readonly config: () => Config
+  /** That of this node's file, or else the stored one. */
+  readonly llm: () => Config['llm'] & { readonly guard?: AddressGuard | undefined }
   /** The function given to the library, if any. */
   readonly model?: Model | undefined
   readonly operations: OperationRegistry
@@ -87,8 +90,8 @@ export type QueryPorts = Omit<ResourcePorts, 'config'> & {
   readonly policyOf: PolicyLookup
 }
 
-export function modelOf({ model, config, clock }: QueryPorts, { mcp }: OperationContext): Model {
-  const { baseUrl, ...llm } = config().llm
+export function modelOf({ model, llm: inForce, clock }: QueryPorts, { mcp }: OperationContext): Model {
+  const { baseUrl, ...llm } = inForce()
   const chosen = model ?? (baseUrl === null ? samplingModel(mcp) : endpointModel({ ...llm, baseUrl }, clock))
   if (chosen !== null) return chosen
   throw new OperatingError(

@@ -1,6 +1,7 @@
 import type { Config } from '../../../config/schema.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { openPool } from '../../../net/http-client/http-pool.ts'
+import type { AddressGuard } from '../../../std/address-guard.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { exceededLimit } from '../../../std/json-budget.ts'
@@ -24,7 +25,8 @@ export function endpointModel(endpoint: Endpoint, clock: Clock): Model {
   }
 }
 
-type Endpoint = Config['llm'] & { readonly baseUrl: string }
+/** `guard` is set if the endpoint is stored. */
+type Endpoint = Config['llm'] & { readonly baseUrl: string; readonly guard?: AddressGuard | undefined }
 
 type Api = {
   readonly path: string
@@ -85,7 +87,7 @@ function readResponse(endpoint: Endpoint, response: EndpointResponse, sent: stri
 }
 
 async function post(endpoint: Endpoint, body: string, cancelled: AbortSignal): Promise<EndpointResponse> {
-  const { baseUrl, apiKey, timeoutMs } = endpoint
+  const { baseUrl, apiKey, timeoutMs, guard } = endpoint
   const { origin, pathname, search } = new URL(baseUrl)
   const path = `${pathname.replace(/(?:\/chat\/completions|\/responses)?\/*$/, '')}${apiOf(endpoint).path}${search}`
   const headers = {
@@ -93,7 +95,9 @@ async function post(endpoint: Endpoint, body: string, cancelled: AbortSignal): P
     ...(apiKey && { authorization: `Bearer ${apiKey}` }),
     ...Object.fromEntries(Object.entries(endpoint.headers).map(([name, value]) => [name.toLowerCase(), value])),
   }
-  const pool = openPool(origin, { maxResponseSize: responseBytesMax, headersTimeout: 0, bodyTimeout: 0 }, process.env)
+  const options = { maxResponseSize: responseBytesMax, headersTimeout: 0, bodyTimeout: 0 }
+  const connect = guard && { connect: { lookup: guard.lookup } }
+  const pool = openPool(origin, { ...options, ...connect }, process.env, guard?.lookup)
   const timeout = AbortSignal.timeout(timeoutMs)
   try {
     const signal = AbortSignal.any([cancelled, timeout])

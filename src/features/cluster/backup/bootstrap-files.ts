@@ -3,6 +3,7 @@ import path from 'node:path'
 import { assert } from '../../../std/assert.ts'
 import { realClock } from '../../../std/clock.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { newDiskFileName } from '../../../model/settings.ts'
 import type { ClusterId, NodeId } from '../../../model/ids.ts'
 import { makeConfiguration } from '../../../cluster/raft/configuration.ts'
 import type { SnapshotMeta } from '../../../cluster/raft/effects.ts'
@@ -40,6 +41,7 @@ export async function bootstrapCluster(options: Founding): Promise<Founded> {
     try {
       await mkdir(built, { recursive: true, mode: 0o700 })
       await writeNode(built, { nodeId, snapshot, image })
+      await writeSynced(path.join(built, newDiskFileName), 'restored')
       await options.copyBlobs?.(new BlobFiles(realFiles, built))
       // The marker says that the staged files are complete, so write it fully before giving it its name.
       await writeSynced(path.join(built, 'built'), JSON.stringify(founded))

@@ -1,4 +1,5 @@
 /** Handles the operations on nodes, the Raft configuration and join tokens. */
+import type { NodeId } from '../../../model/ids.ts'
 import { joinTokenLifetimeDefaultMs, joinTokenUsesDefault } from '../../../model/join-token-limits.ts'
 import type { Rpc } from '../../../net/peers/rpc.ts'
 import type { ConfigurationChange } from '../../../cluster/raft/configuration.ts'
@@ -36,6 +37,7 @@ export type MembershipHandlerParts = {
   readonly changeMembers: (change: ConfigurationChange, timeoutMs: number) => Promise<void>
   readonly peers: { readonly rpc: Rpc }
   readonly tokens: OperatorTokens
+  readonly settings: { keepFileOf(node: NodeId): Promise<void> }
 }
 
 export function handleMembership(operations: OperationRegistry, parts: MembershipHandlerParts): void {
@@ -44,7 +46,8 @@ export function handleMembership(operations: OperationRegistry, parts: Membershi
   handleTokens(operations, parts)
 }
 
-function handleNodes(operations: OperationRegistry, { views, nodeCommands, drains }: MembershipHandlerParts): void {
+function handleNodes(operations: OperationRegistry, parts: MembershipHandlerParts): void {
+  const { views, nodeCommands, drains, settings } = parts
   operations.register(nodeList, () => ({ members: views.members() }))
   operations.register(
     nodeDrain,
@@ -75,6 +78,7 @@ function handleNodes(operations: OperationRegistry, { views, nodeCommands, drain
   operations.register(
     nodeReplace,
     async ({ id, force }, { timeoutMs }) => {
+      await settings.keepFileOf(nodeCommands.checkRemove(id, force))
       await nodeCommands.replace(id, { force, timeoutMs })
       return { id }
     },

@@ -2,9 +2,11 @@
 import { addAbortSignal, type Readable } from 'node:stream'
 import type { AlertsConfig } from '../../../config/sections/alerts.ts'
 import { redactText } from '../../../model/secrets.ts'
+import type { AddressGuard } from '../../../std/address-guard.ts'
 import { KnownSecrets } from '../../../std/log/known-secrets.ts'
 
-type Webhook = AlertsConfig['webhook']
+/** `guard` is set if the webhook is stored. */
+export type Webhook = AlertsConfig['webhook'] & { readonly guard?: AddressGuard | undefined }
 
 /** `reason` never quotes the URL, whose path is often the credential. */
 export type DeliveryFailure = { readonly reason: string; readonly isPermanent: boolean; readonly retryAfterMs: number }
@@ -15,10 +17,12 @@ export async function postWebhook(
   body: object,
   signal: AbortSignal,
 ): Promise<DeliveryFailure | null> {
-  const { url, headers, timeoutMs } = webhook
+  const { url, headers, timeoutMs, guard } = webhook
   const { openPool } = await import('../../../net/http-client/http-pool.ts')
   const { origin, pathname, search } = new URL(url ?? '')
-  const pool = openPool(origin, { connectTimeout: timeoutMs, headersTimeout: timeoutMs }, process.env)
+  const options = { connectTimeout: timeoutMs, headersTimeout: timeoutMs }
+  const connect = guard && { connect: { lookup: guard.lookup, timeout: timeoutMs } }
+  const pool = openPool(origin, { ...options, ...connect }, process.env, guard?.lookup)
   const named = Object.entries(headers).map(([name, value]) => [name.toLowerCase(), value] as const)
   try {
     const response = await pool.request({

@@ -78,14 +78,18 @@ export class Authenticator {
     }
     if (hook !== undefined) return { principal: await askHook(hook, request, clock, log) }
     if (credential === '')
-      throw new OperatingError('unauthenticated', missing + (policies.current.login ? ', or run "quorate login"' : ''))
+      throw new OperatingError(
+        'unauthenticated',
+        missing + (policies.current.hasLogin ? ', or run "quorate login"' : ''),
+      )
     const asToken = verifier === null ? '' : `; if it is an access token, ${notJwt}`
     throw new OperatingError('unauthenticated', `the API key is unknown, expired or revoked${asToken}`)
   }
 
   #followIssuer(): void {
-    const { jwt } = this.#options.policies.current
-    if (!sameValue(jwt, this.#verifier?.config ?? null)) this.#verifier = jwt && new JwtVerifier(jwt, this.#options)
+    const { current, issuerGuard } = this.#options.policies
+    if (sameValue(current.jwt, this.#verifier?.config ?? null) && issuerGuard === this.#verifier?.guard) return
+    this.#verifier = current.jwt && new JwtVerifier(current.jwt, this.#options, issuerGuard)
   }
 }
 

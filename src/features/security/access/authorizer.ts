@@ -143,7 +143,7 @@ export class Authorizer implements GatewayAccess {
   }
 
   rolesRevision(): number {
-    return Math.max(0, ...this.policies.state.tables.declarations.values().map(({ index }) => index))
+    return this.policies.rolesRevision
   }
 
   /** Whether a public name is outside the caller's roles. The answer does not reveal whether the name exists. */

@@ -2,6 +2,7 @@ import type { JWTPayload, JWTVerifyGetKey } from 'jose'
 import { isSecureUrl, type JwtConfig } from '../../../config/sections/auth.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Principal } from '../../../model/principal.ts'
+import type { AddressGuard } from '../../../std/address-guard.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { isObject } from '../../../std/is-object.ts'
 import type { Log } from '../../../std/log/log.ts'
@@ -9,13 +10,16 @@ import type { Log } from '../../../std/log/log.ts'
 /** Verifies the access tokens of one issuer. Results are cached briefly, because a signature check costs more than a call. */
 export class JwtVerifier {
   readonly config: JwtConfig
+  /** Set for a stored issuer. */
+  readonly guard: AddressGuard | undefined
   readonly #ports: Ports
   readonly #cache = new Map<string, { readonly token: VerifiedToken; readonly until: number }>()
   #keys: Promise<JWTVerifyGetKey> | null = null
   #failedAt = -Infinity
 
-  constructor(config: JwtConfig, ports: Ports) {
+  constructor(config: JwtConfig, ports: Ports, guard?: AddressGuard) {
     this.config = config
+    this.guard = guard
     this.#ports = ports
   }
 
@@ -77,8 +81,9 @@ export class JwtVerifier {
     const { clock, log } = this.#ports
     const mayRetry = clock.monotonic() - this.#failedAt >= retryMs
     if (this.#keys === null && !mayRetry) throw issuerUnavailable()
-    this.#keys ??= jwksUrlOf(this.config).then(
-      (url) => createRemoteJWKSet(new URL(url), { cooldownDuration: retryMs, [customFetch]: fetchFromIssuer }),
+    const fetchKeys = (url: string): Promise<Response> => fetchFromIssuer(url, this.guard)
+    this.#keys ??= jwksUrlOf(this.config, this.guard).then(
+      (url) => createRemoteJWKSet(new URL(url), { cooldownDuration: retryMs, [customFetch]: fetchKeys }),
       (error: unknown) => {
         this.#keys = null
         throw error
@@ -123,10 +128,10 @@ const cachedTokensMax = 10_000
 const cacheMs = 60_000
 const retryMs = 2000
 
-async function jwksUrlOf({ issuer, jwksUrl }: JwtConfig): Promise<string> {
+async function jwksUrlOf({ issuer, jwksUrl }: JwtConfig, guard: AddressGuard | undefined): Promise<string> {
   if (jwksUrl !== null) return jwksUrl
   const { fetchIssuerMetadata } = await import('./issuer-metadata.ts')
-  const { jwks_uri: url } = await fetchIssuerMetadata(issuer, 'jwks_uri')
+  const { jwks_uri: url } = await fetchIssuerMetadata(issuer, 'jwks_uri', guard)
   if (typeof url === 'string' && isSecureUrl(url)) return url
   throw new Error('the issuer publishes no https jwks_uri; set auth.jwt.jwksUrl')
 }

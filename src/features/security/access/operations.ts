@@ -86,6 +86,7 @@ export const keyCreate = defineOperation({
   }),
   output: keyWithSecret.extend({ takesOver: holdings }),
   permission: 'admin',
+  needsPermissionItself: true,
   mutates: true,
   audit: { fields: ({ roles }) => ({ roles }) },
   status: 201,
@@ -147,6 +148,7 @@ export const keyRotate = defineOperation({
     warnings: strings.optional(),
   }),
   permission: 'admin',
+  needsPermissionItself: true,
   mutates: true,
   audit: {
     fields: ({ name: given }, output) => (output === undefined && isSecret(given) ? { target: undefined } : {}),

@@ -1,14 +1,17 @@
 import { hasAuthentication, type AuthConfig, type JwtConfig, type LoginConfig } from '../../../config/sections/auth.ts'
 import { declaredSettings } from '../../../config/sections/authorization-server.ts'
+import type { StoredSections } from '../../../config/stored-sections.ts'
 import { levelOf } from '../../../model/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { belongsToCluster } from '../../../model/settings.ts'
 import { FileSection } from '../../../state/file-section.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Sealer } from '../../../state/sealer.ts'
+import type { AddressGuard } from '../../../std/address-guard.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { commandFor, declarationAt, extendedKeysIn } from './core/extended-keys.ts'
-import { isReplicated, Policy, type OwnDeclaration } from './core/policy.ts'
+import { isReplicated, Policy, type OwnDeclaration, type StoredAccess } from './core/policy.ts'
 import type { accessState, Declaration } from './state.ts'
 
 /** Keeps the current policy, and replicates this node's `auth` section. */
@@ -23,6 +26,7 @@ export class PolicyStore extends FileSection<Policy> {
     const { node, auth, hasHook, state } = options
     this.#options = options
     this.state = state
+    this.isHeld = options.isHeld === true
     this.#login = auth.login
     const declaration = declarationOf(auth, hasHook)
     // A start without the section, as after a restore, must not lock everybody out.
@@ -36,6 +40,7 @@ export class PolicyStore extends FileSection<Policy> {
       const mayBeAddition = !restored && keys.flags.size + keys.declarations.size + keys.revoked.size === 0
       if (!mayBeAddition || ![...keys.keys].every((name) => this.#tryAdd(name))) this.changed()
     })
+    options.stored?.onChanged(['auth.roles', 'auth.jwt', 'auth.login'], () => this.changed())
   }
 
   /** A new key or an invitation takes nothing from anybody, and is no change. */
@@ -55,7 +60,49 @@ export class PolicyStore extends FileSection<Policy> {
   }
 
   protected merge(now = this.#options.clock.now()): Policy {
-    return new Policy(this.state.tables, this.#ownInForce(), now)
+    return new Policy(this.state.tables, this.#ownInForce(), now, this.#stored())
+  }
+
+  /** The policy that would be in force with these stored sections, and without these files. */
+  supposing(stored: StoredAccess, without: readonly string[] = []): Policy {
+    const own = { ...this.#ownInForce(), without }
+    return new Policy(this.state.tables, own, this.#options.clock.now(), { ...this.#stored(), ...stored })
+  }
+
+  #stored(): StoredAccess {
+    const { stored } = this.#options
+    if (stored === undefined) return {}
+    const { loginIssuer } = stored
+    return {
+      roles: stored.get('auth.roles'),
+      jwt: stored.get('auth.jwt'),
+      login: stored.get('auth.login'),
+      loginIssuer,
+    }
+  }
+
+  /** The log index of the last change of a role. */
+  get rolesRevision(): number {
+    const declared = this.state.tables.declarations.values().map(({ index }) => index)
+    return Math.max(this.#options.stored?.revision ?? 0, ...declared)
+  }
+
+  /** Set while the issuer is stored. */
+  get issuerGuard(): AddressGuard | undefined {
+    return this.current.isIssuerStored ? this.#options.stored?.guard : undefined
+  }
+
+  /** What this node's file has. Null if it has no `auth` section. */
+  get own(): Declaration | null {
+    return this.#own.declaration
+  }
+
+  get isPublished(): boolean {
+    return isReplicated(this.state.tables, this.#ownInForce())
+  }
+
+  get ownLogin(): LoginConfig | null {
+    return this.#login
   }
 
   protected dependsOnLevel(): boolean {
@@ -65,7 +112,8 @@ export class PolicyStore extends FileSection<Policy> {
 
   #ownInForce(): OwnDeclaration {
     const { node, declaration } = this.#own
-    return { node, declaration: declaration && declarationAt(this.state.featureLevel, declaration) }
+    const inForce = declaration && declarationAt(this.state.featureLevel, declaration)
+    return { node, declaration: inForce, keepsEarlier: this.isHeld }
   }
 
   get hasHook(): boolean {
@@ -83,12 +131,16 @@ export class PolicyStore extends FileSection<Policy> {
 
   /** Null if sign-in is not configured. This node's own client applies until it is replicated. */
   loginSettings(): LoginSettings | null {
-    const { sealer } = this.#options
-    const { jwt, login: sealed } = this.current
+    const { sealer, stored } = this.#options
+    const { jwt, login: sealed, storedLogin: login, isIssuerStored } = this.current
     if (jwt === null) return null
     const { declaration } = this.#own
     if (this.#login !== null && declaration?.login === undefined && declaration?.jwt?.issuer === jwt.issuer)
       return { jwt, login: this.#login }
+    if (login !== undefined) {
+      const hasStoredAddress = isIssuerStored || (login.tokenUrl ?? login.revocationUrl) !== null
+      return { jwt, login, ...(hasStoredAddress && { guard: stored?.guard }) }
+    }
     try {
       return sealed === undefined ? null : { jwt, login: JSON.parse(sealer.open(sealed, loginContext)) as LoginConfig }
     } catch (error) {
@@ -105,7 +157,7 @@ export class PolicyStore extends FileSection<Policy> {
 
   async publish(): Promise<void> {
     const { state } = this
-    if (!state.isEnabled) return
+    if (!state.isEnabled || this.isHeld) return
     await this.#sealLogin()
     const { node, declaration: own } = this.#ownInForce()
     if (own === null) return
@@ -130,8 +182,8 @@ export class PolicyStore extends FileSection<Policy> {
   /** Drops the declarations of former members, provided that this node's file has credentials to take their place. */
   async forgetDeparted(members: readonly string[]): Promise<void> {
     const { node, declaration } = this.#own
-    if (declaration === null || (declaration.keys.length === 0 && declaration.jwt === null)) return
-    const departed = this.state.tables.declarations.keys().filter((each) => !members.includes(each))
+    if (this.isHeld || declaration === null || (declaration.keys.length === 0 && declaration.jwt === null)) return
+    const departed = this.state.tables.declarations.keys().filter((each) => !belongsToCluster(each, members))
     if (members.includes(node) && departed.length > 0) await this.state.propose('forget', departed)
   }
 
@@ -159,15 +211,23 @@ export type PolicyStoreOptions = {
   /** Whether the embedding program supplies `authenticate`. */
   readonly hasHook: boolean
   readonly state: ModuleHandle<typeof accessState>
+  readonly stored?: StoredSections
+  /** Whether the node has started on a new disk. */
+  readonly isHeld?: boolean
   readonly sealer: Sealer
   readonly clock: Pick<Clock, 'now'>
 }
 
-export type LoginSettings = { readonly jwt: JwtConfig; readonly login: LoginConfig }
+export type LoginSettings = {
+  readonly jwt: JwtConfig
+  readonly login: LoginConfig
+  /** Set if requests go to a stored address. */
+  readonly guard?: AddressGuard | undefined
+}
 
-const loginContext = 'auth.login'
+export const loginContext = 'auth.login'
 
-function withoutAudienceClaim(jwt: JwtConfig): JwtConfig {
+export function withoutAudienceClaim(jwt: JwtConfig): JwtConfig {
   const { audienceClaim: _, ...rest } = jwt
   return rest
 }

@@ -1,10 +1,12 @@
 /** The token request of RFC 8693. This module is loaded on first use. The server has no say in where the request goes. */
 import type * as oauth from 'oauth4webapi'
 import { z } from 'zod'
-import { isSecureUrl, type LoginConfig } from '../../../config/sections/auth.ts'
+import { isSecureUrl } from '../../../config/sections/auth.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { fetchOnce } from '../../../net/http-client/fetch-once.ts'
+import type { AddressGuard } from '../../../std/address-guard.ts'
 import { fetchIssuerMetadata } from '../access/issuer-metadata.ts'
+import type { LoginSettings } from '../access/policy-store.ts'
 import { formOf } from '../credentials/authorization.ts'
 import { issuerMetadata, type IssuerMetadata } from '../credentials/discovery.ts'
 import type { Target } from '../credentials/grant.ts'
@@ -17,14 +19,17 @@ export type Exchange = {
   readonly subjectToken: string
   /** `auth.jwt.issuer`. */
   readonly issuer: string
-  readonly login: LoginConfig | undefined
+  /** Set if the issuer is stored. */
+  readonly issuerGuard: AddressGuard | undefined
+  readonly signIn: LoginSettings | null
   readonly signal: AbortSignal
 }
 
 export async function requestExchange(exchange: Exchange): Promise<Exchanged> {
-  const { target, subjectToken, login, signal } = exchange
+  const { target, subjectToken, signIn, signal } = exchange
+  const login = signIn?.login
   const { audience, scopes, resource, tokenUrl, clientId: ownId } = target.oauth
-  const metadata = await endpointOf(exchange)
+  const { metadata, guard } = await endpointOf(exchange)
   // The sign-in client is known only to the cluster's issuer.
   const usesLogin = !ownId && !tokenUrl && login !== undefined
   const { clientId: id, clientSecret, clientAuthMethod } = usesLogin ? login : target.oauth
@@ -43,7 +48,7 @@ export async function requestExchange(exchange: Exchange): Promise<Exchanged> {
     const authenticate = authenticationOf({ id, metadata, authMethod: clientAuthMethod ?? undefined }, clientSecret)
     await authenticate(metadata as oauth.AuthorizationServer, { client_id: id }, body, headers)
   }
-  const request = { purpose: 'OAuth', timeoutMs, signal, body, headers: Object.fromEntries(headers) }
+  const request = { purpose: 'OAuth', timeoutMs, signal, guard, body, headers: Object.fromEntries(headers) }
   const { access_token: token, expires_in: seconds = defaultLifeSeconds } = await readResponse(
     await fetchOnce(metadata.token_endpoint, request),
     issued,
@@ -54,13 +59,24 @@ export async function requestExchange(exchange: Exchange): Promise<Exchanged> {
   return { token, lifeMs: seconds * 1000 }
 }
 
-async function endpointOf({ target, issuer, login }: Exchange): Promise<IssuerMetadata> {
+type Endpoint = { readonly metadata: IssuerMetadata; readonly guard?: AddressGuard | undefined }
+
+async function endpointOf({ target, issuer, issuerGuard, signIn }: Exchange): Promise<Endpoint> {
+  const { oauth: own, isRegistered } = target
   const problem = recipientProblem(target, issuer)
   if (problem !== null) throw new OperatingError('not-configured', problem)
-  const named = target.oauth.tokenUrl ?? login?.tokenUrl
-  if (named) return { issuer, token_endpoint: named }
-  const { data } = issuerMetadata.safeParse(await fetchIssuerMetadata(issuer, 'token_endpoint'))
-  if (data !== undefined && isSecureUrl(data.token_endpoint)) return data
+  if (own.tokenUrl) return { metadata: { issuer, token_endpoint: own.tokenUrl } }
+  // A file's secret goes only where a file says.
+  const hasFileSecret = !isRegistered && Boolean(own.clientSecret)
+  if (hasFileSecret && issuerGuard !== undefined && !own.issuer)
+    throw new OperatingError(
+      'not-configured',
+      `a file's oauth.clientSecret goes to a stored issuer only if the file names it; set oauth.issuer to "${issuer}"`,
+    )
+  if (signIn?.login.tokenUrl && !(hasFileSecret && signIn.guard))
+    return { metadata: { issuer, token_endpoint: signIn.login.tokenUrl }, guard: signIn.guard }
+  const { data } = issuerMetadata.safeParse(await fetchIssuerMetadata(issuer, 'token_endpoint', issuerGuard))
+  if (data !== undefined && isSecureUrl(data.token_endpoint)) return { metadata: data, guard: issuerGuard }
   throw new OperatingError('not-configured', 'the issuer publishes no https token_endpoint; set oauth.tokenUrl')
 }
 

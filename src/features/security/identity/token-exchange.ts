@@ -21,7 +21,7 @@ export type AccountExchange = {
 }
 
 export type TokenExchangePorts = {
-  readonly policies: Pick<PolicyStore, 'current' | 'loginSettings'>
+  readonly policies: Pick<PolicyStore, 'current' | 'issuerGuard' | 'loginSettings'>
   readonly sealer: SubjectSealer
   readonly stopping: AbortSignal
   readonly clock: Clock
@@ -81,7 +81,8 @@ export class TokenExchange {
 
   async #exchange(target: Target, subjectToken: string): Promise<Exchanged> {
     const { policies, stopping: signal, log } = this.#ports
-    const exchange = { target, subjectToken, issuer: this.#issuer, login: policies.loginSettings()?.login, signal }
+    const [signIn, { issuerGuard }] = [policies.loginSettings(), policies]
+    const exchange = { target, subjectToken, issuer: this.#issuer, issuerGuard, signIn, signal }
     const { requestExchange } = await import('./exchange-request.ts')
     return requestExchange(exchange).catch((error: unknown) => {
       log.warn('token-exchange-failed', { server: target.name, error })

@@ -55,6 +55,7 @@ export const invitationCreate = defineOperation({
     warnings: z.array(z.string()),
   }),
   permission: 'admin',
+  needsPermissionItself: true,
   mutates: true,
   audit: { fields: ({ roles }) => ({ roles }) },
   status: 201,

@@ -1,31 +1,47 @@
 import type { PolicyConfig } from '../../../config/sections/policies.ts'
+import type { StoredSections } from '../../../config/stored-sections.ts'
 import { levelOf } from '../../../model/feature-level.ts'
+import { belongsToCluster, nodeOfFile, withLostFiles } from '../../../model/settings.ts'
 import { FileSection } from '../../../state/file-section.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import type { policiesState } from './state.ts'
 
-/** A policy in force, with the nodes whose files have its name. The last node's version applies. */
+/** A policy in force, with the nodes whose files have its name. The last node's version applies. With none, it is stored. */
 export type DeclaredPolicy = PolicyConfig & { readonly nodes: readonly string[] }
 
 /**
  * The policies in force on this node. Those of all nodes' files add up, and for one name the file that changed last wins.
- * This node's own file applies even before it is replicated.
+ * Stored policies come first, and yield to a file with their name. This node's own file applies even before it is replicated.
  */
 export class DeclaredPolicies extends FileSection<readonly DeclaredPolicy[]> {
   readonly state: ModuleHandle<typeof policiesState>
   readonly #node: string
+  readonly #stored: StoredSections | undefined
   #own: readonly PolicyConfig[] | null
 
-  constructor(node: string, own: readonly PolicyConfig[] | null, state: ModuleHandle<typeof policiesState>) {
+  constructor(
+    node: string,
+    own: readonly PolicyConfig[] | null,
+    state: ModuleHandle<typeof policiesState>,
+    { stored, isHeld = false }: { readonly stored?: StoredSections; readonly isHeld?: boolean } = {},
+  ) {
     super()
     this.#node = node
     this.#own = own
+    this.#stored = stored
+    this.isHeld = isHeld
     this.state = state
     state.watch(() => this.changed())
+    stored?.onChanged(['policies'], () => this.changed())
   }
 
-  get #isPublished(): boolean {
+  /** What this node's file has. Null if it has no `policies` section. */
+  get own(): readonly PolicyConfig[] | null {
+    return this.#own
+  }
+
+  get isPublished(): boolean {
     const own = this.#ownInForce()
     return own === null || sameValue(this.state.tables.declarations.get(this.#node)?.policies, own)
   }
@@ -48,8 +64,11 @@ export class DeclaredPolicies extends FileSection<readonly DeclaredPolicy[]> {
   async replicate(members: readonly string[]): Promise<void> {
     const node = this.#node
     const policies = this.#ownInForce()
-    if (policies === null || this.#isPublished || !this.state.isEnabled || !members.includes(node)) return
-    await this.state.propose('declare', { node, policies, members })
+    if (policies === null || this.isPublished || this.isHeld) return
+    if (!this.state.isEnabled || !members.includes(node)) return
+    // Another node may keep a lost file meanwhile.
+    const kept = withLostFiles(members, this.state.tables.declarations.keys())
+    await this.state.propose('declare', { node, policies, members: kept })
   }
 
   warnings(members: readonly string[]): string[] {
@@ -59,34 +78,33 @@ export class DeclaredPolicies extends FileSection<readonly DeclaredPolicy[]> {
         'until the cluster reaches feature level 3, policies bind only upgraded nodes whose file has them, and calls that need approval are refused',
       ]
     const warnings = current
-      .filter(({ nodes }) => !nodes.some((node) => members.includes(node)))
+      .filter(({ nodes }) => nodes.length > 0 && !nodes.some((file) => belongsToCluster(file, members)))
       .map(
         ({ name, nodes }) =>
-          `policy "${name}" comes from the former member ${nodes.at(-1)} and ends with the next change of policies; copy it into a member's file to keep it`,
+          `policy "${name}" comes from the former member ${nodes.at(-1)} and ends with the next change of a file's policies; to keep it, run "quorate config adopt --node ${nodeOfFile(nodes.at(-1) ?? '')}"`,
       )
     for (const { name } of current.filter(({ deny }) => deny === awaitingClaims.deny))
       warnings.push(`policy "${name}" denies every call of its tools: ${awaitingClaims.deny}`)
-    if (this.#own === null && state.tables.declarations.get(this.#node)?.policies.length)
-      warnings.push('this node has no policies section, but its earlier policies still apply; set "policies: []"')
+    if (this.#own === null && !this.isHeld && state.tables.declarations.get(this.#node)?.policies.length)
+      warnings.push(
+        `this node has no policies section, but its earlier policies still apply; store them with "quorate config adopt --node ${this.#node}", or end them with "policies: []"`,
+      )
     return warnings
   }
 
   protected merge(): DeclaredPolicy[] {
-    const files = new Map(
-      this.state.tables.declarations
-        .entries()
-        .sort(([, a], [, b]) => a.index - b.index)
-        .map(([node, { policies }]) => [node, policies]),
-    )
-    const own = this.#ownInForce()
-    if (own !== null && !this.#isPublished) {
-      files.delete(this.#node)
-      files.set(this.#node, own)
-    }
-    const merged = new Map<string, DeclaredPolicy>()
+    const own = this.isPublished ? null : this.#ownInForce()
+    const files = this.state.tables.declarations
+      .entries()
+      .filter(([node]) => own === null || this.isHeld || node !== this.#node)
+      .sort(([, a], [, b]) => a.index - b.index)
+      .map(([node, { policies }]) => [node, policies] as const)
+    if (own !== null) files.push([this.#node, own])
+    const stored = this.#stored?.get('policies') ?? []
+    const merged = new Map<string, DeclaredPolicy>(stored.map((policy) => [policy.name, { ...policy, nodes: [] }]))
     for (const [node, policies] of files)
       for (const policy of policies) {
-        const nodes = [...(merged.get(policy.name)?.nodes ?? []), node]
+        const nodes = [...new Set([...(merged.get(policy.name)?.nodes ?? []), node])]
         // The newest file also decides the order.
         merged.delete(policy.name)
         merged.set(policy.name, { ...policy, nodes })

@@ -21,7 +21,9 @@ export const policyList = defineOperation({
         approval: z.object({ roles: z.array(z.string()), timeoutMs: z.number() }).nullable(),
         check: z.object({ tool: z.string(), on: z.enum(['arguments', 'result']), timeoutMs: z.number() }).nullable(),
         mode,
-        nodes: z.array(z.string()).describe("The nodes whose file has this name. The last one's version applies."),
+        nodes: z
+          .array(z.string())
+          .describe("The nodes whose file has this name. The last one's version applies. Empty for a stored policy."),
         toolCount: z.int().describe('How many listed tools the patterns match.'),
       }),
     ),

@@ -146,7 +146,8 @@ export class SignIn {
     const [body, headers] = [formOf(fields), new Headers({ 'content-type': 'application/x-www-form-urlencoded' })]
     const authenticate = authenticationOf({ id, metadata, authMethod: clientAuthMethod ?? undefined }, clientSecret)
     await authenticate(metadata as oauth.AuthorizationServer, { client_id: id }, body, headers)
-    return fetchOnce(url, { purpose: 'OAuth', timeoutMs: requestTimeoutMs, body, headers: Object.fromEntries(headers) })
+    const request = { purpose: 'OAuth', timeoutMs: requestTimeoutMs, guard: this.settings.guard }
+    return fetchOnce(url, { ...request, body, headers: Object.fromEntries(headers) })
   }
 
   #metadata(): Promise<IssuerMetadata> {
@@ -192,8 +193,8 @@ const ticketLifeMs = 600_000
 const metadataLifeMs = 600_000
 const requestTimeoutMs = 10_000
 
-async function discover({ jwt: { issuer }, login }: LoginSettings): Promise<IssuerMetadata> {
-  const found = await fetchIssuerMetadata(issuer, 'token_endpoint').catch((error: unknown) => {
+async function discover({ jwt: { issuer }, login, guard }: LoginSettings): Promise<IssuerMetadata> {
+  const found = await fetchIssuerMetadata(issuer, 'token_endpoint', guard).catch((error: unknown) => {
     if (login.authorizationUrl === null || login.tokenUrl === null) throw error
     return {}
   })

@@ -217,9 +217,9 @@ describe('an interrupted bootstrap', () => {
       expect(await finishBootstrap(dataDir())).toBe(null)
       seen[finished === null ? 'untouched' : 'completed'] += 1
     }
-    // Renames: the snapshot and the completion marker, then three files out, the mark, and raft, snapshots and the vote
-    // file in.
-    expect(seen).toEqual({ untouched: 2, completed: 7 })
+    // Renames: the snapshot and the completion marker, then three files out, the mark, and raft, snapshots, the vote
+    // file and new-disk in.
+    expect(seen).toEqual({ untouched: 2, completed: 8 })
   })
 
   it('changes nothing if the disk fills just before the completion marker', async () => {

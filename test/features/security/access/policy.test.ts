@@ -266,7 +266,6 @@ it("tells a hook's users apart behind a proxy that sets Authorization", async ()
 })
 
 it.each([
-  [{ apiKeys: [key('a', ['amdin'])] }, 'unknown role "amdin"'],
   [{ apiKeys: [{ ...key('a'), key: '' }] }, 'expected a string of 1 to 1024'],
   [{ apiKeys: [{ name: 'a' }] }, 'exactly one of key and sha256'],
   [{ jwt: { issuer: 'https://id.example.org' } }, 'aud claim'],
@@ -275,6 +274,11 @@ it.each([
   [{ roles: { r: { tool: ['a'] } } }, 'did you mean tools'],
 ])('the loader rejects %j', (auth, message) => {
   expect(() => loadConfigObject({ auth }, { env: {}, needsSecret: false })).toThrow(message)
+})
+
+it("the loader accepts a key's role that may be stored, and points out a likely typo", () => {
+  const { warnings } = loadConfigObject({ auth: { apiKeys: [key('a', ['amdin'])] } }, { env: {}, needsSecret: false })
+  expect(warnings).toContainEqual(expect.stringMatching(/the role "amdin" is not in this file.*did you mean admin/))
 })
 
 describe('a role that is held to groups', () => {

@@ -54,9 +54,6 @@ const catalogOperations = [
   'approval.reject',
 ]
 
-/** No pattern grants these. The key would escape its holder's rate limit, expiry and revocation, or be another person's. */
-const keyIssuers = new Set(['key.create', 'key.rotate', 'invitation.create'])
-
 /** The built-in roles and the declared ones. A later declaration replaces an earlier one of the same name. */
 export function resolveRoles(declared: Iterable<readonly [string, Role]>): ReadonlyMap<string, Role> {
   const roles = new Map(Object.entries(builtinRoles))
@@ -115,8 +112,9 @@ export class Grants {
     return permission === 'public' || operations.includes(permission) || operations.includes('*')
   }
 
-  allowsOperation({ name, permission }: Pick<Operation, 'name' | 'permission'>): boolean {
-    if (keyIssuers.has(name)) return this.has(permission)
+  allowsOperation(operation: Pick<Operation, 'name' | 'permission' | 'needsPermissionItself'>): boolean {
+    const { name, permission } = operation
+    if (operation.needsPermissionItself) return this.has(permission)
     return this.has(permission) || this.role.operations.some((pattern) => matchesWildcard(pattern, name))
   }
 

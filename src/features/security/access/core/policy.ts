@@ -1,4 +1,4 @@
-import type { JwtConfig } from '../../../../config/sections/auth.ts'
+import type { JwtConfig, LoginConfig } from '../../../../config/sections/auth.ts'
 import type { AuthorizationServerConfig } from '../../../../config/sections/authorization-server.ts'
 import { credentialKey, credentialKeyOf } from '../../../../model/caller.ts'
 import type { Origin } from '../../../../model/holding.ts'
@@ -11,13 +11,16 @@ import { allGrants, Grants, guardGrants, noGrants, resolveRoles, type Role } fro
 
 /**
  * The access rules in force on one node at one moment. The keys of all nodes' files add up. For a role or the issuer, the
- * file that changed last wins. This node's own file applies even before it is replicated.
+ * file that changed last wins, and any file wins over what is stored. This node's own file applies even before it is replicated.
  */
 export class Policy {
   readonly isEnabled: boolean
   readonly jwt: JwtConfig | null
-  /** The sealed sign-in client for this issuer. */
+  readonly isIssuerStored: boolean
+  /** A file's sealed sign-in client for this issuer. */
   readonly login: string | undefined
+  /** The stored sign-in client, if it is for this issuer and no file has one. */
+  readonly storedLogin: LoginConfig | undefined
   /** Null unless the cluster issues its own tokens. */
   readonly authorizationServer: AuthorizationServerConfig | null
   readonly roles: ReadonlyMap<string, Role>
@@ -38,15 +41,18 @@ export class Policy {
   readonly #grantsByRoles = new Map<string, Grants>()
   #grantsByPrincipal = new WeakMap<Principal, Grants>()
 
-  constructor(tables: Tables, own: OwnDeclaration, now: number) {
+  constructor(tables: Tables, own: OwnDeclaration, now: number, stored: StoredAccess = {}) {
     const declarations = oldestFirst(tables, own)
     this.isEnabled = tables.flags.has('enabled') || own.declaration?.enablesAuthentication === true
-    this.jwt = declarations.findLast(({ jwt }) => jwt !== null)?.jwt ?? null
+    const declared = declarations.findLast(({ jwt }) => jwt !== null)?.jwt
+    this.jwt = declared ?? stored.jwt ?? null
+    this.isIssuerStored = declared === undefined && this.jwt !== null
     this.login = declarations.findLast(({ jwt, login }) => login && jwt?.issuer === this.jwt?.issuer)?.login
+    this.storedLogin = this.login === undefined && stored.loginIssuer === this.jwt?.issuer ? stored.login : undefined
     const issuing = declarations.findLast(({ authorizationServer }) => this.isEnabled && authorizationServer)
     this.authorizationServer = issuing?.authorizationServer ?? null
     this.staleMaxMs = declarations.findLast(({ staleMaxMs }) => staleMaxMs !== undefined)?.staleMaxMs ?? 0
-    this.roles = resolveRoles(declarations.flatMap(({ roles }) => Object.entries(roles)))
+    this.roles = resolveRoles([stored, ...declarations].flatMap(({ roles = {} }) => Object.entries(roles)))
     const keys = new Map<string, KnownKey>()
     for (const key of declarations.flatMap((declaration) => declaration.keys))
       keys.set(key.hash, { ...key, source: 'file', status: tables.revoked.has(key.hash) ? 'revoked' : 'active' })
@@ -57,6 +63,10 @@ export class Policy {
       const leak = leakOf(key, tables)
       if (leak !== null) this.#leaks.set(leak.principal.id, leak)
     }
+  }
+
+  get hasLogin(): boolean {
+    return (this.login ?? this.storedLogin) !== undefined
   }
 
   get keys(): readonly KnownKey[] {
@@ -197,8 +207,22 @@ export function principalOf({ name, hash, roles, isFresh, rotation }: FileKey & 
   return { id, roles, keyId, ...(rotation && { rotations: rotation.count }) }
 }
 
-/** A null declaration leaves in place whatever the node declared before. */
-export type OwnDeclaration = { readonly node: string; readonly declaration: Declaration | null }
+export type OwnDeclaration = {
+  readonly node: string
+  /** Null leaves in place whatever the node declared before. */
+  readonly declaration: Declaration | null
+  /** What the node declared before, without its keys, applies under its file. */
+  readonly keepsEarlier?: boolean
+  /** Leaves out the settings of these files, but not their keys, to see what would be in force then. */
+  readonly without?: readonly string[]
+}
+
+export type StoredAccess = {
+  readonly roles?: Readonly<Record<string, Role>> | undefined
+  readonly jwt?: JwtConfig | undefined
+  readonly login?: LoginConfig | undefined
+  readonly loginIssuer?: string | undefined
+}
 
 type Tables = ReadonlyTables<typeof accessState.tables>
 const cachedRoleSetsMax = 1000
@@ -211,8 +235,12 @@ function oldestFirst(tables: Tables, own: OwnDeclaration): Declaration[] {
   const pending = isReplicated(tables, own) ? null : own.declaration
   const replicated = tables.declarations
     .entries()
-    .filter(([node]) => pending === null || node !== own.node)
     .sort(([, a], [, b]) => a.index - b.index)
-    .map(([, { declaration }]) => declaration)
+    .flatMap(([node, { declaration }]): Declaration | Declaration[] => {
+      if (own.without?.includes(node))
+        return { enablesAuthentication: true, keys: declaration.keys, jwt: null, roles: {} }
+      if (pending === null || node !== own.node) return declaration
+      return own.keepsEarlier ? { ...declaration, keys: [] } : []
+    })
   return pending === null ? replicated : [...replicated, pending]
 }

@@ -3,7 +3,7 @@
  *
  * A mistyped grant fails closed, and its user notices. A mistyped restriction fails open and nobody does, so only restrictions are
  * examined: policies, roles that are held to groups, a group's exclusions and fixed arguments, a server's `deny`, and a sandbox's
- * hidden paths. Each finding is a warning and never an error, because servers, tools and keys come and go.
+ * hidden paths. The exception is a role that is gone, whose holders cannot tell why. Each finding is a warning and never an error, because servers, tools and keys come and go.
  */
 import { wildcardMatcher } from '../../../../std/wildcard.ts'
 import { suggestion } from '../../../../std/suggestion.ts'
@@ -16,12 +16,31 @@ const warningsMax = 50
 /** `policyWarnings` is passed in, because it needs the expression compiler, which a node without policies does not load. */
 export function ruleWarnings(subject: Subject, policyWarnings?: (subject: Subject) => Iterable<string>): string[] {
   const warnings = new Set<string>()
-  for (const find of [policyWarnings, roleWarnings, groupWarnings, serverWarnings])
+  for (const find of [policyWarnings, unknownRoleWarnings, roleWarnings, groupWarnings, serverWarnings])
     for (const warning of find?.(subject) ?? [])
       if (warnings.add(warning).size === warningsMax)
         return [...warnings, 'further rules were not examined; correct these first']
   return [...warnings]
 }
+
+/** A file's loader has its own warning, because it cannot see the cluster's roles. */
+function* unknownRoleWarnings({ origin, access: { roles, keys, jwt } }: Subject): Generator<string> {
+  if (origin === 'file') return
+  const holders = new Map<string, string[]>()
+  const add = (holder: string, held: readonly string[]): void => {
+    for (const role of held.filter((each) => !roles.has(each)))
+      holders.set(role, [...(holders.get(role) ?? []), holder])
+  }
+  add('every token', jwt?.defaultRoles ?? [])
+  for (const key of keys) add(`key "${key.name}"`, key.roles)
+  for (const [role, all] of holders) {
+    const names = all.slice(0, holdersShownMax).join(', ')
+    const more = all.length > holdersShownMax ? ` and ${all.length - holdersShownMax} more` : ''
+    yield `the role "${role}" is not defined, so it grants nothing to ${names}${more}; define it with "quorate apply"`
+  }
+}
+
+const holdersShownMax = 5
 
 function* roleWarnings(subject: Subject): Generator<string> {
   const { isEnabled, roles, keys, jwt } = subject.access

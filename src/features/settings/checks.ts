@@ -1,0 +1,131 @@
+/** Turns given sections into what may be stored, or says why not. */
+import { problemsShownMax, problemText } from '../../config/source.ts'
+import { readSections, type SectionValues } from '../../config/stored-sections.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import { systemContext, type Principal } from '../../model/principal.ts'
+import { keptSecret, settingSections, type SettingSection } from '../../model/settings.ts'
+import { isObject } from '../../std/is-object.ts'
+import { sameValue } from '../../std/same-value.ts'
+import type { Policy, StoredAccess } from '../security/access/core/policy.ts'
+import { keysWithVariables, withSecrets } from './core/secrets.ts'
+import { addressesIn, sectionRules, settingsIn } from './core/sections.ts'
+import { sectionBytesMax } from './operations.ts'
+import type { SettingsPorts } from './ports.ts'
+
+/** Null deletes a section. */
+export type GivenSections = Partial<Record<SettingSection, unknown>>
+
+export type Checked = {
+  /** Undefined `written` and `value` delete the section. */
+  readonly sections: readonly { readonly section: SettingSection; readonly written: unknown; readonly value: unknown }[]
+  /** The issuer for which the sign-in client is stored. */
+  readonly loginIssuer: string | undefined
+  /** The access rules after the change. */
+  readonly policy: Policy
+  readonly warnings: readonly string[]
+}
+
+/** `without` are files that end with the change. */
+export function checkSections(ports: SettingsPorts, given: GivenSections, without: readonly string[] = []): Checked {
+  const { stored, access } = ports
+  const names = settingSections.filter((section) => given[section] !== undefined)
+  const restored = new Map(
+    names
+      .filter((section) => !isEmpty(section, given[section]))
+      .map((section) => [section, restore(ports, section, given[section])]),
+  )
+  if (!access.current.isEnabled && [...restored.keys()].some((section) => section.startsWith('auth.')))
+    throw new OperatingError(
+      'conflict',
+      'authentication is off, and a stored setting cannot turn it on; add a key to auth.apiKeys in a node\'s file first, or run "quorate init"',
+    )
+  const { source, written, values } = readSections(
+    Object.fromEntries([...restored].map(([section, each]) => [section, each.written])),
+  )
+  if (source.problems.size > 0) throw invalid([...source.problems.values()].map((problem) => problemText(problem)))
+
+  const loginIssuer = access.supposing(accessOf(names, values), without).jwt?.issuer
+  const isLoginGiven = names.includes('auth.login')
+  const policy = access.supposing({ ...accessOf(names, values), ...(isLoginGiven && { loginIssuer }) }, without)
+  const problems = [...restored].flatMap(([section, { kept }]) => {
+    const value = values[section] as SectionValues[typeof section]
+    const hasMoved = (): boolean =>
+      !sameValue(addressesIn(section, value), addressesIn(section, stored.read(section).value as typeof value)) ||
+      (section === 'auth.login' && loginIssuer !== stored.loginIssuer)
+    if (kept.length > 0 && hasMoved())
+      return `${kept.join(', ')}: ${keptSecret} cannot keep a secret whose destination changes; give the value again`
+    return stored.refusalOf(section, value) ?? []
+  })
+  if (values['auth.login'] !== undefined && policy.jwt === null)
+    problems.push('auth.login: needs auth.jwt, which names the issuer')
+  for (const role of values['auth.jwt']?.defaultRoles.filter((each) => !policy.roles.has(each)) ?? [])
+    problems.push(
+      `auth.jwt.defaultRoles: unknown role "${role}"; expected one of ${[...policy.roles.keys()].join(', ')}`,
+    )
+  if (problems.length > 0) throw invalid(problems)
+
+  const variables = [...restored.keys()].flatMap((section) => keysWithVariables(section, written[section]))
+  const isLoginStranded = !isLoginGiven && access.current.storedLogin !== undefined && policy.storedLogin === undefined
+  return {
+    sections: names.map((section) => ({ section, written: written[section], value: values[section] })),
+    loginIssuer,
+    policy,
+    warnings: [
+      ...source.warnings,
+      ...variables.map((key) => `${key}: a node never expands a variable in a stored setting, so it is used as text`),
+      ...(isLoginStranded
+        ? ['the stored auth.login belongs to the previous issuer, so sign-in ends; store it again']
+        : []),
+    ],
+  }
+}
+
+/** Throws if nobody would be known to be an admin afterwards. Which tokens an issuer gives out is known only for the caller. */
+export function requireAdmin({ access }: SettingsPorts, after: Policy, caller: Principal | null): void {
+  const before = access.current
+  if (!before.isEnabled || access.hasHook || caller?.id === systemContext.principal?.id) return
+  const isAdmin = (principal: Principal): boolean => after.grantsOf(principal).has('admin')
+  if ([...after.activeKeys.values()].some(isAdmin)) return
+  const acceptance = ({ jwt }: Policy): unknown =>
+    jwt && [jwt.issuer, jwt.jwksUrl, jwt.rolesClaim, jwt.audienceClaim ?? 'aud']
+  const keepsAll = (list: (policy: Policy) => readonly string[]): boolean =>
+    list(before).every((each) => list(after).includes(each))
+  const ownRoles = caller?.roles.filter((role) => !before.jwt?.defaultRoles.includes(role)) ?? []
+  const staysAdmin =
+    caller?.id.startsWith('jwt:') &&
+    sameValue(acceptance(before), acceptance(after)) &&
+    keepsAll(({ jwt }) => [jwt?.audience ?? []].flat()) &&
+    isAdmin({ ...caller, roles: [...ownRoles, ...(after.jwt?.defaultRoles ?? [])] })
+  if (!staysAdmin)
+    throw new OperatingError(
+      'conflict',
+      'this change could leave the cluster without an admin; first create an admin key with "quorate key create NAME --role admin"',
+    )
+}
+
+function restore({ stored }: SettingsPorts, section: SettingSection, given: unknown): ReturnType<typeof withSecrets> {
+  if (Buffer.byteLength(JSON.stringify(given)) > sectionBytesMax)
+    throw new OperatingError('too-large', `${section} exceeds the limit of ${sectionBytesMax} bytes`)
+  if (!sectionRules[section].isSealed) return { written: given, kept: [], missing: [] }
+  const restored = withSecrets(section, given, stored.read(section).written)
+  if (restored.missing.length === 0) return restored
+  throw invalid(
+    restored.missing.map((key) => `${key}: is a placeholder, and the cluster has no secret to keep; give the value`),
+  )
+}
+
+function isEmpty(section: SettingSection, given: unknown): boolean {
+  const hasShape =
+    section === 'policies' ? sameValue(given, []) && Array.isArray(given) : section === 'auth.roles' && isObject(given)
+  return given === null || (hasShape && settingsIn(section, given).length === 0)
+}
+
+function accessOf(names: readonly SettingSection[], values: Partial<SectionValues>): StoredAccess {
+  const sections = names.filter((section) => section.startsWith('auth.'))
+  return Object.fromEntries(sections.map((section) => [section.slice('auth.'.length), values[section]]))
+}
+
+function invalid(problems: readonly string[]): OperatingError {
+  const shown = problems.slice(0, problemsShownMax)
+  return new OperatingError('bad-request', `invalid settings: ${shown.join('\n')}`, { details: { problems: shown } })
+}

@@ -1,0 +1,15 @@
+import { tablesOf, type HoldingSource } from '../../state/holding-source.ts'
+import { settingsState } from './state.ts'
+
+/** The sections of the settings that a principal was the last to change. */
+export const settingHoldings: HoldingSource = {
+  kind: 'settings',
+  noun: 'stored setting',
+  tables: tablesOf(settingsState, 'sections', 'revision'),
+  onLeak: 'stays',
+  onRevoke: 'stays',
+  list: ({ module }, principal) =>
+    module(settingsState)
+      .tables.sections.entries()
+      .flatMap(([id, { by }]) => (by === principal.id ? [{ id }] : [])),
+}
