@@ -194,7 +194,8 @@ async function show(context: CommandContext, options: ShowOptions): Promise<Exit
   if (options.cluster === true && options.config !== undefined)
     throw new OperatingError('bad-request', '--cluster asks a running node, and reads no file; give one of the two')
   if (options.cluster === true) return showCluster(context, options)
-  if (options.url !== undefined) throw new OperatingError('bad-request', '--url needs --cluster')
+  if (options.url !== undefined)
+    throw new OperatingError('bad-request', 'without --cluster, config show does not accept --url')
   const rows = showConfig(loadFor(terminal, { file: options.config, flags: [], needsSecret: false }))
   if (options.json === true) printJson(terminal, rows)
   else

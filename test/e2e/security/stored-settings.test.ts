@@ -95,10 +95,10 @@ it("tells of a node's death through the webhook that was adopted from it", async
     /only the file of n1 has an alert/.test(warnings.join()),
   )
   expect(await cli('node', 'remove', 'n1', '--dry-run')).toMatch(/only the file of n1 .* end with it: alerts/)
-  expect(await cli('config', 'adopt', '--node', 'n1')).toMatch(/add +alerts/)
+  expect(await cli('config', 'adopt', '--node', 'n1')).toMatch(/add\s+alerts/)
   const shown = await cli('config', 'show', '--cluster')
-  expect(shown).toMatch(/auth\.roles\.reader +stored +\{"operations":\["kv\.list"\]\}/)
-  expect(shown).toMatch(/alerts +file of n1, also stored/)
+  expect(shown).toMatch(/auth\.roles\.reader\s+stored\s+\{"operations":\["kv\.list"\]\}/)
+  expect(shown).toMatch(/alerts\s+file of n1, also stored/)
   expect([shown, ...answers, await storedText(n2.dataDir)].join()).not.toContain('planted')
 
   await n1.kill('SIGKILL')
