@@ -234,6 +234,12 @@ alerts:
       enabled: true # default: true
       forMs: 10000 # default: 10000; unit: ms
       ignore: [] # default: []
+    # A node's HTTP certificate, or a CA in its chain, ends within thresholdMs. The warning of the status uses the same threshold.
+    certificate_expiring:
+      enabled: true # default: true
+      forMs: 0 # default: 0; unit: ms
+      ignore: [] # default: []
+      thresholdMs: 2592000000 # default: 2592000000; unit: ms
     # The rollback of a run is incomplete, and nobody has retried, resolved, terminated or deleted the run.
     compensation_failed:
       enabled: true # default: true

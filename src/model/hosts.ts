@@ -14,6 +14,20 @@ export function bareHost(name: string): string {
   return name.replaceAll(/^\[|\]$/g, '')
 }
 
+/**
+ * A host as clients compare it with a certificate: in lower case, and an IPv6 address in hexadecimal without brackets. Null if they
+ * could not use it, or would read it as another host, as with `10.1` or `010.0.0.1`.
+ */
+export function certifiableHost(written: string): string | null {
+  const host = written.toLowerCase().replace(/^\[(.*)\]$/, '$1')
+  const isIpv6 = /^[\da-f.]*:[\da-f:.]+$/.test(host)
+  const url = `https://${isIpv6 ? `[${host}]` : host}`
+  if (!URL.canParse(url)) return null
+  const { hostname } = new URL(url)
+  if (isIpv6) return bareHost(hostname)
+  return hostname === host && host.length <= 253 && /^[\w-]{1,63}(?:\.[\w-]{1,63})*$/.test(host) ? host : null
+}
+
 /** A pattern is `host`, `host:port` or `*.domain`. */
 export function matchesHost(written: string, { name, port }: HostAndPort): boolean {
   const pattern = written.toLowerCase()

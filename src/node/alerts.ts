@@ -21,6 +21,7 @@ import { SharedConditions } from '../features/observability/alerts/shared-condit
 import type { Webhook } from '../features/observability/alerts/webhook.ts'
 import type { Usage } from '../features/observability/history/process-usage.ts'
 import { pendingApprovals } from '../features/security/approvals/core/notifications.ts'
+import { certificateWarnings, expiringCertificates } from '../features/security/tls/expiry.ts'
 import { troubledServers } from '../features/servers/management/views.ts'
 import { volumesFailing, volumesFull } from '../features/observability/alerts/core/full-volumes.ts'
 import { volumesState } from '../features/servers/volumes/state.ts'
@@ -29,6 +30,7 @@ import { workflowState } from '../features/workflows/state/module.ts'
 import { levelOf } from '../model/feature-level.ts'
 import type { NodeId } from '../model/ids.ts'
 import { memberIds } from './history.ts'
+import { memberCertificates } from './https.ts'
 import type { Parts } from './parts.ts'
 import { unappliedFiles } from './reload.ts'
 import { serverViewParts } from './servers.ts'
@@ -86,6 +88,8 @@ export function startAlerts(
     publish: (kind, alert) => events.publish(kind, alert),
     // Not the leader: there may be none, or it may have no webhook.
     isSender: () => canSend() && memberIds(parts).find((id) => id === node || isOtherSender(id)) === node,
+    warnings: ({ certificate_expiring: rule }) =>
+      certificateWarnings(memberCertificates(parts), { ...rule, now: clock.now() }),
     observe(open) {
       const { rules, intervalMs } = settings()
       const own = [
@@ -103,6 +107,7 @@ export function startAlerts(
       const down = new Set(open.filter(({ rule }) => rule === 'server_down').map(({ subject }) => subject))
       return [
         ...membershipConditions(parts),
+        ...expiringCertificates(memberCertificates(parts), { ...rules.certificate_expiring, now: clock.now() }),
         ...serversDown(troubledServers(views), (server) => down.has(server)),
         ...volumesFull(volumeViews(), rules.volume_full.thresholdPercent),
         ...volumesFailing(volumeViews()),

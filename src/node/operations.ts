@@ -10,6 +10,7 @@ import { handleTools } from '../features/clients/tools/handlers.ts'
 import { handleOpenApi } from '../api/http/openapi.ts'
 import { wireBackup } from './backup.ts'
 import type { Parts } from './parts.ts'
+import { adminExpiryWarnings } from '../features/security/access/admin-expiry.ts'
 import { auditWarnings } from '../features/security/audit/warnings.ts'
 import { SettingDifferences } from '../features/cluster/membership/setting-differences.ts'
 import { outdatedSecretWarnings } from '../features/security/tls/outdated-secret.ts'
@@ -134,6 +135,7 @@ function nodeStatus(
       ...clockSkews(consensus.status().time?.skews ?? []).map(({ message }) => message),
       ...logTimeWarnings(parts.cluster.state.logTime - parts.clock.now()),
       ...featureWarnings(),
+      ...adminExpiryWarnings(parts.access.policies, parts.clock.now()),
       ...auditWarnings(members(), stateOf),
       ...(isLevelSettled(parts)
         ? [consensus.levels, parts.access.policies, parts.policies, parts.settings].flatMap((each) => each.warnings())

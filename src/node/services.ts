@@ -171,7 +171,6 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     revocations: makeRevocations({ access, catchUp, stops, clock, random, log }),
     storedCredentials: makeStoredCredentials({ consensus, cluster, catalog, access, log }),
   }
-  const certificates = certificate && watchCertificate(base, http, certificate)
   let hasLeft = false
   const draining = wireDraining(base, () => parts, {
     left() {
@@ -223,6 +222,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     failed,
   })
   stops.add('peers', () => peers.close())
+  const certificates = certificate && watchCertificate({ ...base, peers }, http, certificate)
 
   const storedLimits = wireStoredLimits(base, peers.gossip)
   const network: NodeNetwork = { ...base, draining, servers, peers, storedLimits, ...startBlobs(base, peers) }

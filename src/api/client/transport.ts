@@ -139,7 +139,7 @@ export class Transport {
       if (!isSent && cause instanceof Error)
         return new OperatingError(
           'timeout',
-          `cannot connect to ${url}; ${tlsHint(cause, access?.login?.trustHint) ?? connectHint}`,
+          `cannot connect to ${url}; ${tlsHint(cause, { ca: (access ?? this.#options).ca, trustHint: access?.login?.trustHint }) ?? connectHint}`,
           { cause },
         )
       return noResponse(url, request, cause)

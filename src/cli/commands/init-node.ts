@@ -1,14 +1,13 @@
 /** `quorate init --add-node`: one more node directory, with the settings of an existing node and a join token. */
-import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import path from 'node:path'
 import { ApiClient } from '../../api/client/client.ts'
 import { tokenCreate } from '../../features/cluster/membership/operations.ts'
-import type { AddedNode, ExistingNode } from '../../features/security/tls/added-node.ts'
+import type { AddedNode } from '../../features/security/tls/added-node.ts'
 import { describeError, OperatingError } from '../../model/operating-error.ts'
-import { decodeText } from '../../std/decode-text.ts'
 import { printJson } from '../printers/printers.ts'
 import { say, shellWord, warn, type Terminal } from '../printers/terminal.ts'
-import { writeAll } from './init-files.ts'
+import { existingNodes, readInitFile, writeAll } from './init-files.ts'
 
 export type AddNodeRequest = {
   readonly dir: string
@@ -23,7 +22,7 @@ export type AddNodeRequest = {
 export async function addNode(terminal: Terminal, request: AddNodeRequest): Promise<void> {
   const { dir, host } = request
   const { addedNode, tokenFileName } = await import('../../features/security/tls/added-node.ts')
-  const existing = existingNodes(dir)
+  const existing = existingNodes(dir, '--add-node')
   const authority = { cert: read(path.join(dir, 'ca.pem')), key: read(path.join(dir, 'ca-key.pem')) }
   const node = await addedNode({ ...request, existing, authority }, Date.now())
   const { id, url, from, isLocal } = node
@@ -42,31 +41,8 @@ export async function addNode(terminal: Terminal, request: AddNodeRequest): Prom
   say(terminal, `within an hour, ${start}`)
 }
 
-function existingNodes(dir: string): ExistingNode[] {
-  const names = existsSync(path.join(dir, 'ca.pem')) ? readdirSync(dir) : []
-  const nodes = names
-    .filter((name) => existsSync(path.join(dir, name, 'cluster.yaml')))
-    .sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
-    .map((id) => ({ id, text: read(path.join(dir, id, 'cluster.yaml')), secret: secretIn(path.join(dir, id)) }))
-  if (nodes.length > 0) return nodes
-  throw new OperatingError(
-    'bad-request',
-    `${dir} lacks ca.pem or a node directory; name the directory that "quorate init" wrote: quorate init DIR --add-node HOST`,
-  )
-}
-
-function secretIn(nodeDir: string): string | null {
-  const file = path.join(nodeDir, 'secret')
-  // Decoding could change the secret.
-  return existsSync(file) ? readFileSync(file, 'utf8') : null
-}
-
 function read(file: string): string {
-  try {
-    return decodeText(readFileSync(file))
-  } catch (cause) {
-    throw new OperatingError('bad-request', `--add-node needs ${file}, as "quorate init" wrote it`, { cause })
-  }
+  return readInitFile(file, '--add-node')
 }
 
 /** Asks the directory's own nodes, never QUORATE_URL, which may be another cluster. Null if that fails. */

@@ -1,10 +1,10 @@
-/** `quorate init`: writes the configuration, certificates and first admin key of a new cluster. It never overwrites a file. */
+/** `quorate init`: writes the configuration, certificates and first admin key of a new cluster. Only `--renew` replaces files. */
 import { existsSync } from 'node:fs'
-import { isIP } from 'node:net'
 import path from 'node:path'
 import { Option, type Command } from 'commander'
 import type { ClusterLayout } from '../../features/security/tls/initial-files.ts'
-import { isLoopbackHost, isWildcardHost } from '../../model/addresses.ts'
+import { isLoopbackHost } from '../../model/addresses.ts'
+import { certifiableHost, parseIp } from '../../model/hosts.ts'
 import { isNodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { printsJson, wholeNumberOption, type CommandContext } from '../command.ts'
@@ -15,15 +15,19 @@ import { withExamples } from '../help/examples.ts'
 import { allowedPaths, allowPathOption } from './allow-path.ts'
 import { writeAll } from './init-files.ts'
 import { addNode } from './init-node.ts'
+import { renew } from './init-renew.ts'
 
 type InitOptions = Readonly<
   Partial<Record<'hosts' | 'aliases' | 'port' | 'addNode' | 'nodeId' | 'from', string>> & {
     name: string
     allowPath?: string[]
+    renew?: boolean
+    newCa?: boolean
     json?: boolean
   }
 >
 
+const ofLayout = ['hosts', 'aliases', 'name', 'port', 'allowPath', 'addNode', 'nodeId', 'from']
 const nodesMax = 7
 const portMax = 65_535 - 10 * nodesMax
 
@@ -46,10 +50,24 @@ export function addInit(program: Command, context: CommandContext): void {
     )
     .option('--node-id <id>', 'id of the added node (default: the next of n1, n2, ...)')
     .option('--from <id>', 'node whose settings the added node gets (default: the first)')
-    .action((dir: string, options: InitOptions) =>
-      context.run(() => (options.addNode === undefined ? init : extend)(context.terminal, path.resolve(dir), options)),
+    .addOption(
+      new Option('--renew', 'give the nodes in the directory new certificates with the same names').conflicts(ofLayout),
     )
-  withExamples(command, 'init prod --add-node n4.example.org # One more node, with a certificate and the same settings')
+    .option('--new-ca', 'with --renew: replace the CA and all its keys too; every client must then trust the new CA')
+    .action((dir: string, options: InitOptions) => context.run(() => run(context.terminal, path.resolve(dir), options)))
+  withExamples(
+    command,
+    'init prod --add-node n4.example.org # One more node, with a certificate and the same settings',
+    'init prod --renew # Certificates for two more years',
+  )
+}
+
+async function run(terminal: Terminal, dir: string, options: InitOptions): Promise<ExitCode> {
+  const { renew: isRenewal = false, newCa: isNewCa = false, json = false } = options
+  if (isNewCa && !isRenewal) throw badUsage('--new-ca needs --renew')
+  if (!isRenewal) return (options.addNode === undefined ? init : extend)(terminal, dir, options)
+  await renew(terminal, { dir, isNewCa, json })
+  return exitCodes.done
 }
 
 async function extend(terminal: Terminal, dir: string, options: InitOptions): Promise<ExitCode> {
@@ -123,11 +141,8 @@ function layoutOf(dir: string, options: InitOptions): ClusterLayout {
 
 function hostList(flag: string, text: string): string[] {
   return text.split(',').map((entry) => {
-    const host = entry
-      .trim()
-      .toLowerCase()
-      .replace(/^\[(.*)\]$/, '$1')
-    if ((isIP(host) !== 0 || /^[\w-]+(?:\.[\w-]+)*$/.test(host)) && !isWildcardHost(host)) return host
+    const host = certifiableHost(entry.trim())
+    if (host !== null && parseIp(host)?.range() !== 'unspecified') return host
     throw badUsage(`${flag}: expected a reachable host name or IP address without a port, got ${JSON.stringify(entry)}`)
   })
 }

@@ -122,7 +122,7 @@ export class Deliveries {
       resumeFrom = answer.lastEventId ?? from
       // An event id proves that a node has the message. Without one, the responder could be any web server.
       if (answer.lastEventId !== null) failingSince = null
-      const judgement = this.#judge(answer.end, { parcel, resumeFrom })
+      const judgement = this.#judge(answer, { parcel, resumeFrom })
       // The next message, or the repeat of this one, should not wait for the same node.
       if (judgement.kind === 'failed' && answer.end.kind === 'broken') this.turn(answer)
       if (judgement.kind !== 'again') return judgement
@@ -164,7 +164,10 @@ export class Deliveries {
     return new Backoff({ minMs: retryMinMs, maxMs: retryMaxMs }, this.#options.random)
   }
 
-  #judge(end: ExchangeEnd, { parcel, resumeFrom }: { parcel: OutgoingMessage; resumeFrom: string | null }): Judgement {
+  #judge(
+    { end, node }: NodeAnswer,
+    { parcel, resumeFrom }: { parcel: OutgoingMessage; resumeFrom: string | null },
+  ): Judgement {
     const mayBeRepeated = resumeFrom !== null || parcel.isRepeatable
     switch (end.kind) {
       case 'done':
@@ -179,7 +182,11 @@ export class Deliveries {
         return this.#unfinished(`the connection broke (${end.reason})`, { mayBeRepeated, turns: true })
       case 'not-sent':
         if (resumeFrom !== null) return this.#unfinished(this.#nothingAnswers(), { mayBeRepeated, turns: true })
-        return { kind: 'again', error: unavailable(this.#nothingAnswers() + hintFor(end.reason)), turns: true }
+        return {
+          kind: 'again',
+          error: unavailable(this.#nothingAnswers() + hintFor(end.reason, this.#nodes.caOf(node))),
+          turns: true,
+        }
       case 'refused':
         return this.#judgeRefusal(end, { mayBeRepeated, isResumption: resumeFrom !== null, parcel })
     }
@@ -245,8 +252,8 @@ export function listening(
   return { ...headers, accept: 'text/event-stream', ...resumption }
 }
 
-function hintFor(reason: string): string {
-  const hint = tlsHint({ code: reason })
+function hintFor(reason: string, ca: string | undefined): string {
+  const hint = tlsHint({ code: reason }, { ca })
   return hint === undefined ? '' : `; ${hint}`
 }
 

@@ -69,7 +69,13 @@ export type BridgedNodesOptions = {
   say(text: string): void
 }
 
-type Node = { readonly url: URL; readonly pool: Sender; readonly tokens: TokenSource | undefined; heardAtMs: number }
+type Node = {
+  readonly url: URL
+  readonly ca: string | undefined
+  readonly pool: Sender
+  readonly tokens: TokenSource | undefined
+  heardAtMs: number
+}
 
 type InFlight = { readonly node: number; giveUp(reason: string): void }
 
@@ -86,13 +92,18 @@ export class BridgedNodes {
     this.#options = options
     this.#nodes = urls.map((url) => {
       const { ca, tokens } = accessTo?.(url) ?? {}
-      return { url, tokens, pool: poolFor(url, ca), heardAtMs: -Infinity }
+      return { url, ca, tokens, pool: poolFor(url, ca), heardAtMs: -Infinity }
     })
   }
 
   /** The nodes' addresses, without any credentials. */
   get names(): readonly string[] {
     return this.#nodes.map(({ url }) => `${url.origin}${url.pathname}`)
+  }
+
+  /** The certificates that a node must have. */
+  caOf(node: number): string | undefined {
+    return this.#nodes[node]?.ca
   }
 
   /** Switches from an unresponsive node to the next, unless that has already happened. Returns the new node's name. */

@@ -84,6 +84,12 @@ const rules = z.strictObject({
     .prefault({}),
   reload_failed: z.strictObject(commonKeys(0)).prefault({}),
   clock_skew: z.strictObject(commonKeys(10_000)).prefault({}),
+  certificate_expiring: z
+    .strictObject({
+      ...commonKeys(0),
+      thresholdMs: milliseconds(monthMs, 'how long before its end a certificate counts', 0, 12 * monthMs),
+    })
+    .prefault({}),
   approval_pending: z.strictObject(commonKeys(0)).prefault({}),
   compensation_failed: z.strictObject(commonKeys(0)).prefault({}),
   run_failed: z

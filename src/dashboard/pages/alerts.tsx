@@ -59,6 +59,7 @@ function subjectLink({ rule, subject }: Alert): string {
     data_at_risk: link('nodes', subject),
     reload_failed: link('nodes', subject),
     node_overloaded: link('nodes', subject),
+    certificate_expiring: link('nodes', subject),
     clock_skew: link('nodes', subject),
     server_down: link('servers', subject),
     high_latency: link('servers', subject),

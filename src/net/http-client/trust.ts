@@ -1,14 +1,39 @@
+import { X509Certificate } from 'node:crypto'
+
 /** TLS options that trust `ca` instead of the default authorities. It may be a root, an intermediate or the server's own certificate. */
 export function trusting(ca: string | undefined): { ca?: string; allowPartialTrustChain?: boolean } {
   return ca === undefined ? {} : { ca, allowPartialTrustChain: true }
 }
 
 /** Advice for a connection that failed in the TLS handshake. */
-export function tlsHint({ code = '' }: Partial<NodeJS.ErrnoException>, trustHint?: string): string | undefined {
+export function tlsHint(
+  { code = '' }: Partial<NodeJS.ErrnoException>,
+  { ca, trustHint }: { readonly ca?: string | undefined; readonly trustHint?: string | undefined } = {},
+): string | undefined {
   if (code === 'ERR_TLS_CERT_ALTNAME_INVALID') return 'use a host name that its certificate lists'
-  if (code === 'CERT_HAS_EXPIRED') return 'renew its certificate'
+  if (code === 'CERT_HAS_EXPIRED') return expiryHint(ca ?? '')
   if (/WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG/.test(code)) return 'it does not serve TLS, so use an http:// URL'
   if (/SELF_SIGNED|^UNABLE_TO_|CERT_SIGNATURE/.test(code))
     return trustHint ?? 'to trust a private CA, set QUORATE_CA_FILE to its certificate (in the library, pass "ca")'
   return undefined
+}
+
+/** OpenSSL has one code for every expired certificate of a chain, so the trusted ones are examined here. */
+function expiryHint(ca: string): string {
+  const trusted = (ca.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? []).flatMap((block) => {
+    try {
+      return [new X509Certificate(block)]
+    } catch {
+      return []
+    }
+  })
+  const authorities = trusted.filter((each) => each.ca)
+  const expired = authorities.filter(({ validTo }) => Date.parse(validTo) < Date.now())
+  const [first] = expired
+  if (first === undefined) return 'renew its certificate, or an intermediate CA in its chain'
+  const day = new Date(first.validTo).toISOString().slice(0, 10)
+  const fact = `the CA "${/^CN=(.*)$/m.exec(first.subject)?.[1] ?? first.subject}" expired on ${day}`
+  return expired.length === authorities.length
+    ? `${fact}; an admin must replace the CA ("quorate init DIR --renew --new-ca"), and every client must trust the new one`
+    : `${fact}; if the node's certificate is from that CA, replace the CA, and otherwise renew the certificate`
 }

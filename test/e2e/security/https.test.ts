@@ -1,4 +1,5 @@
 import { execFile } from 'node:child_process'
+import { X509Certificate } from 'node:crypto'
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
@@ -10,7 +11,7 @@ import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
 import { parse } from 'yaml'
 import { freePorts } from '../../../scripts/lib/free-ports.ts'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
-import { createAuthority } from '../../../src/features/security/tls/authority.ts'
+import { createAuthority, openAuthority } from '../../../src/features/security/tls/authority.ts'
 import { waitFor } from '../../wait.ts'
 import { fixture } from '../server-api.ts'
 
@@ -21,6 +22,7 @@ const read = (name: string) => readFileSync(at(name), 'utf8')
 const env: Record<string, string> = {}
 const quorate = (args: string[], more = {}) =>
   promisify(execFile)(process.execPath, [builtCli, ...args], { cwd: dir, env: { ...env, ...more } })
+const reloads = () => read('data/n1/node.log').split('certificate-reloaded').length - 1
 let dev: ReturnType<typeof quorate>
 
 beforeAll(async () => {
@@ -71,6 +73,23 @@ it('bridges a stdio client', async () => {
   expect(await client.callTool({ name: 'echo__pid' })).toMatchObject({ structuredContent: { pid: expect.any(Number) } })
 })
 
+it('warns of a certificate that ends in a week, until it is renewed', async () => {
+  const status = async () => JSON.parse((await quorate(['status', '--json'])).stdout)
+  const authority = await openAuthority(
+    { cert: read('ca.pem'), key: read('ca-key.pem') },
+    Date.now() - 723 * 86_400_000,
+  )
+  writeFileSync(at('n1/cert.pem'), await authority.renew(new X509Certificate(read('n1/cert.pem'))))
+  await waitFor('the alert', () => read('data/n1/node.log').includes('certificate_expiring'))
+  expect(await status()).toMatchObject({
+    alerts: expect.arrayContaining([expect.objectContaining({ rule: 'certificate_expiring', subject: 'n1' })]),
+    warnings: expect.arrayContaining([expect.stringContaining('the certificate of node n1 expires on')]),
+  })
+  await quorate(['init', '.', '--renew'])
+  await waitFor('the renewal', () => reloads() === 2)
+  expect(JSON.stringify(await status())).not.toContain('certificate')
+})
+
 it('reloads the certificate once both files match, and keeps open connections', async () => {
   const authority = await createAuthority('next', Date.now())
   const { cert, key } = await authority.issue('n1', ['127.0.0.1'])
@@ -84,7 +103,8 @@ it('reloads the certificate once both files match, and keeps open connections', 
   expect(await health(before)).toBe('ok')
   await expect(health(after)).rejects.toThrow('certificate')
 
+  const earlier = reloads()
   writeFileSync(at('n1/key.pem'), key)
-  await waitFor('the reload', () => read('data/n1/node.log').includes('certificate-reloaded'))
+  await waitFor('the reload', () => reloads() > earlier)
   expect([await health(before), await health(after)]).toEqual(['ok', 'ok'])
 })

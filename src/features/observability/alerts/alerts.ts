@@ -47,7 +47,8 @@ export class Alerts {
   }
 
   get warnings(): string[] {
-    return this.#notifier.warnings
+    const { warnings, settings } = this.#options
+    return [...this.#notifier.warnings, ...(warnings?.(settings().rules) ?? [])]
   }
 
   stop(): Promise<void> {
@@ -106,6 +107,8 @@ export class Alerts {
 export type AlertsOptions = Omit<NotifierOptions, 'settings' | 'count'> & {
   readonly settings: () => AlertsConfig
   readonly observe: (open: readonly Alert[]) => readonly Condition[]
+  /** The warnings of the status that use a rule's threshold. They also appear while alerts are off. */
+  readonly warnings?: (rules: AlertsConfig['rules']) => readonly string[]
   readonly isSender: () => boolean
   readonly publish: (kind: string, alert: Alert) => void
   readonly operations: OperationRegistry

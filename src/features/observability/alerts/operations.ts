@@ -20,6 +20,7 @@ const rule = z.enum([
   'clock_skew',
   'processes_evicted',
   'node_overloaded',
+  'certificate_expiring',
 ])
 
 export const alertSchema = z.object({

@@ -26,6 +26,7 @@ import {
 import type { KeyPorts } from '../access/key-handlers.ts'
 import { isSecret } from '../access/operations.ts'
 import { invitationsMax, type AcceptRefusal, type Invitation } from '../access/state.ts'
+import { isFromInit } from '../tls/chain.ts'
 import * as declared from './operations.ts'
 import { certificatesIn, pinOf, rootOf } from './pins.ts'
 
@@ -207,11 +208,11 @@ function checkedCa(pem: string): string {
 
 function warningsOf(ports: InvitationPorts, ca: string | null): string[] {
   const [url = ''] = urlsOf(ports)
-  const isFromInit = certificatesIn(ports.chain() ?? '')[0]?.issuer.startsWith('CN=Quorate CA ') === true
+  const [leaf] = certificatesIn(ports.chain() ?? '')
   const warnings = []
   if (isLoopback(url)) warnings.push('the link has a loopback address, so it works only on the machine of the nodes')
   else if (url.startsWith('http:')) warnings.push('the link uses plain HTTP, so others on the network can read the key')
-  if (ca === null && isFromInit && ports.publicUrl === null)
+  if (ca === null && leaf !== undefined && isFromInit(leaf) && ports.publicUrl === null)
     warnings.push('the link pins no CA, so its holder needs ca.pem; append ca.pem to tls.certFile on each node')
   return warnings
 }

@@ -88,9 +88,7 @@ export async function addedNode(request: NodeToAdd, now: number): Promise<AddedN
       ? new URL(`https://${each}`).hostname.replaceAll(/[[\]]/g, '')
       : [],
   )
-  const authority = await openAuthority(request.authority, now).catch((cause: unknown) => {
-    throw new OperatingError('bad-request', `cannot sign with ca.pem and ca-key.pem in ${dir}`, { cause })
-  })
+  const authority = await openAuthority(request.authority, now)
   const { cert, key } = await authority.issue(id, certificateNames(host, aliases))
   return {
     id,
@@ -107,9 +105,14 @@ export async function addedNode(request: NodeToAdd, now: number): Promise<AddedN
   }
 }
 
-type Member = { readonly id: string; readonly document: Document; readonly http: Address; readonly peer: Address }
+export type Member = {
+  readonly id: string
+  readonly document: Document
+  readonly http: Address
+  readonly peer: Address
+}
 
-function parseMember({ id, text }: ExistingNode): Member {
+export function parseMember({ id, text }: ExistingNode): Member {
   const document = parseDocument(text)
   const [error] = document.errors
   if (error !== undefined)
@@ -120,6 +123,13 @@ function parseMember({ id, text }: ExistingNode): Member {
     throw badUsage(`${id}/cluster.yaml needs a reachable HOST:PORT in advertise.${name} or listen.${name}`)
   }
   return { id, document, http: addressOf('http'), peer: addressOf('peer') }
+}
+
+/** The addresses in `cluster.join` that belong to none of the node directories. */
+export function peersWithoutDirectory(members: readonly Member[]): string[] {
+  const known = new Set(members.map(({ peer }) => formatAddress(peer)))
+  const listed = new Set(members.flatMap(({ document }) => listAt(document, ['cluster', 'join'])))
+  return [...listed].filter((peer) => !known.has(peer))
 }
 
 function listAt(document: Document, key: readonly string[]): string[] {

@@ -1,12 +1,22 @@
 /** A private certificate authority for HTTP listeners. The X.509 library is large, so import this module on demand. */
 // oxlint-disable-next-line import/no-unassigned-import -- the X.509 library needs this polyfill
 import 'reflect-metadata'
-import { createPrivateKey, KeyObject, webcrypto, X509Certificate } from 'node:crypto'
+import { createPrivateKey, KeyObject, randomBytes, webcrypto, X509Certificate } from 'node:crypto'
 import { isIP } from 'node:net'
 import * as x509 from '@peculiar/x509'
+import { certifiableHost } from '../../../model/hosts.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { authorityPrefix, endOf } from './chain.ts'
+import { dayOf } from './expiry.ts'
 
 export type PemPair = { readonly cert: string; readonly key: string }
-export type Authority = PemPair & { issue(name: string, hosts: readonly string[]): Promise<PemPair> }
+export type Authority = PemPair & {
+  issue(name: string, hosts: readonly string[]): Promise<PemPair>
+  /** A certificate with the names and the key of `leaf`. */
+  renew(leaf: X509Certificate): Promise<string>
+  /** A certificate with the names of `leaf`, and a new key. */
+  rekey(leaf: X509Certificate): Promise<PemPair>
+}
 
 const algorithm = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' }
 const dayMs = 86_400_000
@@ -14,17 +24,36 @@ const authorityDays = 3650
 /** Apple's clients refuse server certificates that last longer than 825 days. */
 const serverDays = 730
 
+export function newAuthorityName(): string {
+  return authorityPrefix + randomBytes(4).toString('hex')
+}
+
 export async function createAuthority(name: string, now: number): Promise<Authority> {
   const issuer = { name: [{ CN: [name] }], keys: await generateKeys(), now }
   const extensions = [
     new x509.BasicConstraintsExtension(true, 0, true),
     new x509.KeyUsagesExtension(x509.KeyUsageFlags.keyCertSign, true),
   ]
-  return authorityOf(await sign(issuer, { subject: name, keys: issuer.keys, days: authorityDays, extensions }), issuer)
+  const { publicKey, privateKey } = issuer.keys
+  const cert = await sign(issuer, { subject: issuer.name, publicKey, days: authorityDays, extensions })
+  return authorityOf({ cert, key: pemOf(privateKey) }, issuer)
 }
 
-/** Continues with an authority from `createAuthority`. Rejects if the key is not that of the certificate. */
+/** Continues with an authority from `createAuthority`. Rejects if it has expired, or if the key is not that of the certificate. */
 export async function openAuthority(pair: PemPair, now: number): Promise<Authority> {
+  const issuer = await issuerOf(pair, now).catch((cause: unknown) => {
+    throw new OperatingError('bad-request', 'cannot sign with ca.pem and ca-key.pem', { cause })
+  })
+  const certificate = new X509Certificate(pair.cert)
+  if (endOf(certificate) < now)
+    throw new OperatingError(
+      'bad-request',
+      `the CA in ca.pem expired on ${dayOf(endOf(certificate))}; replace it with "quorate init DIR --renew --new-ca"`,
+    )
+  return authorityOf({ ...pair, cert: certificate.toString() }, issuer)
+}
+
+async function issuerOf(pair: PemPair, now: number): Promise<Issuer> {
   const certificate = new X509Certificate(pair.cert)
   const key = createPrivateKey({ key: pair.key, passphrase: '' })
   if (!certificate.checkPrivateKey(key)) throw new Error('the key does not match the certificate')
@@ -36,46 +65,78 @@ export async function openAuthority(pair: PemPair, now: number): Promise<Authori
       'sign',
     ]),
   }
-  return authorityOf(pair, { name: new x509.X509Certificate(certificate.raw).subjectName, keys, now })
+  return { name: new x509.X509Certificate(certificate.raw).subjectName, keys, now }
 }
 
-type Issuer = { readonly name: x509.Name | x509.JsonName; readonly keys: webcrypto.CryptoKeyPair; readonly now: number }
-type Request = Readonly<{ subject: string; keys: webcrypto.CryptoKeyPair; days: number; extensions: x509.Extension[] }>
+type Name = x509.Name | x509.JsonName
+type Issuer = { readonly name: Name; readonly keys: webcrypto.CryptoKeyPair; readonly now: number }
+type Request = Readonly<{
+  subject: Name
+  publicKey: webcrypto.CryptoKey | x509.PublicKey
+  days: number
+  extensions: x509.Extension[]
+}>
 
 function authorityOf(pair: PemPair, issuer: Issuer): Authority {
+  const withNewKey = async (request: Omit<Request, 'publicKey'>): Promise<PemPair> => {
+    const { publicKey, privateKey } = await generateKeys()
+    return { cert: await sign(issuer, { ...request, publicKey }), key: pemOf(privateKey) }
+  }
   return {
     ...pair,
-    issue: async (subject, hosts) =>
-      sign(issuer, { subject, keys: await generateKeys(), days: serverDays, extensions: serverExtensions(hosts) }),
+    issue: (name, hosts) =>
+      withNewKey({ subject: [{ CN: [name] }], days: serverDays, extensions: serverExtensions([namesOf(hosts)]) }),
+    renew: (leaf) => sign(issuer, requestLike(leaf)),
+    rekey: (leaf) => withNewKey(requestLike(leaf)),
   }
 }
 
-async function sign(issuer: Issuer, { subject, keys, days, extensions }: Request): Promise<PemPair> {
+const subjectAltNameOid = '2.5.29.17'
+
+/** Copies the names as they are encoded, so that every kind survives. */
+function requestLike(leaf: X509Certificate): Request {
+  const { subjectName: subject, publicKey, extensions } = new x509.X509Certificate(leaf.raw)
+  const names = extensions.filter(({ type }) => type === subjectAltNameOid)
+  return { subject, publicKey, days: serverDays, extensions: serverExtensions(names) }
+}
+
+async function sign(issuer: Issuer, { subject, publicKey, days, extensions }: Request): Promise<string> {
   const certificate = await x509.X509CertificateGenerator.create({
-    subject: [{ CN: [subject] }],
+    subject,
     issuer: issuer.name,
     // Allows for clients whose clocks are behind.
     notBefore: new Date(issuer.now - dayMs),
     notAfter: new Date(issuer.now + days * dayMs),
-    publicKey: keys.publicKey,
+    publicKey,
     signingKey: issuer.keys.privateKey,
     signingAlgorithm: algorithm,
     extensions: [
       ...extensions,
-      await x509.SubjectKeyIdentifierExtension.create(keys.publicKey),
+      await x509.SubjectKeyIdentifierExtension.create(publicKey),
       await x509.AuthorityKeyIdentifierExtension.create(issuer.keys.publicKey),
     ],
   })
-  const key = KeyObject.from(keys.privateKey).export({ type: 'pkcs8', format: 'pem' }).toString()
-  return { cert: `${certificate.toString('pem')}\n`, key }
+  return `${certificate.toString('pem')}\n`
 }
 
-function serverExtensions(hosts: readonly string[]): x509.Extension[] {
+function pemOf(privateKey: webcrypto.CryptoKey): string {
+  return KeyObject.from(privateKey).export({ type: 'pkcs8', format: 'pem' }).toString()
+}
+
+/** The X.509 library misreads an IPv6 address that ends in dotted decimal, so it gets the canonical form. */
+function namesOf(hosts: readonly string[]): x509.Extension {
+  const values = hosts.map((host) => certifiableHost(host) ?? host)
+  return new x509.SubjectAlternativeNameExtension(
+    values.map((value) => ({ type: isIP(value) === 0 ? 'dns' : 'ip', value })),
+  )
+}
+
+function serverExtensions(names: readonly x509.Extension[]): x509.Extension[] {
   return [
     new x509.BasicConstraintsExtension(false, undefined, true),
     new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
     new x509.ExtendedKeyUsageExtension([x509.ExtendedKeyUsage.serverAuth]),
-    new x509.SubjectAlternativeNameExtension(hosts.map((value) => ({ type: isIP(value) === 0 ? 'dns' : 'ip', value }))),
+    ...names,
   ]
 }
 

@@ -6,6 +6,8 @@ import type { Files } from '../../../std/files.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import { watchFile } from '../../cluster/reload/watch-file.ts'
+import { chainEnds } from './chain.ts'
+import type { CertificateEnd } from './expiry.ts'
 
 /** Follows the certificate files. While they are invalid or half replaced, the previous certificate stays in use. */
 export class CertificateWatcher {
@@ -16,7 +18,7 @@ export class CertificateWatcher {
   constructor(files: Config['tls'], current: ServerCertificate, options: CertificateWatcherOptions) {
     this.#options = options
     this.#current = current
-    this.#warnIfExpired()
+    this.#reportEnds()
     this.#watch(files)
   }
 
@@ -66,17 +68,22 @@ export class CertificateWatcher {
     const facts = { fingerprint: next.leaf.fingerprint256, expiresAt: this.expiresAt }
     log.info('certificate-reloaded', facts)
     publish('certificate-reloaded', facts)
-    this.#warnIfExpired()
+    this.#reportEnds()
   }
 
-  #warnIfExpired(): void {
-    const { clock, log } = this.#options
-    if (this.expiresAt < clock.now()) log.warn('certificate-expired', { expiresAt: this.expiresAt })
+  #reportEnds(): void {
+    const { announce, clock, log } = this.#options
+    const ends = chainEnds(this.#current.cert)
+    announce(ends)
+    for (const { kind, expiresAt } of ends)
+      if (expiresAt < clock.now()) log.warn('certificate-expired', { certificate: kind, expiresAt })
   }
 }
 
 export type CertificateWatcherOptions = {
   readonly apply: (certificate: ServerCertificate) => void
+  /** Tells the other nodes when the chain in use ends. */
+  readonly announce: (ends: readonly CertificateEnd[]) => void
   readonly publish: (event: string, data: Readonly<Record<string, unknown>>) => void
   readonly files: Files
   readonly clock: Clock

@@ -4,7 +4,7 @@ import path from 'node:path'
 import { stringify } from 'yaml'
 import { formatAddress, isLoopbackHost } from '../../../model/addresses.ts'
 import { sha256Hex } from '../../../std/hash.ts'
-import { createAuthority } from './authority.ts'
+import { createAuthority, newAuthorityName } from './authority.ts'
 
 export type ClusterLayout = {
   readonly name: string
@@ -29,7 +29,7 @@ export async function initialFiles(
   { name, hosts, port, aliases, root, allowPaths = [] }: ClusterLayout,
   now: number,
 ): Promise<InitialFiles> {
-  const authority = await createAuthority(`Quorate CA ${randomBytes(4).toString('hex')}`, now)
+  const authority = await createAuthority(newAuthorityName(), now)
   const secret = randomBytes(32).toString('hex')
   const adminKey = randomBytes(32).toString('hex')
   const files = new Map([

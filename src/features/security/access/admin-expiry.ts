@@ -1,0 +1,25 @@
+/** Warns before the cluster is left without an admin. */
+import { dayOf } from '../tls/expiry.ts'
+import { principalOf, type Policy } from './core/policy.ts'
+
+const aheadMs = 30 * 86_400_000
+
+/** With an issuer or a hook, an admin needs no key. Other roles can read the warning, so it names no key. */
+export function adminExpiryWarnings(
+  policies: { readonly current: Policy; readonly hasHook: boolean },
+  now: number,
+): string[] {
+  const policy = policies.current
+  if (!policy.isEnabled || policy.jwt !== null || policies.hasHook) return []
+  let last: number | null = null
+  for (const key of policy.keys) {
+    if (key.status !== 'active' || !policy.grantsOf(principalOf(key)).has('admin')) continue
+    const expiresAt = key.expiresAt ?? Infinity
+    if (expiresAt - now > aheadMs) return []
+    last = Math.max(last ?? 0, expiresAt)
+  }
+  if (last === null) return []
+  return [
+    `the last admin key expires on ${dayOf(last)}, and then only an edit of a node's file can bring an admin back; run "quorate key create NAME --role admin"`,
+  ]
+}

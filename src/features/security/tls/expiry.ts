@@ -1,0 +1,62 @@
+/**
+ * What the status and the alert `certificate_expiring` say about certificates that end soon.
+ *
+ * Each node gossips the end dates of its chain, and every node judges all dates by its own clock and threshold. So the alert needs no
+ * leader and no feature level: an older node ignores the gossip.
+ */
+import type { NodeId } from '../../../model/ids.ts'
+
+export type CertificateEnd = {
+  readonly kind: 'node' | 'intermediate' | 'ca'
+  /** The common name of a CA. */
+  readonly name: string
+  readonly expiresAt: number
+  /** The chain is from `quorate init`, which can therefore renew it. */
+  readonly isFromInit: boolean
+}
+
+export type NodeCertificates = { readonly node: NodeId; readonly ends: readonly CertificateEnd[] }
+export type ExpiryWindow = { readonly now: number; readonly thresholdMs: number }
+type Expiring = { readonly rule: 'certificate_expiring'; readonly subject: NodeId; readonly message: string }
+
+/** Its value is a JSON list of `CertificateEnd`. */
+export const certificateEndsKey = 'tls.ends'
+
+export function expiringCertificates(nodes: readonly NodeCertificates[], window: ExpiryWindow): Expiring[] {
+  return nodes.flatMap(({ node, ends }) => {
+    const messages = endingSoon(ends, window).map((end) => describeEnd(end, [node], window.now))
+    return messages.length === 0 ? [] : [{ rule: 'certificate_expiring', subject: node, message: messages.join('. ') }]
+  })
+}
+
+/** `init` gives all nodes the same dates, so nodes with the same message share one warning. */
+export function certificateWarnings(nodes: readonly NodeCertificates[], window: ExpiryWindow): string[] {
+  const groups = new Map<string, { readonly end: CertificateEnd; readonly nodes: NodeId[] }>()
+  for (const { node, ends } of nodes)
+    for (const end of endingSoon(ends, window)) {
+      const key = describeEnd(end, [], window.now)
+      groups.set(key, { end, nodes: [...(groups.get(key)?.nodes ?? []), node] })
+    }
+  return Array.from(groups.values(), (group) => describeEnd(group.end, group.nodes, window.now))
+}
+
+/** Issuers come first, because a renewal under an expiring CA does not help. */
+function endingSoon(ends: readonly CertificateEnd[], { now, thresholdMs }: ExpiryWindow): CertificateEnd[] {
+  return ends.filter(({ expiresAt }) => expiresAt - now <= thresholdMs).toReversed()
+}
+
+function describeEnd(end: CertificateEnd, nodes: readonly NodeId[], now: number): string {
+  const { kind, name, expiresAt, isFromInit } = end
+  const holders = `${nodes.length > 1 ? 'nodes' : 'node'} ${nodes.join(', ')}`
+  const subject = { node: 'the certificate', intermediate: `the intermediate CA "${name}"`, ca: `the CA "${name}"` }
+  const when = expiresAt < now ? `expired on ${dayOf(expiresAt)}` : `expires on ${dayOf(expiresAt)}`
+  const advice = isFromInit
+    ? `run "quorate init DIR --renew${kind === 'node' ? '' : ' --new-ca'}"`
+    : `put ${kind === 'node' ? 'a renewed one' : 'a chain from a CA that lasts longer'} in tls.certFile`
+  return `${subject[kind]} of ${holders} ${when}; ${advice}`
+}
+
+/** In UTC. */
+export function dayOf(time: number): string {
+  return new Date(time).toISOString().slice(0, 10)
+}
