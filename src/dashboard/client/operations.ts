@@ -23,11 +23,13 @@ import type * as logins from '../../features/security/credentials/operations.ts'
 import type * as grants from '../../features/security/authorization-server/operations.ts'
 import type * as personal from '../../features/security/credentials/personal/operations.ts'
 import type * as placement from '../../features/servers/placement/operations.ts'
+import type * as policies from '../../features/security/policies/operations.ts'
 import type * as resources from '../../features/clients/resources/operations.ts'
 import type * as routing from '../../features/servers/routing/operations.ts'
 import type * as servers from '../../features/servers/management/operations.ts'
 import type * as rollouts from '../../features/servers/rollout/operations.ts'
 import type * as sessions from '../../features/clients/sessions/operations.ts'
+import type * as settings from '../../features/settings/operations.ts'
 import type * as signIn from '../../features/security/sign-in/operations.ts'
 import type * as tools from '../../features/clients/tools/operations.ts'
 import type * as serverFiles from '../../features/servers/files/operations.ts'
@@ -106,6 +108,7 @@ export const operations = {
   'node.remove': route<typeof membership.nodeRemove>('DELETE', '/v1/nodes/{id}'),
   'node.logs': route<typeof logs.nodeLogs>('GET', '/v1/nodes/{id}/logs'),
   'node.undrain': route<typeof membership.nodeUndrain>('DELETE', '/v1/nodes/{id}/drain'),
+  'policy.list': route<typeof policies.policyList>('GET', '/v1/policies'),
   'prompt.get': route<typeof resources.promptGet>('POST', '/v1/prompts/{name}/get'),
   'prompt.list': route<typeof tools.promptList>('GET', '/v1/prompts'),
   'raft.transfer': route<typeof membership.raftTransfer>('POST', '/v1/raft/transfer'),
@@ -153,6 +156,7 @@ export const operations = {
   'tool.list': route<typeof tools.toolList>('GET', '/v1/tools'),
   'tool.search': route<typeof tools.toolSearch>('GET', '/v1/tools'),
   'tool.show': route<typeof tools.toolShow>('GET', '/v1/tools/{name}'),
+  'settings.show': route<typeof settings.settingsShow>('GET', '/v1/settings'),
   'workflow.apply': route<typeof workflows.workflowApply>('PUT', '/v1/workflows/{name}', { text: 'definition' }),
   'workflow.delete': route<typeof workflows.workflowDelete>('DELETE', '/v1/workflows/{name}'),
   'workflow.list': route<typeof workflows.workflowList>('GET', '/v1/workflows'),

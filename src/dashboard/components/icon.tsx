@@ -25,6 +25,7 @@ const paths = {
   sessions: `${circle(12, 8, 4)}M5 20a7 6 0 0 1 14 0`,
   data: 'M4 5h16v14H4zM4 12h16M10 5v14',
   tokens: 'M3 7h18v3a2 2 0 0 0 0 4v3H3v-3a2 2 0 0 0 0-4zM14 7v10',
+  settings: `M4 8h3M11 8h9M4 16h9M17 16h3${circle(9, 8, 2)}${circle(15, 16, 2)}`,
   menu: 'M4 6h16M4 12h16M4 18h16',
   theme: `${circle(12, 12, 8)}M12 4v16M15 5v14M18 7v10`,
   exit: 'M10 4H5v16h5M10 12h10M16 8l4 4-4 4',

@@ -3,6 +3,7 @@ import type { SectionGroup } from '../components/navigation.tsx'
 import { ConnectionsPage } from './access/connections.tsx'
 import { CredentialsPage } from './access/credentials.tsx'
 import { KeysPage } from './access/keys.tsx'
+import { SettingsPage } from './access/settings.tsx'
 import { SetupPage } from './access/setup.tsx'
 import { TokensPage } from './access/tokens.tsx'
 import { AlertsPage } from './alerts.tsx'
@@ -86,6 +87,7 @@ export const sectionGroups: readonly SectionGroup[] = [
         Detail: ConnectionsPage,
       },
       { path: 'keys', title: 'API keys', icon: 'keys', needs: 'key.list', Index: KeysPage },
+      { path: 'settings', title: 'Roles and settings', icon: 'settings', needs: 'settings.show', Index: SettingsPage },
       { path: 'tokens', title: 'Join tokens', icon: 'tokens', needs: 'token.list', Index: TokensPage },
       // Every role may list credentials, but only one that can read the cluster sees the shared ones.
       { path: 'credentials', icon: 'credentials', needs: 'server.list', Index: CredentialsPage },

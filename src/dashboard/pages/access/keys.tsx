@@ -129,7 +129,7 @@ export function RotateKey(props: {
   )
 }
 
-function Remedy({ rotated }: { rotated: Output<'key.rotate'> }): VNode {
+export function Remedy({ rotated }: { rotated: Output<'key.rotate'> }): VNode {
   return (
     <>
       <Holdings title="Ended" holdings={rotated.ended} />

@@ -10,24 +10,26 @@ import { NewSecret } from '../../components/secret.tsx'
 import { Loaded } from '../../components/status.tsx'
 import { clientSteps } from '../../core/client-steps.ts'
 import { Connections } from './connections.tsx'
-import { RotateKey } from './keys.tsx'
+import { Remedy, RotateKey } from './keys.tsx'
 
 export function SetupPage(): VNode {
   const { authentication } = identity.value ?? {}
   const setup = useQuery('client.setup', {})
   const connections = useQuery('connection.list', authentication ? {} : null).data?.connections ?? []
   const [own, key] = [ownKeyName(), issuedKey.value]
+  const [rotated, setRotated] = useState<Output<'key.rotate'> | null>(null)
+  const showRotated = (result: Output<'key.rotate'>): void => {
+    issuedKey.value = result.key
+    setRotated(result)
+  }
   return (
     <Page
       title="Set up a client"
       summary="Connect your editor or agent to this cluster."
-      actions={
-        own !== undefined && (
-          <RotateKey name={own} label="Rotate my key" onDone={(rotated) => (issuedKey.value = rotated.key)} />
-        )
-      }
+      actions={own !== undefined && <RotateKey name={own} label="Rotate my key" onDone={showRotated} />}
     >
       {key && <NewSecret title="Your key" secret={key} onDismiss={() => (issuedKey.value = null)} />}
+      {rotated && <Remedy rotated={rotated} />}
       <Loaded query={setup}>
         {(found) => (
           <>
