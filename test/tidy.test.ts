@@ -92,6 +92,7 @@ const table: Record<string, Folder> = {
 // `cluster-state`, which in turn assembles the state of the features.
 const featureImports: Record<string, readonly string[]> = {
   kv: [],
+  managed: [],
   clients: [],
   // Backups cover the files that other features keep beside the log.
   cluster: ['clients/idempotency', 'security/tls'],
@@ -102,7 +103,7 @@ const featureImports: Record<string, readonly string[]> = {
   observability: ['cluster', 'clients', 'servers', 'workflows/state'],
   'cluster-state': ['kv', 'cluster/membership', 'clients/sessions', 'servers/registry', 'state-modules.ts'],
   'holding-sources.ts': ['cluster', 'clients', 'servers', 'security', 'settings', 'workflows'],
-  'state-modules.ts': ['cluster', 'clients', 'servers', 'security', 'settings', 'workflows'],
+  'state-modules.ts': ['cluster', 'clients', 'managed', 'servers', 'security', 'settings', 'workflows'],
 }
 
 // A folder of features/servers/ imports only from those before it. The files beside the folders assemble them.

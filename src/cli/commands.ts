@@ -12,6 +12,7 @@ export const commandFiles: readonly (readonly [names: readonly string[], load: (
   [['dev'], async () => (await import('./commands/dev.ts')).addDev],
   [['stdio'], async () => (await import('./commands/stdio.ts')).addStdio],
   [['status'], async () => (await import('./commands/cluster-views.ts')).addClusterViews],
+  [['apply', 'export'], async () => (await import('./commands/apply.ts')).addApply],
   [['server'], async () => (await import('./commands/server.ts')).addServer],
   [['node'], async () => (await import('./commands/node.ts')).addNode],
   [['session'], async () => (await import('./commands/session.ts')).addSession],

@@ -79,6 +79,8 @@ export const impersonalTables: readonly string[] = [
   'keyring.wrapped',
   'keyring.rotation',
   'keyring.progress',
+  // It names sets of files, and gives nobody a right.
+  'managed.claims',
   // Indexes of other tables.
   'workflows.definitionUses',
   'workflows.slots',

@@ -21,6 +21,7 @@ import { trustState } from './security/trust/state.ts'
 import { packagesState } from './servers/registry/state/packages.ts'
 import { pinningState } from './servers/pinning/state.ts'
 import { settingsState } from './settings/state.ts'
+import { managedState } from './managed/state.ts'
 import { volumesState } from './servers/volumes/state.ts'
 
 /** The state modules of all features. Nodes, `snapshot restore` and `raft recover` all use this list. */
@@ -43,6 +44,7 @@ export const stateModules: readonly StateModule[] = [
   trustState,
   authorsState,
   groupsState,
+  managedState,
   pinningState,
   registryState,
   sessionSettingsState,

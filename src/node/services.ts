@@ -37,6 +37,7 @@ import { releaseMemoryWhenIdle } from './memory.ts'
 import { wireCredentials } from './credentials.ts'
 import { wireModernMcp } from './modern-mcp.ts'
 import { wirePinning } from './pinning.ts'
+import { wireManaged } from './managed.ts'
 import { wireSettings } from './settings.ts'
 import { openNewDisk } from '../features/settings/new-disk.ts'
 import { settingsState } from '../features/settings/state.ts'
@@ -270,7 +271,8 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const builtin = wireBuiltinServer(parts)
   const { serveBuiltinTools } = builtin
   const { volumes, stage: storeVolumeChanges } = wireVolumes(parts)
-  declarePipelines(parts, { audit, limiter, keyed, serveBuiltinTools, storeVolumeChanges, noteAuthors })
+  const endStaleClaims = wireManaged(parts)
+  declarePipelines(parts, { audit, limiter, keyed, serveBuiltinTools, storeVolumeChanges, noteAuthors, endStaleClaims })
   const features: ServerFeatures = {
     volumes,
     packages: wirePackages(parts),

@@ -13,6 +13,9 @@ export const consistency = z
 
 export type Consistency = z.output<typeof consistency>
 
+/** Tells a creation by `quorate apply` from one by hand. */
+export const managingOwner = z.string().max(1024).optional().describe('The set of files that has claimed the object.')
+
 /** An integer whose error message states the whole range. */
 export function integerBetween(min: number, max: number): z.ZodInt {
   return z.int(`expected an integer from ${min} to ${max}`).min(min).max(max)

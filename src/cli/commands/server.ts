@@ -253,7 +253,7 @@ function report({ terminal, options, name }: Invocation, state: string, body: un
 }
 
 /** `rolloutId` is that of a rolling restart. */
-async function awaitStart(
+export async function awaitStart(
   invocation: Invocation,
   state: string,
   changed: View<typeof serverShow.output>,

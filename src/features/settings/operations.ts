@@ -1,7 +1,7 @@
 /** The operations on the settings that the cluster stores. */
 import { z } from 'zod'
 import { settingSections } from '../../model/settings.ts'
-import { consistency, nodeId } from '../../operations/fields.ts'
+import { consistency, managingOwner, nodeId } from '../../operations/fields.ts'
 import { defineOperation } from '../../operations/operation.ts'
 
 export const sectionBytesMax = 1024 * 1024
@@ -110,6 +110,7 @@ export const settingsUpdate = defineOperation({
   path: '/v1/settings',
   input: z.strictObject({
     sections: z.partialRecord(section, z.unknown()).describe('Each replaces its section. Null deletes it.'),
+    owner: managingOwner,
     ...conditions,
   }),
   bodyBytesMax: settingSections.length * sectionBytesMax,

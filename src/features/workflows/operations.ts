@@ -1,6 +1,6 @@
 /** The operations on workflows and runs. */
 import { z } from 'zod'
-import { consistency } from '../../operations/fields.ts'
+import { consistency, managingOwner } from '../../operations/fields.ts'
 import { defineOperation, type Operation } from '../../operations/operation.ts'
 import { pageInput, pageOutput } from '../../operations/paging.ts'
 import { limits } from './limits.ts'
@@ -28,6 +28,7 @@ export const workflowApply = defineOperation({
       .max(256)
       .optional()
       .describe('Apply only if the stored workflow has this `digest`; `none` means that it must not exist.'),
+    owner: managingOwner,
   }),
   output: workflowSummary.extend({ warnings: z.array(z.string()) }),
   permission: 'operate',

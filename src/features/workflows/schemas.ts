@@ -20,6 +20,7 @@ export const workflowSummary = z.object({
   schedule: z
     .object({
       paused: z.boolean(),
+      runsAs: z.string().optional().describe('The principal of its runs. Absent without authentication.'),
       deferred: z
         .boolean()
         .optional()

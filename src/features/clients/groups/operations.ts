@@ -1,7 +1,7 @@
 /** The operations on groups. */
 import { z } from 'zod'
 import { groupNamePattern } from '../../../model/group.ts'
-import { consistency } from '../../../operations/fields.ts'
+import { consistency, managingOwner } from '../../../operations/fields.ts'
 import { defineOperation } from '../../../operations/operation.ts'
 import { pageInput, pageOutput } from '../../../operations/paging.ts'
 
@@ -22,6 +22,7 @@ const summary = z.object({
 })
 
 const group = summary.extend({
+  node: z.string().optional().describe('The node whose file defines it.'),
   definition: z.record(z.string(), z.unknown()).nullable().describe('Without the keys that have their default.'),
   tools: z.array(
     z.object({
@@ -45,11 +46,12 @@ export const groupApply = defineOperation({
     name,
     definition: z.string().describe('YAML or JSON.'),
     ifRevision: z.int().min(0).optional().describe('Applies only at this revision; 0 if the group must not exist.'),
+    owner: managingOwner,
   }),
   output: group,
   permission: 'operate',
   mutates: true,
-  query: ['ifRevision'],
+  query: ['ifRevision', 'owner'],
   body: { field: 'definition', format: 'text' },
   bodyBytesMax: 1024 * 1024,
 })

@@ -50,11 +50,13 @@ export function groupView(subject: Subject): View<typeof groupShow.output> {
       defaults: Object.keys(defaults),
     }
   })
-  return { ...groupSummary(subject), definition: subject.defined ? written(subject.defined.definition) : null, tools }
+  const { defined } = subject
+  const node = defined?.source === 'file' ? defined.node : undefined
+  return { ...groupSummary(subject), node, definition: defined ? writtenGroup(defined.definition) : null, tools }
 }
 
 /** The definition as a person would write it. Applying it changes nothing. */
-function written(definition: GroupDefinition): Record<string, unknown> {
+export function writtenGroup(definition: GroupDefinition): Record<string, unknown> {
   const tools = Object.entries(definition.tools).map(([name, tool]) => [name, withoutEmpty(tool)] as const)
   const discovery = definition.discovery === 'list' ? null : definition.discovery
   return withoutEmpty({ ...definition, tools: Object.fromEntries(tools), discovery })

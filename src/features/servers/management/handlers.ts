@@ -1,5 +1,5 @@
 import { commandOf } from '../../../config/server-entry.ts'
-import { newServerDefaults } from '../../../model/server-defaults.ts'
+import { newServerDefaults, type ClusterFacts } from '../../../model/server-defaults.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
 import type { OperationContext, View } from '../../../operations/operation.ts'
@@ -23,6 +23,7 @@ import {
 } from './operations.ts'
 import type { ServerQueries } from './queries.ts'
 import type { ServerViewParts } from './views.ts'
+import { handleWholeEntries } from './whole-entries.ts'
 
 /** Handles the operations that inspect servers. Only an operator reads the stderr of a principal's own process, or what it was refused. */
 export function handleServers(
@@ -53,19 +54,21 @@ export function handleServerChanges(
   const withdrawn = (name: string, context: OperationContext): Promise<void> =>
     until(() => (queries.view(name)?.replicas.length ?? 0) === 0, withdrawWaitMs, context)
   const hasSettled = (view: ServerView | undefined): boolean => view === undefined || isSettled(view)
+  const { registry } = views
+  const facts = (): ClusterFacts => ({
+    featureLevel: registry.state.featureLevel,
+    authentication: hasAuthentication(),
+    guards: registry.config.registry,
+  })
 
+  handleWholeEntries(operations, { registry, changes, queries, affected, facts })
   operations.register(serverAdd, async ({ name, state, ...entry }, context) => {
     const answer = state ?? (context.via === 'mcp' ? 'unknown' : undefined)
-    const {
-      state: { featureLevel },
-      config,
-    } = views.registry
-    const facts = { featureLevel, authentication: hasAuthentication(), guards: config.registry }
     const {
       keys = {},
       notes = [],
       hostNotes = [],
-    } = answer === undefined ? {} : newServerDefaults({ ...entry, ...commandOf(entry) }, answer, facts)
+    } = answer === undefined ? {} : newServerDefaults({ ...entry, ...commandOf(entry) }, answer, facts())
     const warnings = await changes.add(name, { ...entry, ...keys }, context)
     // An agent's next step is to call the new tools.
     if (context.via === 'mcp') await until(() => hasSettled(queries.view(name)), startWaitMs, context)

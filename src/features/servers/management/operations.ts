@@ -3,7 +3,7 @@ import { stateAnswers } from '../../../model/server-defaults.ts'
 import { z } from 'zod'
 import { causes, phases } from '../../../model/replica.ts'
 import { refusalKinds } from '../../../model/refusal.ts'
-import { integerBetween, nodeId, timestamp } from '../../../operations/fields.ts'
+import { integerBetween, managingOwner, nodeId, timestamp } from '../../../operations/fields.ts'
 import { eventStream } from '../../../operations/streams.ts'
 import { defineOperation } from '../../../operations/operation.ts'
 import type { AuditRule, View } from '../../../operations/operation.ts'
@@ -215,6 +215,49 @@ export const serverUpdate = defineOperation({
   output: changedServer.extend({ rolloutId: rolloutId.optional(), plan: updatePlan.optional() }),
   permission: 'operate',
   mutates: true,
+})
+
+export const serverApply = defineOperation({
+  name: 'server.apply',
+  summary: 'Register a server, or replace its whole entry',
+  description:
+    'A new server gets the defaults of `server add`, and a replacement keeps them. `[stored]` in place of a secret keeps the stored one. An equal entry changes nothing. The response does not wait for the rollout.',
+  method: 'PUT',
+  path: '/v1/servers/{name}',
+  query: ['dryRun', 'ifRevision', 'owner'],
+  audit: { ...marksDryRun, hidesArguments: true },
+  input: z.strictObject({
+    name: z.string().min(1).max(200),
+    entry: jsonMap.describe('An `mcpServers` entry.'),
+    state: z.enum(['stateless', 'stateful']).optional().describe('Whether a command remembers anything between calls.'),
+    dryRun,
+    ifRevision: z.int().min(0).optional().describe('Applies only at this revision; 0 if the server must not exist.'),
+    owner: managingOwner,
+  }),
+  output: z.object({
+    action: z.enum(['add', 'change', 'none']),
+    revision: z
+      .int()
+      .nullable()
+      .describe("Before this request, for `ifRevision`. Null if a node's file has the server."),
+    rolloutId,
+    plan: updatePlan.nullable().describe('For `change`.'),
+    defaults: z.array(z.string()).describe('What the node has chosen for a new server.'),
+    warnings: z.array(z.string()),
+  }),
+  permission: 'operate',
+  mutates: true,
+})
+
+export const serverExport = defineOperation({
+  name: 'server.export',
+  summary: "Read a registered server's entry, with `[stored]` in place of each secret",
+  method: 'GET',
+  path: '/v1/servers/{name}/entry',
+  input: named,
+  output: z.object({ name: z.string(), entry: jsonMap }),
+  permission: 'read',
+  mutates: false,
 })
 
 const allowed = (what: string): z.ZodOptional<z.ZodArray<z.ZodString>> =>

@@ -117,20 +117,44 @@ export class RegistryChanges {
   async preview(
     name: string,
     { disabled, force = false, ifRevision, allowNamedHosts, ...patch }: Patch,
-    { timeoutMs, request }: Write,
+    write: Write,
   ): Promise<Revision> {
     checkInput(patch)
-    await this.#registry.state.barrier(timeoutMs)
+    await this.#registry.state.barrier(write.timeoutMs)
     const revision = await this.#patched(name, patch, { disabled, force, ifRevision, allowNamedHosts })
-    await this.#authority?.authorize(revision, request)
-    if (disabled !== undefined) await this.#authority?.authorizeSwitch(name, disabled, request)
-    const facts = { resolvesAgain: false, newRequest: newRequest(this.#registry) }
-    const kept = keptReference(this.#registry, revision)
-    const reference = kept ?? (await referenceFor(this.#registry, revision.server, facts))
-    const mayMove = kept === undefined && isFloating(revision.server)
-    const caveats = mayMove ? ['a newer version of its package would also replace its processes'] : []
-    const registration = withReference(revision.registration, reference)
-    return { ...revision, registration, warnings: [...revision.warnings, ...caveats] }
+    return this.#previewed(revision, write)
+  }
+
+  /** Validates a new server as `add` does, and commits nothing. */
+  async previewAddition(name: string, entry: Entry, { request }: Write): Promise<readonly string[]> {
+    const { warnings, server, written } = await this.#prepare(name, entry)
+    await referenceFor(this.#registry, server, { resolvesAgain: false, newRequest: newRequest(this.#registry) })
+    await this.#authority?.authorize({ server, written }, request)
+    return warnings
+  }
+
+  /** Validates a whole entry in place of the stored one. `supplied` is the part that its author has written out. */
+  async previewReplacement(name: string, replacement: Replacement, write: Write): Promise<Revision> {
+    const { entry, supplied, ifRevision } = replacement
+    const present = this.registered(name, ifRevision)
+    const disabled = entry['disabled'] ?? false
+    if (typeof disabled !== 'boolean') throw new OperatingError('bad-request', 'disabled: expected true or false')
+    const flags = disabled === present.disabled ? {} : { disabled }
+    return this.#previewed({ ...(await this.#revise(present, () => entry, flags)), patch: supplied }, write)
+  }
+
+  /** Commits the result of `previewReplacement`. */
+  async replace({ registration, ...previewed }: Revision, write: Write): Promise<Changed> {
+    const { package: _, ...unresolved } = registration
+    const revision = { ...previewed, registration: unresolved }
+    const changed = await (revision.server.package
+      ? this.#commitWithPackage(revision, false, write)
+      : this.#commit(revision, write))
+    if (changed !== null) return changed
+    throw new OperatingError(
+      'revision-mismatch',
+      `server "${revision.entry.name}" was changed meanwhile; read it again`,
+    )
   }
 
   /** Ends an unfinished update, or rolls out an earlier definition as a new version. */
@@ -240,6 +264,19 @@ export class RegistryChanges {
     const { revision, version: _version, ...rest } = current
     const change = { name, registration: { ...rest, package: { request: id } }, revision, by, disabled: null }
     await state.propose('change', { ...change, isGated: this.#hasFallback(entry), isServing: this.#isServing(name) })
+  }
+
+  async #previewed(revision: Revision, { request }: Write): Promise<Revision> {
+    const [{ name }, { disabled }] = [revision.entry, revision]
+    await this.#authority?.authorize(revision, request)
+    if (disabled !== null) await this.#authority?.authorizeSwitch(name, disabled, request)
+    const facts = { resolvesAgain: false, newRequest: newRequest(this.#registry) }
+    const kept = keptReference(this.#registry, revision)
+    const reference = kept ?? (await referenceFor(this.#registry, revision.server, facts))
+    const mayMove = kept === undefined && isFloating(revision.server)
+    const caveats = mayMove ? ['a newer version of its package would also replace its processes'] : []
+    const registration = withReference(revision.registration, reference)
+    return { ...revision, registration, warnings: [...revision.warnings, ...caveats] }
   }
 
   /** An update that changes nothing else becomes a version only if it finds a newer package. */
@@ -376,6 +413,7 @@ type Entry = Readonly<Record<string, unknown>>
 type Condition = { readonly ifRevision?: number | undefined }
 type Target = Condition & { readonly version?: number | undefined }
 type Flags = Condition & { readonly [Flag in 'disabled' | 'force' | 'allowNamedHosts']?: boolean | undefined }
+type Replacement = Condition & { readonly entry: Entry; readonly supplied: Entry }
 type Patch = Entry & Flags
 type Write = Pick<OperationContext, 'timeoutMs' | 'idempotencyKey' | 'request'>
 type Changed = { readonly warnings: readonly string[]; readonly rolloutId: number | null }

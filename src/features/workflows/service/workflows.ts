@@ -1,6 +1,7 @@
 /** The operations on definitions and schedules. Reads use this node's state; the caller passes the read barrier first. */
 import type { ParsedDocument } from '../../../config/document/parse.ts'
 import { parseDocumentOffThread } from '../../../config/document/thread.ts'
+import { nameOf } from '../../../model/caller.ts'
 import { levelOf } from '../../../model/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
@@ -134,6 +135,7 @@ export class WorkflowService {
       ...workflow,
       schedule: {
         paused: record.isPaused,
+        runsAs: nameOf(record.context) ?? undefined,
         deferred: schedules.isDeferred(workflow.name, record) || undefined,
         nextAt: at === Infinity ? null : at,
         lastRun: record.lastRun,

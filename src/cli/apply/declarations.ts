@@ -1,0 +1,179 @@
+/** Reads what a set of files declares, with the node's loader. What only the cluster can judge is left to the plan. */
+import type { MapEditor } from '../../config/dialects/editor.ts'
+import { normalizeConfig } from '../../config/dialects/normalize.ts'
+import { keyText, walk, type Path } from '../../config/document/tree.ts'
+import { namesUnder } from '../../config/schema.ts'
+import { checkRoleDefinitions } from '../../config/sections/auth.ts'
+import { checkGroups } from '../../config/sections/groups.ts'
+import { checkPolicies } from '../../config/sections/policies.ts'
+import { placeText, problemText, Source } from '../../config/source.ts'
+import { validateGroups, validateSettings } from '../../config/validate.ts'
+import { valueAt } from '../../config/values.ts'
+import type { Environment } from '../../config/variables.ts'
+import { writtenGroup } from '../../features/clients/groups/views.ts'
+import { settingsIn } from '../../features/settings/core/sections.ts'
+import { parseWorkflow } from '../../features/workflows/definition/parse.ts'
+import { managedKey, objectOfSetting, type ManagedObject } from '../../model/managed.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import { settingSections } from '../../model/settings.ts'
+import { isObject } from '../../std/is-object.ts'
+import { documentsIn, type Document, type InputFile } from './documents.ts'
+import type { Findings } from './findings.ts'
+
+export type Declaration = ManagedObject & {
+  /** A server keeps its `${NAME}`. In groups and settings, it is expanded. */
+  readonly value: Readonly<Record<string, unknown>>
+  /** `FILE:LINE`. */
+  readonly place: string
+  /** Of a workflow. */
+  readonly text?: string
+  /** Puts the file and line before one of the cluster's messages about the object. */
+  readonly locate: (message: string) => string
+}
+
+const sections = ['mcpServers', 'groups', ...settingSections]
+
+export function readDeclarations(files: readonly InputFile[], env: Environment, findings: Findings): Declaration[] {
+  const byKey = new Map<string, Declaration>()
+  for (const input of files) {
+    const found = documentsIn(input).map((document) =>
+      isWorkflow(document) ? readWorkflow(document, findings) : readSections(document, env, findings),
+    )
+    if (found.every((each) => each?.length === 0))
+      findings.reject(`${input.file}: declares nothing; expected a workflow, or one of ${sections.join(', ')}`)
+    for (const declaration of found.flatMap((each) => each ?? [])) {
+      const { kind, name, place } = declaration
+      const earlier = byKey.get(managedKey(declaration))
+      if (earlier === undefined) byKey.set(managedKey(declaration), declaration)
+      else findings.reject(`${place}: ${kind} ${name} is also declared at ${earlier.place}; keep one`)
+    }
+  }
+  return [...byKey.values()]
+}
+
+/** With only `name`, it is a workflow whose steps are missing or misspelt. */
+function isWorkflow({ parsed: { tree } }: Document): boolean {
+  if (tree.kind !== 'map') return false
+  const keys = [...tree.entries.keys()]
+  return (
+    keys.includes('steps') ||
+    (keys.includes('name') &&
+      !keys.some((key) => /servers|^(?:include|tools)$/i.test(key) || namesUnder([]).includes(key)))
+  )
+}
+
+/** Null after a problem. */
+function readWorkflow({ file, text, parsed, lineAt }: Document, findings: Findings): Declaration[] | null {
+  const place = `${file}:${parsed.tree.line}`
+  const locate = (message: string): string => {
+    const [start, line] = /^line (\d+): /.exec(message) ?? []
+    return start === undefined
+      ? `${place}: ${message}`
+      : `${file}:${lineAt(Number(line))}: ${message.slice(start.length)}`
+  }
+  try {
+    const { definition } = parseWorkflow(text)
+    return [{ kind: 'workflow', name: definition.name, value: definition, text, place, locate }]
+  } catch (error) {
+    if (!(error instanceof OperatingError)) throw error
+    for (const problem of (error.details?.['problems'] ?? [
+      { line: 1, path: '', message: error.message },
+    ]) as WorkflowProblem[])
+      findings.reject(locate(workflowProblemText(problem)))
+    return null
+  }
+}
+
+type WorkflowProblem = { readonly line: number; readonly path: string; readonly message: string }
+
+export function workflowProblemText({ line, path, message }: WorkflowProblem): string {
+  return `line ${line}: ${path === '' ? '' : `${path}: `}${message}`
+}
+
+/** Null after a problem. */
+function readSections({ file, parsed }: Document, env: Environment, findings: Findings): Declaration[] | null {
+  const source = new Source({ kind: 'file', file, line: parsed.tree.line }, { env })
+  let servers: Readonly<Record<string, unknown>> = {}
+  const isWellFormed = source.read(parsed, (root) => {
+    normalizeConfig(root, file)
+    refuseOtherSections(root)
+    servers = takeServers(root, source, file)
+  })
+  const written = structuredClone(source.values)
+  const groups = isWellFormed ? checked(source) : {}
+  for (const warning of source.warnings) findings.warn(warning)
+  for (const problem of source.problems.values()) findings.reject(problemText(problem))
+  if (source.problems.size > 0) return null
+
+  const declare = (object: ManagedObject, path: Path, value: unknown): Declaration => ({
+    ...object,
+    value: value as Declaration['value'],
+    place: placeText(source.placeOf(path)),
+    locate: (message) => located(source, path, message),
+  })
+  return [
+    ...Object.entries(servers).map(([name, entry]) => declare({ kind: 'server', name }, ['mcpServers', name], entry)),
+    ...Object.entries(groups).map(([name, group]) => declare({ kind: 'group', name }, ['groups', name], group)),
+    ...settingSections.flatMap((section) =>
+      settingsIn(section, valueAt(written, section.split('.'))).map((setting, index) => {
+        const part = section === 'policies' ? [index] : setting.name === null ? [] : [setting.name]
+        return declare(objectOfSetting(setting), [...section.split('.'), ...part], setting.value)
+      }),
+    ),
+  ]
+}
+
+function refuseOtherSections(root: MapEditor): void {
+  for (const [map, prefix] of [
+    [root, ''],
+    [root.child('auth'), 'auth.'],
+  ] as const)
+    for (const name of map?.names() ?? []) {
+      if (sections.includes(prefix + name) || prefix + name === 'auth') continue
+      const isOfNode = namesUnder(prefix === '' ? [] : ['auth']).includes(name)
+      const cause = isOfNode ? "belongs in a node's own file" : 'unknown section'
+      map?.reject(name, `${cause}; apply takes ${sections.join(', ')}, and workflows as documents of their own`)
+      map?.remove(name)
+    }
+}
+
+/** Removes the servers before variables are expanded, because each node expands theirs. */
+function takeServers(root: MapEditor, source: Source, file: string): Readonly<Record<string, unknown>> {
+  const [tree, servers] = [root.get('mcpServers'), root.value('mcpServers') ?? {}]
+  if (!isObject(servers)) root.reject('mcpServers', 'expected a map with an entry for each server')
+  for (const [name, entry] of Object.entries(isObject(servers) ? servers : {})) {
+    const map = root.child('mcpServers')
+    if (!isObject(entry)) map?.reject(name, 'expected a map with keys such as command or url')
+    else if (![undefined, 'stateless', 'stateful'].includes(entry['state'] as string | undefined))
+      map?.child(name)?.reject('state', 'expected stateless or stateful')
+  }
+  if (tree !== undefined)
+    walk(tree, ({ line }, path) => line > 0 && source.places.set(keyText(path), { kind: 'file', file, line }), [
+      'mcpServers',
+    ])
+  root.remove('mcpServers')
+  return isObject(servers) ? servers : {}
+}
+
+/** Checks groups, roles and policies, and returns the groups. The other settings may hold markers, which only the cluster resolves. */
+function checked(source: Source): Record<string, unknown> {
+  const { groups: given, auth, policies } = source.values
+  source.values = { groups: given }
+  const groups = validateGroups(source) ?? {}
+  checkGroups(groups, source)
+  source.values = { auth: isObject(auth) ? { roles: auth['roles'] } : auth, policies }
+  const settings = validateSettings(source)
+  checkRoleDefinitions(settings?.auth.roles ?? {}, source)
+  checkPolicies(settings?.policies ?? [], null, source)
+  return Object.fromEntries(Object.entries(groups).map(([name, group]) => [name, writtenGroup(group)]))
+}
+
+/** The cluster's message may start with a key: of the entry for a server, and of the whole file otherwise. */
+function located(source: Source, path: Path, message: string): string {
+  const object = keyText(path)
+  const [, key = '', text = message] = /^([\w-]+(?:\.[\w-]+|\."[^"]*"|\[\d+\])*): (.*)$/s.exec(message) ?? []
+  const whole = key === '' ? object : key.startsWith(object) ? key : `${object}.${key}`
+  let known = whole
+  while (known.length > object.length && !source.places.has(known)) known = known.replace(/(?:\.[^.]*|\[\d+\])$/, '')
+  return `${placeText(source.places.get(known) ?? source.placeOf(path))}: ${whole}: ${text}`
+}

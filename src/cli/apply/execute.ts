@@ -1,0 +1,148 @@
+/** Takes the steps of a plan. Each write holds only if its object is still as the plan has seen it. */
+import { groupApply, groupDelete } from '../../features/clients/groups/operations.ts'
+import { managedClaim, managedList, managedRelease } from '../../features/managed/operations.ts'
+import { serverApply, serverRemove } from '../../features/servers/management/operations.ts'
+import { settingsUpdate } from '../../features/settings/operations.ts'
+import { workflowApply, workflowDelete } from '../../features/workflows/operations.ts'
+import { managedKey, type ManagedObject } from '../../model/managed.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import type { Declaration } from './declarations.ts'
+import type { Plan } from './plan.ts'
+import { batchesOf, type Client } from './requests.ts'
+import type { Step } from './steps.ts'
+import { serverInput } from './survey.ts'
+
+export type ExecutionPorts = {
+  readonly client: Client
+  /** Waits for the server's rollout or start, and rejects with `server-failed` if that fails. */
+  readonly follow: (server: string, rolloutId: number | null) => Promise<void>
+  readonly say: (text: string) => void
+  readonly warn: (text: string) => void
+}
+
+const pastTense = { add: 'added', change: 'changed', remove: 'removed', wait: 'finished' } as const
+
+export class Execution {
+  readonly #plan: Plan
+  readonly #ports: ExecutionPorts
+  readonly #declarations: ReadonlyMap<string, Declaration>
+  readonly #versions: Map<string, number | string>
+  #settingsRevision: number
+  /** New servers start side by side. */
+  readonly #starting: string[] = []
+  /** A new server that fails lets nobody in, so the run goes on. */
+  readonly #failures: string[] = []
+  /** What is in force in a version that the files do not have. */
+  readonly #narrowed = new Set<string>()
+
+  constructor(plan: Plan, ports: ExecutionPorts) {
+    this.#plan = plan
+    this.#ports = ports
+    this.#declarations = new Map(plan.declared.map((each) => [managedKey(each), each]))
+    this.#versions = new Map(plan.versions)
+    this.#settingsRevision = plan.settingsRevision
+  }
+
+  async run(): Promise<void> {
+    const { owner, takeOver, toClaim, toRelease, steps } = this.#plan
+    const { client } = this.#ports
+    for (const objects of batchesOf(toClaim)) await client.call(managedClaim, { owner, objects, takeOver })
+    for (const [index, step] of steps.entries())
+      try {
+        if (step.kind !== 'server' || step.action !== 'add') await this.#awaitStarts()
+        await this.#take(step)
+      } catch (error) {
+        this.#reportStop(steps.length - index - 1)
+        throw error
+      }
+    await this.#awaitStarts()
+    for (const objects of batchesOf(toRelease)) await client.call(managedRelease, { owner, objects })
+    if (this.#failures.length > 0)
+      throw new OperatingError('server-failed', `all changes were made, but ${this.#failures.join('; and ')}`)
+  }
+
+  async #take(step: Step): Promise<void> {
+    if (step.kind === 'settings') return this.#writeSettings(step)
+    if (step.kind === 'group') return this.#writeGroup(step)
+    const { kind, name, action } = step
+    const { client, follow, say, warn } = this.#ports
+    const { owner } = this.#plan
+    const [declaration, version] = [this.#declarations.get(managedKey(step)), this.#versions.get(managedKey(step))]
+    if (action === 'wait') return follow(name, null)
+    if (declaration === undefined) {
+      await this.#requireClaim(step)
+      await (kind === 'server' ? client.call(serverRemove, { name }) : client.call(workflowDelete, { name }))
+    } else if (kind === 'workflow') {
+      const input = { name, definition: declaration.text ?? '', ifDigest: String(version), owner }
+      for (const warning of (await client.call(workflowApply, input)).warnings) warn(declaration.locate(warning))
+    } else {
+      const { rolloutId } = await client.call(serverApply, {
+        ...serverInput(declaration),
+        ifRevision: Number(version),
+        owner,
+      })
+      if (action === 'add') this.#starting.push(name)
+      else await follow(name, rolloutId)
+    }
+    say(`${pastTense[action]} ${kind} ${name}`)
+  }
+
+  async #writeSettings({ sections, isInterim }: Extract<Step, { kind: 'settings' }>): Promise<void> {
+    const { client, say, warn } = this.#ports
+    const input = { sections, ifRevision: this.#settingsRevision, owner: this.#plan.owner }
+    const { revision, unconfirmed } = await client.call(settingsUpdate, input)
+    this.#settingsRevision = revision
+    const names = Object.keys(sections).join(', ')
+    if (isInterim) this.#narrowed.add('the settings')
+    else this.#narrowed.delete('the settings')
+    say(isInterim ? `narrowed ${names} to what both versions allow` : `stored ${names}`)
+    if (unconfirmed.length > 0) warn(`${unconfirmed.join(', ')} did not confirm the new settings`)
+  }
+
+  async #writeGroup({ name, definition, isInterim }: Extract<Step, { kind: 'group' }>): Promise<void> {
+    const { client, say, warn } = this.#ports
+    const key = managedKey({ kind: 'group', name })
+    if (!this.#declarations.has(key)) await this.#requireClaim({ kind: 'group', name })
+    if (definition === null) await client.call(groupDelete, { name })
+    else {
+      const input = { name, definition: JSON.stringify(definition), ifRevision: Number(this.#versions.get(key)) }
+      const { revision, warnings } = await client.call(groupApply, { ...input, owner: this.#plan.owner })
+      this.#versions.set(key, revision ?? 0)
+      for (const warning of isInterim ? [] : warnings) warn(`group ${name}: ${warning}`)
+    }
+    if (isInterim) this.#narrowed.add(`group ${name}`)
+    else this.#narrowed.delete(`group ${name}`)
+    say(
+      isInterim
+        ? `narrowed group ${name} to what both versions serve`
+        : `${definition === null ? 'removed' : 'stored'} group ${name}`,
+    )
+  }
+
+  /** The question before pruning may have been open for long. */
+  async #requireClaim({ kind, name }: ManagedObject): Promise<void> {
+    const { owner } = this.#plan
+    const { objects } = await this.#ports.client.call(managedList, { kind, name, owner })
+    if (objects.length === 0)
+      throw new OperatingError('conflict', `${kind} ${name} is no longer managed by "${owner}", so it was not removed`)
+  }
+
+  async #awaitStarts(): Promise<void> {
+    for (const name of this.#starting.splice(0))
+      await this.#ports.follow(name, null).catch((error: unknown) => {
+        if (!(error instanceof OperatingError) || error.code !== 'server-failed') throw error
+        this.#failures.push(error.message)
+      })
+  }
+
+  #reportStop(remaining: number): void {
+    const { warn } = this.#ports
+    for (const failure of this.#failures) warn(failure)
+    if (remaining > 0)
+      warn(
+        `stopped before ${remaining === 1 ? '1 further step' : `${remaining} further steps`}; the next apply continues from here`,
+      )
+    if (this.#narrowed.size > 0)
+      warn(`until an apply succeeds, only what both versions allow is in force for ${[...this.#narrowed].join(', ')}`)
+  }
+}

@@ -1,0 +1,30 @@
+/** Lays one owner's settings over the stored sections, which also hold the roles and policies of others. */
+import { sectionOf, settingsIn, type Setting } from '../../features/settings/core/sections.ts'
+import { sectionOfObject, type ManagedObject } from '../../model/managed.ts'
+import { settingSections } from '../../model/settings.ts'
+import type { Sections } from './steps.ts'
+
+type Declared = ManagedObject & { readonly value: unknown }
+
+/** Returns the sections that the owner touches. Its policies take the order of its files, in the places that they have. */
+export function mergeSettings(
+  stored: Sections,
+  declared: readonly Declared[],
+  removed: readonly ManagedObject[],
+): Sections {
+  const merged = settingSections.flatMap((section) => {
+    const asSettings = (objects: readonly (ManagedObject & { readonly value?: unknown })[]): Setting[] =>
+      objects
+        .filter((object) => sectionOfObject(object) === section)
+        .map(({ kind, name, value }) => ({ section, name: kind === 'section' ? null : name, value }))
+    const [own, gone] = [asSettings(declared), asSettings(removed)]
+    if (own.length + gone.length === 0) return []
+    const [ownNames, goneNames] = [own, gone].map((settings) => new Set(settings.map(({ name }) => name)))
+    const waiting = [...own]
+    const placed = settingsIn(section, stored[section])
+      .filter(({ name }) => !goneNames?.has(name))
+      .map((setting) => (ownNames?.has(setting.name) ? (waiting.shift() ?? setting) : setting))
+    return [[section, sectionOf(section, [...placed, ...waiting])] as const]
+  })
+  return Object.fromEntries(merged)
+}

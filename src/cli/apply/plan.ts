@@ -1,0 +1,129 @@
+/**
+ * `quorate apply` makes the cluster match a set of files, over ordinary operations, so that rights, the trust rule, the audit log
+ * and rollouts hold as they do for any request.
+ *
+ * 1. declarations.ts reads the files with the node's loader.
+ * 2. ownership.ts decides from the cluster's claims what this owner may change and prune.
+ * 3. survey.ts compares each object with the cluster, and has the cluster check it in a dry run.
+ * 4. steps.ts orders the changes so that no moment is more open than the start or the end.
+ * 5. execute.ts claims the objects, and then takes the steps.
+ *
+ * This file does 2 to 4, which change nothing. No progress is recorded: after an interruption, the next plan is what remains.
+ */
+import { managedClaim } from '../../features/managed/operations.ts'
+import { authWhoami } from '../../features/security/access/operations.ts'
+import { settingsUpdate } from '../../features/settings/operations.ts'
+import { isSetting, managedKey, type ManagedObject } from '../../model/managed.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import type { Declaration } from './declarations.ts'
+import type { Findings } from './findings.ts'
+import type { Policy } from './overlap.ts'
+import { isLeftover, ownershipOf, plain, type Claim, type Intent } from './ownership.ts'
+import { allClaims, batchesOf, type Client } from './requests.ts'
+import { conflictsWithIssuer, orderSteps, type Step } from './steps.ts'
+import { Survey, type Change, type Schedule } from './survey.ts'
+
+export type Plan = Intent & {
+  readonly declared: readonly Declaration[]
+  readonly changes: readonly Change[]
+  readonly schedules: readonly Schedule[]
+  /** The removals that `--prune` asks about. */
+  readonly pruned: readonly ManagedObject[]
+  readonly kept: readonly Claim[]
+  /** Objects that exist already, and that this owner begins to manage. */
+  readonly adopted: readonly ManagedObject[]
+  readonly toClaim: readonly ManagedObject[]
+  readonly toRelease: readonly ManagedObject[]
+  readonly steps: readonly Step[]
+  readonly versions: Survey['versions']
+  readonly settingsRevision: number
+}
+
+/** Throws all problems together. With `onlyCompares`, another owner's object is no problem as long as it is equal. */
+export async function makePlan(
+  client: Client,
+  declared: readonly Declaration[],
+  intent: Intent & { readonly onlyCompares: boolean },
+  findings: Findings,
+): Promise<Plan> {
+  const { owner, prune, takeOver } = intent
+  const { principal, authentication, operations } = await client.call(authWhoami, {})
+  const { foreign, toRemove, kept, gone, ...ownership } = ownershipOf(declared, await claimsOf(client), intent)
+  const survey = new Survey(client, findings, declared, toRemove)
+  await survey.run(principal)
+  const changes = new Map(survey.changes.map((change) => [managedKey(change), change]))
+  const declarations = new Map(declared.map((each) => [managedKey(each), each]))
+  for (const claim of foreign) {
+    const text = `${declarations.get(managedKey(claim))?.place}: ${claim.kind} ${claim.name} is managed by "${claim.owner}", not by "${owner}"; if these are its files, pass --owner; to move it here, remove it from those files and pass --take-over`
+    if (intent.onlyCompares && !changes.has(managedKey(claim))) findings.warn(text)
+    else findings.reject(text, 'conflict')
+  }
+  for (const name of conflictsWithIssuer(survey))
+    findings.reject(
+      `auth.jwt and server ${name} both change who reaches what, and either order could let someone in for a moment; apply one of the two changes first`,
+      'conflict',
+    )
+  findings.throwIfAny()
+
+  const steps = orderSteps(survey)
+  const inFiles = new Set([...survey.inFiles].map(managedKey))
+  const claimed = ownership.toClaim.filter((object) => !inFiles.has(managedKey(object)))
+  const interim = interimPolicies(steps, survey)
+  const touched = [...claimed, ...survey.changes.filter(({ action }) => action !== 'reorder')]
+  // Servers and settings have had their own dry runs.
+  for (const { kind, name } of new Map(touched.map((each) => [managedKey(each), each])).values()) {
+    if (kind !== 'group' && kind !== 'workflow') continue
+    const declaration = declarations.get(managedKey({ kind, name }))
+    const definition = kind === 'group' && declaration ? JSON.stringify(declaration.value) : undefined
+    await survey.attempt(declaration?.locate ?? String, () =>
+      client.call(managedClaim, { owner, objects: [{ kind, name, definition }], dryRun: true }),
+    )
+  }
+  for (const objects of batchesOf(touched.filter(({ kind }) => kind === 'server').map(plain)))
+    await survey.attempt(String, () => client.call(managedClaim, { owner, objects, dryRun: true }))
+  for (const step of steps)
+    if (step.kind === 'settings' && step.isInterim)
+      await survey.attempt(
+        (text) => `between the old settings and the new ones, ${text}; or apply the settings in a run of their own`,
+        () => client.call(settingsUpdate, { sections: step.sections, dryRun: true }),
+      )
+  findings.throwIfAny()
+
+  const mayChangeSettings = !authentication || operations.includes(settingsUpdate.name)
+  return {
+    owner,
+    prune,
+    takeOver,
+    declared,
+    changes: survey.changes,
+    schedules: survey.schedules,
+    pruned: toRemove.filter((object) => !isLeftover(object)),
+    kept,
+    adopted: claimed.filter((object) => changes.get(managedKey(object))?.action !== 'add'),
+    toClaim: [...claimed, ...interim],
+    toRelease: [...toRemove, ...interim, ...gone.filter((object) => mayChangeSettings || !isSetting(object))],
+    steps,
+    versions: survey.versions,
+    settingsRevision: survey.settingsRevision,
+  }
+}
+
+async function claimsOf(client: Client): Promise<Claim[]> {
+  try {
+    return await allClaims(client)
+  } catch (error) {
+    if (!(error instanceof OperatingError) || error.code !== 'not-found') throw error
+    throw new OperatingError(
+      'upgrade-required',
+      'apply needs a newer Quorate on every node; see docs/operate/upgrade.md',
+    )
+  }
+}
+
+/** The policies that exist only while the steps are taken. */
+function interimPolicies(steps: readonly Step[], { settings }: Survey): ManagedObject[] {
+  const namesIn = (policies: unknown): string[] => ((policies ?? []) as Policy[]).map(({ name }) => name)
+  const lasting = new Set([...namesIn(settings.before.policies), ...namesIn(settings.after.policies)])
+  const written = steps.flatMap((step) => (step.kind === 'settings' ? namesIn(step.sections.policies) : []))
+  return written.filter((name) => !lasting.has(name)).map((name) => ({ kind: 'policy', name }))
+}

@@ -1,0 +1,135 @@
+/**
+ * Orders the changes so that no moment lets anyone in who is refused both before and after.
+ *
+ * A call must pass three layers: the settings, a group, and a server or workflow. Neither order of two layers is safe, because one
+ * can widen while the other narrows. So each outer layer first shrinks to the overlap of its two versions, then the layers inside it
+ * change, and then it takes its new version. With the overlap in force, the inner layers may have either version.
+ */
+import { workflowServerName } from '../../model/builtin-server.ts'
+import type { SettingSection } from '../../model/settings.ts'
+import { sameValue } from '../../std/same-value.ts'
+import { overlapOfGroups, overlapOfPolicies, overlapOfRoles, type Group, type Policy, type Roles } from './overlap.ts'
+
+/** As they are written. Null deletes a section. */
+export type Sections = Readonly<Partial<Record<SettingSection, unknown>>>
+
+export type SettingsMove = {
+  readonly before: Sections
+  /** Only the sections that change. */
+  readonly after: Sections
+  readonly changedPolicies: readonly string[]
+}
+
+/** `wait` finishes what an earlier run has begun. */
+export type Move = {
+  readonly kind: 'server' | 'workflow'
+  readonly name: string
+  readonly action: 'add' | 'change' | 'remove' | 'wait'
+  /** False if it cannot change who reaches what. */
+  readonly changesAccess: boolean
+}
+
+/** Null is a group without a definition. */
+export type GroupMove = { readonly name: string; readonly before: Group | null; readonly after: Group | null }
+
+export type Moves = {
+  readonly settings: SettingsMove
+  readonly groups: readonly GroupMove[]
+  readonly inner: readonly Move[]
+  /** The groups that servers name, before or after. */
+  readonly namedGroups: ReadonlySet<string>
+}
+
+export type Step =
+  | Pick<Move, 'kind' | 'name' | 'action'>
+  | { readonly kind: 'settings'; readonly sections: Sections; readonly isInterim: boolean }
+  | { readonly kind: 'group'; readonly name: string; readonly definition: Group | null; readonly isInterim: boolean }
+
+type Issuer = { readonly defaultRoles?: readonly string[] } | null
+
+export function orderSteps({ settings, groups, inner, namedGroups }: Moves): Step[] {
+  const hasNewIssuer = replacesIssuer(settings)
+  const innerMatters = inner.some(({ changesAccess }) => changesAccess)
+  const interim = innerMatters || groups.length > 0 ? interimSettings(settings) : {}
+  const narrowed = groups.flatMap(({ name, before, after }) => {
+    const isEmptyAtOneEnd = (before === null || after === null) && !namedGroups.has(name)
+    const definition = isEmptyAtOneEnd ? null : overlapOfGroups(before ?? {}, after ?? {})
+    const isNeeded = (innerMatters || hasNewIssuer) && !sameValue(definition ?? {}, before ?? {})
+    return isNeeded ? [{ kind: 'group', name, definition, isInterim: !sameValue(definition, after) } as const] : []
+  })
+  const isDone = (name: string): boolean => narrowed.some((step) => step.name === name && !step.isInterim)
+  const some = (kind: Move['kind'], ...actions: Move['action'][]): Step[] =>
+    actions.flatMap((action) =>
+      inner.filter((move) => move.kind === kind && move.action === action).map(({ name }) => ({ kind, name, action })),
+    )
+  const policies = [settings.before.policies, settings.after.policies].flat() as (Policy | null | undefined)[]
+  const isGuard = (step: Step): boolean =>
+    'name' in step &&
+    policies.some((each) => [step.name, `${workflowServerName}__${step.name}`].includes(each?.check?.tool ?? ''))
+  const workflows = some('workflow', 'add', 'change')
+  const removals = [...some('workflow', 'remove'), ...some('server', 'remove')]
+  const isFinal = sameValue(interim, settings.after)
+  const write = (sections: Sections, isInterim: boolean): Step[] =>
+    Object.keys(sections).length === 0 ? [] : [{ kind: 'settings', sections, isInterim }]
+  // No issuer is the overlap of two, so they change places while everything else is at its narrowest.
+  const changesIssuerEarly = hasNewIssuer && (innerMatters || groups.length > 0)
+  return [
+    ...write(interim, !isFinal),
+    ...narrowed,
+    ...(changesIssuerEarly ? [...removals, ...write(withNewIssuer(settings, interim), true)] : []),
+    ...workflows.filter(isGuard),
+    ...some('server', 'add', 'wait', 'change'),
+    ...workflows.filter((step) => !isGuard(step)),
+    ...(changesIssuerEarly ? [] : removals),
+    ...groups.flatMap(({ name, after }) =>
+      isDone(name) ? [] : [{ kind: 'group', name, definition: after, isInterim: false } as const],
+    ),
+    ...write(isFinal ? {} : settings.after, false),
+  ]
+}
+
+/** The servers whose update has no safe place in the order, because the issuer changes too. */
+export function conflictsWithIssuer({ settings, inner }: Moves): string[] {
+  const updates = inner.filter(
+    ({ kind, action, changesAccess }) => kind === 'server' && action === 'change' && changesAccess,
+  )
+  return replacesIssuer(settings) ? updates.map(({ name }) => name) : []
+}
+
+function replacesIssuer({ before, after }: SettingsMove): boolean {
+  const [old, next] = [before['auth.jwt'], after['auth.jwt']] as (Issuer | undefined)[]
+  return Boolean(old && next) && !sameValue({ ...old, defaultRoles: [] }, { ...next, defaultRoles: [] })
+}
+
+/** The sections whose overlap differs from what is stored. */
+function interimSettings(move: SettingsMove): Sections {
+  const { before, after, changedPolicies } = move
+  const interim: Partial<Record<SettingSection, unknown>> = {}
+  const offer = (section: SettingSection, value: object | null): void => {
+    const stored = value === null || Object.keys(value).length === 0 ? null : value
+    if (after[section] !== undefined && !sameValue(stored, before[section] ?? null)) interim[section] = stored
+  }
+  offer('auth.roles', overlapOfRoles((before['auth.roles'] ?? {}) as Roles, (after['auth.roles'] ?? {}) as Roles))
+  offer(
+    'policies',
+    overlapOfPolicies((before.policies ?? []) as Policy[], (after.policies ?? []) as Policy[], changedPolicies),
+  )
+  const [old = null, next = null] = [before['auth.jwt'], after['auth.jwt']] as (Issuer | undefined)[]
+  if (old === null || after['auth.jwt'] === undefined || replacesIssuer(move)) return interim
+  const defaultRoles = next?.defaultRoles?.filter((role) => old.defaultRoles?.includes(role)) ?? []
+  if (next === null || defaultRoles.length < (old.defaultRoles?.length ?? 0))
+    offer('auth.jwt', next && { ...next, defaultRoles })
+  return interim
+}
+
+/** The issuer's default roles must exist, so those that come later are declared without rights. */
+function withNewIssuer({ before, after }: SettingsMove, interim: Sections): Sections {
+  const roles = ('auth.roles' in interim ? interim['auth.roles'] : before['auth.roles']) as Roles | null | undefined
+  const awaited =
+    (after['auth.jwt'] as Issuer)?.defaultRoles?.filter((role) => role in Object(after['auth.roles'])) ?? []
+  return {
+    'auth.jwt': after['auth.jwt'],
+    ...('auth.login' in after && { 'auth.login': after['auth.login'] }),
+    ...(awaited.length > 0 && { 'auth.roles': { ...Object.fromEntries(awaited.map((role) => [role, {}])), ...roles } }),
+  }
+}

@@ -1,0 +1,266 @@
+/** Compares each kind of declaration with the cluster, through reads and dry runs. */
+import { groupShow } from '../../features/clients/groups/operations.ts'
+import { isSettled, serverApply, serverList, serverUpdate } from '../../features/servers/management/operations.ts'
+import { changedPaths } from '../../features/servers/rollout/core/differences.ts'
+import type { UpdatePlan } from '../../features/servers/rollout/operations.ts'
+import { keyOf } from '../../features/settings/core/sections.ts'
+import { settingsShow, settingsUpdate } from '../../features/settings/operations.ts'
+import { workflowShow, workflowValidate } from '../../features/workflows/operations.ts'
+import {
+  isSetting,
+  objectOfSetting,
+  sectionOfObject,
+  type ManagedKind,
+  type ManagedObject,
+} from '../../model/managed.ts'
+import { OperatingError, type ErrorCode } from '../../model/operating-error.ts'
+import { serverKeys, type KeyRule } from '../../model/server-keys.ts'
+import { isLostFile, nodeOfFile, type SettingSection } from '../../model/settings.ts'
+import { sameValue } from '../../std/same-value.ts'
+import { affectedText, type SettingChange } from '../printers/setting-changes.ts'
+import { workflowProblemText, type Declaration } from './declarations.ts'
+import { problemsOf, type Findings } from './findings.ts'
+import { mergeSettings } from './merge-settings.ts'
+import { allGroups, allWorkflows, type Client } from './requests.ts'
+import type { GroupMove, Move, SettingsMove } from './steps.ts'
+
+/** One line of the plan, as `--json` prints it. */
+export type Change = ManagedObject & {
+  readonly action: 'add' | 'change' | 'remove' | 'reorder'
+  /** The keys whose values differ. */
+  readonly keys: readonly string[]
+  /** Whom it affects, in words. */
+  readonly affects: string | null
+  readonly notes: readonly string[]
+  /** Of a server's update. */
+  readonly plan?: UpdatePlan
+}
+
+export type Schedule = { readonly workflow: string; readonly runsAs: string | null }
+
+/** The codes with which the cluster refuses one object. Any other error ends the survey. */
+const refusals = new Set<ErrorCode>(['bad-request', 'denied', 'conflict', 'too-large', 'upgrade-required', 'not-found'])
+
+export class Survey {
+  readonly changes: Change[] = []
+  readonly inner: Move[] = []
+  readonly groups: GroupMove[] = []
+  readonly namedGroups = new Set<string>()
+  readonly schedules: Schedule[] = []
+  /** What was read of each object, by `KIND/NAME`, so that a write fails if somebody else came first. */
+  readonly versions = new Map<string, number | string>()
+  /** Declarations that a node's file has too, with the same value. The cluster stores nothing for them. */
+  readonly inFiles = new Set<Declaration>()
+  settings: SettingsMove = { before: {}, after: {}, changedPolicies: [] }
+  settingsRevision = 0
+  readonly #client: Client
+  readonly #findings: Findings
+  readonly #declared: readonly Declaration[]
+  readonly #removed: readonly ManagedObject[]
+
+  constructor(client: Client, findings: Findings, declared: readonly Declaration[], removed: readonly ManagedObject[]) {
+    this.#client = client
+    this.#findings = findings
+    this.#declared = declared
+    this.#removed = removed
+  }
+
+  /** `principal` is the caller. */
+  async run(principal: string | null): Promise<void> {
+    const concerns = (test: (object: ManagedObject) => boolean): boolean =>
+      [...this.#declared, ...this.#removed].some(test)
+    if (concerns(isSetting))
+      await this.attempt(
+        (text) => text,
+        () => this.#settings(),
+      )
+    if (concerns(({ kind }) => kind === 'server')) await this.#servers()
+    if (concerns(({ kind }) => kind === 'group')) await this.#groups()
+    if (concerns(({ kind }) => kind === 'workflow')) await this.#workflows(principal)
+  }
+
+  /** Notes a refusal as a problem, and goes on. */
+  async attempt(locate: (message: string) => string, work: () => Promise<unknown>): Promise<void> {
+    try {
+      await work()
+    } catch (error) {
+      if (!(error instanceof OperatingError) || !refusals.has(error.code)) throw error
+      for (const problem of problemsOf(error)) this.#findings.reject(locate(problem), error.code)
+    }
+  }
+
+  async #settings(): Promise<void> {
+    const declared = this.#declared.filter(isSetting)
+    const { stored: before, revision } = await this.#client.call(settingsShow, {})
+    const sections = mergeSettings(before, declared, this.#removed.filter(isSetting))
+    const locate = (message: string): string =>
+      declared.find(({ kind, name }) => kind === 'section' && message.startsWith(name))?.locate(message) ?? message
+    await this.attempt(locate, async () => {
+      const { changes, overridden, warnings } = await this.#client.call(settingsUpdate, { sections, dryRun: true })
+      for (const warning of warnings) this.#findings.warn(locate(warning))
+      for (const each of declared) {
+        const key = keyOf({ section: sectionOfObject(each), name: each.kind === 'section' ? null : each.name })
+        const files = overridden.find((setting) => setting.key === key)?.files ?? []
+        if (files.length > 0) this.#findings.reject(`${each.place}: ${key}: ${overriddenBy(files)}`, 'conflict')
+      }
+      const after = Object.fromEntries(changes.map(({ section }) => [section, sections[section as SettingSection]]))
+      const changed = changes.filter(({ section, action }) => section === 'policies' && action === 'change')
+      this.settings = { before, after, changedPolicies: changed.flatMap(({ name }) => name ?? []) }
+      this.settingsRevision = revision
+      this.changes.push(...changes.map(settingChange))
+    })
+  }
+
+  async #servers(): Promise<void> {
+    const { servers } = await this.#client.call(serverList, {})
+    const views = new Map(servers.map((server) => [server.name, server]))
+    for (const declaration of this.#of('server'))
+      await this.attempt(declaration.locate, async () => {
+        const { name, locate, value } = declaration
+        const outcome = await this.#client.call(serverApply, { ...serverInput(declaration), dryRun: true })
+        const { action, plan, revision, defaults, warnings } = outcome
+        for (const warning of warnings) this.#findings.warn(`server ${name}: ${warning}`)
+        for (const group of [value['groups'] ?? []].flat() as string[]) this.namedGroups.add(group)
+        if (revision === null) return void this.inFiles.add(declaration)
+        this.versions.set(`server/${name}`, revision)
+        if (plan?.problem) this.#findings.reject(locate(`no node could run it, because ${plan.problem}`), 'conflict')
+        const keys = plan?.changes.map(({ key }) => key) ?? []
+        const view = views.get(name)
+        if (action !== 'none') {
+          const notes = defaults.map(withKeysForFlags)
+          this.changes.push({
+            kind: 'server',
+            name,
+            action,
+            keys,
+            affects: usersOf(plan),
+            notes,
+            ...(plan && { plan }),
+          })
+          this.inner.push({ kind: 'server', name, action, changesAccess: action === 'add' || !keys.every(isTuning) })
+        } else if (view !== undefined && (['running', 'paused'].includes(view.rollout.status) || !isSettled(view)))
+          this.inner.push({ kind: 'server', name, action: 'wait', changesAccess: true })
+        if (action === 'none' && view?.status === 'failed')
+          this.#findings.warn(`server ${name} matches its file, but does not start: ${view.problem}`)
+        if (action === 'none' && view?.rollout.status === 'paused')
+          this.#findings.warn(`server ${name} matches its file, but its rollout is paused: ${view.rollout.reason}`)
+      })
+    for (const { name } of this.#removed.filter(({ kind }) => kind === 'server')) {
+      // Disabling a server ends the same processes as removing it.
+      const stopped = await this.#client.call(serverUpdate, { name, disabled: true, dryRun: true }).catch(() => null)
+      const notes = stopped?.definition?.['volume'] ? ['its files stay'] : []
+      this.changes.push({ kind: 'server', name, action: 'remove', keys: [], affects: usersOf(stopped?.plan), notes })
+      this.inner.push({ kind: 'server', name, action: 'remove', changesAccess: true })
+    }
+  }
+
+  async #groups(): Promise<void> {
+    const present = new Map((await allGroups(this.#client)).map((group) => [group.name, group]))
+    const removed = this.#removed.filter(({ kind }) => kind === 'group').map(({ name }) => ({ name, value: null }))
+    for (const each of [...this.#of('group'), ...removed]) {
+      const { name, value: after } = each
+      const shown = present.has(name) ? await this.#client.call(groupShow, { name }) : undefined
+      const before = shown?.definition ?? null
+      // The view does not tell the servers that name a group from those that its definition names.
+      if (shown !== undefined && shown.servers.length > 0) this.namedGroups.add(name)
+      if (shown?.source === 'file' && after !== null) {
+        if (sameValue(before, after)) this.inFiles.add(each)
+        else
+          this.#findings.reject(
+            each.locate(
+              `is defined in the configuration file of ${shown.node ?? 'a node'}, which wins; change or remove it there`,
+            ),
+            'conflict',
+          )
+      }
+      if (shown?.source === 'file' || sameValue(before, after)) continue
+      const action = before === null ? 'add' : after === null ? 'remove' : 'change'
+      const keys = action === 'change' ? keysBetween(before, after) : []
+      const affects = shown === undefined ? null : `clients of ${shown.path}`
+      this.versions.set(`group/${name}`, shown?.revision ?? 0)
+      this.groups.push({ name, before, after })
+      this.changes.push({ kind: 'group', name, action, keys, affects, notes: [] })
+    }
+  }
+
+  async #workflows(principal: string | null): Promise<void> {
+    const present = new Set((await allWorkflows(this.#client)).map(({ name }) => name))
+    const warnings: string[] = []
+    for (const { name, value, text: definition = '', locate } of this.#of('workflow'))
+      await this.attempt(locate, async () => {
+        const shown = present.has(name) ? await this.#client.call(workflowShow, { name }) : undefined
+        const isSame = shown !== undefined && sameValue(shown.definition, JSON.parse(JSON.stringify(value)))
+        const runsAs = isSame ? (shown.schedule?.runsAs ?? null) : principal
+        if (value['schedule'] !== undefined) this.schedules.push({ workflow: name, runsAs })
+        if (isSame) return
+        const checked = await this.#client.call(workflowValidate, { name, definition })
+        for (const problem of checked.problems) this.#findings.reject(locate(workflowProblemText(problem)))
+        warnings.push(...checked.warnings.map(locate))
+        const action = shown === undefined ? 'add' : 'change'
+        const keys = shown === undefined ? [] : keysBetween(shown.definition, value)
+        const earlier = shown?.schedule?.runsAs
+        const notes = earlier !== undefined && earlier !== runsAs ? [`its schedule has run as ${earlier} so far`] : []
+        this.versions.set(`workflow/${name}`, shown?.digest ?? 'none')
+        this.changes.push({ kind: 'workflow', name, action, keys, affects: null, notes })
+        this.inner.push({ kind: 'workflow', name, action, changesAccess: true })
+      })
+    // The cluster judges by the tools and workflows that it has now, and would miss those that this run brings.
+    const bringsMore = (move: Move): boolean => move.changesAccess && (move.kind === 'server' || this.inner.length > 1)
+    if (!this.inner.some(bringsMore)) for (const warning of warnings) this.#findings.warn(warning)
+    for (const { name } of this.#removed.filter(({ kind }) => kind === 'workflow')) {
+      this.changes.push({ kind: 'workflow', name, action: 'remove', keys: [], affects: null, notes: [] })
+      this.inner.push({ kind: 'workflow', name, action: 'remove', changesAccess: true })
+    }
+  }
+
+  #of(kind: ManagedKind): Declaration[] {
+    return this.#declared.filter((each) => each.kind === kind)
+  }
+}
+
+export function serverInput({ name, value: { state, ...entry } }: Declaration): ServerInput {
+  return { name, entry, state: state as ServerInput['state'] }
+}
+
+type ServerInput = { name: string; entry: Record<string, unknown>; state: 'stateless' | 'stateful' | undefined }
+
+function settingChange(change: SettingChange): Change {
+  const affects = affectedText(change)
+  return {
+    ...objectOfSetting(change),
+    action: change.action,
+    keys: change.keys,
+    affects: affects === '-' ? null : affects,
+    notes: [],
+  }
+}
+
+function overriddenBy(files: readonly string[]): string {
+  const lost = files.find(isLostFile)
+  if (lost === undefined)
+    return `the configuration file of ${files.join(', ')} has another value, which wins; remove it there and reload`
+  const node = nodeOfFile(lost)
+  return `the lost file of ${node} had another value, which still wins; run "quorate config adopt --node ${node}" to store it, or add --discard to end it`
+}
+
+function usersOf(plan: UpdatePlan | null | undefined): string | null {
+  const users = plan?.users ?? 0
+  return users === 0 ? null : users === 1 ? '1 user, whose process ends' : `${users} users, whose processes end`
+}
+
+function isTuning(key: string): boolean {
+  const rules: Readonly<Record<string, KeyRule | undefined>> = serverKeys
+  return rules[key.split('.')[0] ?? '']?.trust === 'tuning'
+}
+
+function keysBetween(before: unknown, after: unknown): string[] {
+  return changedPaths(before, after).map((path) => path.join('.'))
+}
+
+/** The node's notes name the flags of `server add`. */
+function withKeysForFlags(note: string): string {
+  return note
+    .replace(/use --(stateless|stateful)/, 'write "state: $1"')
+    .replace(/use --replicas.*/, 'set placement.replicas')
+    .replace('--no-package', '"package: false"')
+}

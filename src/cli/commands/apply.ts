@@ -1,0 +1,129 @@
+/** `quorate apply` and `quorate export`. */
+import path from 'node:path'
+import type { Command } from 'commander'
+import type { ApiClient } from '../../api/client/client.ts'
+import { serverShow } from '../../features/servers/management/operations.ts'
+import { managedOwner } from '../../model/managed.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import type { Plan } from '../apply/plan.ts'
+import { talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
+import { exitCodes } from '../exit-codes.ts'
+import { withExamples } from '../help/examples.ts'
+import { objectText, printApplyPlan } from '../printers/apply-plan.ts'
+import { printJson } from '../printers/printers.ts'
+import { harmless, say, warn, type Output, type Terminal } from '../printers/terminal.ts'
+import { askYesOrNo, canAsk } from '../question.ts'
+import { followRollout } from './server-rollout.ts'
+import { awaitStart } from './server.ts'
+
+type Options = NodeOptions &
+  Readonly<Partial<Record<'dryRun' | 'check' | 'prune' | 'yes' | 'takeOver', boolean> & { owner: string }>>
+type Invocation = { readonly terminal: Terminal; readonly client: ApiClient; readonly options: Options }
+
+export function addApply(program: Command, context: CommandContext): void {
+  const { terminal } = context
+  const applying = talksToNode(program.command('apply <file...>'))
+    .description('make servers, groups, workflows and settings match files or directories (- reads stdin)')
+    .option('--dry-run', 'show the changes, and make none')
+    .option('--check', 'like --dry-run, and exit with 1 if there are changes')
+    .option('--prune', 'also remove what apply has created for this owner and the files no longer declare')
+    .option('--yes', 'prune without asking')
+    .option('--owner <name>', "name of this set of files (default: the first argument's base name)")
+    .option('--take-over', 'treat objects that another owner or a person has created as created by this owner')
+    .action((files: string[], options: Options) =>
+      context.run(async () => {
+        let differs = false
+        await withClient(context, options, async (client) => {
+          differs = (await apply({ terminal, client, options }, files)).changes.length > 0
+        })
+        return options.check && differs ? exitCodes.failed : exitCodes.done
+      }),
+    )
+  withExamples(applying, 'apply cluster/ --check # Exit with 1 if the cluster differs', 'apply cluster/ --prune --yes')
+  const exporting = talksToNode(program.command('export'))
+    .description('print the stored servers, groups, workflows and settings as apply takes them, without secrets')
+    .option('--owner <name>', 'only what this set of files manages')
+    .action((options: Options) =>
+      context.run(() => withClient(context, options, (client) => printExport({ terminal, client, options }))),
+    )
+  withExamples(exporting, 'export', 'export --owner cluster')
+}
+
+async function apply(invocation: Invocation, given: readonly string[]): Promise<Plan> {
+  const { terminal, client, options } = invocation
+  const { prune = false, takeOver = false } = options
+  const owner = options.owner ?? (given[0] === '-' ? 'stdin' : path.basename(path.resolve(given[0] ?? '')))
+  if (!managedOwner.pattern.test(owner)) throw new OperatingError('bad-request', `--owner ${managedOwner.rule}`)
+  if (prune && given[0] === '-' && options.owner === undefined)
+    throw new OperatingError('bad-request', 'stdin has no name that tells its objects from others; add --owner')
+  const onlyCompares = options.dryRun === true || options.check === true
+  const { Execution, Findings, makePlan, readDeclarations, readFiles } = await import('../apply/index.ts')
+
+  const findings = new Findings()
+  const declared = readDeclarations(await readFiles(terminal, given), terminal.env, findings)
+  let plan: Plan
+  try {
+    findings.throwIfAny()
+    plan = await makePlan(client, declared, { owner, prune, takeOver, onlyCompares }, findings)
+  } finally {
+    for (const warning of findings.warnings) warn(terminal, warning)
+  }
+  // With --json, people still need the plan before the question and the wait.
+  if (!options.json || !onlyCompares)
+    printApplyPlan(options.json ? withStdout(terminal, terminal.stderr) : terminal, plan)
+  const { changes, schedules, kept } = plan
+  const { warnings } = findings
+  let isApplied = false
+  try {
+    if (onlyCompares) return plan
+    await confirmPruning(invocation, plan)
+    await new Execution(plan, {
+      client,
+      follow: (name, rolloutId) => follow(invocation, name, rolloutId),
+      say: (text) => say(terminal, text),
+      warn(text) {
+        if (!findings.warnings.includes(text)) warn(terminal, text)
+        findings.warn(text)
+      },
+    }).run()
+    isApplied = true
+    return plan
+  } finally {
+    const left = kept.map(({ kind, name, prunable }) => ({ kind, name, prunable }))
+    if (options.json) printJson(terminal, { owner, applied: isApplied, changes, schedules, kept: left, warnings })
+  }
+}
+
+async function confirmPruning({ terminal, options }: Invocation, { pruned }: Plan): Promise<void> {
+  if (pruned.length === 0 || options.yes) return
+  const names = pruned.map(objectText).join(', ')
+  if (await askYesOrNo(terminal, harmless(terminal.stderr, `Remove ${names}? [y/N] `))) return
+  const advice = canAsk(terminal) ? '' : `; there is no terminal to ask on, so add --yes to remove ${names}`
+  throw new OperatingError('change-refused', `nothing was changed${advice}`)
+}
+
+/** Waits as `server add` and `server update` do. Their tables are left out, because stdout has the plan. */
+async function follow({ terminal, client, options }: Invocation, name: string, started: number | null): Promise<void> {
+  const quiet = withStdout(terminal, { write: () => true })
+  const invocation = { terminal: quiet, client, name, target: [], options: { ...options, json: false, wait: true } }
+  const server = await client.call(serverShow, { name })
+  const { rollout } = server
+  const rolloutId = started ?? (rollout.status === 'running' || rollout.status === 'paused' ? rollout.id : null)
+  if (rolloutId === null) return awaitStart(invocation, 'stored', { ...server, warnings: [] })
+  say(terminal, `rolling out version ${rollout.version} of server ${name}`)
+  await followRollout(invocation, { rolloutId, version: server.version })
+}
+
+/** Spreading would call the terminal's getters. */
+function withStdout(terminal: Terminal, stdout: Output): Terminal {
+  return Object.create(terminal, { stdout: { value: stdout } }) as Terminal
+}
+
+async function printExport({ terminal, client, options }: Invocation): Promise<void> {
+  const { exportDocuments, printDefinition } = await import('../apply/index.ts')
+  const { documents, notes } = await exportDocuments(client, options.owner)
+  if (options.json) printJson(terminal, documents)
+  else terminal.stdout.write(harmless(terminal.stdout, documents.map(printDefinition).join('---\n')))
+  for (const note of notes) say(terminal, note)
+  if (documents.length === 0) say(terminal, 'there is nothing to export')
+}

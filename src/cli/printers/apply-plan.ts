@@ -1,0 +1,77 @@
+/** Prints what `apply` would change. */
+import { createColors } from 'picocolors'
+import type { UpdatePlan } from '../../features/servers/rollout/operations.ts'
+import type { ManagedObject } from '../../model/managed.ts'
+import type { Plan } from '../apply/plan.ts'
+import type { Change } from '../apply/survey.ts'
+import { hasColour, oneLine, say, writeStyled, type Terminal } from './terminal.ts'
+
+const signs = { add: ['+', 'green'], change: ['~', 'yellow'], reorder: ['~', 'yellow'], remove: ['-', 'red'] } as const
+const strategies = {
+  rolling: 'a rolling update',
+  'stop-first': 'an update that stops each process first',
+  immediate: 'an update without a health check',
+}
+
+export function printApplyPlan(
+  terminal: Terminal,
+  { changes, schedules, kept, adopted, owner, prune, takeOver }: Plan,
+): void {
+  const { stdout } = terminal
+  const colours = createColors(hasColour(terminal, stdout))
+  for (const change of changes) {
+    const [sign, colour] = signs[change.action]
+    writeStyled(stdout, `${colours[colour](oneLine(`${sign} ${change.action} ${objectText(change)}`))}\n`)
+    for (const line of detailsOf(change)) stdout.write(`    ${oneLine(line)}\n`)
+  }
+  for (const { workflow, runsAs } of changes.length === 0 ? [] : schedules)
+    stdout.write(
+      `${oneLine(`the schedule of workflow ${workflow} runs ${runsAs === null ? 'without a principal' : `as ${runsAs}`}`)}\n`,
+    )
+  const note = (objects: readonly ManagedObject[], text: string): void => {
+    if (objects.length > 0) say(terminal, `${text}: ${objects.map(objectText).join(', ')}`)
+  }
+  note(
+    adopted,
+    takeOver ? `taken over by "${owner}"` : 'not created by apply, so --prune will not remove it without --take-over',
+  )
+  note(
+    kept.filter(({ prunable }) => prunable),
+    'no longer in the files, and kept without --prune',
+  )
+  note(
+    kept.filter(({ prunable }) => !prunable),
+    `no longer in the files, but not created by apply, and kept without ${prune ? '' : '--prune '}--take-over`,
+  )
+  stdout.write(`${summaryOf(changes)}\n`)
+}
+
+export function objectText({ kind, name }: ManagedObject): string {
+  return kind === 'section' ? name : `${kind} ${name}`
+}
+
+function detailsOf({ keys, plan, affects, notes }: Change): string[] {
+  return [
+    ...(plan === undefined ? keys : updateLines(plan)),
+    ...notes,
+    ...(affects === null ? [] : [`affects ${affects}`]),
+  ]
+}
+
+function updateLines({ changes, strategy, ...nodes }: UpdatePlan): string[] {
+  const text = (value: unknown): string => (value === null ? '(unset)' : JSON.stringify(value))
+  const actions = (['start', 'replace', 'stop'] as const).flatMap((action) =>
+    nodes[action].length === 0 ? [] : `${action} on ${nodes[action].join(' ')}`,
+  )
+  return [
+    ...changes.map(({ key, from, to }) => `${key}: ${text(from)} -> ${text(to)}`),
+    strategy === 'none' ? 'replaces no process' : `${strategies[strategy]}: ${actions.join(', ')}`,
+  ]
+}
+
+function summaryOf(changes: readonly Change[]): string {
+  const count = (...actions: Change['action'][]): number =>
+    changes.filter(({ action }) => actions.includes(action)).length
+  if (changes.length === 0) return 'no changes'
+  return `${count('add')} to add, ${count('change', 'reorder')} to change, ${count('remove')} to remove`
+}

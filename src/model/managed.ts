@@ -1,0 +1,25 @@
+/** The objects that `quorate apply` manages. An owner is the name of a set of files. */
+export const managedKinds = ['server', 'group', 'workflow', 'role', 'policy', 'section'] as const
+export type ManagedKind = (typeof managedKinds)[number]
+
+export type ManagedObject = { readonly kind: ManagedKind; readonly name: string }
+
+export const managedOwner = {
+  pattern: /^[^\p{C}]{1,255}$/u,
+  rule: 'must have 1 to 255 characters, and no control character',
+} as const
+
+export const managedKey = ({ kind, name }: ManagedObject): string => `${kind}/${name}`
+
+export const isSetting = ({ kind }: Pick<ManagedObject, 'kind'>): boolean =>
+  kind === 'role' || kind === 'policy' || kind === 'section'
+
+/** `name` is null for a section that is stored whole. */
+export function objectOfSetting({ section, name }: { section: string; name: string | null }): ManagedObject {
+  if (name === null) return { kind: 'section', name: section }
+  return { kind: section === 'policies' ? 'policy' : 'role', name }
+}
+
+export function sectionOfObject({ kind, name }: ManagedObject): string {
+  return kind === 'role' ? 'auth.roles' : kind === 'policy' ? 'policies' : name
+}
