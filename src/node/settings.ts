@@ -77,8 +77,8 @@ export function wireSettings(parts: SettingsParts, hasModelFunction: boolean): S
   handleSettings(parts.operations, ports)
   const isCurrent = (member: string): boolean => peers.gossip.published(member as NodeId).state.has(currentKey)
   const lostFiles = new LostFiles({ ...parts, ...ports, held: [access, policies], isCurrent })
-  const loop = new ReconcileLoop(async () => {
-    if (!parts.catchUp.isDone) return
+  const loop: ReconcileLoop = new ReconcileLoop(async () => {
+    if (!parts.catchUp.isDone) return loop.trigger(settleMs)
     await lostFiles.keep()
     if (stored.state.isEnabled && access.isPublished && policies.isPublished && !isCurrent(node))
       peers.gossip.setState(currentKey, 'true')
@@ -88,9 +88,10 @@ export function wireSettings(parts: SettingsParts, hasModelFunction: boolean): S
   for (const { state } of [access, policies, stored]) state.watch(() => loop.trigger(settleMs))
   consensus.onNews(() => loop.trigger(settleMs))
   peers.gossip.onChange(({ key }) => key === currentKey && loop.trigger(settleMs))
+  loop.trigger(settleMs)
   return {
     local,
-    keepLostFiles: () => lostFiles.keep().finally(() => loop.trigger(settleMs)),
+    keepLostFiles: () => lostFiles.keep(),
     keepFileOf: (member) => lostFiles.keepFileOf(member),
     warnings: () => settingWarnings(ports),
   }

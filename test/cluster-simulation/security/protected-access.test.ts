@@ -314,8 +314,9 @@ it.each(seeds)('lets no series of changes widen access or redirect a caller, wit
         ops: ['team', 'read', 'notes__refund'],
       }
       const verdicts = []
-      for (let step = 0; step < 30; step += 1) {
-        verdicts.push(await random.pick(moves)())
+      for (let step = 0; step <= 30; step += 1) {
+        // The first round shows that the probes reach the server, which any move may lock for good.
+        if (step > 0) verdicts.push(await random.pick(moves)())
         for (const [user, [at, ...tried]] of Object.entries(probes)) {
           const session = await connect(user, `/mcp/group/${at}`)
           for (const name of session ? tried : []) await session.call(name, { to: 'elsewhere' })

@@ -13,7 +13,7 @@ const seeds = replayed ? [Number(replayed)] : Array.from({ length: byTier(1, 4, 
 /** Both refuse ada's `drop`, but the roles of one with the policies of the other would allow it. */
 const versions = [
   { 'auth.roles': { analyst: { tools: ['sql__*'] } }, policies: [noDrop] },
-  { 'auth.roles': { analyst }, policies: null },
+  { 'auth.roles': { analyst }, policies: [] },
 ]
 /** Only a file that gets lost keeps bob from reading. */
 const notBob = { name: 'not-bob', tools: ['sql__read'], when: 'principal.id == "key:bob"', deny: 'not for bob' }
@@ -43,7 +43,9 @@ it.each(seeds)('loses no setting and lets nobody in, with seed %i', (seed) =>
         if (status !== 200) return
         const [name, version] = [`role-${(count += 1)}`, random.pick(versions)]
         const roles = { ...body.stored['auth.roles'], ...version['auth.roles'], [name]: {} }
-        const change = { sections: { ...version, 'auth.roles': roles }, ifRevision: body.revision }
+        const adopted = body.stored.policies?.filter((policy) => policy.name === notBob.name) ?? []
+        const policies = [...adopted, ...version.policies]
+        const change = { sections: { 'auth.roles': roles, policies }, ifRevision: body.revision }
         if ((await cluster.send(adminKey, 'PATCH /settings', change)).status === 200) acknowledged.push(name)
       }
       const users = [addRole, addRole, probe('ada', 'drop'), probe('bob', 'read')].map(repeat)
