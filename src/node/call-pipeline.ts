@@ -40,7 +40,7 @@ type StageProviders = {
   readonly serveBuiltinTools: Stage<Receive>
   readonly storeVolumeChanges: Stage<Execute>
   readonly noteAuthors: Stage<Invoke>
-  readonly endStaleClaims: Stage<Invoke>
+  readonly watchManaged: Stage<Invoke>
 }
 
 type PipelineParts = Parts<
@@ -167,8 +167,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     drainOperations(node, draining, traffic),
     // A drain waits for the note too.
     noteAuthors,
-    // Only an authorized request may end the claim of `apply` on the name that it creates.
-    providers.endStaleClaims,
+    // Only an authorized request may end the claim of `apply` on the name that it creates, or learn of one.
+    providers.watchManaged,
     // Only an authorized request may open a connection to a personal server.
     loadListingsFirst(parts),
   ]

@@ -2,6 +2,7 @@
 import { groupApply } from '../features/clients/groups/operations.ts'
 import { groupsState } from '../features/clients/groups/state.ts'
 import { endStaleClaims, handleClaims, type ClaimPorts } from '../features/managed/claims.ts'
+import { warnOfEdits } from '../features/managed/edit-warnings.ts'
 import { managedState } from '../features/managed/state.ts'
 import { serverUpdate } from '../features/servers/management/operations.ts'
 import { settingsIn } from '../features/settings/core/sections.ts'
@@ -43,7 +44,8 @@ export function wireManaged(parts: ManagedParts): Stage<Invoke> {
     },
   }
   handleClaims(operations, ports)
-  return endStaleClaims(ports)
+  const [ending, warning] = [endStaleClaims(ports), warnOfEdits(ports.state)]
+  return (next) => ending(warning(next))
 }
 
 function exists({ cluster, servers, storedSettings }: ManagedParts, object: ManagedObject): boolean {

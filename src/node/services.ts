@@ -271,8 +271,8 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const builtin = wireBuiltinServer(parts)
   const { serveBuiltinTools } = builtin
   const { volumes, stage: storeVolumeChanges } = wireVolumes(parts)
-  const endStaleClaims = wireManaged(parts)
-  declarePipelines(parts, { audit, limiter, keyed, serveBuiltinTools, storeVolumeChanges, noteAuthors, endStaleClaims })
+  const watchManaged = wireManaged(parts)
+  declarePipelines(parts, { audit, limiter, keyed, serveBuiltinTools, storeVolumeChanges, noteAuthors, watchManaged })
   const features: ServerFeatures = {
     volumes,
     packages: wirePackages(parts),

@@ -20,7 +20,7 @@ export type ExecutionPorts = {
   readonly warn: (text: string) => void
 }
 
-const pastTense = { add: 'added', change: 'changed', remove: 'removed', wait: 'finished' } as const
+const pastTense = { add: 'added', change: 'changed', remove: 'removed' } as const
 
 export class Execution {
   readonly #plan: Plan
@@ -30,7 +30,7 @@ export class Execution {
   #settingsRevision: number
   /** New servers start side by side. */
   readonly #starting: string[] = []
-  /** A new server that fails lets nobody in, so the run goes on. */
+  /** A new server that fails lets nobody in, so the run goes on until it would remove something. */
   readonly #failures: string[] = []
   /** What is in force in a version that the files do not have. */
   readonly #narrowed = new Set<string>()
@@ -68,8 +68,15 @@ export class Execution {
     const { client, follow, say, warn } = this.#ports
     const { owner } = this.#plan
     const [declaration, version] = [this.#declarations.get(managedKey(step)), this.#versions.get(managedKey(step))]
-    if (action === 'wait') return follow(name, null)
+    if (action === 'await-start') return void this.#starting.push(name)
+    if (action === 'await-rollout') return follow(name, null)
     if (declaration === undefined) {
+      // The server that has failed may be meant to replace this one.
+      if (this.#failures.length > 0)
+        throw new OperatingError(
+          'server-failed',
+          `${kind} ${name} was not removed, because a new server does not start`,
+        )
       await this.#requireClaim(step)
       await (kind === 'server' ? client.call(serverRemove, { name }) : client.call(workflowDelete, { name }))
     } else if (kind === 'workflow') {

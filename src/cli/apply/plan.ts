@@ -15,13 +15,15 @@ import { authWhoami } from '../../features/security/access/operations.ts'
 import { settingsUpdate } from '../../features/settings/operations.ts'
 import { isSetting, managedKey, type ManagedObject } from '../../model/managed.ts'
 import { OperatingError } from '../../model/operating-error.ts'
+import { readCallers } from './callers.ts'
+import type { Change } from './change.ts'
 import type { Declaration } from './declarations.ts'
 import type { Findings } from './findings.ts'
 import type { Policy } from './overlap.ts'
 import { isLeftover, ownershipOf, plain, type Claim, type Intent } from './ownership.ts'
 import { allClaims, batchesOf, type Client } from './requests.ts'
 import { conflictsWithIssuer, orderSteps, type Step } from './steps.ts'
-import { Survey, type Change, type Schedule } from './survey.ts'
+import { Survey, type Schedule } from './survey.ts'
 
 export type Plan = Intent & {
   readonly declared: readonly Declaration[]
@@ -39,6 +41,9 @@ export type Plan = Intent & {
   readonly settingsRevision: number
 }
 
+const handOver =
+  'if these are its files, pass --owner; to move objects here, remove them from its files and pass --take-over'
+
 /** Throws all problems together. With `onlyCompares`, another owner's object is no problem as long as it is equal. */
 export async function makePlan(
   client: Client,
@@ -49,15 +54,18 @@ export async function makePlan(
   const { owner, prune, takeOver } = intent
   const { principal, authentication, operations } = await client.call(authWhoami, {})
   const { foreign, toRemove, kept, gone, ...ownership } = ownershipOf(declared, await claimsOf(client), intent)
-  const survey = new Survey(client, findings, declared, toRemove)
+  const survey = new Survey(client, findings, { owner, declared, removed: toRemove })
   await survey.run(principal)
   const changes = new Map(survey.changes.map((change) => [managedKey(change), change]))
   const declarations = new Map(declared.map((each) => [managedKey(each), each]))
-  for (const claim of foreign) {
-    const text = `${declarations.get(managedKey(claim))?.place}: ${claim.kind} ${claim.name} is managed by "${claim.owner}", not by "${owner}"; if these are its files, pass --owner; to move it here, remove it from those files and pass --take-over`
-    if (intent.onlyCompares && !changes.has(managedKey(claim))) findings.warn(text)
-    else findings.reject(text, 'conflict')
-  }
+  const isTolerated = (claim: Claim): boolean => intent.onlyCompares && !changes.has(managedKey(claim))
+  for (const claim of foreign.filter((each) => !isTolerated(each)))
+    findings.reject(
+      `${declarations.get(managedKey(claim))?.place}: ${claim.kind} ${claim.name} is managed by "${claim.owner}", not by "${owner}"; ${handOver}`,
+      'conflict',
+    )
+  for (const other of new Set(foreign.filter(isTolerated).map((claim) => claim.owner)))
+    findings.warn(`"${other}" manages objects of these files, so an apply as "${owner}" would be refused; ${handOver}`)
   for (const name of conflictsWithIssuer(survey))
     findings.reject(
       `auth.jwt and server ${name} both change who reaches what, and either order could let someone in for a moment; apply one of the two changes first`,
@@ -69,9 +77,9 @@ export async function makePlan(
   const inFiles = new Set([...survey.inFiles].map(managedKey))
   const claimed = ownership.toClaim.filter((object) => !inFiles.has(managedKey(object)))
   const interim = interimPolicies(steps, survey)
-  const touched = [...claimed, ...survey.changes.filter(({ action }) => action !== 'reorder')]
+  const touched = [...new Map([...claimed, ...survey.changes].map((each) => [managedKey(each), plain(each)])).values()]
   // Servers and settings have had their own dry runs.
-  for (const { kind, name } of new Map(touched.map((each) => [managedKey(each), each])).values()) {
+  for (const { kind, name } of touched) {
     if (kind !== 'group' && kind !== 'workflow') continue
     const declaration = declarations.get(managedKey({ kind, name }))
     const definition = kind === 'group' && declaration ? JSON.stringify(declaration.value) : undefined
@@ -79,7 +87,7 @@ export async function makePlan(
       client.call(managedClaim, { owner, objects: [{ kind, name, definition }], dryRun: true }),
     )
   }
-  for (const objects of batchesOf(touched.filter(({ kind }) => kind === 'server').map(plain)))
+  for (const objects of batchesOf(touched.filter(({ kind }) => kind === 'server')))
     await survey.attempt(String, () => client.call(managedClaim, { owner, objects, dryRun: true }))
   for (const step of steps)
     if (step.kind === 'settings' && step.isInterim)
@@ -95,7 +103,7 @@ export async function makePlan(
     prune,
     takeOver,
     declared,
-    changes: survey.changes,
+    changes: authentication && mayChangeSettings ? await withCallers(client, survey) : survey.changes,
     schedules: survey.schedules,
     pruned: toRemove.filter((object) => !isLeftover(object)),
     kept,
@@ -106,6 +114,19 @@ export async function makePlan(
     versions: survey.versions,
     settingsRevision: survey.settingsRevision,
   }
+}
+
+/** A change that only tunes a server affects nobody but the users whose processes end. */
+async function withCallers(client: Client, { changes, inner }: Survey): Promise<Change[]> {
+  const servers = new Set(
+    inner.flatMap(({ kind, name, changesAccess }) => (kind === 'server' && changesAccess ? name : [])),
+  )
+  const isAsked = ({ kind, name }: Change): boolean => kind === 'group' || (kind === 'server' && servers.has(name))
+  if (!changes.some(isAsked)) return changes
+  const callersOf = await readCallers(client)
+  return changes.map((change) =>
+    isAsked(change) ? { ...change, affects: callersOf(change.kind as 'server' | 'group', change.name) } : change,
+  )
 }
 
 async function claimsOf(client: Client): Promise<Claim[]> {

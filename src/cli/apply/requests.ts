@@ -10,7 +10,7 @@ export type Client = Pick<ApiClient, 'call'>
 
 type Page = { readonly limit: number; readonly after: string | undefined }
 
-async function allPages<Body extends { readonly next?: string | undefined }>(
+export async function allPages<Body extends { readonly next?: string | undefined }>(
   read: (page: Page) => Promise<Body>,
 ): Promise<Body[]> {
   const pages: Body[] = []

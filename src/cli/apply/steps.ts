@@ -20,11 +20,11 @@ export type SettingsMove = {
   readonly changedPolicies: readonly string[]
 }
 
-/** `wait` finishes what an earlier run has begun. */
+/** The waits finish what an earlier run has begun. */
 export type Move = {
   readonly kind: 'server' | 'workflow'
   readonly name: string
-  readonly action: 'add' | 'change' | 'remove' | 'wait'
+  readonly action: 'add' | 'change' | 'remove' | 'await-start' | 'await-rollout'
   /** False if it cannot change who reaches what. */
   readonly changesAccess: boolean
 }
@@ -78,7 +78,7 @@ export function orderSteps({ settings, groups, inner, namedGroups }: Moves): Ste
     ...narrowed,
     ...(changesIssuerEarly ? [...removals, ...write(withNewIssuer(settings, interim), true)] : []),
     ...workflows.filter(isGuard),
-    ...some('server', 'add', 'wait', 'change'),
+    ...some('server', 'add', 'await-start', 'await-rollout', 'change'),
     ...workflows.filter((step) => !isGuard(step)),
     ...(changesIssuerEarly ? [] : removals),
     ...groups.flatMap(({ name, after }) =>

@@ -1,39 +1,25 @@
 /** Compares each kind of declaration with the cluster, through reads and dry runs. */
 import { groupShow } from '../../features/clients/groups/operations.ts'
 import { isSettled, serverApply, serverList, serverUpdate } from '../../features/servers/management/operations.ts'
-import { changedPaths } from '../../features/servers/rollout/core/differences.ts'
-import type { UpdatePlan } from '../../features/servers/rollout/operations.ts'
 import { keyOf } from '../../features/settings/core/sections.ts'
 import { settingsShow, settingsUpdate } from '../../features/settings/operations.ts'
 import { workflowShow, workflowValidate } from '../../features/workflows/operations.ts'
-import {
-  isSetting,
-  objectOfSetting,
-  sectionOfObject,
-  type ManagedKind,
-  type ManagedObject,
-} from '../../model/managed.ts'
+import { isSetting, sectionOfObject, type ManagedKind, type ManagedObject } from '../../model/managed.ts'
 import { OperatingError, type ErrorCode } from '../../model/operating-error.ts'
 import { serverKeys, type KeyRule } from '../../model/server-keys.ts'
 import { isLostFile, nodeOfFile, type SettingSection } from '../../model/settings.ts'
 import { sameValue } from '../../std/same-value.ts'
-import { affectedText, type SettingChange } from '../printers/setting-changes.ts'
+import { keysBetween, settingChange, updateFields, type Change } from './change.ts'
 import { workflowProblemText, type Declaration } from './declarations.ts'
 import { problemsOf, type Findings } from './findings.ts'
 import { mergeSettings } from './merge-settings.ts'
 import { allGroups, allWorkflows, type Client } from './requests.ts'
 import type { GroupMove, Move, SettingsMove } from './steps.ts'
 
-/** One line of the plan, as `--json` prints it. */
-export type Change = ManagedObject & {
-  readonly action: 'add' | 'change' | 'remove' | 'reorder'
-  /** The keys whose values differ. */
-  readonly keys: readonly string[]
-  /** Whom it affects, in words. */
-  readonly affects: string | null
-  readonly notes: readonly string[]
-  /** Of a server's update. */
-  readonly plan?: UpdatePlan
+type Subject = {
+  readonly owner: string
+  readonly declared: readonly Declaration[]
+  readonly removed: readonly ManagedObject[]
 }
 
 export type Schedule = { readonly workflow: string; readonly runsAs: string | null }
@@ -55,10 +41,12 @@ export class Survey {
   settingsRevision = 0
   readonly #client: Client
   readonly #findings: Findings
+  readonly #dryRun: { readonly dryRun: true; readonly owner: string }
   readonly #declared: readonly Declaration[]
   readonly #removed: readonly ManagedObject[]
 
-  constructor(client: Client, findings: Findings, declared: readonly Declaration[], removed: readonly ManagedObject[]) {
+  constructor(client: Client, findings: Findings, { owner, declared, removed }: Subject) {
+    this.#dryRun = { dryRun: true, owner }
     this.#client = client
     this.#findings = findings
     this.#declared = declared
@@ -96,7 +84,7 @@ export class Survey {
     const locate = (message: string): string =>
       declared.find(({ kind, name }) => kind === 'section' && message.startsWith(name))?.locate(message) ?? message
     await this.attempt(locate, async () => {
-      const { changes, overridden, warnings } = await this.#client.call(settingsUpdate, { sections, dryRun: true })
+      const { changes, overridden, warnings } = await this.#client.call(settingsUpdate, { sections, ...this.#dryRun })
       for (const warning of warnings) this.#findings.warn(locate(warning))
       for (const each of declared) {
         const key = keyOf({ section: sectionOfObject(each), name: each.kind === 'section' ? null : each.name })
@@ -107,7 +95,7 @@ export class Survey {
       const changed = changes.filter(({ section, action }) => section === 'policies' && action === 'change')
       this.settings = { before, after, changedPolicies: changed.flatMap(({ name }) => name ?? []) }
       this.settingsRevision = revision
-      this.changes.push(...changes.map(settingChange))
+      this.changes.push(...changes.map((change) => settingChange(change, before, after)))
     })
   }
 
@@ -117,29 +105,23 @@ export class Survey {
     for (const declaration of this.#of('server'))
       await this.attempt(declaration.locate, async () => {
         const { name, locate, value } = declaration
-        const outcome = await this.#client.call(serverApply, { ...serverInput(declaration), dryRun: true })
+        const outcome = await this.#client.call(serverApply, { ...serverInput(declaration), ...this.#dryRun })
         const { action, plan, revision, defaults, warnings } = outcome
         for (const warning of warnings) this.#findings.warn(`server ${name}: ${warning}`)
         for (const group of [value['groups'] ?? []].flat() as string[]) this.namedGroups.add(group)
         if (revision === null) return void this.inFiles.add(declaration)
         this.versions.set(`server/${name}`, revision)
         if (plan?.problem) this.#findings.reject(locate(`no node could run it, because ${plan.problem}`), 'conflict')
-        const keys = plan?.changes.map(({ key }) => key) ?? []
+        const changesAccess = plan === null || !plan.changes.every(({ key }) => isTuning(key))
         const view = views.get(name)
         if (action !== 'none') {
           const notes = defaults.map(withKeysForFlags)
-          this.changes.push({
-            kind: 'server',
-            name,
-            action,
-            keys,
-            affects: usersOf(plan),
-            notes,
-            ...(plan && { plan }),
-          })
-          this.inner.push({ kind: 'server', name, action, changesAccess: action === 'add' || !keys.every(isTuning) })
-        } else if (view !== undefined && (['running', 'paused'].includes(view.rollout.status) || !isSettled(view)))
-          this.inner.push({ kind: 'server', name, action: 'wait', changesAccess: true })
+          this.changes.push({ kind: 'server', name, action, ...updateFields(plan), affects: null, notes })
+          this.inner.push({ kind: 'server', name, action, changesAccess })
+        } else if (view?.rollout.status === 'running' || view?.rollout.status === 'paused')
+          this.inner.push({ kind: 'server', name, action: 'await-rollout', changesAccess })
+        else if (view?.status === 'starting' || (view?.status === 'pending' && !isSettled(view)))
+          this.inner.push({ kind: 'server', name, action: 'await-start', changesAccess: false })
         if (action === 'none' && view?.status === 'failed')
           this.#findings.warn(`server ${name} matches its file, but does not start: ${view.problem}`)
         if (action === 'none' && view?.rollout.status === 'paused')
@@ -148,8 +130,9 @@ export class Survey {
     for (const { name } of this.#removed.filter(({ kind }) => kind === 'server')) {
       // Disabling a server ends the same processes as removing it.
       const stopped = await this.#client.call(serverUpdate, { name, disabled: true, dryRun: true }).catch(() => null)
+      const users = stopped?.plan?.users ?? 0
       const notes = stopped?.definition?.['volume'] ? ['its files stay'] : []
-      this.changes.push({ kind: 'server', name, action: 'remove', keys: [], affects: usersOf(stopped?.plan), notes })
+      this.changes.push({ kind: 'server', name, action: 'remove', keys: [], affects: null, notes, users })
       this.inner.push({ kind: 'server', name, action: 'remove', changesAccess: true })
     }
   }
@@ -176,10 +159,9 @@ export class Survey {
       if (shown?.source === 'file' || sameValue(before, after)) continue
       const action = before === null ? 'add' : after === null ? 'remove' : 'change'
       const keys = action === 'change' ? keysBetween(before, after) : []
-      const affects = shown === undefined ? null : `clients of ${shown.path}`
       this.versions.set(`group/${name}`, shown?.revision ?? 0)
       this.groups.push({ name, before, after })
-      this.changes.push({ kind: 'group', name, action, keys, affects, notes: [] })
+      this.changes.push({ kind: 'group', name, action, keys, affects: null, notes: [] })
     }
   }
 
@@ -224,17 +206,6 @@ export function serverInput({ name, value: { state, ...entry } }: Declaration): 
 
 type ServerInput = { name: string; entry: Record<string, unknown>; state: 'stateless' | 'stateful' | undefined }
 
-function settingChange(change: SettingChange): Change {
-  const affects = affectedText(change)
-  return {
-    ...objectOfSetting(change),
-    action: change.action,
-    keys: change.keys,
-    affects: affects === '-' ? null : affects,
-    notes: [],
-  }
-}
-
 function overriddenBy(files: readonly string[]): string {
   const lost = files.find(isLostFile)
   if (lost === undefined)
@@ -243,18 +214,9 @@ function overriddenBy(files: readonly string[]): string {
   return `the lost file of ${node} had another value, which still wins; run "quorate config adopt --node ${node}" to store it, or add --discard to end it`
 }
 
-function usersOf(plan: UpdatePlan | null | undefined): string | null {
-  const users = plan?.users ?? 0
-  return users === 0 ? null : users === 1 ? '1 user, whose process ends' : `${users} users, whose processes end`
-}
-
 function isTuning(key: string): boolean {
   const rules: Readonly<Record<string, KeyRule | undefined>> = serverKeys
   return rules[key.split('.')[0] ?? '']?.trust === 'tuning'
-}
-
-function keysBetween(before: unknown, after: unknown): string[] {
-  return changedPaths(before, after).map((path) => path.join('.'))
 }
 
 /** The node's notes name the flags of `server add`. */

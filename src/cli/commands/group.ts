@@ -101,6 +101,7 @@ async function show({ terminal, client, options }: Invocation, name: string): Pr
 
 async function remove({ terminal, client, options }: Invocation, name: string): Promise<void> {
   const result = await client.call(groupDelete, { name })
+  for (const warning of result.warnings ?? []) warn(terminal, warning)
   if (options.json === true) printJson(terminal, result)
   else say(terminal, `deleted group ${name}`)
 }

@@ -21,6 +21,7 @@ import {
 import type { LogLine } from '../../features/servers/management/operations.ts'
 import { namesLoopback } from '../../model/hosts.ts'
 import { serverFreeNames } from '../../features/security/trust/operations.ts'
+import { isEditWarning } from '../../model/managed.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { pause } from '../../std/pause.ts'
 import {
@@ -220,7 +221,9 @@ async function enable(invocation: Invocation): Promise<void> {
 }
 
 async function disable(invocation: Invocation): Promise<void> {
-  report(invocation, 'disabled', await invocation.client.call(serverUpdate, { name: invocation.name, disabled: true }))
+  const disabled = await invocation.client.call(serverUpdate, { name: invocation.name, disabled: true })
+  for (const warning of disabled.warnings?.filter(isEditWarning) ?? []) warn(invocation.terminal, warning)
+  report(invocation, 'disabled', disabled)
 }
 
 async function restart(invocation: Invocation): Promise<void> {
@@ -238,7 +241,9 @@ async function restart(invocation: Invocation): Promise<void> {
 }
 
 async function remove(invocation: Invocation): Promise<void> {
-  report(invocation, 'removed', await invocation.client.call(serverRemove, { name: invocation.name }))
+  const removed = await invocation.client.call(serverRemove, { name: invocation.name })
+  for (const warning of removed.warnings ?? []) warn(invocation.terminal, warning)
+  report(invocation, 'removed', removed)
 }
 
 async function freeNames({ terminal, client, options, name }: Invocation): Promise<void> {

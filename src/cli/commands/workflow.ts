@@ -50,6 +50,7 @@ export function addWorkflow(program: Command, context: CommandContext): void {
     (name: string, options: NodeOptions) =>
       remote(options, async (client) => {
         const result = await client.call(operations.workflowDelete, { name })
+        for (const warning of result.warnings ?? []) warn(terminal, warning)
         if (options.json === true) printJson(terminal, result)
         else say(terminal, `deleted workflow ${name}`)
       }),

@@ -1,9 +1,8 @@
 /** Prints what `apply` would change. */
 import { createColors } from 'picocolors'
-import type { UpdatePlan } from '../../features/servers/rollout/operations.ts'
 import type { ManagedObject } from '../../model/managed.ts'
 import type { Plan } from '../apply/plan.ts'
-import type { Change } from '../apply/survey.ts'
+import type { Change, KeyChange } from '../apply/change.ts'
 import { hasColour, oneLine, say, writeStyled, type Terminal } from './terminal.ts'
 
 const signs = { add: ['+', 'green'], change: ['~', 'yellow'], reorder: ['~', 'yellow'], remove: ['-', 'red'] } as const
@@ -50,23 +49,26 @@ export function objectText({ kind, name }: ManagedObject): string {
   return kind === 'section' ? name : `${kind} ${name}`
 }
 
-function detailsOf({ keys, plan, affects, notes }: Change): string[] {
+function detailsOf({ keys, rollout, users = 0, affects, notes }: Change): string[] {
   return [
-    ...(plan === undefined ? keys : updateLines(plan)),
+    ...keys.map(keyText),
+    ...(rollout === undefined ? [] : [rolloutText(rollout)]),
     ...notes,
+    ...(users === 0 ? [] : [users === 1 ? "ends 1 user's process" : `ends ${users} users' processes`]),
     ...(affects === null ? [] : [`affects ${affects}`]),
   ]
 }
 
-function updateLines({ changes, strategy, ...nodes }: UpdatePlan): string[] {
-  const text = (value: unknown): string => (value === null ? '(unset)' : JSON.stringify(value))
+function keyText({ key, from, to }: KeyChange): string {
+  const [before, after] = [from, to].map((value) => (value === null ? '(unset)' : JSON.stringify(value)))
+  return before === after ? `${key}: changes, and is not shown` : `${key}: ${before} -> ${after}`
+}
+
+function rolloutText({ strategy, ...nodes }: NonNullable<Change['rollout']>): string {
   const actions = (['start', 'replace', 'stop'] as const).flatMap((action) =>
     nodes[action].length === 0 ? [] : `${action} on ${nodes[action].join(' ')}`,
   )
-  return [
-    ...changes.map(({ key, from, to }) => `${key}: ${text(from)} -> ${text(to)}`),
-    strategy === 'none' ? 'replaces no process' : `${strategies[strategy]}: ${actions.join(', ')}`,
-  ]
+  return strategy === 'none' ? 'replaces no process' : `${strategies[strategy]}: ${actions.join(', ')}`
 }
 
 function summaryOf(changes: readonly Change[]): string {

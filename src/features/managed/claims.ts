@@ -70,7 +70,7 @@ export function handleClaims(operations: OperationRegistry, { state, exists, aut
 }
 
 /** The operations that can create an object. Those of the settings name none, and can create any. */
-export const creatingOperations: ReadonlyMap<string, ManagedKind | 'settings'> = new Map([
+const creatingOperations: ReadonlyMap<string, ManagedKind | 'settings'> = new Map([
   ['server.add', 'server'],
   ['server.apply', 'server'],
   ['group.apply', 'group'],

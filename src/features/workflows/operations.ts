@@ -82,7 +82,7 @@ export const workflowDelete = defineOperation({
   method: 'DELETE',
   path: '/v1/workflows/{name}',
   input: z.strictObject({ name }),
-  output: z.object({ deleted: z.boolean() }),
+  output: z.object({ deleted: z.boolean(), warnings: z.array(z.string()).optional() }),
   permission: 'operate',
   mutates: true,
 })

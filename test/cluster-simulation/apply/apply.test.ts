@@ -36,10 +36,12 @@ it('creates everything, and then writes nothing', () =>
     expect(second).toMatchObject({ changes: [], writes: [], warnings: [] })
     expect(second.plan.schedules).toEqual(first.plan.schedules)
 
+    await keyOf(cluster, 'ada', 'reader')
+    await keyOf(cluster, 'watcher', 'viewer')
     const rotated = { mcpServers: { notes: { command: 'notes', env: { TOKEN: 'second-secret' } } } }
     await cluster.admin('POST /tools/notes__read/call', { arguments: {} })
     const { plan } = await apply(cluster, rotated)
-    expect(plan.changes).toMatchObject([{ keys: ['env.TOKEN'], affects: '1 user, whose process ends' }])
+    expect(plan.changes).toMatchObject([{ keys: [{ key: 'env.TOKEN' }], users: 1, affects: 'ada, admin, other' }])
     expect(JSON.stringify(plan.changes)).not.toContain('-secret')
   }))
 
@@ -79,7 +81,9 @@ it('finishes after an interruption at any write, and can then prune all that it 
       for (const files of [[keep, team, nightly], [keep, changed], [keep]]) {
         let count = 0
         const afterWrite = () => (count += 1) === writes && Promise.reject((wasInterrupted = true))
-        await apply(cluster, files, { prune: true, afterWrite }).catch((error) => expect(error).toBe(true))
+        await apply(cluster, files, { prune: true, afterWrite }).catch(
+          (error) => error === true || Promise.reject(error),
+        )
         await apply(cluster, files, { prune: true })
         expect((await apply(cluster, files, { prune: true })).writes).toEqual([])
         expect(await exported(cluster)).not.toContain(':next')
@@ -112,6 +116,26 @@ it('prunes only what it has made for this owner', () =>
     expect(plan.kept).toMatchObject([{ name: 'earlier', prunable: false }])
     expect((await apply(cluster, keep, { prune: true, takeOver: true })).changes).toEqual(['remove server earlier'])
     expect(await namesOf(cluster)).toEqual(['keep', 'theirs'])
+  }))
+
+it('warns of a change by hand, which the next run undoes', () =>
+  simulate(one, async (cluster) => {
+    await apply(cluster, [team, nightly])
+    const edits = [
+      await cluster.admin('PATCH /servers/notes', { timeoutMs: 5000 }),
+      await cluster.admin('PUT /groups/reading', { include: ['notes__*'] }),
+      await cluster.admin('DELETE /workflows/nightly'),
+      await cluster.admin('PUT /settings/auth.roles', { reader: { tools: ['*'] } }),
+    ]
+    for (const { warnings } of edits) expect(warnings).toContainEqual(expect.stringContaining('is managed by "team"'))
+    const { changes, warnings } = await apply(cluster, [team, nightly])
+    expect(changes).toEqual([
+      'change role reader',
+      'change server notes',
+      'change group reading',
+      'add workflow nightly',
+    ])
+    expect(warnings).toEqual([])
   }))
 
 it('does not take a server for its own that a person has added after an interruption', () =>
@@ -231,7 +255,7 @@ it('exports no secret, and what it exports makes no difference', () =>
 
     const edited = (from: string, to: string) => apply(cluster, text.replace(from, to), { onlyCompares: true })
     const { plan } = await edited('- --token', '- --verbose\n      - --token')
-    expect(plan.changes).toMatchObject([{ name: 'secret', keys: ['args'] }])
+    expect(plan.changes).toMatchObject([{ name: 'secret', keys: [{ key: 'args' }] }])
     await expect(edited('- --token', '- --name')).rejects.toThrow('args[1]: is a placeholder')
     await expect(edited('url: "[stored]"\n    headers', 'url: https://other.example.org\n    headers')).rejects.toThrow(
       'headers.X-Key: [stored] cannot keep a secret whose destination changes',

@@ -84,7 +84,7 @@ export const groupDelete = defineOperation({
   method: 'DELETE',
   path: '/v1/groups/{name}',
   input: z.strictObject({ name }),
-  output: z.object({ name: z.string() }),
+  output: z.object({ name: z.string(), warnings: z.array(z.string()).optional() }),
   permission: 'operate',
   mutates: true,
 })

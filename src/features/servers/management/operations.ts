@@ -306,7 +306,7 @@ export const serverRemove = defineOperation({
   method: 'DELETE',
   path: '/v1/servers/{name}',
   input: named,
-  output: z.object({ name: z.string(), removed: z.boolean() }),
+  output: z.object({ name: z.string(), removed: z.boolean(), warnings: z.array(z.string()).optional() }),
   permission: 'operate',
   mutates: true,
   idempotencyKey: true,

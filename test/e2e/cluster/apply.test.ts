@@ -1,0 +1,63 @@
+import { execFile } from 'node:child_process'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import { afterAll, beforeAll, expect, it } from 'vitest'
+import { startLocalCluster, type LocalCluster } from '../../../scripts/lib/local-cluster.ts'
+import { builtCli } from '../../../scripts/lib/node-process.ts'
+import { fixture } from '../server-api.ts'
+
+const folder = mkdtempSync(path.join(tmpdir(), 'quorate-apply-'))
+let cluster: LocalCluster
+
+beforeAll(async () => {
+  cluster = await startLocalCluster({ nodes: 1, config: { registry: { allowCommands: true } } })
+}, 120_000)
+
+afterAll(async () => {
+  await cluster?.stop()
+  rmSync(folder, { recursive: true })
+})
+
+const quorate = (...args: string[]) =>
+  new Promise<{ code: unknown; stdout: string; stderr: string }>((resolve) =>
+    execFile(process.execPath, [builtCli, '--url', cluster.nodes[0].url, ...args], (error, stdout, stderr) =>
+      resolve({ code: error?.code ?? 0, stdout, stderr }),
+    ),
+  )
+
+function apply(mcpServers: object, ...flags: string[]) {
+  const file = path.join(folder, 'team.json')
+  writeFileSync(file, JSON.stringify({ mcpServers, groups: { all: { include: ['*'] } } }))
+  return quorate('apply', file, ...flags)
+}
+
+it('checks, applies, exports, and fails after a rollback', { timeout: 120_000 }, async () => {
+  const echo = { ...fixture('echo'), rollout: { healthyMs: 100 } }
+  expect(await apply({ echo }, '--check')).toMatchObject({
+    code: 1,
+    stdout: expect.stringContaining('+ add server echo'),
+  })
+  expect(await apply({ echo: { ...echo, timeoutMs: 'soon' } })).toMatchObject({ code: 2, stdout: '' })
+  expect(JSON.parse((await apply({ echo }, '--json')).stdout)).toMatchObject({ owner: 'team.json', applied: true })
+
+  const failed = await apply({ echo: { ...echo, args: ['-e', 'process.exit(2)'] } })
+  expect(failed).toMatchObject({ code: 1, stderr: expect.stringContaining('server echo is back at version 1') })
+
+  const exported = path.join(folder, 'exported.yaml')
+  writeFileSync(exported, (await quorate('export')).stdout)
+  expect(await quorate('apply', exported, '--check')).toMatchObject({ code: 0, stdout: 'no changes\n' })
+})
+
+it('prunes only with consent, and keeps the volume', { timeout: 120_000 }, async () => {
+  const notes = { ...fixture('volume-server'), volume: true }
+  const run = (tool: string, code: string) =>
+    quorate('tool', 'call', `notes__${tool}`, '--args', JSON.stringify({ code }))
+  await apply({ notes }, '--prune', '--yes')
+  await run('write', 'fs.writeFileSync(dir + "/note", "kept")')
+
+  expect(await apply({}, '--prune')).toMatchObject({ code: 1, stderr: expect.stringContaining('add --yes') })
+  expect(await apply({}, '--prune', '--yes')).toMatchObject({ code: 0, stderr: 'removed server notes\n' })
+  expect((await apply({ notes })).stdout).toContain('+ add server notes')
+  expect((await run('read', 'return fs.readFileSync(dir + "/note", "utf8")')).stdout).toContain('kept')
+})
