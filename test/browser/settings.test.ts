@@ -1,8 +1,13 @@
+import { execFile } from 'node:child_process'
+import { writeFileSync } from 'node:fs'
+import path from 'node:path'
+import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
+import { builtCli } from '../../scripts/lib/node-process.ts'
 import { waitFor } from '../wait.ts'
-import { button, card, expectAccessible, expectText, open, row } from './browser.ts'
-import { keyOf, request, sql } from './cluster.ts'
+import { button, card, expectAccessible, expectText, link, open, row } from './browser.ts'
+import { keyOf, request, sandbox, sql } from './cluster.ts'
 
 const markup = '<img src="x" onerror="document.title=1"><b>bold</b>'
 let cluster, url
@@ -57,4 +62,46 @@ it('lists what the rotation of a leaked key has ended', async () => {
   await page.getByLabel('The key has leaked').check()
   await button(page.getByRole('dialog'), 'Rotate').click()
   await expectText(page.locator('main'), /Ended: .*eve/)
+})
+
+it('warns before each change of what apply manages, and of nothing else', async () => {
+  const files = {
+    'team.json': {
+      mcpServers: { orders: { ...sql, state: 'stateless' } },
+      groups: { support: { instructions: 'Orders' } },
+    },
+    'nightly.json': { name: 'nightly', steps: { sales: { tool: 'sql__sales_report' } } },
+  }
+  for (const [name, content] of Object.entries(files)) writeFileSync(path.join(sandbox, name), JSON.stringify(content))
+  const env = { QUORATE_URL: url, QUORATE_API_KEY: keyOf('admin') }
+  await promisify(execFile)(process.execPath, [builtCli, 'apply', ...Object.keys(files), '--owner', markup], {
+    cwd: sandbox,
+    env,
+  })
+  const page = await visit('servers', 'operator')
+  const dialog = page.getByRole('dialog')
+  const warning = (kind: string) => `manages this ${kind} for the owner ${markup}. The next apply will undo`
+  const changes = [
+    ['server', 'orders', ['Edit', 'Scale', 'Disable', 'Remove']],
+    ['group', 'support', ['Edit', 'Delete']],
+    ['workflow', 'nightly', ['Delete']],
+  ] as const
+  for (const [kind, name, labels] of changes) {
+    await page.goto(`${url}/#/${kind}s/${name}`)
+    await expectText(page.locator('h1'), name)
+    for (const label of labels) {
+      await button(page, label).click()
+      await expectText(dialog, warning(kind))
+      if (label === 'Remove') await expectAccessible(page, 'managed')
+      await button(dialog, 'Close').click()
+    }
+  }
+  await link(page, 'Edit').click()
+  await expectText(page.locator('main'), warning('workflow'))
+
+  await api('groups/by-hand', 'PUT', { instructions: 'Orders' })
+  await page.goto(`${url}/#/groups/by-hand`)
+  await Promise.all([page.waitForResponse(/v1\/managed/), button(page, 'Delete').click()])
+  await expectText(dialog, 'cannot be undone')
+  expect(await dialog.innerText()).not.toContain('manages')
 })

@@ -16,6 +16,7 @@ import type * as groups from '../../features/clients/groups/operations.ts'
 import type * as history from '../../features/observability/history/operations.ts'
 import type * as invitations from '../../features/security/invitations/operations.ts'
 import type * as kv from '../../features/kv/operations.ts'
+import type * as managed from '../../features/managed/operations.ts'
 import type * as membership from '../../features/cluster/membership/operations.ts'
 import type * as monitoring from '../../features/observability/status/operations.ts'
 import type { Result } from '../../operations/operation.ts'
@@ -108,6 +109,7 @@ export const operations = {
   'node.remove': route<typeof membership.nodeRemove>('DELETE', '/v1/nodes/{id}'),
   'node.logs': route<typeof logs.nodeLogs>('GET', '/v1/nodes/{id}/logs'),
   'node.undrain': route<typeof membership.nodeUndrain>('DELETE', '/v1/nodes/{id}/drain'),
+  'managed.list': route<typeof managed.managedList>('GET', '/v1/managed'),
   'policy.list': route<typeof policies.policyList>('GET', '/v1/policies'),
   'prompt.get': route<typeof resources.promptGet>('POST', '/v1/prompts/{name}/get'),
   'prompt.list': route<typeof tools.promptList>('GET', '/v1/prompts'),

@@ -9,6 +9,7 @@ import { basePath } from '../../client/storage.ts'
 import { Editor, type Finding } from '../../components/editor.tsx'
 import { ActionButton, Dialog, DialogButton, Field, toast, type FormValues } from '../../components/forms.tsx'
 import { Card, Code, Facts, Page, Tags } from '../../components/layout.tsx'
+import { ManagedNotice } from '../../components/managed.tsx'
 import { Badge, Empty, Loaded, Notice } from '../../components/status.tsx'
 import { CursorPager, PagedTable, pageSize, Table } from '../../components/table.tsx'
 import { plural } from '../../core/format.ts'
@@ -87,6 +88,7 @@ export function GroupPage({ id: name }: { id: string }): VNode {
           done="Group deleted"
           onDone={() => location.assign(link('groups'))}
         >
+          <ManagedNotice kind="group" name={name} />
           Clients of {data.path} lose the tools that this definition gives them. This cannot be undone.
         </ActionButton>
       )}
@@ -187,6 +189,7 @@ function GroupDialog({ group }: { group?: Group }): VNode {
       isEdited={text !== before}
       onSubmit={save}
     >
+      {group && <ManagedNotice kind="group" name={group.name} />}
       {group === undefined && (
         <Field label="Name" hint="Clients connect to /mcp/group/NAME.">
           <input name="name" required />

@@ -9,6 +9,7 @@ import { identity } from '../../client/session.ts'
 import { Editor, type Finding } from '../../components/editor.tsx'
 import { Form, toast } from '../../components/forms.tsx'
 import { Card, Code } from '../../components/layout.tsx'
+import { ManagedNotice } from '../../components/managed.tsx'
 import { Badge, ErrorNotice, Notice, RefreshFailure } from '../../components/status.tsx'
 import { plural } from '../../core/format.ts'
 import { locate, nameIn } from '../../core/workflow-text.ts'
@@ -73,6 +74,7 @@ export function WorkflowEditor({ stored }: { stored?: Stored }): VNode {
   const isOutdated = draft.digest !== current.digest && !action.isBusy
   return (
     <>
+      {stored && <ManagedNotice kind="workflow" name={stored.name} />}
       {isOutdated && (
         <Notice tone="warn" actions={choices}>
           Someone saved version {stored?.version} after you began. If you keep your text, saving it replaces their

@@ -2,6 +2,7 @@
 import type { VNode } from 'preact'
 import { ActionButton, toast } from '../../components/forms.tsx'
 import { Card, Code, Page, Tags } from '../../components/layout.tsx'
+import { ManagedNotice } from '../../components/managed.tsx'
 import { SchemaForm } from '../../components/schema-form.tsx'
 import { Badge, Empty, Loaded, Notice } from '../../components/status.tsx'
 import { CursorPager, pageSize, Table } from '../../components/table.tsx'
@@ -187,6 +188,7 @@ function WorkflowActions({ workflow: { name, schedule } }: { workflow: Workflow 
         done="Workflow deleted"
         onDone={() => location.assign(link('workflows'))}
       >
+        <ManagedNotice kind="workflow" name={name} />
         The definition and its schedule are deleted. Runs that have started continue. This cannot be undone.
       </ActionButton>
     </>

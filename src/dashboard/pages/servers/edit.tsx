@@ -8,6 +8,7 @@ import { useAction } from '../../client/query.ts'
 import { Editor } from '../../components/editor.tsx'
 import { Dialog, DialogButton, Field, Segments, toast } from '../../components/forms.tsx'
 import { Facts } from '../../components/layout.tsx'
+import { ManagedNotice } from '../../components/managed.tsx'
 import { ErrorNotice, Notice } from '../../components/status.tsx'
 import { Table } from '../../components/table.tsx'
 import { printJson, type JsonObject } from '../../core/json.ts'
@@ -163,6 +164,7 @@ function ChangeDialog({ server, title, label, draft, isEdited, send, children }:
       submitsOnOpen={draft === undefined}
       onSubmit={submit}
     >
+      <ManagedNotice kind="server" name={server.name} />
       {children}
       <div class="stack" aria-live="polite">
         {shown && <Plan {...shown} />}

@@ -2,6 +2,7 @@
 import type { VNode } from 'preact'
 import type { Server } from '../../client/operations.ts'
 import { ActionButton } from '../../components/forms.tsx'
+import { ManagedNotice } from '../../components/managed.tsx'
 import { Notice } from '../../components/status.tsx'
 import { plural } from '../../core/format.ts'
 
@@ -31,6 +32,7 @@ export function RefusalNotice({ server: { name, refusals } }: { server: Server }
       variant="primary"
       done="Allowed"
     >
+      <ManagedNotice kind="server" name={name} />
       <p>The server can send what it sees to every host that you allow. It restarts as a new version.</p>
       {allowable.map((each) => {
         const key = `${each.kind} ${each.host ?? each.path}`

@@ -2,6 +2,7 @@
 import type { VNode } from 'preact'
 import { ActionButton } from '../../components/forms.tsx'
 import { Card, Code, Facts, Page } from '../../components/layout.tsx'
+import { ManagedNotice } from '../../components/managed.tsx'
 import { MetricCharts } from '../../components/metric-charts.tsx'
 import { Badge, Empty, Loaded, Notice, RefreshFailure } from '../../components/status.tsx'
 import { Table } from '../../components/table.tsx'
@@ -186,6 +187,7 @@ function ServerActions({ server }: { server: ServerDetail }): VNode {
           variant="primary"
           done="Server enabled"
         >
+          <ManagedNotice kind="server" name={name} />
           The server starts, and clients see its tools.
         </ActionButton>
       )}
@@ -208,6 +210,7 @@ function ServerActions({ server }: { server: ServerDetail }): VNode {
             variant="danger"
             done="Server disabled"
           >
+            <ManagedNotice kind="server" name={name} />
             Every replica stops, and clients lose its tools until you enable it again.
           </ActionButton>
         </>
@@ -222,6 +225,7 @@ function ServerActions({ server }: { server: ServerDetail }): VNode {
           done="Server removed"
           onDone={() => location.assign(link('servers'))}
         >
+          <ManagedNotice kind="server" name={name} />
           Every replica stops and the definition is deleted. This cannot be undone.
         </ActionButton>
       )}
