@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { simulate } from '../world/cluster.ts'
+import { archiveOf, simulate } from '../world/cluster.ts'
 import { apply, exported } from './applying.ts'
 
 const notes = () => ({ tools: { read: () => 'read', write: () => 'written' } })
@@ -260,6 +260,52 @@ it('exports no secret, and what it exports makes no difference', () =>
     await expect(edited('url: "[stored]"\n    headers', 'url: https://other.example.org\n    headers')).rejects.toThrow(
       'headers.X-Key: [stored] cannot keep a secret whose destination changes',
     )
+  }))
+
+it('finds no difference after applying any form of a server, also in its export', () =>
+  simulate({ ...one, config: { registry } }, async (cluster) => {
+    const headers = { 'content-type': 'application/octet-stream' }
+    const { digest } = await cluster.admin('POST /packages', archiveOf({ release: 'one' }), { headers })
+    const forms = [
+      { command: 'npx -y notes', package: false },
+      { command: ['npx', '-y', 'notes@1.0.0'], type: 'stdio', timeout: 30 },
+      { command: 'notes', package: { upload: digest } },
+      { command: 'notes', timeoutMs: null, env: { EMPTY: '', NONE: null, ON: true }, args: [8080] },
+      { command: 'notes', placement: { replicas: null }, isolation: 'session' },
+      { command: 'notes', placement: { exclusive: true }, sandbox: false },
+      { command: 'notes', env: { API: 'https://api.example.org' }, sandbox: { allowHosts: ['other.example.org'] } },
+      { command: 'notes', isolation: 'principal', metadata: { token: 'hidden' }, groups: ['g'] },
+      { command: 'notes', env: { OWN: '${personal:key}' } },
+      { endpoints: [{ url: 'https://a.example.org/mcp?key=hidden' }, { url: 'https://b.example.org/mcp' }] },
+      { url: 'https://a.example.org/${REGION:-eu}', oauth: { clientId: 'id', clientSecret: 'hidden' } },
+    ]
+    for (const form of forms) {
+      const files = { mcpServers: { changed: { ...form, disabled: true }, [`new${forms.indexOf(form)}`]: { ...form, disabled: true } } }
+      await apply(cluster, files, { prune: true })
+      expect((await apply(cluster, files)).writes, JSON.stringify(form)).toEqual([])
+      const text = await exported(cluster)
+      expect([text.includes('changed:'), text.includes('hidden')]).toEqual([true, false])
+      expect((await apply(cluster, text)).plan.changes).toEqual([])
+    }
+    const wrong = { mcpServers: { each: { command: 'notes', timeoutMs: '5000' } } }
+    await expect(apply(cluster, wrong)).rejects.toThrow(/team.yaml:4: mcpServers.each.timeoutMs: .*remove the quotes/)
+  }))
+
+it('replaces the issuer and its client while servers come and go', () =>
+  simulate(one, async (cluster) => {
+    const filesOf = (name: string) => ({
+      mcpServers: { [name]: { command: 'notes' } },
+      auth: {
+        roles: { [name]: { tools: [`${name}__*`] } },
+        jwt: { issuer: `https://${name}.example.org`, audience: 'quorate', defaultRoles: [name] },
+        login: { clientId: 'id', clientSecret: 'hidden' },
+      },
+    })
+    await apply(cluster, filesOf('old'))
+    const { warnings } = await apply(cluster, filesOf('new'), { prune: true })
+    const text = await exported(cluster)
+    expect([warnings, /hidden|old/.test(text)]).toEqual([[], false])
+    for (const files of [filesOf('new'), text]) expect((await apply(cluster, files, { prune: true })).writes).toEqual([])
   }))
 
 it('exports what a new cluster takes', async () => {
