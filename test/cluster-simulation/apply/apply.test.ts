@@ -280,7 +280,12 @@ it('finds no difference after applying any form of a server, also in its export'
       { url: 'https://a.example.org/${REGION:-eu}', oauth: { clientId: 'id', clientSecret: 'hidden' } },
     ]
     for (const form of forms) {
-      const files = { mcpServers: { changed: { ...form, disabled: true }, [`new${forms.indexOf(form)}`]: { ...form, disabled: true } } }
+      const files = {
+        mcpServers: {
+          changed: { ...form, disabled: true },
+          [`new${forms.indexOf(form)}`]: { ...form, disabled: true },
+        },
+      }
       await apply(cluster, files, { prune: true })
       expect((await apply(cluster, files)).writes, JSON.stringify(form)).toEqual([])
       const text = await exported(cluster)
@@ -305,7 +310,8 @@ it('replaces the issuer and its client while servers come and go', () =>
     const { warnings } = await apply(cluster, filesOf('new'), { prune: true })
     const text = await exported(cluster)
     expect([warnings, /hidden|old/.test(text)]).toEqual([[], false])
-    for (const files of [filesOf('new'), text]) expect((await apply(cluster, files, { prune: true })).writes).toEqual([])
+    for (const files of [filesOf('new'), text])
+      expect((await apply(cluster, files, { prune: true })).writes).toEqual([])
   }))
 
 it('exports what a new cluster takes', async () => {
