@@ -71,6 +71,20 @@ it.each([
   }, options),
 )
 
+it('does not call a setting lost that other files have, while the replaced node is awaited', () =>
+  play(
+    async (cluster, team) => {
+      const n1 = cluster.machine('n1')
+      await cluster.time.sleep(2000)
+      await team.reload(n1, (file) => (file.auth.roles = { analyst, guest: {} }))
+      n1.cutPower()
+      const replace = () => cluster.send(adminKey, 'POST /nodes/n1/replace', {})
+      await cluster.waitFor('the replacement', async () => (await replace()).status === 200)
+      expect(await team.warnings()).toMatch(/lost file of n1 has these settings, which still apply: auth.roles.guest;/)
+    },
+    { configure: ({ config }) => declare(config) },
+  ))
+
 it('adopts the file of a node that is down, and discards a lost one on request', () =>
   play(async (cluster, team) => {
     await cluster.time.sleep(2000)
@@ -88,6 +102,17 @@ it('adopts the file of a node that is down, and discards a lost one on request',
     const { warnings } = await cluster.admin('POST /settings/adopt', { node: 'n1' })
     expect(warnings).toEqual(['node n1 does not answer, so its alerts and llm were not adopted'])
     expect([await team.origins(), await team.allowed()]).toEqual([all('stored'), 'ada read, bob read'])
+  }, onlyInN1))
+
+it("does not warn of a former member's policy that is stored too", () =>
+  play(async (cluster, team) => {
+    await cluster.time.sleep(2000)
+    await cluster.admin('POST /settings/adopt', { node: 'n1' })
+    cluster.machines.shift().kill()
+    await cluster.waitFor('the removal', async () => (await cluster.send(adminKey, 'DELETE /nodes/n1')).status === 200)
+    await cluster.time.sleep(3000)
+    expect(await team.warnings()).not.toMatch(/polic|role/)
+    await expectInForce(cluster, team)
   }, onlyInN1))
 
 it("names what a node's removal takes away, and then the keys whose role is gone", () =>

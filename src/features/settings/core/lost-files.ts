@@ -38,9 +38,10 @@ export function fileToKeep(
 export function stillNeeded(files: readonly DeclaredFile[], file: string, substitutes: Substitutes): Setting[] {
   const byKey = filesByKey(files)
   return winnersOf(files, file).filter((setting) => {
-    const next = byKey.get(keyOf(setting))?.at(-2)
-    if (next !== undefined && !sameValue(next.value, setting.value)) return true
-    return !substitutes.isStored(setting) && (next === undefined || !substitutes.isCurrent(next.file))
+    const older = byKey.get(keyOf(setting))?.slice(0, -1) ?? []
+    const equal = older.slice(older.findLastIndex(({ value }) => !sameValue(value, setting.value)) + 1)
+    if (older.length > 0 && equal.length === 0) return true
+    return !substitutes.isStored(setting) && !equal.some((version) => substitutes.isCurrent(version.file))
   })
 }
 
