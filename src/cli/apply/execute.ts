@@ -1,6 +1,7 @@
 /** Takes the steps of a plan. Each write holds only if its object is still as the plan has seen it. */
 import { groupApply, groupDelete } from '../../features/clients/groups/operations.ts'
 import { managedClaim, managedList, managedRelease } from '../../features/managed/operations.ts'
+import { policyList } from '../../features/security/policies/operations.ts'
 import { serverApply, serverRemove } from '../../features/servers/management/operations.ts'
 import { settingsUpdate } from '../../features/settings/operations.ts'
 import { workflowApply, workflowDelete } from '../../features/workflows/operations.ts'
@@ -57,6 +58,7 @@ export class Execution {
       }
     await this.#awaitStarts()
     for (const objects of batchesOf(toRelease)) await client.call(managedRelease, { owner, objects })
+    if (steps.length > 0) await this.#warnOfRules()
     if (this.#failures.length > 0)
       throw new OperatingError('server-failed', `all changes were made, but ${this.#failures.join('; and ')}`)
   }
@@ -140,6 +142,17 @@ export class Execution {
         if (!(error instanceof OperatingError) || error.code !== 'server-failed') throw error
         this.#failures.push(error.message)
       })
+  }
+
+  /** A mistyped restriction protects nothing. The cluster can tell only now, when the run's servers and groups exist. */
+  async #warnOfRules(): Promise<void> {
+    const { client, warn } = this.#ports
+    try {
+      for (const warning of (await client.call(policyList, {})).warnings) warn(warning)
+    } catch (error) {
+      if (!(error instanceof OperatingError)) throw error
+      if (error.code !== 'denied') warn(`all changes were made, but the rules were not examined: ${error.message}`)
+    }
   }
 
   #reportStop(remaining: number): void {

@@ -174,6 +174,10 @@ export class Survey {
         const isSame = shown !== undefined && sameValue(shown.definition, JSON.parse(JSON.stringify(value)))
         const runsAs = isSame ? (shown.schedule?.runsAs ?? null) : principal
         if (value['schedule'] !== undefined) this.schedules.push({ workflow: name, runsAs })
+        if (value['schedule'] !== undefined && shown?.schedule?.paused)
+          this.#findings.warn(
+            `the schedule of workflow ${name} is paused, and apply leaves it so; start it with "quorate workflow resume ${name}"`,
+          )
         if (isSame) return
         const checked = await this.#client.call(workflowValidate, { name, definition })
         for (const problem of checked.problems) this.#findings.reject(locate(workflowProblemText(problem)))

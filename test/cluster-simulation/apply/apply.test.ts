@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { archiveOf, simulate } from '../world/cluster.ts'
+import { archiveOf, restoreBackup, simulate } from '../world/cluster.ts'
 import { apply, exported } from './applying.ts'
 
 const notes = () => ({ tools: { read: () => 'read', write: () => 'written' } })
@@ -43,6 +43,28 @@ it('creates everything, and then writes nothing', () =>
     const { plan } = await apply(cluster, rotated)
     expect(plan.changes).toMatchObject([{ keys: [{ key: 'env.TOKEN' }], users: 1, affects: 'ada, admin, other' }])
     expect(JSON.stringify(plan.changes)).not.toContain('-secret')
+  }))
+
+it('warns of a rule that protects nothing, and of a schedule that a restore has paused', () =>
+  simulate({ scripts }, async (cluster) => {
+    const mistyped = {
+      ...team,
+      auth: { roles: { reader: { groups: ['readin'] } } },
+      policies: [{ ...team.policies[0], tools: ['notes__wirte'] }],
+    }
+    expect((await apply(cluster, [mistyped, nightly])).warnings).toEqual([
+      expect.stringContaining('notes__wirte'),
+      expect.stringMatching(/held to readin, but there is no such group/),
+    ])
+    expect((await apply(cluster, [team, nightly])).warnings).toEqual([])
+
+    await restoreBackup(cluster)
+    expect(await apply(cluster, [team, nightly], { onlyCompares: true })).toMatchObject({
+      changes: [],
+      warnings: [expect.stringMatching(/nightly is paused.*"quorate workflow resume nightly"/)],
+    })
+    await cluster.admin('POST /workflows/nightly/resume', {})
+    expect((await apply(cluster, [team, nightly])).warnings).toEqual([])
   }))
 
 it('changes nothing if any object has a mistake, and names the line of each', () =>
