@@ -64,10 +64,19 @@ export function addConfigAdopt(config: Command, context: CommandContext): void {
         if (dryRun) say(terminal, 'nothing was changed')
         else if (discard) say(terminal, `discarded the lost file of ${node}; next: ${next}`)
         else if (changes.length === 0) say(terminal, `there was nothing new to store from the file of ${node}`)
-        else say(terminal, `stored; a running node's file still wins, so remove these sections from it; next: ${next}`)
+        else say(terminal, `stored; ${await adviceOnFile(client, node)}next: ${next}`)
       }),
     ),
   )
+}
+
+/** Empty if no running node's file is left to edit, as after the adoption of a lost one. */
+async function adviceOnFile(client: ApiClient, node: string): Promise<string> {
+  const { settings } = await client.call(settingsShow, {})
+  const keys = settings
+    .filter(({ source, nodes, stored }) => source === 'file' && nodes.includes(node) && stored !== 'no')
+    .map(({ key }) => key)
+  return keys.length === 0 ? '' : `the file of ${node} still wins, so remove ${keys.join(', ')} from it and reload; `
 }
 
 /** The settings that only this node's file has. None for an older node, a caller who may not read them, or a node that has no quorum. */

@@ -139,6 +139,11 @@ async function restore(context: CommandContext, file: string, options: RestoreOp
       `the snapshot holds encrypted secrets: start the nodes with the cluster secret whose fingerprint is ${facts.secretIds?.join(' or ')}; check a file with: ${terminal.self} snapshot inspect ${shellWord(file)} --secret-file FILE`,
     )
   say(terminal, 'a backup holds no audit log: keep the folder "audit" of each old data directory')
+  if (facts.workflows)
+    say(
+      terminal,
+      `schedules and unfinished runs are restored paused; after the start, continue them with "workflow resume" and "run resume"`,
+    )
   sayNext(context, file, { ...founded, discardSecrets, isFirst: clusterId === null })
   return exitCodes.done
 }

@@ -95,7 +95,7 @@ it("tells of a node's death through the webhook that was adopted from it", async
     /only the file of n1 has an alert/.test(warnings.join()),
   )
   expect(await cli('node', 'remove', 'n1', '--dry-run')).toMatch(/only the file of n1 .* end with it: alerts/)
-  expect(await cli('config', 'adopt', '--node', 'n1')).toMatch(/add\s+alerts/)
+  expect(await cli('config', 'adopt', '--node', 'n1')).toMatch(/add\s+alerts[^]*so remove alerts from it and reload/)
   const shown = await cli('config', 'show', '--cluster')
   expect(shown).toMatch(/auth\.roles\.reader\s+stored\s+\{"operations":\["kv\.list"\]\}/)
   expect(shown).toMatch(/alerts\s+file of n1, also stored/)

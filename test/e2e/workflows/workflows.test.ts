@@ -247,7 +247,7 @@ outputs: { n: '\${{ steps.use.output.n }}' }`,
     const dir = path.join(folder, 'restored')
     expect(
       await cli('snapshot', 'restore', file, '--data-dir', path.join(dir, 'n1/data'), '--node-id', 'n1'),
-    ).toMatchObject({ code: 0 })
+    ).toMatchObject({ code: 0, stderr: expect.stringContaining('restored paused') })
     const restored = await startLocalCluster({ nodes: 1, dir })
     onTestFinished(() => restored.stop())
     const [node] = restored.nodes
