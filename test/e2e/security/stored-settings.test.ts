@@ -99,7 +99,7 @@ it("tells of a node's death through the webhook that was adopted from it", async
   const shown = await cli('config', 'show', '--cluster')
   expect(shown).toMatch(/auth\.roles\.reader\s+stored\s+\{"operations":\["kv\.list"\]\}/)
   expect(shown).toMatch(/alerts\s+file of n1, also stored/)
-  expect([shown, ...answers, await storedText(n2.dataDir)].join()).not.toContain('planted')
+  expect([shown, ...answers, storedText(n2.dataDir)].join()).not.toContain('planted')
 
   await n1.kill('SIGKILL')
   const isTold = ({ path, body }) => path === '/planted-hook' && /node_down|no_quorum/.test(body.toString())

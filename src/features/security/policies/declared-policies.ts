@@ -80,7 +80,7 @@ export class DeclaredPolicies extends FileSection<readonly DeclaredPolicy[]> {
     const stored = this.#stored?.get('policies') ?? []
     const warnings = current
       .filter(({ nodes }) => nodes.length > 0 && !nodes.some((file) => belongsToCluster(file, members)))
-      .filter(({ nodes: _, ...policy }) => !stored.some((each) => sameValue(each, policy)))
+      .filter((policy) => !stored.some((each) => sameValue({ ...each, nodes: policy.nodes }, policy)))
       .map(
         ({ name, nodes }) =>
           `policy "${name}" comes from the former member ${nodes.at(-1)} and ends with the next change of a file's policies; to keep it, run "quorate config adopt --node ${nodeOfFile(nodes.at(-1) ?? '')}"`,
