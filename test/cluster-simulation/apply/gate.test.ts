@@ -6,15 +6,18 @@ import { simulate, type Cluster } from '../world/cluster.ts'
 import { SeededRandom } from '../world/time.ts'
 import { apply } from './applying.ts'
 
-const scripts = { tools: () => ({ tools: { x: ({ to = 'any' }) => `ran ${to}`, y: ({ to = 'any' }) => `ran ${to}` } }) }
+const scriptOf = (server: string) => () => ({
+  tools: { x: ({ to = 'any' }) => `ran ${server}_x_${to}`, y: ({ to = 'any' }) => `ran ${server}_y_${to}` },
+})
+const scripts = { a: scriptOf('a'), b: scriptOf('b') }
 const realTools = ['a__x', 'a__y', 'b__x']
 
 function randomFiles(random: SeededRandom): object {
   const one = <Item>(...items: Item[]): Item => items[Math.floor(random.between(0, items.length)) % items.length]
   const some = (entries: object) => Object.fromEntries(Object.entries(entries).filter(([, value]) => value !== null))
   const patterns = () => one(['*'], ['*'], ['a__*'], ['a__x', 'b__*'], ['a__y'])
-  const server = () => ({
-    command: 'tools',
+  const server = (command: string) => ({
+    command,
     state: 'stateless',
     ...one({}, {}, { deny: { tools: ['x'] } }, { deny: { tools: ['y'] } }),
     ...one({}, { groups: ['g'] }),
@@ -25,7 +28,7 @@ function randomFiles(random: SeededRandom): object {
     ...one({}, { tools: { fixed: { tool: 'a__x', arguments: { to: one('ada', 'bob') } } } }),
   }
   return {
-    mcpServers: some({ a: server(), b: one(null, server()) }),
+    mcpServers: some({ a: server('a'), b: one(null, server('b')) }),
     groups: some({ g: one(null, group, group) }),
     auth: {
       roles: some({ r: one(null, { tools: patterns() }, { tools: patterns() }, { groups: ['g'] }, { groups: ['g'] }) }),
@@ -34,13 +37,13 @@ function randomFiles(random: SeededRandom): object {
   }
 }
 
-/** The calls that run, each with what it has reached. */
+/** What the key reaches at each endpoint, under whichever name. */
 async function allowed(cluster: Cluster, key: string): Promise<string[]> {
   const found: string[] = []
   for (const server of (await cluster.admin('GET /servers')).servers)
     await cluster.serverWhen(server.name, ({ updating, isServing }) => isServing && !updating)
   for (const path of ['/mcp', '/mcp/group/g'])
-    for (const name of [...realTools, 'fixed']) {
+    for (const name of [...realTools, 'b__y', 'fixed', 'x', 'y']) {
       const _meta = {
         'io.modelcontextprotocol/protocolVersion': modernRevision,
         'io.modelcontextprotocol/clientCapabilities': {},
@@ -58,7 +61,7 @@ async function allowed(cluster: Cluster, key: string): Promise<string[]> {
         body: JSON.stringify({ jsonrpc: '2.0', id: 1, method: 'tools/call', params: { name, arguments: {}, _meta } }),
       })
       const [ran] = /ran \w+/.exec(text) ?? []
-      if (ran !== undefined) found.push(`${path} ${name} ${ran}`)
+      if (ran !== undefined) found.push(`${path} ${ran}`)
     }
   return found
 }
