@@ -80,6 +80,9 @@ it('lets nobody in for a moment who is refused before and after', () =>
         prune: true,
         afterWrite: async () => between.push(...(await allowed(cluster, key))),
       })
+      // A tool whose filter was lifted returns with the server's next listing.
+      for (const { name } of (await cluster.admin('GET /servers')).servers)
+        await cluster.serverWhen(name, ({ tools, definition }) => tools === (definition.deny ? 1 : 2))
       const after = await allowed(cluster, key)
       expect(
         between.filter((call) => ![...before, ...after].includes(call)),
