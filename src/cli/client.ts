@@ -4,7 +4,7 @@ import { jsonMember, sliceJson } from '../std/json-text.ts'
 import { ApiClient } from '../api/client/client.ts'
 import type { NodeAccess } from '../api/client/transport.ts'
 import { isReachableFrom, trustedCa, urlsOf } from './cluster-address.ts'
-import { savedAccess } from './login-tokens.ts'
+import { savedAccess, withoutUnsaved } from './login-tokens.ts'
 import type { Terminal } from './printers/terminal.ts'
 import { usesTls, type Destination } from './saved-logins.ts'
 
@@ -14,7 +14,7 @@ const connectHint = 'start a node there, or choose another with --url or QUORATE
 export function makeClient(terminal: Terminal, list?: string, signal = terminal.interrupted): ApiClient {
   terminal.onClient?.()
   const { env, self } = terminal
-  const urls = urlsOf(terminal, list)
+  const urls = withoutUnsaved(terminal, urlsOf(terminal, list))
   const ca = trustedCa(env, urls)
   const trustHint = `it lacks the CA of your saved login; if the cluster has a new CA, run "${self} connect" with a new link, or "${self} login" with QUORATE_CA_FILE set`
   const accessTo = (url: string): NodeAccess | undefined => {

@@ -24,6 +24,19 @@ export function savedAccess(terminal: Terminal, url: string, otherCa: string | u
   return { ca: ca ?? undefined, login: saved?.login, tokens: new LoginTokens(terminal, store, base, ca) }
 }
 
+/** A list that names a saved node counts only for its saved addresses, because the others would get requests without the login. */
+export function withoutUnsaved(terminal: Terminal, urls: readonly string[]): readonly string[] {
+  const store = urls.length < 2 || terminal.env['QUORATE_API_KEY']?.trim() ? undefined : SavedLogins.of(terminal.env)
+  const logins = urls.map((url) => store?.find(url))
+  const login = logins.find((each) => each !== undefined)
+  // A malformed URL stays, to be reported as such.
+  const others = urls.filter((url, at) => logins[at] === undefined && /^https?:/i.test(url) && URL.canParse(url))
+  if (login === undefined || others.length === 0) return urls
+  const advice = `to learn the cluster's current nodes, run "${terminal.self} ${login.isDefault ? 'connect' : 'login'}"`
+  warn(terminal, `skipping ${others.map(clusterUrl).join(', ')}, for which your login is not saved; ${advice}`)
+  return urls.filter((url) => !others.includes(url))
+}
+
 type Login = SavedLogin & Secrets
 
 /** Supplies the saved token for one destination, and renews it shortly before it expires. */

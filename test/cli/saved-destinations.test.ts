@@ -166,6 +166,18 @@ it('"key rotate", "login" and "logout" skip the other hosts of a list', async ()
   expect([other.heard(), ours.heard()]).toEqual(['', expect.stringContaining(session)])
 })
 
+it('other commands and the bridge skip them too, unless the list has no saved address', async () => {
+  const [ours, other] = [await connected(), await host(ourCa)]
+  const list = `--url ${other.url},${ours.url}`
+  const skipped = expect.stringContaining(`skipping ${other.url}, for which your login is not saved`)
+  expect(await run(`whoami ${list}`)).toMatchObject({ code: 0, stderr: skipped })
+  const notification = `${JSON.stringify({ jsonrpc: '2.0', method: 'notifications/initialized' })}\n`
+  expect(await run(`stdio ${list}`, {}, notification)).toMatchObject({ stderr: skipped })
+  expect([other.heard(), ours.heard()]).toEqual(['', expect.stringContaining(key)])
+  await run(`whoami --url ${other.url}`, { QUORATE_CA_FILE: fileOf(ourCa) })
+  expect(other.heard()).toContain('/v1/whoami undefined')
+})
+
 it('a renewal and an address from a foreign answer carry no secret elsewhere', async () => {
   const [ours, other] = [await connected({ isKey: false, session, renewAt: 0 }), await host(ourCa)]
   const ask = async (urls: string) => {
@@ -175,9 +187,12 @@ it('a renewal and an address from a foreign answer carry no secret elsewhere', a
     await named.call(authWhoami, {}).catch(() => null)
     await Promise.all([client.close(), named.close()])
   }
-  other.answers['*'] = 503
-  await ask(`${other.url},${ours.url}`)
-  expect(other.heard()).not.toMatch(/saved-|renewed/)
+  const foreign = await connected({ token: 'qk1.foreign', isDefault: undefined })
+  foreign.answers['*'] = 503
+  await ask(`${foreign.url},${ours.url}`)
+  expect(foreign.heard()).toContain('qk1.foreign')
+  expect(foreign.heard() + other.heard()).not.toMatch(/saved-|renewed/)
+  expect(other.heard()).not.toContain('qk1.foreign')
   await ask(ours.url)
   expect(other.heard()).toContain('Bearer renewed')
 })

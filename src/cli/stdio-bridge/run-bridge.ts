@@ -10,7 +10,7 @@ import { randomInt } from 'node:crypto'
 import { trustedCa, urlsOf } from '../cluster-address.ts'
 import type { CommandContext } from '../command.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
-import { savedAccess } from '../login-tokens.ts'
+import { savedAccess, withoutUnsaved } from '../login-tokens.ts'
 import { mcpUrls } from '../mcp-urls.ts'
 import { harmless, say, warn, type Terminal } from '../printers/terminal.ts'
 import { silenceDefaults } from './silence-watch.ts'
@@ -33,7 +33,7 @@ export async function runBridge(
   { terminal, version }: Pick<CommandContext, 'terminal' | 'version'>,
   options: BridgeRunOptions,
 ): Promise<ExitCode> {
-  const urls = mcpUrls(urlsOf(terminal, options.url), options.path)
+  const urls = mcpUrls(withoutUnsaved(terminal, urlsOf(terminal, options.url)), options.path)
   const apiKey = terminal.env['QUORATE_API_KEY']?.trim() ?? ''
   const ca = trustedCa(terminal.env, urls.map(String))
   let isFirst = true
