@@ -159,6 +159,16 @@ it('lets the leaked secret leave nothing during an overlap, and cancels what it 
     },
   ))
 
+it('lists a stored setting, and refers to the audit log once another admin has changed its section', () =>
+  play({}, async ({ cluster, ada }) => {
+    const roles = { wide: { tools: ['*'] } }
+    await cluster.must(ada, 'PUT /settings/auth.roles', roles)
+    const remedy = () => cluster.admin('POST /keys/ada/rotate', { endGrants: true })
+    expect(textsOf((await remedy()).stays)).toContain('1 stored setting (auth.roles)')
+    await cluster.admin('PUT /settings/auth.roles', { ...roles, narrow: { tools: ['desk__note'] } })
+    expect(textsOf((await remedy()).unattributed).join()).toMatch(/settings.* that someone else has changed since/)
+  }))
+
 it('below level 6, ends all but join tokens, and names what has no recorded author', () =>
   play({ cluster: { featureLevelMax: 5 } }, async ({ cluster, ada }) => {
     await cluster.must(ada, 'PUT /groups/front', { include: ['desk__*'] })
