@@ -255,3 +255,27 @@ it('looks for a newer package only if the update could not keep the processes', 
     npm.latest = 3
     expect(await releaseAfter('POST /servers/s/restart', {})).toMatchObject([{ packageRelease: '3' }])
   }))
+
+it('warns of a newer package only in the dry run of an update that would look for one', () =>
+  simulate(
+    { nodes: 1, scripts: new Proxy({}, { get: () => counter }), config: { auth: { apiKeys } } },
+    async (cluster) => {
+      const { key: operator } = await cluster.admin('POST /keys', { name: 'op', roles: ['operator'] })
+      await cluster.admin('PUT /credentials/token', { value: 'the-token-of-the-admin' })
+      const env = { TOKEN: '${credential:token}' }
+      await cluster.admin('POST /servers', {
+        name: 's',
+        command: 'npx',
+        args: ['s'],
+        package: true,
+        sandbox: true,
+        env,
+      })
+      await cluster.serverWhen('s', ({ isServing }) => isServing)
+      const warns = async (key, patch) =>
+        (await cluster.must(key, 'PATCH /servers/s?dryRun=true', patch)).warnings.join().includes('a newer version')
+      expect(await warns(adminKey, { isolation: 'principal' })).toBe(true)
+      expect(await warns(operator, { isolation: 'principal' })).toBe(false)
+      expect(await warns(adminKey, { disabled: true })).toBe(false)
+    },
+  ))

@@ -273,7 +273,11 @@ export class RegistryChanges {
     const facts = { resolvesAgain: false, newRequest: newRequest(this.#registry) }
     const kept = keptReference(this.#registry, revision)
     const reference = kept ?? (await referenceFor(this.#registry, revision.server, facts))
-    const mayMove = kept === undefined && isFloating(revision.server)
+    const mayMove =
+      kept === undefined &&
+      !revision.isDisabled &&
+      isFloating(revision.server) &&
+      (await this.#authority?.mayReplaceCode(revision, request)) !== false
     const caveats = mayMove ? ['a newer version of its package would also replace its processes'] : []
     const registration = withReference(revision.registration, reference)
     return { ...revision, registration, warnings: [...revision.warnings, ...caveats] }
