@@ -66,7 +66,7 @@ export function readSections(given: Partial<Record<SettingSection, unknown>>): R
 }
 
 function literal(value: unknown): unknown {
-  if (typeof value === 'string') return value.replaceAll('${', () => '$${')
+  if (typeof value === 'string') return value.replaceAll(/\$\{[^}]*\}?/g, (reference) => `$${reference}`)
   if (Array.isArray(value)) return value.map(literal)
   return isObject(value) ? Object.fromEntries(Object.entries(value).map(([key, each]) => [key, literal(each)])) : value
 }
