@@ -67,9 +67,12 @@ export function wirePolicies(
     if (loading === undefined && isUsed())
       load().catch((error: unknown) => log.error('policy-engine-failed', { error }))
   }
+  let hadPolicies = policies.current.length > 0
   policies.onChanged(() => {
     loadIfUsed()
-    if (policies.current.length > 0) events.publish('policies-changed', {})
+    const hasPolicies = policies.current.length > 0
+    if (hasPolicies || hadPolicies) events.publish('policies-changed', {})
+    hadPolicies = hasPolicies
   })
   wireFileSection(parts, 'policies', policies)
   stops.add('approval-blobs', registerApprovalBlobs(parts.blobs, state))
