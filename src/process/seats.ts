@@ -157,13 +157,21 @@ export class Seats<M extends Member> {
 
   /**
    * The exits that a member's new process waits for: those that the pool's limits need, and all of this table if it would be the
-   * only one, so that a server that locks its files still serves one client after another.
+   * only one, so that a server that locks its files still serves one client after another. `others` are further exits.
    */
-  clearance(member: M): Promise<void>[] {
+  clearance(member: M, others: readonly Promise<void>[] = []): readonly Promise<void>[] {
     const seat = this.#seats.get(member)
-    if (seat?.phase !== 'seated') return []
+    if (seat?.phase !== 'seated') return others
     const own = this.#byKey.size > 1 ? [] : [...this.#seats.values()].filter(({ phase }) => phase === 'stopping')
-    return [...own, ...this.#pool.exitsBefore(seat)].map(({ stopped }) => stopped.promise)
+    const exits = [...others, ...[...own, ...this.#pool.exitsBefore(seat)].map(({ stopped }) => stopped.promise)]
+    return exits.length === 0 ? [] : [this.#afterExits(seat, exits)]
+  }
+
+  /** The owner's earlier process may begin to stop during the wait. */
+  async #afterExits(seat: Seat<M>, exits: readonly Promise<void>[]): Promise<void> {
+    await Promise.all(exits)
+    const earlier = this.#pool.exitsBefore(seat).filter((other) => other !== seat && other.key === seat.key)
+    await Promise.all(earlier.map(({ stopped }) => stopped.promise))
   }
 
   async stop(): Promise<void> {

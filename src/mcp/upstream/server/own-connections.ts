@@ -229,7 +229,7 @@ export class OwnConnections implements Users {
       const { main } = this.#options
       this.#unwatch ??= this.#watchCallers()
       const own: OwnConnection = new OwnConnection(owner, isContinued, this.#options, {
-        clearance: () => [...main.stepAside(), ...this.#seats.clearance(own)],
+        clearance: () => this.#seats.clearance(own, main.stepAside()),
         hasSiblings: () => main.isActive || this.open.some((other) => other !== own),
         opened: () => {
           own.sessions.forEach((session) => this.#lists.recheck(session))
