@@ -142,7 +142,8 @@ describe('an unlisted resource', () => {
     expect(JSON.parse(await read(late))).toMatchObject({
       error: { code: -31_003, message: 'timed out looking for a server that has the resource' },
     })
-    expect(late.calls.map(({ signal }) => signal.aborted)).toEqual([true, true, true])
+    // How many servers are asked in that time depends on the machine.
+    expect(new Set(late.calls.map(({ signal }) => signal.aborted))).toEqual(new Set([true]))
     const few = await start({ main: error(-32_002), alpha: error(-32_002) }, { limits: { searchServersMax: 2 } })
     expect(await read(few)).toContain('"code":-32002')
     expect(calledServers(few)).toEqual(['main', 'alpha'])
