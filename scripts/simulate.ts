@@ -6,6 +6,7 @@
  *   simulate --plan file.json        runs a printed plan
  *   simulate --shrink 17             minimizes the plan of a failing seed, and prints it
  *   simulate --cluster ...           runs whole nodes with servers and users; --lines all prints every call
+ *   simulate --cluster --with a,b    skips the seeds that lack one of these options or events
  *   simulate --joins ...             uses plans in which nodes join and autopilot chooses the voters
  *   simulate --json                  ends with a line of JSON
  *   simulate --report                also reports the speed and statistics of the runs
@@ -22,7 +23,7 @@ import type { Plan } from '../test/simulation/plan.ts'
 import { shrink } from '../test/simulation/shrink.ts'
 import { simulate } from '../test/simulation/simulation.ts'
 import type { Outcome } from '../test/simulation/simulation.ts'
-import { bundleSimulator } from './lib/bundle-simulator.ts'
+import { bundleSimulator, simulatorArguments } from './lib/bundle-simulator.ts'
 
 const options = {
   seeds: { type: 'string', default: '200' },
@@ -34,6 +35,7 @@ const options = {
   lines: { type: 'string', default: '150' },
   'keep-going': { type: 'boolean', default: false },
   cluster: { type: 'boolean', default: false },
+  with: { type: 'string' },
   joins: { type: 'boolean', default: false },
   json: { type: 'boolean', default: false },
 } as const
@@ -52,6 +54,7 @@ function readOptions(): ReturnType<typeof parseArgs<{ options: typeof options }>
       if (text !== undefined && !(/^\d+$/.test(text) && Number(text) >= min))
         throw new Error(`--${name} takes a whole number from ${min}`)
     }
+    if (given.with !== undefined && !given.cluster) throw new Error('--with needs --cluster')
     if (given.plan !== undefined) checkPlan(given.plan)
     return given
   } catch (error) {
@@ -148,9 +151,8 @@ function describe(seed: number, outcome: Outcome): string {
 
 /** In a process of its own, because the loader of this one would compile the bundle again. */
 async function simulateCluster(): Promise<boolean> {
-  const bundle = JSON.stringify(await bundleSimulator('main.ts'))
-  const program = `process.exitCode = (await (await import(${bundle})).main(${JSON.stringify(values)})) ? 0 : 1`
-  return spawnSync(process.execPath, ['--input-type=module', '-e', program], { stdio: 'inherit' }).status === 0
+  const args = simulatorArguments(await bundleSimulator('main.ts'), values)
+  return spawnSync(process.execPath, args, { stdio: 'inherit' }).status === 0
 }
 
 async function main(): Promise<boolean> {

@@ -5,6 +5,7 @@
 import { createHash } from 'node:crypto'
 import { mkdir, rename, writeFile } from 'node:fs/promises'
 import path from 'node:path'
+import { pathToFileURL } from 'node:url'
 import { build } from 'esbuild'
 
 const root = path.resolve(import.meta.dirname, '../..')
@@ -33,6 +34,12 @@ export async function bundleSimulator(entry: string): Promise<string> {
   await writeFile(`${outfile}.${process.pid}`, outputFiles[0]?.contents ?? '')
   await rename(`${outfile}.${process.pid}`, outfile)
   return outfile
+}
+
+/** The arguments with which Node.js runs the bundle of `main.ts`. Most of a seed's objects die young, so it gets room for those. */
+export function simulatorArguments(bundle: string, options: object): string[] {
+  const passed = `await (await import(${JSON.stringify(pathToFileURL(bundle).href)})).main(${JSON.stringify(options)})`
+  return ['--max-semi-space-size=64', '--input-type=module', '-e', `process.exitCode = (${passed}) ? 0 : 1`]
 }
 
 /** A Vite plugin that gives tests the bundle in place of the simulated cluster's main file. */

@@ -4,11 +4,14 @@ import { definitionOf, type Stage } from './stage.ts'
 /** A client stops waiting after this long. */
 const patienceMs = 20_000
 
-export function connect(stage: Stage, { person, server, kind, index }) {
+/** Returns a function that calls a tool, perhaps with an idempotency key. The client is given the ids of its `session` and last `run`. */
+export function connect(stage: Stage, client) {
+  const { person, server, kind, index } = client
   const { cluster } = stage
   const path = stage.mcpPath(server)
   const paramsOf = (tool, input) => ({ name: path === '/mcp' ? `${server}__${tool}` : tool, arguments: input })
-  let session: string | undefined
+  // The requests of one principal with the same client info are one client.
+  const clientInfo = { name: `caller-${index}`, version: '1' }
   let requests = 0
 
   async function post(method: string, params: object, extra: object) {
@@ -34,36 +37,36 @@ export function connect(stage: Stage, { person, server, kind, index }) {
     }
   }
 
-  async function inSession(tool, input, capabilities) {
-    if (session === undefined) {
-      const clientInfo = { name: kind, version: '1' }
+  async function inSession(tool, input, key, capabilities) {
+    if (client.session === undefined) {
       const answer = await post('initialize', { protocolVersion: '2025-11-25', capabilities, clientInfo }, {})
       if (answer.error) return outcomeOf(answer)
-      session = answer.headers['mcp-session-id']
+      client.session = answer.headers['mcp-session-id']
     }
     // A call that asks for progress gets a stream, and outlives its connection.
-    const progress = kind === 'editor' && { _meta: { progressToken: requests } }
-    const answer = await post('tools/call', { ...paramsOf(tool, input), ...progress }, { 'mcp-session-id': session })
+    const _meta = { progressToken: kind === 'editor' ? requests : undefined, 'quorate/idempotencyKey': key }
+    const answer = await post('tools/call', { ...paramsOf(tool, input), _meta }, { 'mcp-session-id': client.session })
     if (answer.status !== 404) return outcomeOf(answer)
-    session = undefined
-    return { ...outcomeOf(answer), isNotice: true }
+    client.session = undefined
+    return { ...outcomeOf(answer), isNotice: true, hasLostSession: true }
   }
 
-  async function stateless(tool, input) {
+  async function stateless(tool, input, key) {
     const params = paramsOf(tool, input)
-    // Requests of one principal with the same client info are one client, with one state.
     const _meta = {
       'io.modelcontextprotocol/protocolVersion': '2026-07-28',
       'io.modelcontextprotocol/clientCapabilities': {},
-      'io.modelcontextprotocol/clientInfo': { name: `caller-${index}`, version: '1' },
+      'io.modelcontextprotocol/clientInfo': clientInfo,
+      'quorate/idempotencyKey': key,
     }
     const headers = { 'mcp-protocol-version': '2026-07-28', 'mcp-method': 'tools/call', 'mcp-name': params.name }
     return outcomeOf(await post('tools/call', { ...params, _meta }, headers))
   }
 
-  async function run(route: string, request: object) {
-    const { body } = await stage.send(person.key, route, request)
+  async function run(route: string, request: object, key?: string) {
+    const { body } = await stage.send(person.key, route, request, { headers: key ? { 'idempotency-key': key } : {} })
     if (body.id === undefined) return outcomeOf(body)
+    client.run = body.id
     const ended = async () => {
       await cluster.time.sleep(100)
       const { body: shown } = await stage.send(person.key, `GET /runs/${body.id}`)
@@ -75,8 +78,8 @@ export function connect(stage: Stage, { person, server, kind, index }) {
   }
 
   return {
-    session: (tool, input) => inSession(tool, input, {}),
-    editor: (tool, input) => inSession(tool, input, { roots: {}, elicitation: {} }),
+    session: (tool, input, key) => inSession(tool, input, key, {}),
+    editor: (tool, input, key) => inSession(tool, input, key, { roots: {}, elicitation: {} }),
     stateless,
     async http(tool, input, idempotencyKey) {
       const request = { arguments: input, idempotencyKey }
@@ -84,13 +87,14 @@ export function connect(stage: Stage, { person, server, kind, index }) {
         (await stage.send(person.key, `POST /tools/${server}__${tool}/call`, request, { timeoutMs: patienceMs })).body,
       )
     },
-    workflow: (tool, input) => run(`POST /workflows/${server}-${tool}/runs`, { inputs: { arguments: input } }),
-    'one-off': (tool, input) =>
-      run('POST /runs', { definition: definitionOf(server, tool), inputs: { arguments: input } }),
+    workflow: (tool, input, key) =>
+      run(`POST /workflows/${server}-${tool}/runs`, { inputs: { arguments: input } }, key),
+    'one-off': (tool, input, key) =>
+      run('POST /runs', { definition: definitionOf(server, tool), inputs: { arguments: input } }, key),
   }[kind]
 }
 
-function outcomeOf({ result, error }) {
+export function outcomeOf({ result, error }) {
   // Over MCP, `retry` has the outcome and `code` the cause.
   const code = error?.data?.retry === 'outcome-unknown' ? 'outcome-unknown' : (error?.data?.code ?? error?.code)
   if (error) return { error: { code, message: error.message ?? String(error) } }

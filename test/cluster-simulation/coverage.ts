@@ -16,9 +16,30 @@ const options = () =>
     [...new Set<unknown>(values)].map((value) => `${name}=${String(value)}`),
   )
 
-/** A file's server changes only by a reload, and the newest keys exist only once the level is raised. */
-const impossible =
-  /^source=file (?:update|bad-update|rollback|restart|operator)$|^(?:lostState=notify|users=spread) raise-level$/
+/** A file's server changes only by a reload. */
+const impossible = /^source=file (?:update|bad-update|rollback|restart|tune|operator)$/
+
+/** The pairs that meet if each event of the plan concerns each server. */
+export function possiblePairsOf(plan: Plan): string[] {
+  const names = new Set([...plan.planned, ...plan.mixed].map(({ name }) => name))
+  return plan.servers.flatMap((server) => [...names].flatMap((name) => pairsOf(plan, server, name)))
+}
+
+/** Whether one server of the plan meets all of these: events, `OPTION=VALUE`, options that are not plain, `sagas` and `keys`. */
+export function hasAll(plan: Plan, words: readonly string[]): boolean {
+  const common = [...(plan.hasSagas ? ['sagas'] : []), ...(plan.hasKeys ? ['keys'] : [])]
+  return plan.servers.some((server) => {
+    const chosen = Object.keys(serverOptions).filter((name) => server[name] !== serverOptions[name][0])
+    const met = possiblePairsOf({ ...plan, servers: [server] }).flatMap((pair) => pair.split(' '))
+    return words.every((word) => [common, chosen, met].some((each) => each.includes(word)))
+  })
+}
+
+/** The options and events that are in none of the pairs. */
+export function unmet(pairs: readonly string[]): string[] {
+  const met = new Set(pairs.flatMap((pair) => pair.split(' ')))
+  return [...options(), ...Object.keys(events)].filter((each) => !met.has(each))
+}
 
 export function uncovered(pairs: ReadonlySet<string>): string[] {
   const all = options().flatMap((option) => Object.keys(events).map((event) => `${option} ${event}`))

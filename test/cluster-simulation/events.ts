@@ -2,6 +2,7 @@
  * What happens to the cluster while its users work. Events overlap, and each resolves once it has undone itself. The product may
  * refuse an event; only the promises are checked. `meet` notes which servers an event has really concerned.
  */
+import { checkRollout } from './checks/versions.ts'
 import * as machines from './machines.ts'
 import * as people from './people.ts'
 import { operatorKey, type Stage } from './stage.ts'
@@ -14,33 +15,60 @@ export type EventContext = { stage: Stage; random: SeededRandom; meet: (servers:
 const patchOf = ({ transport }, version: string) =>
   transport === 'http' ? { url: `http://boxes.test/${version}` } : { env: { VERSION: version } }
 
+/** Resolves with the rollout once it has ended, or with undefined if it does not. */
 function rolloutOf(stage: Stage, { name }, id: number | null | undefined) {
   const hasEnded = async () => {
     const { rollout, updating, install } = (await stage.send(adminKey, `GET /servers/${name}`)).body
-    return (
-      rollout?.id >= (id ?? 0) &&
-      rollout.status !== 'running' &&
-      !updating &&
-      (install?.status ?? 'failed') === 'failed'
-    )
+    const isInstalled = (install?.status ?? 'failed') === 'failed'
+    return rollout?.id >= (id ?? 0) && rollout.status !== 'running' && !updating && isInstalled && rollout
   }
   return stage.cluster.time.until(hasEnded, 120_000, 1000)
 }
 
+type Change = {
+  readonly kind?: string
+  readonly key?: string
+  readonly request: (server) => [route: string, body: object]
+  /** The version that the server runs afterwards, given the one before. Null if that is open. */
+  readonly version: (before: string | null, server) => string | null
+}
+
 /** Sends a request for each registered server, and waits for the end of its rollout. */
-async function changeServers({ stage, meet }: EventContext, kind: string, requestOf, key = adminKey): Promise<void> {
-  const change = async (server): Promise<void> => {
-    const { status, body } = await stage.send(key, ...(requestOf(server) as [string, object]))
+async function changeServers(
+  { stage, meet }: EventContext,
+  { kind = 'update', key = adminKey, request, version }: Change,
+) {
+  const send = async (server) => {
+    const { status, body } = await stage.send(key, ...request(server))
     if (status < 500) meet([server])
-    if (status === 200 && !body.rolloutId && !body.resolving && !body.install) return
+    if (status === 200 && !body.rolloutId && !body.resolving && !body.install) return undefined
     // Without an id, a follower's view from before the request would pass for the end of its rollout.
     if (!body.rolloutId) await stage.cluster.time.sleep(1000)
-    await rolloutOf(stage, server, body.rolloutId)
+    const rollout = await rolloutOf(stage, server, body.rolloutId)
+    return status === 200 && body.rolloutId && rollout?.id === body.rolloutId ? rollout : undefined
   }
-  const registered = stage.plan.servers.filter(({ source }) => source === 'api')
-  await stage.withNewRelease(() =>
-    Promise.all(registered.map((server) => stage.troubles.during(kind, [server.name], () => change(server)))),
-  )
+  const change = async (server): Promise<void> => {
+    const [beganAt, wanted] = [stage.cluster.time.elapsed, version(stage.versions.get(server.name), server)]
+    stage.versions.set(server.name, null)
+    const rollout = await stage.troubles.during(kind, [server.name], () => send(server))
+    if (checkRollout(stage, server, { kind, beganAt, rollout })) stage.versions.set(server.name, wanted)
+  }
+  await stage.withNewRelease(() => Promise.all(stage.plan.servers.filter(({ source }) => source === 'api').map(change)))
+}
+
+const patch =
+  (body: (server) => object) =>
+  (server): [string, object] => [`PATCH /servers/${server.name}`, body(server)]
+const unchanged = (before: string | null): string | null => before
+
+/** A version that starts nowhere. If every node is sure to try it, it may fail on only one of them. */
+function badVersionOf({ stage, random }: EventContext, server): string {
+  const { transport, replicas, users, start, credential, sleep, device } = server
+  const isEverywhere = transport === 'stdio' && (replicas === 'all' || users === 'spread') && start !== 'one-machine'
+  const isTried = credential !== 'personal' && !sleep && !device
+  const isStable =
+    !stage.areFlawsOn && !stage.plan.planned.some(({ name }) => ['drain', 'shrink', 'grow'].includes(name))
+  return isEverywhere && isTried && isStable ? `bad-on-${random.pick(stage.cluster.machines).id}` : 'bad'
 }
 
 /** Writes every node's file, and reloads them one after another. */
@@ -66,7 +94,7 @@ async function reload({ stage, meet }: EventContext, sections: object): Promise<
 const planned = {
   update(context: EventContext) {
     const version = String(context.random.uint32())
-    return changeServers(context, 'update', (server) => [`PATCH /servers/${server.name}`, patchOf(server, version)])
+    return changeServers(context, { request: patch((server) => patchOf(server, version)), version: () => version })
   },
   /**
    * Only an active user's process can prove a personal server, and the update of a server that is not running has no rollout. If the
@@ -74,10 +102,15 @@ const planned = {
    */
   async 'bad-update'(context: EventContext) {
     const { stage } = context
-    await changeServers(context, 'bad-update', (server) => [`PATCH /servers/${server.name}`, patchOf(server, 'bad')])
+    await changeServers(context, {
+      kind: 'bad-update',
+      request: patch((server) => patchOf(server, badVersionOf(context, server))),
+      version: unchanged,
+    })
     for (const server of stage.plan.servers.filter(({ source }) => source === 'api')) {
       const { rollout } = (await stage.insist(adminKey, `GET /servers/${server.name}`)).body
       const mend = async () => {
+        stage.versions.set(server.name, null)
         const { body } = await stage.insist(adminKey, `PATCH /servers/${server.name}`, patchOf(server, 'mended'))
         await rolloutOf(stage, server, body.rolloutId)
       }
@@ -87,23 +120,41 @@ const planned = {
     }
   },
   async rollback(context: EventContext) {
+    const { versions } = context.stage
+    const earlier = new Map(versions)
     await planned.update({ ...context, meet: () => undefined })
-    await changeServers(context, 'update', ({ name }) => [`POST /servers/${name}/rollback`, {}])
+    await changeServers(context, {
+      request: ({ name }) => [`POST /servers/${name}/rollback`, {}],
+      version: (before, { name }) => before && earlier.get(name),
+    })
   },
   restart: (context: EventContext) =>
-    changeServers(context, 'update', ({ name }) => [`POST /servers/${name}/restart`, { rolling: true }]),
+    changeServers(context, {
+      request: ({ name }) => [`POST /servers/${name}/restart`, { rolling: true }],
+      version: unchanged,
+    }),
+  /** Changes a key that only the node reads, which is no reason for any user to lose state. */
+  tune(context: EventContext) {
+    const { random } = context
+    const keys = random.pick([{ timeoutMs: random.between(14_000, 16_000) }, { queueMax: random.between(200, 300) }])
+    return changeServers(context, { kind: 'tune', request: patch(() => keys), version: unchanged })
+  },
   /** An operator who is no admin tries to make a server show them its credential. */
   operator(context: EventContext) {
-    const patch = (server) =>
+    const body = (server) =>
       server.transport === 'http'
         ? patchOf(server, 'operator')
         : { args: [...(server.code === 'package' ? ['-y', 'boxes'] : []), 'operator'] }
-    return changeServers(context, 'update', (server) => [`PATCH /servers/${server.name}`, patch(server)], operatorKey)
+    const version = (before, { transport }) => (transport === 'http' ? 'operator' : before)
+    return changeServers(context, { key: operatorKey, request: patch(body), version })
   },
   /** The file's servers get a new version, and the rules for all servers a further path. */
   reload(context: EventContext) {
     const { stage, random } = context
-    for (const { name } of stage.plan.servers) stage.fileVersions.set(name, String(random.uint32()))
+    for (const { name, source } of stage.plan.servers) {
+      stage.fileVersions.set(name, String(random.uint32()))
+      if (source === 'file') stage.versions.set(name, null)
+    }
     const registry = { ...stage.cluster.config.registry, allowPaths: [`/srv/${random.uint32()}`] }
     return stage.withNewRelease(() => reload(context, { ...stage.fileSections(), registry }))
   },
@@ -111,18 +162,11 @@ const planned = {
     const { stage } = context
     for (const [name, kind] of stage.policies)
       stage.policies.set(name, { none: 'approval', approval: 'deny', deny: 'none' }[kind])
-    return reload(context, stage.fileSections())
+    return stage.troubles.during('policy', [], () => reload(context, stage.fileSections()))
   },
-  /** Somebody else gets a key with a user's name. */
-  async revoke({ stage, random, meet }: EventContext) {
-    const user = random.pick(stage.plan.users)
-    const person = stage.people[user.name]
-    if (person.revokedAt !== undefined) return
-    person.revokedAt = stage.cluster.time.elapsed
-    await stage.insist(adminKey, `DELETE /keys/${user.name}`)
-    meet(user.clients.map(({ server }) => stage.server(server)))
-    await stage.hire(user, { isSuccessor: true })
-  },
+  revoke: people.revoke,
+  overstep: people.overstep,
+  greed: people.greed,
   rotate: people.rotate,
   invite: people.invite,
   /** No call for longer than the time after which a server sleeps. */
@@ -141,6 +185,7 @@ const planned = {
     )
     meet(stage.plan.servers)
   },
+  'cpu-shortage': machines.starve,
   drain: machines.drain,
   grow: machines.grow,
   shrink: machines.shrink,

@@ -4,11 +4,14 @@ import type { Stage } from './stage.ts'
 import { adminKey } from './world/cluster.ts'
 import type { Machine } from './world/machine.ts'
 
-/** A settled member, preferably one that runs a server. */
+/** A settled member, preferably one that runs a server, and most of all one that does so alone. */
 export function pickHost({ stage, random, meet }: EventContext): Machine {
   const members = stage.cluster.machines.filter((machine) => !stage.inTransit.has(machine))
   const serversOn = ({ parts }: Machine) => stage.plan.servers.filter(({ name }) => parts?.servers.upstreams.has(name))
-  const machine = random.pick(members.flatMap((each) => Array(1 + 3 * serversOn(each).length).fill(each)))
+  const lotsOf = (server): number => (members.filter((each) => serversOn(each).includes(server)).length === 1 ? 10 : 2)
+  const machine = random.pick(
+    members.flatMap((each) => [each, ...serversOn(each).flatMap((server) => Array(lotsOf(server)).fill(each))]),
+  )
   meet(serversOn(machine))
   return machine
 }
@@ -61,12 +64,12 @@ export async function partition(context: EventContext) {
   const { stage, random } = context
   const { id } = pickHost(context)
   const others = stage.cluster.machines.map((machine) => machine.id).filter((other) => other !== id)
-  const shape = random.below(3)
+  const shape = random.below(4)
   const side = shape === 0 && others.length > 3 ? [id, others.pop()] : [id]
   const rest = shape === 1 ? [random.pick(others)] : others
   const heal = stage.cluster.network.cut(side, rest)
   await stage.troubles.during('cut', [...side, ...rest], () =>
-    stage.cluster.time.sleep(random.pick([800, 4000, 20_000])),
+    stage.cluster.time.sleep(random.pick([800, 4000, 10_000, 10_000, 20_000])),
   )
   heal()
 }
@@ -77,6 +80,19 @@ export async function freeze(context: EventContext) {
   const thaw = machine.freeze()
   await stage.troubles.during('freeze', [machine.id], () => stage.cluster.time.sleep(random.pick([800, 4000, 15_000])))
   thaw()
+}
+
+/** Other programs take most of the CPU of every machine. */
+export async function starve({ stage, random, meet }: EventContext) {
+  const { machines, time } = stage.cluster
+  const [beganAt, ms] = [time.elapsed, random.pick([5000, 15_000])]
+  meet(stage.plan.servers)
+  for (const machine of machines) {
+    const before = machine.cpuWaitMs
+    machine.cpuWaitMs = () => before() + Math.min(ms, time.elapsed - beganAt) / 2
+    machine.process?.starve(ms)
+  }
+  await time.sleep(ms)
 }
 
 /** Half of the jumps hit the leader, whose clock stamps the log. */
@@ -108,15 +124,24 @@ export const drain = (context: EventContext) =>
     const { stage } = context
     const machine = pickHost(context)
     const { time } = stage.cluster
+    let member
     const isOver = async () => {
-      const member = await memberOf(stage, machine.id)
+      member = await memberOf(stage, machine.id)
       return member?.draining === 'drained' || isStuck(member)
     }
     const work = async () => {
       await stage.insist(adminKey, `POST /nodes/${machine.id}/drain`, {})
-      await time.until(isOver, 120_000, 1000)
+      const beganAt = time.elapsed
+      if (!(await time.until(isOver, 120_000, 1000)) && stage.troubles.wasCalm(beganAt))
+        stage.cluster.violate(
+          'drain',
+          `the drain of ${machine.id} neither ends nor says why: ${JSON.stringify(member)}`,
+        )
       // Long enough to tell a false status from a late one, where the new node lacks a program.
-      await time.sleep(stage.plan.servers.some(({ start }) => start === 'one-machine') ? 25_000 : 2000)
+      const restMs = stage.plan.servers.some(({ start }) => start === 'one-machine') ? 25_000 : 3000
+      await stage.troubles.during(member?.draining === 'drained' ? 'drained' : 'drain', [machine.id], () =>
+        time.sleep(restMs),
+      )
       await stage.insist(adminKey, `DELETE /nodes/${machine.id}/drain`)
       await time.until(() => stage.cluster.isReady(machine), 60_000)
     }
@@ -140,7 +165,7 @@ async function admit(stage: Stage, machine: Machine, { isMember = false } = {}):
 export const grow = ({ stage, meet }: EventContext) =>
   inTurn(stage, async () => {
     meet(stage.plan.servers)
-    for (let count = 0; count < 2 && stage.cluster.machines.length < 6; count += 1)
+    for (let count = 0; count < 2 && stage.cluster.machines.length < Math.max(5, stage.plan.nodes + 1); count += 1)
       await admit(stage, stage.cluster.addMachine({}))
   })
 

@@ -1,6 +1,6 @@
 /** The command line of the cluster simulator. `scripts/simulate.ts --cluster` bundles and runs it, and lists its options. */
 import { readFileSync } from 'node:fs'
-import { coverageTable, uncovered } from './coverage.ts'
+import { coverageTable, hasAll, uncovered } from './coverage.ts'
 import { drawPlan, type Plan } from './plan.ts'
 import { play } from './play.ts'
 import { shrink } from './shrink.ts'
@@ -33,11 +33,18 @@ async function replay(plan: Plan, { lines, json }): Promise<boolean> {
 }
 
 async function playMany(options): Promise<boolean> {
-  const [from, count, startedAt] = [Number(options.from), Number(options.seeds), performance.now()]
+  const range = options.list ?? Array.from({ length: Number(options.seeds) }, (_, at) => Number(options.from) + at)
+  const seeds = range.filter((seed) => hasAll(drawPlan(seed), options.with?.split(',') ?? []))
+  if (seeds.length === 0) {
+    console.error(`error: none of these seeds has ${options.with}; --report lists the options and events`)
+    return false
+  }
+  const startedAt = performance.now()
   const [totals, seedsByPair] = [new Map<string, number>(), new Map<string, number>()]
   const add = (map, key, value): void => map.set(key, (map.get(key) ?? 0) + value)
   const [failed, hashes] = [[], []]
-  for (let seed = from; seed < from + count && (failed.length === 0 || options['keep-going']); seed += 1) {
+  for (const seed of seeds) {
+    if (failed.length > 0 && !options['keep-going']) break
     const outcome = await play(drawPlan(seed))
     hashes.push(outcome.hash)
     for (const [name, value] of Object.entries(outcome.counts)) add(totals, name, value)

@@ -1,5 +1,8 @@
-/** Events that concern keys and invitations. Below their feature level, the cluster refuses them. */
+/** Events that concern people and their keys. Below its feature level, the cluster refuses a rotation or an invitation. */
+import { connect } from './callers.ts'
 import type { EventContext } from './events.ts'
+import { outsiderKey, type Stage } from './stage.ts'
+import { moves } from './troubles.ts'
 import { adminKey } from './world/cluster.ts'
 
 export const drawKey = (random): string => `qk1.${random.bytes(32).toString('base64url')}`
@@ -13,6 +16,84 @@ function verdictOf({ stage }: EventContext, key: string | null, route: string, b
     return ![0, 503, 504].includes(answer.status) && answer
   }
   return stage.cluster.waitFor(`an answer to ${route}`, ask, 300_000)
+}
+
+/** Asks for a write that must be refused. */
+async function tryToWrite(stage: Stage, client, random, why: string): Promise<void> {
+  const word = `forbidden.${random.uint32()}`
+  stage.forbidden.set(word, `a ${client.kind} client of ${why}`)
+  await client.call('put', { box: 'nobody', word })
+}
+
+/** Somebody else gets a key with a user's name. The former holder's clients then try once more. */
+export async function revoke({ stage, random, meet }: EventContext): Promise<void> {
+  const user = random.pick(stage.plan.users)
+  const person = stage.people[user.name]
+  if (person.revokedAt !== undefined) return
+  person.revokedAt = stage.cluster.time.elapsed
+  const clients = stage.clients.filter((client) => client?.person === person)
+  await stage.insist(adminKey, `DELETE /keys/${user.name}`)
+  meet(user.clients.map(({ server }) => stage.server(server)))
+  await stage.hire(user, { isSuccessor: true })
+  // A node that is out of touch does not learn of a revocation.
+  if (stage.troubles.wasCalm(person.revokedAt))
+    await Promise.all(clients.map((client) => tryToWrite(stage, client, random, 'a revoked key')))
+}
+
+/** An outsider calls tools that its role lacks. A user tries to administer the cluster, and to use another's sessions and runs. */
+export async function overstep({ stage, random, meet }: EventContext): Promise<void> {
+  const { cluster, plan } = stage
+  meet(plan.servers)
+  const calls = random.pick(plan.users).clients.map(({ server, kind }) => {
+    const person = { key: outsiderKey, tokens: { [stage.mcpPath(server)]: outsiderKey } }
+    const client = { person, server, kind, index: 'outsider' }
+    return tryToWrite(stage, { kind, call: connect(stage, client) }, random, 'a role without the tool')
+  })
+  const user = stage.people[random.pick(plan.users).name]
+  const others = stage.clients.filter((client) => client !== undefined && client.person.name !== user.name)
+  const routes = ['GET /keys', 'GET /audit', 'POST /tokens', `POST /servers/${plan.servers[0].name}/restart`]
+  const requests = [...routes, ...others.slice(0, 8).flatMap(({ run }) => (run ? `GET /runs/${String(run)}` : []))].map(
+    async (route) => {
+      const { status } = await stage.send(user.key, route, route.startsWith('POST') ? {} : undefined)
+      if (status > 0 && status < 400) cluster.violate('access', `${user.name} may ${route}`)
+    },
+  )
+  const inSessions = others.slice(0, 8).flatMap(({ session, server, kind }) => {
+    if (session === undefined) return []
+    const person = { tokens: { [stage.mcpPath(server)]: user.key } }
+    const call = connect(stage, { person, server, kind, session })
+    return tryToWrite(stage, { kind, call }, random, "another person's session")
+  })
+  await Promise.all([...calls, ...requests, ...inSessions])
+}
+
+/** One key opens every session that it can get, and floods a server with slow calls and large results. */
+export async function greed({ stage, random, meet }: EventContext): Promise<void> {
+  const { cluster, plan, troubles } = stage
+  const person = await (stage.glutton ??= stage.hire({ name: 'glutton', signIn: 'key', clients: [] }))
+  const server = random.pick(plan.servers)
+  meet([server])
+  const open = async (key: string): Promise<boolean> => {
+    const params = { protocolVersion: '2025-11-25', capabilities: {}, clientInfo: { name: 'greedy', version: '1' } }
+    const accept = 'application/json, text/event-stream'
+    const headers = { authorization: `Bearer ${key}`, 'content-type': 'application/json', accept }
+    const body = JSON.stringify({ jsonrpc: '2.0', id: 1, method: 'initialize', params })
+    const answer = await cluster
+      .fetch('/mcp', { method: 'POST', headers, body, timeoutMs: 5000 }, stage.entrance())
+      .catch(() => null)
+    return answer?.status === 200
+  }
+  await troubles.during('greed', [], async () => {
+    const beganAt = cluster.time.elapsed
+    const call = connect(stage, { person, server: server.name, kind: 'http' })
+    const inputs = Array.from({ length: 16 }, (_, at) => (at < 12 ? { waitMs: 3000 } : { isLarge: true }))
+    const flood = Promise.all(inputs.map((input) => call('get', { box: 'empty', ...input })))
+    for (let count = 0; count < stage.sessionsMax && (await open(person.key));) count += 1
+    const isFirst = troubles.count('greed') === 1
+    if (isFirst && !(await open(outsiderKey)) && troubles.wasCalm(beganAt) && !troubles.within(5000, moves))
+      cluster.violate('shares', 'a newcomer gets no session beside a greedy key')
+    await flood
+  })
 }
 
 /** A user changes their secret while their clients work. They stay the same person, so every promise to them still holds. */

@@ -9,16 +9,15 @@
  * No check knows which seed it judges. They are in `checks/`.
  */
 import { createHash } from 'node:crypto'
+import { historyChecks } from './checks/history.ts'
 import { checkPlanned } from './checks/planned.ts'
-import { leaks, lostWrites, wrongEffects } from './checks/promises.ts'
 import { checkRecovery, checkRuns } from './checks/recovery.ts'
 import { watchStatus } from './checks/status.ts'
 import { pairsOf } from './coverage.ts'
-import { events } from './events.ts'
-import { isKnown, knownLosses } from './known.ts'
+import { events, faultNames } from './events.ts'
 import type { Plan } from './plan.ts'
 import { Stage } from './stage.ts'
-import { defineSagas, lookAround, startSagas, startUsers } from './users.ts'
+import { defineSagas, lookAround, startSaga, startUsers } from './users.ts'
 import { SeededRandom } from './world/time.ts'
 
 /** Web Crypto works in a thread pool, which the list of active resources does not show. */
@@ -28,7 +27,7 @@ Object.defineProperty(globalThis.crypto, 'subtle', {
   },
 })
 
-/** Of simulated time. Most plans take two minutes. */
+/** Of simulated time. Most plans take two or three minutes. */
 const playMsMax = 30 * 60_000
 
 export async function play(plan: Plan) {
@@ -56,20 +55,15 @@ export async function play(plan: Plan) {
       event !== 'violation'
     )
       cluster.violate('crash', `${event} ${JSON.stringify(fields)}`)
-  for (const detail of wrongEffects(calls, stage.effects)) cluster.violate('effects', detail)
-  for (const { name } of plan.servers)
-    for (const detail of lostWrites(
-      calls.filter(({ client }) => client.server === name),
-      (write) => isKnown(knownLosses, stage, write),
-    ))
-      cluster.violate('own-writes', `${name}: ${detail}`)
-  for (const detail of leaks(stage.sights)) cluster.violate('leak', detail)
+  for (const [check, find] of Object.entries(historyChecks))
+    for (const detail of find(stage)) cluster.violate(check, detail)
 
   const hash = createHash('sha256')
   for (const { at, node, event } of cluster.lines) hash.update(`${at} ${node} ${event}\n`)
   for (const { text, error } of calls) hash.update(`${String(text ?? error.code)}\n`)
   const counts = {
     'simulated s': cluster.time.elapsed / 1000,
+    events: plan.planned.length + plan.mixed.length,
     calls: calls.length,
     'failed calls': calls.filter(({ error }) => error).length,
   }
@@ -111,20 +105,24 @@ async function act(stage: Stage): Promise<void> {
 
 async function happen(stage: Stage, planned: Plan['planned']): Promise<void> {
   const { cluster } = stage
-  const play = async ({ name, at, seed }): Promise<void> => {
+  const play = async ({ name, seed }): Promise<void> => {
     const note = (event: string): void => cluster.record({ node: '', level: 'info', event, fields: { name } })
     const meet = (servers): void =>
       servers.forEach((server) => pairsOf(stage.plan, server, name).forEach((pair) => stage.pairs.add(pair)))
-    await cluster.time.sleep(at)
     const random = new SeededRandom(seed)
     // The event meets sagas at any of their steps.
     if (stage.plan.hasSagas && stage.areFlawsOn) {
-      void startSagas(stage)
+      void startSaga(stage)
       await cluster.time.sleep(random.below(400))
     }
     note('event-began')
     await events[name]({ stage, random, meet })
     note('event-ended')
   }
-  await Promise.all(planned.map(play))
+  let faults = Promise.resolve()
+  const begin = (event): Promise<void> =>
+    stage.plan.hasSingleFaults && faultNames.includes(event.name)
+      ? (faults = faults.then(() => play(event)))
+      : play(event)
+  await Promise.all(planned.map((event) => cluster.time.sleep(event.at).then(() => begin(event))))
 }

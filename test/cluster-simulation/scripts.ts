@@ -3,10 +3,20 @@ import type { Stage } from './stage.ts'
 import type { ScriptedProcess } from './world/scripted-server.ts'
 
 export const slowStartMs = 4000
+const readOnly = { annotations: { readOnlyHint: true } }
 /** The registry's latest release, except while somebody asks for an update. */
 export const unwantedRelease = '0'
 
-/** `put` adds a word to a box, and `get` lists a box. Boxes are in the volume, at the HTTP server, or else in memory. */
+/** The end of a large result. It depends on the text before it, and has characters that JSON escapes or UTF-8 widens. */
+export const paddingOf = (text: string): string => `\n${`"€${text.slice(0, 24)}\\`.repeat(8000)}`
+
+export const versionOf = ({ link }: ScriptedProcess): string =>
+  link.kind === 'http' ? new URL(link.url).pathname.slice(1) : link.env.VERSION
+
+/**
+ * `put` adds a word to a box, and `get` lists a box. Boxes are in the volume, at the HTTP server, or else in memory. Each answer
+ * names its process.
+ */
 export function boxes(stage: Stage) {
   const remote = new Map()
   const installedOn = new Map()
@@ -15,12 +25,14 @@ export function boxes(stage: Stage) {
     const name = process.server.replace('-spare', '')
     const options = stage.server(name)
     const random = stage.cluster.random.fork()
+    const serial = stage.processes.push(process) - 1
     const given = link.kind === 'http' ? link.url : `${link.env.VERSION} ${link.args.join(' ')}`
     const credential = link.headers?.['x-credential'] ?? link.env?.CREDENTIAL
     if (given.includes('operator')) stage.sights.push({ mark: 'the operator', text: credential })
     if (process.packageRelease === unwantedRelease && !hasRetriedInstall(stage, name))
       stage.cluster.violate('effects', `${name} runs a release that nobody has asked for`)
-    if (given.includes('bad')) throw new Error('unknown version')
+    if (given.includes('bad') && (/bad-on-(\w+)/.exec(given)?.[1] ?? machine.id) === machine.id)
+      throw new Error('unknown version')
     if (options.start === 'one-machine' && !installedOn.has(name)) installedOn.set(name, machine.id)
     if ((installedOn.get(name) ?? machine.id) !== machine.id) throw new Error('this machine lacks the program')
     if (process.server === name && (options.exclusive || options.volume)) requireAlone(stage, process)
@@ -32,24 +44,28 @@ export function boxes(stage: Stage) {
     const tool = (run) => async (input) => {
       const isUnlucky = stage.areFlawsOn && random.below(40) === 0
       if (options.flaw === 'slow-calls') await process.sleep(random.below(1200))
-      const text = `ok ${credential.split('secret-of-')[1] ?? ''} ${run(input)}`
+      if (input.waitMs) await process.sleep(input.waitMs)
+      const text = `ok @${serial} ${credential.split('secret-of-')[1] ?? ''} ${run(input)}`
+      // Events must also meet calls that have had their effect, but not their answer.
+      if (options.flaw !== 'slow-calls' && random.below(3) === 0) await process.sleep(random.below(900))
       if (isUnlucky && options.flaw === 'crashes') process.exit(1, 'out of memory')
       if (isUnlucky && options.flaw === 'hangs') {
         process.isHung = true
         await process.sleep(12_000)
         process.isHung = false
       }
-      return text
+      return input.isLarge ? text + paddingOf(text) : text
     }
     const put = ({ box, word }) => {
       stage.effects.push(word)
+      stage.storedAt.set(word, stage.cluster.time.elapsed)
       write(box, `${read(box)} ${word}`)
       return word
     }
     return {
       tools: { put: tool(put), get: tool(({ box }) => read(box)) },
-      listings: { get: { annotations: { readOnlyHint: true } } },
-      stopMs: options.flaw === 'slow-stop' ? 1500 : 5,
+      listings: { get: readOnly, ...(options.hint === 'false' && { put: readOnly }) },
+      stopMs: options.stop === 'slow' ? 1500 : 5,
     }
   }
 }
@@ -81,8 +97,19 @@ export function ledger(stage: Stage) {
   return (process: ScriptedProcess) => ({
     tools: {
       book: ({ entry }) => (stage.bookings.add(entry), process.sleep(60).then(() => 'booked')),
-      cancel: ({ entry }) => (stage.bookings.delete(entry), process.sleep(60).then(() => 'cancelled')),
-      tick: () => ((stage.lastTickAt = stage.cluster.time.elapsed), 'ticked'),
+      cancel({ entry }) {
+        const later = entry.replace('room', 'seat')
+        if (stage.bookings.delete(entry) && stage.bookings.has(later))
+          stage.cluster.violate('workflows', `a saga has cancelled its ${entry} before its ${later}`)
+        return process.sleep(60).then(() => 'cancelled')
+      },
+      tick({ run, scheduledAt }) {
+        if ((stage.ticks.get(scheduledAt) ?? run) !== run)
+          stage.cluster.violate('workflows', `the schedule has started two runs for ${scheduledAt}`)
+        stage.ticks.set(scheduledAt, run)
+        stage.lastTickAt = stage.cluster.time.elapsed
+        return 'ticked'
+      },
       fail() {
         throw new Error('sold out')
       },

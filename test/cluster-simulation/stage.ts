@@ -1,13 +1,17 @@
 /** One seed's cluster with its servers, staff and users, and the record of what happens to them. */
-import { supportedFeatureLevel } from '../../src/model/feature-level.ts'
 import type { Plan } from './plan.ts'
 import { boxes, ledger, unwantedRelease } from './scripts.ts'
 import { grantTo, publicUrl } from './sign-in.ts'
 import { outages, Troubles } from './troubles.ts'
 import { adminKey, archiveOf, Cluster } from './world/cluster.ts'
 import type { Machine } from './world/machine.ts'
+import type { ScriptedProcess } from './world/scripted-server.ts'
 
 export const operatorKey = 'key-of-the-operator-0123456789'
+/** Its role may start workflows, but has none of the servers' tools. */
+export const outsiderKey = 'key-of-the-outsider-0123456789'
+/** How many users' processes of a server with tight room a node may run. */
+export const tightRoom = 2
 
 export class Stage {
   readonly plan: Plan
@@ -19,10 +23,21 @@ export class Stage {
   readonly calls = []
   /** The words that the servers have stored. */
   readonly effects: string[] = []
+  /** When each word was last stored, and when an approver first let it pass. */
+  readonly storedAt = new Map<string, number>()
+  readonly approvedAt = new Map<string, number>()
+  /** The words that must never be stored, each with the reason. */
+  readonly forbidden = new Map<string, string>()
+  /** Every process of the servers. An answer names its process by the index. */
+  readonly processes: ScriptedProcess[] = []
+  /** By server: the version that it must run, or null while overlapping events leave that open. */
+  readonly versions = new Map<string, string | null>()
   /** What was shown to whom. */
   readonly sights: { mark: string; text: string }[] = []
   readonly knownFaults = new Set<string>()
   readonly bookings = new Set<string>()
+  /** The run that each time of the schedule has started. */
+  readonly ticks = new Map<string, string>()
   /** The nodes that a load balancer would avoid. */
   readonly away = new Map<Machine, number>()
   /** How many events keep each node down. */
@@ -36,6 +51,8 @@ export class Stage {
   readonly fileVersions = new Map<string, string>()
   /** Resolves when the operator has finished the drains and changes of members so far. */
   maintenance = Promise.resolve()
+  /** The holder of the greedy key, once an event has needed one. */
+  glutton = null
   hasApprovals = false
   lastTickAt = -Infinity
   areFlawsOn = false
@@ -47,14 +64,20 @@ export class Stage {
 
   constructor(plan: Plan) {
     this.plan = plan
-    for (const { name, policy } of plan.servers) this.policies.set(name, policy)
+    for (const { name, policy } of plan.servers) {
+      this.policies.set(name, policy)
+      this.versions.set(name, '1')
+    }
     const apiKeys = [
       { name: 'admin', key: adminKey, roles: ['admin'] },
       { name: 'operator', key: operatorKey, roles: ['operator'] },
+      { name: 'outsider', key: outsiderKey, roles: ['outsider'] },
     ]
+    const roles = { outsider: { tools: ['ledger__*'], operations: ['workflow.run', 'run.execute', 'run.show'] } }
     const config = {
-      cluster: plan.isHeld ? { featureLevelMax: supportedFeatureLevel - 1 } : {},
-      auth: { apiKeys, authorizationServer: true },
+      cluster: plan.heldAt === null ? {} : { featureLevelMax: plan.heldAt },
+      auth: { apiKeys, roles, authorizationServer: plan.users.some(({ signIn }) => signIn === 'grant') },
+      ...(this.plays('greed') && { mcp: { sessionsMax: this.sessionsMax } }),
       http: { publicUrl },
       registry: { allowCommands: true },
       node: { drainTimeoutMs: 8000, capacity: { gpu: Array.from({ length: 16 }, (_, index) => `gpu${index}`) } },
@@ -69,6 +92,15 @@ export class Stage {
     this.cluster.onEnding = (machine, why) =>
       (this.inTransit.has(machine) && ['removed', 'clock-skew', 'token-refused'].includes(why.code)) ||
       Cluster.prototype.onEnding.call(this.cluster, machine, why)
+  }
+
+  /** Few, so that a greedy key takes all that the users leave at little cost. */
+  get sessionsMax(): number {
+    return this.plan.users.flatMap(({ clients }) => clients).length + 10
+  }
+
+  plays(event: string): boolean {
+    return [...this.plan.planned, ...this.plan.mixed].some(({ name }) => name === event)
   }
 
   server(name: string) {
@@ -89,19 +121,21 @@ export class Stage {
   async setUp(): Promise<void> {
     const { cluster, plan } = this
     await cluster.start()
-    await cluster.admin('PUT /credentials/token', { value: 'named-secret-~admin~' })
+    if (plan.servers.some(({ credential }) => credential === 'named'))
+      await cluster.admin('PUT /credentials/token', { value: 'named-secret-~admin~' })
     const headers = { 'content-type': 'application/octet-stream' }
-    this.#digest = (await cluster.admin('POST /packages', archiveOf({ release: '1' }), { headers })).digest
-    await cluster.admin('POST /servers', { name: 'ledger', url: 'http://ledger.test/mcp' })
+    if (plan.servers.some(({ code }) => code === 'upload'))
+      this.#digest = (await cluster.admin('POST /packages', archiveOf({ release: '1' }), { headers })).digest
+    const hasWorkflows = plan.users.some(({ clients }) => clients.some(({ kind }) => kind === 'workflow'))
     for (const server of plan.servers) {
-      const { name, source } = server
+      const { name, source, group } = server
       if (source === 'api')
         for (const [each, entry] of this.#entries(server))
           await cluster.admin('POST /servers', { name: each, ...entry })
-      await cluster.admin(`PUT /groups/${name}`, {
-        tools: { put: { tool: `${name}__put` }, get: { tool: `${name}__get` } },
-      })
-      for (const tool of ['put', 'get']) await cluster.admin(`PUT /workflows/${name}-${tool}`, definitionOf(name, tool))
+      const tools = { put: { tool: `${name}__put` }, get: { tool: `${name}__get` } }
+      if (group) await cluster.admin(`PUT /groups/${name}`, { tools })
+      for (const tool of hasWorkflows ? ['put', 'get'] : [])
+        await cluster.admin(`PUT /workflows/${name}-${tool}`, definitionOf(name, tool))
     }
     await Promise.all(plan.users.map((user) => this.hire(user)))
     for (const [name] of plan.servers.flatMap((server) => this.#entries(server)))
@@ -120,7 +154,7 @@ export class Stage {
     return work().finally(() => (this.#installs -= 1) === 0 && (registry.latest = unwantedRelease))
   }
 
-  async hire({ name, signIn, clients }, { isSuccessor = false } = {}): Promise<void> {
+  async hire({ name, signIn, clients }, { isSuccessor = false } = {}) {
     const { cluster, plan } = this
     const key = await cluster.waitFor(`a key for ${name}`, () => this.#newKey(name), 300_000)
     const person = { name, key, mark: `~u${(this.#hired += 1)}~`, tokens: {}, isSuccessor }
@@ -133,7 +167,7 @@ export class Stage {
       person.tokens[path] ??=
         signIn === 'grant' ? await cluster.waitFor('a grant', () => grantTo(this, key, path)) : key
     }
-    this.people[name] = person
+    return (this.people[name] = person)
   }
 
   mcpPath(server: string): string {
@@ -190,7 +224,7 @@ function entryOf(options, version: string, digest: string) {
     ...(replicas !== 'all' && { replicas }),
     ...(users === 'spread' && { users }),
     ...(exclusive && { exclusive }),
-    ...((exclusive || volume) && { leaseMs: 4000 }),
+    ...(exclusive && { leaseMs: 4000 }),
     ...(sleep && { idleMs: 5000 }),
     ...(device && { resources: { gpu: 1 } }),
   }
@@ -203,7 +237,8 @@ function entryOf(options, version: string, digest: string) {
     ...programOf(options.code, digest),
     env: { VERSION: version, CREDENTIAL: token },
     isolation,
-    ...(lostState === 'notify' && { lostState }),
+    ...(lostState !== 'unset' && { lostState }),
+    ...(options.room === 'tight' && { isolatedMax: tightRoom }),
     volume: volume === 'home' ? { home: true } : volume,
     sandbox,
   }

@@ -3,6 +3,8 @@ import type { Time } from './world/time.ts'
 
 type Trouble = { kind: string; nodes: readonly string[]; from: number; to: number }
 
+const catchUpMs = 20_000
+
 export class Troubles {
   readonly #all: Trouble[] = []
   readonly #time: Time
@@ -27,7 +29,16 @@ export class Troubles {
   }
 
   count(kind: string): number {
-    return this.#all.filter((each) => each.kind === kind).length
+    return this.all([kind]).length
+  }
+
+  all(kinds: readonly string[], node?: string): Trouble[] {
+    return this.#all.filter((each) => kinds.includes(each.kind) && (!node || each.nodes.includes(node)))
+  }
+
+  /** Whether every node was in touch with the others during this time, and had been for long enough to catch up. */
+  wasCalm(from: number, to = this.#time.elapsed): boolean {
+    return !this.between(from - catchUpMs, to, [...outages, 'clock'])
   }
 
   between(from: number, to: number, kinds: readonly string[], node?: string): boolean {
@@ -39,3 +50,7 @@ export class Troubles {
 
 /** The kinds that take a node away from the others. */
 export const outages = ['down', 'freeze', 'cut']
+/** The kinds that change a server's definition, or restart it. They name servers in place of nodes. */
+export const changes = ['update', 'bad-update', 'unproven', 'reload', 'tune']
+/** The kinds that move servers between nodes. A new member may get a replica from another. */
+export const moves = ['drain', 'members']

@@ -1,69 +1,124 @@
 /** The people who use the cluster throughout a seed: callers, an approver, and the sagas of a travel agency. */
-import { connect } from './callers.ts'
-import { stateOf } from './plan.ts'
+import { connect, outcomeOf } from './callers.ts'
+import { isLossNotice, isOpen } from './checks/promises.ts'
+import { isRun, stateOf } from './plan.ts'
+import { paddingOf } from './scripts.ts'
 import type { Stage } from './stage.ts'
+import { outages } from './troubles.ts'
 import { adminKey } from './world/cluster.ts'
 
 /** Returns a function that resolves once everybody has stopped. */
 export function startUsers(stage: Stage): () => Promise<unknown> {
   const { plan, cluster } = stage
   const state = { isOver: false }
-  const repeat = async (everyMs: number, work: () => Promise<unknown>): Promise<void> => {
+  const repeat = async (everyMs: number, work: () => unknown): Promise<void> => {
     const random = cluster.random.fork()
     while (!state.isOver) await cluster.time.sleep(everyMs / 2 + random.below(everyMs)).then(work)
   }
   // Calls are most of a seed's cost. So the users of a large team call less often, and so do those who start runs.
-  const everyMs = ({ kind }) =>
-    Math.max(1500, 100 * plan.users.length) * (['workflow', 'one-off'].includes(kind) ? 3 : 1)
-  const seats = plan.users.flatMap(({ name, clients }) => clients.map((client) => ({ name, ...client })))
+  const everyMs = ({ kind }) => Math.max(2000, 200 * plan.users.length) * (isRun(kind) ? 4 : 1)
+  const seats = plan.users.flatMap(({ name, clients }) => clients.map((client, place) => ({ name, place, ...client })))
   const loops = seats.map((seat, index) => repeat(everyMs(seat), () => callNext(stage, clientAt(stage, seat, index))))
-  loops.push(repeat(1000, () => approve(stage)))
-  return () => ((state.isOver = true), Promise.all(loops))
+  loops.push(repeat(1000, () => decide(stage)))
+  const tours = []
+  for (const { name } of plan.servers.filter(({ volume }) => volume))
+    loops.push(repeat(1500, () => stage.troubles.within(0, outages) && tours.push(tour(stage, name, tours.length))))
+  return () => ((state.isOver = true), Promise.all(loops).then(() => Promise.all(tours)))
 }
 
-/** A new person at a seat gets a new client. */
-function clientAt(stage: Stage, { name, server, kind }, index: number) {
-  const person = stage.people[name]
+/** A new person at a seat gets a new client. The HTTP API cannot tell a person's clients apart, so they have one `name`. */
+function clientAt(stage: Stage, { name: user, place, server, kind }, index: number) {
+  const person = stage.people[user]
   if (stage.clients[index]?.person === person) return stage.clients[index]
-  const client = { index, person, server, kind, state: stateOf(stage.server(server), kind), calls: [] }
+  const [name, state] = [kind === 'http' ? kind : index, stateOf(stage.server(server), kind)]
+  const client = { index, name, place, person, server, kind, state, calls: [] }
   return (stage.clients[index] = Object.assign(client, { call: connect(stage, client) }))
 }
 
 /** A client writes and reads in turn. */
 async function callNext(stage: Stage, client): Promise<void> {
   if (stage.isIdle) return
-  const { cluster } = stage
-  const { person, state, calls, index } = client
+  const { person, state, calls, index, place, server, kind } = client
   const tool = calls.length % 2 === 0 ? 'put' : 'get'
-  // Where the product keeps users apart, all use the same box, and their keyed reads are identical.
-  const box = state === 'principal' || state === 'client' ? 'mine' : person.mark.replaceAll('~', '')
-  const input =
-    tool === 'put' ? { word: `${person.mark}${index}.${calls.length}`, isRisky: calls.length % 4 === 2 } : {}
-  const began = cluster.time.elapsed
-  const outcome = await client.call(tool, { box, ...input }, `${client.server}-${index % 2}-${calls.length}`)
-  const call = { client, tool, ...input, ...outcome, began, ended: cluster.time.elapsed }
+  const isOwn = state === 'principal' || state === 'client'
+  const input = {
+    // Where the product keeps users apart, all use the same box, and their keyed reads are identical.
+    box: isOwn ? 'mine' : person.mark.replaceAll('~', ''),
+    ...(tool === 'put' && { word: `${person.mark}${index}.${calls.length}`, isRisky: calls.length % 4 === 2 }),
+    ...(stage.server(server).results === 'large' && calls.length % 9 === 3 && { isLarge: true }),
+  }
+  // A key makes a call three times as costly, so most reads have none.
+  const isKeyed =
+    stage.plan.hasKeys && (kind === 'http' || isRun(kind) || !isOwn) && (tool === 'put' || calls.length % 6 === 3)
+  const key = isKeyed ? `${server}-${place}-${calls.length}` : undefined
+  const call = await record(stage, { client, tool, ...input }, () => client.call(tool, input, key))
   calls.push(call)
-  stage.calls.push(call)
-  stage.sights.push({ mark: person.mark, text: JSON.stringify(outcome) })
-  const fields = { by: `${person.name} ${client.kind}`, tool: `${client.server}__${tool}`, ms: call.ended - began }
-  const level = outcome.error ? 'info' : 'debug'
-  cluster.record({
-    node: '',
-    level,
-    event: 'call',
-    fields: { ...fields, ...input, ...outcome.error, isNotice: outcome.isNotice || undefined },
-  })
+  // A client repeats a keyed call whose outcome is open, and now and then one whose answer it has.
+  if (isKeyed && !isLossNotice(call) && (call.error ? isOpen(call) : calls.length % 5 === 4))
+    await record(stage, { client, tool: 'repeat', first: call, isLarge: input.isLarge }, () =>
+      client.call(tool, input, key),
+    )
 }
 
-export async function approve(stage: Stage): Promise<void> {
+/** Makes a call, and keeps what the checks need to know of it. */
+async function record(stage: Stage, asked, send: () => Promise<{ text?: string; error?; isNotice? }>) {
+  const { cluster } = stage
+  const { client, tool, word, isLarge } = asked
+  const began = cluster.time.elapsed
+  const rules = { policy: stage.policies.get(client.server), version: stage.versions.get(client.server) }
+  const outcome = await send()
+  if (isLarge && outcome.text !== undefined) {
+    const [head] = outcome.text.split('\n', 1)
+    if (!outcome.text.startsWith(head + paddingOf(head)))
+      cluster.violate('result', `a large result is damaged: ${head}`)
+    outcome.text = head
+  }
+  const serial = /^ok @(\d+) /.exec(outcome.text ?? '')?.[1]
+  const call = { ...asked, ...outcome, ...rules, process: stage.processes[serial], began, ended: cluster.time.elapsed }
+  stage.calls.push(call)
+  stage.sights.push({ mark: client.person.mark, text: JSON.stringify(outcome) })
+  const by = `${client.person.name} ${client.kind} ${client.index}`
+  const fields = { by, tool: `${client.server}__${tool}`, ms: call.ended - began, word, process: serial }
+  cluster.record({
+    node: call.process?.machine.id ?? '',
+    level: outcome.error ? 'info' : 'debug',
+    event: 'call',
+    fields: { ...fields, ...outcome.error, isNotice: outcome.isNotice || undefined },
+  })
+  return call
+}
+
+/** Writes to a volume, and then reads it through every node. Unlike a client's calls, a tour does not wait for the one before. */
+async function tour(stage: Stage, server: string, count: number): Promise<void> {
+  const person = stage.people[stage.plan.users[0].name]
+  const client = { index: 'on tour', person, server, kind: 'http', state: 'durable', calls: [] }
+  const call = (tool: string, given: object, machine) => {
+    const request = { arguments: { box: `tour-${person.mark.replaceAll('~', '')}`, ...given } }
+    const send = () => stage.send(person.key, `POST /tools/${server}__${tool}/call`, request, { machine })
+    return record(stage, { client, tool, ...given }, async () => outcomeOf((await send()).body))
+  }
+  const { error } = await call('put', { word: `${person.mark}tour.${count}` }, stage.entrance())
+  // A read counts as later than a write only from the next millisecond on.
+  await stage.cluster.time.sleep(1)
+  if (error === undefined) await Promise.all(stage.cluster.machines.map((machine) => call('get', {}, machine)))
+}
+
+/** The approver rejects every third held write of a client, and approves the others. */
+export async function decide(stage: Stage): Promise<void> {
   if (!stage.hasApprovals) return
   const { approvals = [] } = (await stage.send(adminKey, 'GET /approvals?status=pending')).body
-  await Promise.all(approvals.map(({ id }) => stage.send(adminKey, `POST /approvals/${id}/approve`, {})))
+  const decideOne = async ({ id }): Promise<void> => {
+    const word = (await stage.send(adminKey, `GET /approvals/${id}`)).body.arguments?.word
+    if (word === undefined) return
+    const isRejected = Number(word.split('.')[1]) % 3 === 0
+    if (!isRejected && !stage.approvedAt.has(word)) stage.approvedAt.set(word, stage.cluster.time.elapsed)
+    await stage.send(adminKey, `POST /approvals/${id}/${isRejected ? 'reject' : 'approve'}`, {})
+  }
+  await Promise.all(approvals.map(decideOne))
 }
 
-export function startSagas(stage: Stage) {
-  const start = () => stage.send(adminKey, 'POST /workflows/saga/runs', { inputs: { id: stage.cluster.random.uuid() } })
-  return Promise.all([start(), start()])
+export function startSaga(stage: Stage) {
+  return stage.send(adminKey, 'POST /workflows/saga/runs', { inputs: { id: stage.cluster.random.uuid() } })
 }
 
 /** A saga books, lets a child workflow book, fails, and must undo both. A schedule ticks beside it. */
@@ -74,6 +129,8 @@ export async function defineSagas({ cluster }: Stage): Promise<void> {
     idempotent: true,
     compensate: { tool: 'ledger__cancel', arguments: { entry }, idempotent: true },
   })
+  await cluster.admin('POST /servers', { name: 'ledger', url: 'http://ledger.test/mcp' })
+  await cluster.serverWhen('ledger', ({ isServing }) => isServing)
   await cluster.admin('PUT /workflows/leg', { steps: { seat: booking('seat ${{ inputs.id }}') } })
   const steps = {
     room: booking('room ${{ inputs.id }}'),
@@ -82,8 +139,14 @@ export async function defineSagas({ cluster }: Stage): Promise<void> {
   }
   await cluster.admin('PUT /workflows/saga', { steps })
   await cluster.admin('PUT /workflows/tick', {
-    schedule: '*/5 * * * * *',
-    steps: { tick: { tool: 'ledger__tick', idempotent: true } },
+    schedule: '*/10 * * * * *',
+    steps: {
+      tick: {
+        tool: 'ledger__tick',
+        arguments: { run: '${{ run.id }}', scheduledAt: '${{ string(run.scheduledAt) }}' },
+        idempotent: true,
+      },
+    },
   })
 }
 

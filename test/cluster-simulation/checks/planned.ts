@@ -1,11 +1,14 @@
 /** A planned change makes no call wait for a start, and fails none but for one notice of lost state. */
 import { isKnown, knownInPlannedChanges } from '../known.ts'
+import { lacksUserProcesses } from '../plan.ts'
 import { slowStartMs } from '../scripts.ts'
 import type { Stage } from '../stage.ts'
+import { moves } from '../troubles.ts'
 import { isLossNotice } from './promises.ts'
+import { isRefusedByRule } from './status.ts'
 
-/** The changes that replace a process. A new member may get a replica from another. */
-const replacements = ['update', 'bad-update', 'reload', 'drain', 'members']
+/** The kinds of events that replace a process. */
+const replacements = ['update', 'bad-update', 'reload', ...moves]
 
 /** Judges the calls so far. No fault has happened yet. */
 export function checkPlanned(stage: Stage): void {
@@ -26,27 +29,29 @@ export function checkPlanned(stage: Stage): void {
   }
 }
 
-function failureOf({ troubles, plan }: Stage, call, previous): string | null {
+function failureOf(stage: Stage, call, previous): string | null {
+  const { troubles } = stage
+  const { sleep, room } = stage.server(call.client.server)
   if (isLossNotice(call)) {
-    const mayHaveSlept = plan.servers.some(({ name, sleep }) => name === call.client.server && sleep)
+    const mayHaveEnded = (sleep || room === 'tight') && !call.hasLostSession
     const since = (previous?.began ?? 0) - 30_000
-    return mayHaveSlept || troubles.between(since, call.ended, replacements) ? null : 'state was lost without a change'
+    return mayHaveEnded || troubles.between(since, call.ended, replacements) ? null : 'state was lost without a change'
   }
-  if (call.error === undefined || (call.isRisky && call.error.code === 'denied')) return null
+  if (call.error === undefined || isRefusedByRule(stage, call)) return null
   // A held call goes on without its node, which tells the caller to collect the outcome from another.
-  if (call.error.code === 'approval-pending' && troubles.between(call.began, call.ended, ['drain', 'members']))
-    return null
+  if (call.error.code === 'approval-pending' && troubles.between(call.began, call.ended, moves)) return null
   return `a call failed with ${call.error.code} (${call.error.message})`
 }
 
-/** A server that is exclusive or holds a device must stop before it starts, and a first call or a waking one starts a process. */
+/** A server that is exclusive or holds a device must stop before it starts, and a first call, a waking one or that of an evicted user starts a process. */
 function waitOf(stage: Stage, call, previous): string | null {
-  const { exclusive, volume, device, sleep, start, replicas } = stage.server(call.client.server)
+  const { exclusive, volume, device, sleep, start, replicas, room } = stage.server(call.client.server)
   const isActive = previous !== undefined && call.began - previous.ended < (sleep ? 4000 : 30_000)
-  if (exclusive || volume || device || start !== 'slow' || !isActive) return null
+  if (exclusive || volume || device || room === 'tight' || start !== 'slow' || !isActive) return null
   if (!stage.troubles.between(0, call.began + 500, replacements)) return null
-  // The last release's nodes cannot be asked to start a user's process.
-  if (stage.plan.isHeld && stage.troubles.between(call.began - 30_000, call.ended, ['drain', 'members'])) return null
+  // Older nodes cannot be asked to start a user's process.
+  if (lacksUserProcesses(stage.plan.heldAt) && stage.troubles.between(call.began - 30_000, call.ended, moves))
+    return null
   // Calls without state go to every replica in turn, and wake one that has had none for a while.
   if (sleep && replicas !== 1 && call.client.state === 'shared') return null
   const ms = call.ended - call.began

@@ -36,6 +36,19 @@ it.each([
   expect(lostWrites(calls)).toHaveLength(count)
 })
 
+it.each([
+  ['one', 0],
+  ['other', 1],
+])('judges a lost write of the client "one", if the client "%s" of its principal was told', (name, count) => {
+  const [self, sibling] = ['one', name].map((each) => ({ state: 'principal', person: 'ann', name: each }))
+  const calls = [
+    { client: self, tool: 'put', word: 'w', began: 1, ended: 2 },
+    { client: sibling, tool: 'get', isNotice: true, text: 'ok', began: 3, ended: 4 },
+    { client: self, tool: 'get', text: 'ok', began: 5, ended: 6 },
+  ]
+  expect(lostWrites(calls)).toHaveLength(count)
+})
+
 it("finds another person's mark, also that of an earlier holder of the name", () => {
   const sights = ['~bob3~1', '~bob2~1', '~ann1~1'].map((text) => ({ mark: '~bob3~', text }))
   expect(leaks(sights)).toHaveLength(2)

@@ -13,6 +13,8 @@ const openCodes = new Set([
   'tool-error',
 ])
 
+export const isOpen = ({ error }): boolean => openCodes.has(error?.code)
+
 export const isLossNotice = ({ error, isNotice }) =>
   isNotice === true || /lost (?:\S+ ){1,3}state/.test(error?.message ?? '')
 
@@ -41,13 +43,13 @@ export function lostWrites(calls, isExcused = (_write) => false): string[] {
   for (const call of calls) byPerson.set(call.client.person, [...(byPerson.get(call.client.person) ?? []), call])
   return reads.flatMap(({ client, text, began }) => {
     const [own, words] = [byPerson.get(client.person), new Set(text.split(' '))]
-    // One notice covers all clients of a principal's process. It is one call's answer, so a client that got no answer to
-    // a call may have missed it.
+    // Each client of a principal's process is told, but clients with the same `name` count as one. The notice is one call's
+    // answer, so a client that got no answer to a call may have missed it.
     const notices = own.filter(
       (call) =>
         (isLossNotice(call) || ['abandoned', 'approval-pending', 'connection-lost'].includes(call.error?.code)) &&
         client.state !== 'durable' &&
-        (client.state === 'principal' || call.client === client),
+        (call.client === client || (client.state === 'principal' && call.client.name === client.name)),
     )
     return own
       .filter((call) => call.client === client && call.tool === 'put' && !call.error && call.ended < began)

@@ -1,7 +1,9 @@
 /** Once the faults have ended, everything recovers without a person, unless an outcome is truly unknown. */
 import type { Stage } from '../stage.ts'
-import { approve } from '../users.ts'
+import { decide } from '../users.ts'
 import { adminKey } from '../world/cluster.ts'
+import { needlessProcess } from './processes.ts'
+import { isLossNotice } from './promises.ts'
 import { givesReason } from './status.ts'
 
 /** It covers the longest backoff of a server that has failed to start. */
@@ -31,14 +33,16 @@ export async function checkRecovery(stage: Stage): Promise<void> {
       return status < 300 && status > 0 ? undefined : `${machine.id} takes no write: ${text}`
     }),
   )
-  const servers = plan.servers.map(({ name, start }) =>
+  const servers = plan.servers.map(({ name, start, room }) =>
     require(stage, async () => {
       const view = await get(stage, `/servers/${name}`)
       const { rollout } = view
       // Its only machine may have left, or never get the server back.
       if (start === 'one-machine' && givesReason(view)) return undefined
       if (rollout?.status === 'running') return `the rollout of ${name} has not ended: ${rollout.reason}`
-      const isServed = ({ calls }) => calls.some(({ began, error }) => began >= healedAt && !error)
+      // Users who outnumber the room evict each other, so a notice of that may be all that one of them gets.
+      const isAnswered = (call) => !call.error || (room === 'tight' && isLossNotice(call))
+      const isServed = ({ calls }) => calls.some((call) => call.began >= healedAt && isAnswered(call))
       const client = stage.clients.find((each) => each?.server === name && !isServed(each))
       return client && `a ${client.kind} client of ${name} still gets ${JSON.stringify(client.calls.at(-1)?.error)}`
     }),
@@ -46,12 +50,13 @@ export async function checkRecovery(stage: Stage): Promise<void> {
   const schedule = require(stage, () =>
     !plan.hasSagas || stage.lastTickAt > healedAt + 3000 ? undefined : 'the schedule does not fire')
   await Promise.all([...nodes, ...servers, schedule])
+  await require(stage, () => needlessProcess(stage))
 }
 
 /** After the users have stopped. */
 export async function checkRuns(stage: Stage): Promise<void> {
   await require(stage, async () => {
-    await approve(stage)
+    await decide(stage)
     for (const status of ['paused', 'compensation-failed', 'compensating', 'queued', 'running', 'waiting']) {
       const { runs } = await get(stage, `/runs?status=${status}&limit=1000`)
       if (runs === undefined) return 'the runs cannot be listed'

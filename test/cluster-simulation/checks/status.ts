@@ -23,12 +23,17 @@ export function watchStatus(stage: Stage): () => Promise<void> {
   return () => ((state.isOver = true), watching)
 }
 
-/** Whether the server, and not the caller's rights or a lost state, has failed the call. */
-export const isServerFailure = (call): boolean =>
+/** Whether a policy or a limit that the seed has set explains the call's error. */
+export const isRefusedByRule = (stage: Stage, { client, error, isRisky, first }): boolean =>
+  ((first?.isRisky ?? isRisky) && error.code === 'denied') ||
+  (stage.server(client.server).room === 'tight' && /raise isolatedMax/.test(error.message))
+
+/** Whether the server, and not the caller's rights, a limit or a lost state, has failed the call. */
+const isServerFailure = (stage: Stage, call): boolean =>
   call.error !== undefined &&
   !isLossNotice(call) &&
   call.client.person.revokedAt === undefined &&
-  !(call.isRisky && call.error.code === 'denied')
+  !isRefusedByRule(stage, call)
 
 /** Whether a server's view explains failing calls. A personal server takes calls while the accounts may be at fault, and says so. */
 export function givesReason({ isServing, problem, replicas }): boolean {
@@ -43,7 +48,7 @@ function checkServer(stage: Stage, view, lastExcuses: Map<string, number>): void
   if (givesReason(view)) lastExcuses.set(name, now)
   for (const { server, calls, kind } of stage.clients.filter(Boolean)) {
     if (server !== name) continue
-    const streak = calls.slice(calls.findLastIndex((call) => !isServerFailure(call)) + 1)
+    const streak = calls.slice(calls.findLastIndex((call) => !isServerFailure(stage, call)) + 1)
     const counted = streak.filter(
       ({ began }) =>
         began > (lastExcuses.get(name) ?? 0) && !troubles.between(began, now, [...outages, 'clock', 'idle']),
@@ -98,15 +103,14 @@ const alertGrounds = {
     recently(stage, [...outages, 'crash', 'bad-update']) ||
     stage.server(server[0])?.start === 'one-machine' ||
     hasMovedTwice(stage, server) ||
-    callsSince(stage, server, 60_000).some(isServerFailure),
+    callsSince(stage, server, 60_000).some((call) => isServerFailure(stage, call)),
   // The clients of a server see its calls, but nobody here sees those of the sagas.
   high_latency: (stage, server) =>
-    stage.troubles.within(90_000, outages) ||
+    stage.troubles.within(90_000, [...outages, 'greed']) ||
     callsSince(stage, server, 90_000).some(({ began, ended }) => ended - began > 4000),
-  // Only a crowd can reach a server's `isolatedMax`.
-  processes_evicted: ({ plan, cluster }, server) =>
-    plan.users.length >= 20 &&
-    cluster.lines.some(({ event, fields }) => event === 'process-evicted' && fields.server === server),
+  processes_evicted: (stage, server) =>
+    stage.server(server)?.room === 'tight' &&
+    stage.cluster.lines.some(({ event, fields }) => event === 'process-evicted' && fields.server === server),
   reload_failed: mayFailReload,
   approval_pending: (stage) => stage.hasApprovals,
   run_failed: (stage, workflow) =>
@@ -122,7 +126,7 @@ const alertGrounds = {
 }
 
 const warningGrounds: [RegExp, (stage: Stage) => boolean][] = [
-  [/feature level/, ({ plan }) => plan.isHeld],
+  [/feature level/, ({ plan }) => plan.heldAt !== null],
   [
     /even number of voters/,
     ({ cluster, troubles }) => cluster.machines.length % 2 === 0 || troubles.within(60_000, [...outages, 'members']),

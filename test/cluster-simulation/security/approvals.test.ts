@@ -5,7 +5,7 @@
 import { expect, it, vi } from 'vitest'
 import { unmetRequirements } from '../../../src/features/security/approvals/core/approval.ts'
 import { sha256Hex } from '../../../src/std/hash.ts'
-import { bySuite } from '../../suite.ts'
+import { bySuite, shard } from '../../suite.ts'
 import {
   adminKey,
   approvalsState,
@@ -21,7 +21,7 @@ import {
 vi.setConfig({ testTimeout: 600_000 })
 
 const replayed = process.env['APPROVAL_SEED']
-const seeds = replayed ? [Number(replayed)] : Array.from({ length: bySuite(3, 500) }, (_, at) => at + 1)
+const seeds = replayed ? [Number(replayed)] : shard(Array.from({ length: bySuite(3, 500) }, (_, at) => at + 1))
 
 const policyOf = (name, action) => ({ name, tools: ['pay__*'], ...action })
 const approval = { timeoutMs: 30_000 }

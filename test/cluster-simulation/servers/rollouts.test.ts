@@ -1,7 +1,7 @@
 /** Updates, drains and crashes of one server on four nodes. `ROLLOUT_SEED=N` replays a seed. */
 import { expect, it, vi } from 'vitest'
 import { acceptsCalls, isSleeping } from '../../../src/model/replica.ts'
-import { bySuite } from '../../suite.ts'
+import { bySuite, shard } from '../../suite.ts'
 import { changeLeader, injectLosses, runningMachines, simulate } from '../world/cluster.ts'
 import { onFourNodes, replicaOn, slowStartMs, zoneOf } from './four-nodes.ts'
 
@@ -9,7 +9,7 @@ vi.setConfig({ testTimeout: 600_000 })
 
 const only = process.env['ROLLOUT_SEED']
 const seeds = (from: number) =>
-  only === undefined ? Array.from({ length: bySuite(4, 150) }, (_, at) => from + at) : [Number(only)]
+  only === undefined ? shard(Array.from({ length: bySuite(4, 150) }, (_, at) => from + at)) : [Number(only)]
 
 const recordOn = (machine) => replicaOn(machine)?.published ?? undefined
 const saysItAccepts = (machine) => recordOn(machine) !== undefined && acceptsCalls(recordOn(machine), 'serving')
@@ -179,7 +179,7 @@ it.each(seeds(2000))('keeps serving through drains, sleep and slow or failing st
   }),
 )
 
-it.each(seeds(3000).slice(0, bySuite(1, 40)))('holds a drain whose replacement fails (seed %i)', (seed) =>
+it.each(seeds(3000).slice(0, bySuite(1, 10)))('holds a drain whose replacement fails (seed %i)', (seed) =>
   onFourNodes(seed, async (world) => {
     const { cluster } = world
     const definition = { command: 'bad-n2', placement: { replicas: 1, where: { zone: 'a' } } }

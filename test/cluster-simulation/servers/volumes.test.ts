@@ -3,7 +3,7 @@
  * `VOLUME_SEED=N` replays a seed.
  */
 import { expect, it, vi } from 'vitest'
-import { bySuite } from '../../suite.ts'
+import { bySuite, shard } from '../../suite.ts'
 import {
   adminKey,
   blobsOn,
@@ -20,7 +20,7 @@ import {
 vi.setConfig({ testTimeout: 600_000 })
 
 const replayed = process.env['VOLUME_SEED']
-const seeds = replayed ? [Number(replayed)] : Array.from({ length: bySuite(2, 1000) }, (_, at) => at + 1)
+const seeds = replayed ? [Number(replayed)] : shard(Array.from({ length: bySuite(2, 1000) }, (_, at) => at + 1))
 
 async function withVolume(cluster) {
   const { random } = cluster

@@ -1,7 +1,7 @@
 import { describe, expect, it, vi } from 'vitest'
 import { tasksOf } from '../../../src/features/workflows/state/records.ts'
 import { parseTaskKey } from '../../../src/features/workflows/state/task-key.ts'
-import { bySuite } from '../../suite.ts'
+import { bySuite, shard } from '../../suite.ts'
 import { startWorkflows } from './workflow-cluster.ts'
 import { injectLosses, runningMachines } from '../world/cluster.ts'
 
@@ -11,7 +11,7 @@ vi.setConfig({ testTimeout: 600_000 })
 // WORKFLOW_SEED=N replays one seed.
 const seeds = process.env.WORKFLOW_SEED
   ? [Number(process.env.WORKFLOW_SEED)]
-  : Array.from({ length: bySuite(3, 1000) }, (_, seed) => seed)
+  : shard(Array.from({ length: bySuite(3, 1000) }, (_, seed) => seed))
 
 function randomWorkflow(random, name, child) {
   const chance = (percent) => random.below(100) < percent

@@ -2,6 +2,9 @@
 import type { Clock } from '../../../src/std/clock.ts'
 import type { Time } from './time.ts'
 
+/** How often a starved process runs. */
+const turnMs = 25
+
 export class NodeProcess {
   state: 'running' | 'frozen' | 'ended' = 'running'
   /** The callbacks of the node's pending timers. */
@@ -10,6 +13,7 @@ export class NodeProcess {
   readonly #time: Time
   readonly #onEnd = new Set<() => void>()
   #held: (() => void)[] = []
+  #starvedUntil = 0
 
   constructor(time: Time, host: { readonly clockOffsetMs: number }) {
     const startedAt = time.elapsed
@@ -29,7 +33,15 @@ export class NodeProcess {
 
   /** Something reaches the process from outside. It waits while the process is frozen, and is lost if that has ended. */
   later(ms: number, run: () => unknown) {
-    return this.#time.after(ms, () => this.deliver(run))
+    const { elapsed } = this.#time
+    const dueAt = elapsed + Math.ceil(ms)
+    const turnAt = dueAt < this.#starvedUntil ? Math.min(this.#starvedUntil, Math.ceil(dueAt / turnMs) * turnMs) : dueAt
+    return this.#time.after(turnAt - elapsed, () => this.deliver(run))
+  }
+
+  /** For this long, the process gets a CPU only now and then. Its timers and messages wait for that, and keep their order. */
+  starve(ms: number): void {
+    this.#starvedUntil = Math.max(this.#starvedUntil, this.#time.elapsed + ms)
   }
 
   deliver(run: () => unknown): void {

@@ -54,6 +54,10 @@ export class ScriptedProcess implements Link {
   isAlive = true
   /** It reads nothing and answers nothing meanwhile. */
   isHung = false
+  /** When the node asked for it, when the node asked it to stop, and when it exited. */
+  readonly openedAt: number
+  closedAt = Infinity
+  exitedAt = Infinity
   readonly #events: LinkEvents
   readonly #onExit: (() => void)[] = []
   readonly #unsent = new Map<number, [text: string, call: unknown]>()
@@ -67,6 +71,7 @@ export class ScriptedProcess implements Link {
   constructor(machine: Machine, options, events: LinkEvents) {
     this.machine = machine
     this.node = machine.process
+    this.openedAt = machine.time.elapsed
     this.server = options.server.name
     this.link = options.link
     this.options = options
@@ -114,6 +119,7 @@ export class ScriptedProcess implements Link {
   exit(code: number, lastWords = ''): void {
     if (!this.isAlive) return
     this.isAlive = false
+    this.exitedAt = this.machine.time.elapsed
     this.#lastWords = this.options.mask?.(lastWords) ?? lastWords
     for (const listener of this.#onExit) listener()
     this.node.later(1, () => {
@@ -173,6 +179,7 @@ export class ScriptedProcess implements Link {
   }
 
   async close(): Promise<void> {
+    this.closedAt = Math.min(this.closedAt, this.machine.time.elapsed)
     this.end('was stopped')
     if (this.isAlive && this.#behavior !== null) await this.node.sleep(this.#stop.stopMs ?? 5)
     if (this.isAlive) this.#stop.onStop?.()

@@ -1,8 +1,10 @@
+import { seedCounts } from '../../cluster-simulation/seeds/counts.ts'
 import type { Mutant } from './mutant.ts'
 
-/** Faults between features that releases have shipped. The cluster simulator must find each with its general checks. */
-const within = { clusterSeeds: 100 }
+const inCi = (features: string): Mutant['within'] => ({ clusterSeeds: seedCounts.ci, with: features })
+const inSoak = (features: string): Mutant['within'] => ({ clusterSeeds: 400, with: features })
 
+/** Faults between features. The cluster simulator must find each with its general checks. Releases have shipped the first seven. */
 export const clusterMutants: readonly Mutant[] = [
   {
     name: 'power-cut-quarantines-a-run',
@@ -10,7 +12,7 @@ export const clusterMutants: readonly Mutant[] = [
     file: 'src/features/workflows/driver/blame.ts',
     search: "    if (witnesses === null) return 'innocent'\n",
     replace: "    return turnMarks.get(inTurn(run)) === undefined ? 'innocent' : 'guilty'\n",
-    within,
+    within: inSoak('sagas,cascade'),
   },
   {
     name: 'every-node-trusts-its-clock',
@@ -18,7 +20,7 @@ export const clusterMutants: readonly Mutant[] = [
     file: 'src/std/agreed-clock.ts',
     search: 'if (epoch === null) return own',
     replace: 'if (epoch !== Infinity) return own',
-    within,
+    within: inSoak('clock-jump'),
   },
   {
     name: 'update-starts-no-process-in-advance',
@@ -26,7 +28,7 @@ export const clusterMutants: readonly Mutant[] = [
     file: 'src/replica/lifecycle.ts',
     search: 'const movesUsers = isReady(previous) && keepsUsers(old, server)',
     replace: 'const movesUsers = false',
-    within,
+    within: inSoak('isolation=principal,start=slow,update'),
   },
   {
     name: 'state-is-lost-silently',
@@ -34,7 +36,7 @@ export const clusterMutants: readonly Mutant[] = [
     file: 'src/mcp/upstream/server/connection-loop.ts',
     search: 'if (!owesNotice) return outcome',
     replace: 'if (outcome) return outcome',
-    within,
+    within: inCi('isolation=principal'),
   },
   {
     name: 'personal-server-is-always-ready',
@@ -58,6 +60,78 @@ export const clusterMutants: readonly Mutant[] = [
     file: 'src/mcp/calls/dispatch.ts',
     search: '          else if (only !== null) passPinOn(this.#options, call, node, outcome)\n',
     replace: '',
-    within: 'test/cluster-simulation/plans/step-returns-to-a-failing-node.json',
+    within: 'test/cluster-simulation/workflows/failing-account.test.ts',
+  },
+  {
+    name: 'volume-is-read-without-its-lease',
+    what: 'a node that is cut off answers from old data',
+    file: 'src/features/servers/volumes/stage.ts',
+    search: 'if (!running?.volume || leases.mayAnswer(call.server)) return',
+    replace: 'if (!running?.volume || leases) return',
+    within: inCi('volume,partition'),
+  },
+  {
+    name: 'only-the-first-client-is-told',
+    what: "a user's other clients get no notice of lost state",
+    file: 'src/features/servers/processes/process-ledger.ts',
+    search: '    if (record.behind.includes(client)) return true\n',
+    replace: '',
+    within: inCi('isolation=principal'),
+  },
+  {
+    name: 'process-starts-before-the-last-has-exited',
+    what: "a user's new process does not wait for the exit of the old one",
+    file: 'src/process/pool.ts',
+    search: 'if (stopping.length === 0) return []',
+    replace: 'if (stopping.length >= 0) return []',
+    within: inCi('isolation=principal,stop'),
+  },
+  {
+    name: 'unknown-outcome-frees-its-key',
+    what: 'a keyed call that may have run runs again',
+    file: 'src/features/clients/idempotency/keyed-calls.ts',
+    search: "outcome.kind === 'rejected' || isLossNotice(outcome)",
+    replace: "outcome.kind === 'rejected' || outcome.kind === 'unknown'",
+    within: inCi('keys'),
+  },
+  {
+    name: 'one-good-node-passes-a-rollout',
+    what: 'a version that fails on some nodes is not rolled back',
+    file: 'src/features/servers/rollout/core/decide.ts',
+    search: "return state === 'failed' && replaces !== 'failed'",
+    replace: "return state === 'failed' && replaces === 'failed'",
+    within: inSoak('source=api,replicas,bad-update'),
+  },
+  {
+    name: 'drain-ignores-calls-in-flight',
+    what: 'a drain ends the calls that still run',
+    file: 'src/features/cluster/drain/draining.ts',
+    search: '      inFlight: traffic.active,\n',
+    replace: '      inFlight: 0,\n',
+    within: inSoak('drain'),
+  },
+  {
+    name: 'revoked-key-keeps-its-processes',
+    what: 'no feature hears of a revocation',
+    file: 'src/features/security/access/revocations.ts',
+    search: 'await listener(hasEnded)))',
+    replace: 'await listener(() => false)))',
+    within: inSoak('revoke'),
+  },
+  {
+    name: 'approved-call-runs-again',
+    what: 'an approved call that may have run is sent again',
+    file: 'src/features/security/approvals/runner.ts',
+    search: "outcome.kind !== 'rejected') return false",
+    replace: "outcome.kind !== 'rejected') return outcome.kind === 'unknown'",
+    within: inCi('policy=approval'),
+  },
+  {
+    name: 'child-workflow-is-not-undone',
+    what: 'a rollback skips the steps of a child workflow',
+    file: 'src/features/workflows/core/compensation.ts',
+    search: 'startedAt !== undefined && draft.ports.needsRollback(child)',
+    replace: 'startedAt === undefined && draft.ports.needsRollback(child)',
+    within: inCi('sagas'),
   },
 ]

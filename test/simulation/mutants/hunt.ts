@@ -70,7 +70,9 @@ async function huntOne(copy: string, mutant: Mutant): Promise<Hunt> {
 
 async function bySeeds(copy: string, seeds: Exclude<Mutant['within'], string>): Promise<Hunt['caught']> {
   const options =
-    typeof seeds === 'number' ? ['--seeds', String(seeds)] : ['--cluster', '--seeds', String(seeds.clusterSeeds)]
+    typeof seeds === 'number'
+      ? ['--seeds', String(seeds)]
+      : ['--cluster', '--seeds', String(seeds.clusterSeeds), '--with', seeds.with]
   const failed = await simulated(copy, options)
   const [first] = failed
   if (first === undefined) return null
@@ -101,7 +103,7 @@ async function simulated(copy: string, options: readonly string[]): Promise<Fail
 }
 
 async function byTest(copy: string, test: string): Promise<Hunt['caught']> {
-  const run = ['node_modules/vitest/vitest.mjs', 'run', '--reporter', 'json', test]
+  const run = ['node_modules/vitest/vitest.mjs', 'run', '--bail', '1', '--reporter', 'json', test]
   const { code, output } = await node(copy, run)
   const line = output.split('\n').findLast((each) => each.startsWith('{'))
   if (line === undefined) throw new Error(`${test} ended with ${code}:\n${output.slice(-2000)}`)

@@ -8,6 +8,6 @@ export type Mutant = {
   readonly file: string
   readonly search: string
   readonly replace: string
-  /** The number of seeds allowed, counted from the first, or the plan or test file that must fail. */
-  readonly within: number | { readonly clusterSeeds: number } | string
+  /** The number of seeds allowed, counted from the first, or the plan or test file that must fail. To save time, the cluster simulator skips the seeds that lack an option or event in `with`. */
+  readonly within: number | { readonly clusterSeeds: number; readonly with: string } | string
 }

@@ -1,0 +1,102 @@
+/** Each user has one process of a server, a node keeps its limits, and no process outlives its purpose. */
+import { isRun } from '../plan.ts'
+import { versionOf } from '../scripts.ts'
+import { tightRoom, type Stage } from '../stage.ts'
+import { changes, moves } from '../troubles.ts'
+import type { ScriptedProcess } from '../world/scripted-server.ts'
+import { isLossNotice } from './promises.ts'
+
+const ownerOf = ({ options }: ScriptedProcess): string | undefined => options.server.account
+const isPerUser = (stage: Stage, server: string): boolean => stage.server(server)?.isolation === 'principal'
+const describe = ({ server, machine, openedAt }: ScriptedProcess): string =>
+  `the process of ${server} that ${machine.id} started at ${openedAt / 1000} s`
+
+/** A user's process starts only when their last one has exited, and when there is room for it. */
+export function earlyStarts(stage: Stage): string[] {
+  const owned = stage.processes.filter((process) => isPerUser(stage, process.server) && ownerOf(process))
+  return owned.flatMap((process) => {
+    const { server, node, openedAt } = process
+    const earlier = owned.filter((each) => each.node === node && each.server === server && each.openedAt < openedAt)
+    const running = earlier.filter(({ exitedAt }) => exitedAt > openedAt)
+    // The trial of a personal server runs beside the account's old process, even if that is being evicted.
+    const isTrial =
+      stage.server(server).credential === 'personal' && stage.troubles.between(openedAt, openedAt, changes, server)
+    if (!isTrial && running.some((each) => ownerOf(each) === ownerOf(process) && each.closedAt < openedAt))
+      return `${describe(process)} did not wait for the exit of its user's last one`
+    // Each definition has a limit of its own, which leaves out a process that only finishes its last calls.
+    if (stage.server(server).room !== 'tight') return []
+    const inUse = running.filter((each) =>
+      stage.calls.some((call) => call.process === each && call.tool !== 'repeat' && call.began > openedAt),
+    )
+    const isOverLimit =
+      inUse.length >= tightRoom && !stage.troubles.between(inUse[0].openedAt - 5000, openedAt, changes, server)
+    return isOverLimit ? `${describe(process)} exceeds isolatedMax` : []
+  })
+}
+
+/** All clients of a user reach the same process, so a user never returns to one that they have left. */
+export function splitUsers(stage: Stage): string[] {
+  const { troubles } = stage
+  const answered = stage.calls.filter(
+    ({ client, tool, process }) => process && tool !== 'repeat' && isPerUser(stage, client.server),
+  )
+  const last = new Map<string, { before; call }>()
+  return answered.flatMap((call) => {
+    const { person, server } = call.client
+    const { before, call: previous } = last.get(`${server} ${person.mark}`) ?? {}
+    if (previous?.ended > call.began) return []
+    last.set(`${server} ${person.mark}`, { before: previous?.process === call.process ? before : previous, call })
+    if (before?.process !== call.process || !troubles.wasCalm(before.began, call.ended)) return []
+    // The manual warns that a call may return to the old version if a drain overlaps an update.
+    const isMet = (kinds: string[], name?: string) => troubles.between(before.began - 10_000, call.ended, kinds, name)
+    if (isMet(moves) && isMet(changes, server)) return []
+    return `at ${call.began / 1000} s, ${person.name} returned to ${describe(call.process)}`
+  })
+}
+
+/** A client is told of lost state only if its process has changed. */
+export function falseNotices({ calls, troubles }: Stage): string[] {
+  const clients = new Set(calls.map(({ client }) => client).filter((client) => !isRun(client.kind)))
+  return [...clients].flatMap(({ calls: own, kind }) =>
+    own.flatMap((call, index) => {
+      if (!isLossNotice(call) || call.hasLostSession) return []
+      const before = own.slice(0, index).findLast(({ process }) => process)
+      const after = own.slice(index).find(({ process }) => process)
+      if (after === undefined || before?.process !== after.process || !troubles.wasCalm(before.began, after.ended))
+        return []
+      return `at ${call.began / 1000} s, a ${String(kind)} client was told of a loss, but kept ${describe(after.process)}`
+    }),
+  )
+}
+
+/** A node that reports itself drained runs no call. */
+export function callsOnDrainedNodes({ calls, troubles }: Stage): string[] {
+  return troubles.all(['drained']).flatMap(({ nodes: [node], from, to }) =>
+    calls
+      .filter(
+        ({ tool, process, began, ended }) =>
+          tool !== 'repeat' && process?.machine.id === node && began > from && ended < to,
+      )
+      .filter(() => troubles.wasCalm(from, to))
+      .map(
+        ({ process, began }) => `at ${began / 1000} s, ${describe(process)} answered, although its node was drained`,
+      ),
+  )
+}
+
+/** Names a running process that a cluster at rest must not have. */
+export function needlessProcess(stage: Stage): string | undefined {
+  const holders = new Map<string, ScriptedProcess>()
+  for (const { client, process } of stage.calls) {
+    if (!process?.isAlive || !['principal', 'client'].includes(client.state)) continue
+    if (client.person.revokedAt !== undefined) return `${describe(process)} outlives its user's key`
+    const key = `${client.server} ${client.person.mark}`
+    if (isPerUser(stage, client.server) && (holders.get(key) ?? process) !== process)
+      return `${client.person.name} has both ${describe(holders.get(key))} and ${describe(process)}`
+    holders.set(key, process)
+  }
+  const outdated = (process: ScriptedProcess): boolean =>
+    (stage.versions.get(process.server) ?? versionOf(process)) !== versionOf(process)
+  const stale = stage.plan.servers.flatMap(({ name }) => stage.cluster.processesOf(name)).find(outdated)
+  return stale && `${describe(stale)} still runs version ${versionOf(stale)}`
+}
