@@ -14,7 +14,9 @@ const scriptOf = (cluster) => async (process) => {
   if (command === 'late') void process.sleep(100).then(() => process.exit(1))
   process.isReady = true
   async function work({ ms }) {
-    if (command === 'late') cluster.violate('rollout', 'a bad version takes calls')
+    // An exclusive server has no other process, so it serves during its trial.
+    const { exclusive } = process.options.server.placement
+    if (command === 'late' && !exclusive) cluster.violate('rollout', 'a bad version takes calls')
     await process.sleep(ms)
     return command
   }

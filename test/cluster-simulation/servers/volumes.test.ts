@@ -62,7 +62,9 @@ async function withVolume(cluster) {
     process.save = () => {
       files.write('at-exit', String(++lastWrite))
       const record = tables().volumes.get('s')
-      const isIdle = writing === 0 && cluster.time.elapsed > answeredAt + 2 && process.node.state === 'running'
+      // The node reads no answer once it has begun to stop the process.
+      const endedAt = Math.min(cluster.time.elapsed, process.closedAt)
+      const isIdle = writing === 0 && endedAt > answeredAt + 2 && process.node.state === 'running'
       if (record.node === machine.id && record.writer === writer && isIdle)
         world.saved = { node: machine.id, number: lastWrite }
     }
