@@ -8,12 +8,12 @@ const { syncBuiltinESMExports } = require('node:module')
 const net = require('node:net')
 
 function callerOf(callee) {
-  const { prepareStackTrace, stackTraceLimit } = Error
+  const original = Object.fromEntries(['prepareStackTrace', 'stackTraceLimit'].map((key) => [key, Error[key]]))
   Object.assign(Error, { prepareStackTrace: (_, frames) => frames, stackTraceLimit: 3 })
   const trace = {}
   Error.captureStackTrace(trace, callee)
   const files = trace.stack.map((frame) => frame.getFileName() ?? '')
-  Object.assign(Error, { prepareStackTrace, stackTraceLimit })
+  Object.assign(Error, original)
   return files.find((file) => file !== 'node:os') ?? ''
 }
 
