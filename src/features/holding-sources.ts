@@ -54,8 +54,8 @@ export const unrecordedTables: Readonly<Record<string, readonly string[]>> = {
     'trust.disabledByOperator',
     'trust.servedNames',
   ],
-  // A section, a group and a workflow record only their last author, although an earlier one's part may live on.
-  'settings, groups and workflows that someone else has changed since': [],
+  // A group and a workflow record only their last author, although an earlier one's part may live on.
+  'groups and workflows that someone else has changed since': [],
   'the state of runs and schedules': [],
   nodes: ['forcedDrains.nodes'],
 }

@@ -1,7 +1,7 @@
 import { tablesOf, type HoldingSource } from '../../state/holding-source.ts'
 import { settingsState } from './state.ts'
 
-/** The sections of the settings that a principal was the last to change. */
+/** The sections of the settings that a principal has written. */
 export const settingHoldings: HoldingSource = {
   kind: 'settings',
   noun: 'stored setting',
@@ -11,5 +11,5 @@ export const settingHoldings: HoldingSource = {
   list: ({ module }, principal) =>
     module(settingsState)
       .tables.sections.entries()
-      .flatMap(([id, { by }]) => (by === principal.id ? [{ id }] : [])),
+      .flatMap(([id, { authors }]) => (authors.includes(principal.id) ? [{ id }] : [])),
 }

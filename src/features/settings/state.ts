@@ -9,7 +9,10 @@ export type Content = ({ readonly written: unknown } | { readonly sealed: string
   readonly issuer?: string | undefined
 }
 
-export type StoredSection = Content & { readonly by: string | null; readonly at: number }
+/** `authors` are the principals that have written the section, the latest last. An earlier one's role or policy may live on in it. */
+export type StoredSection = Content & { readonly authors: readonly string[]; readonly at: number }
+
+const authorsMax = 100
 
 type Write = {
   /** Null deletes the section. */
@@ -31,9 +34,12 @@ export const settingsState = defineModule({
     /** Returns the new revision, or null if another change came first. */
     write({ tables, index, time }, { sections, revision, by }: Write): number | null {
       if ((tables.revision.get('') ?? 0) !== revision) return null
-      for (const [section, content] of sections)
+      for (const [section, content] of sections) {
+        const earlier = tables.sections.get(section)?.authors.filter((author) => author !== by) ?? []
+        const authors = (by === null ? earlier : [...earlier, by]).slice(-authorsMax)
         if (content === null) tables.sections.delete(section)
-        else tables.sections.set(section, { ...content, by, at: time })
+        else tables.sections.set(section, { ...content, authors, at: time })
+      }
       tables.revision.set('', index)
       return index
     },

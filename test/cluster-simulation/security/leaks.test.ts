@@ -159,14 +159,14 @@ it('lets the leaked secret leave nothing during an overlap, and cancels what it 
     },
   ))
 
-it('lists a stored setting, and refers to the audit log once another admin has changed its section', () =>
+it('lists a stored setting, also after another admin has changed its section', () =>
   play({}, async ({ cluster, ada }) => {
     const roles = { wide: { tools: ['*'] } }
     await cluster.must(ada, 'PUT /settings/auth.roles', roles)
     const remedy = () => cluster.admin('POST /keys/ada/rotate', { endGrants: true })
     expect(textsOf((await remedy()).stays)).toContain('1 stored setting (auth.roles)')
     await cluster.admin('PUT /settings/auth.roles', { ...roles, narrow: { tools: ['desk__note'] } })
-    expect(textsOf((await remedy()).unattributed).join()).toMatch(/settings.* that someone else has changed since/)
+    expect(textsOf((await remedy()).stays)).toContain('1 stored setting (auth.roles)')
   }))
 
 it('below level 6, ends all but join tokens, and names what has no recorded author', () =>
