@@ -4,6 +4,7 @@
  */
 import { levelOf } from '../../../model/feature-level.ts'
 import { defineModule, table } from '../../../state/machine/module.ts'
+import { sha256Hex } from '../../../std/hash.ts'
 
 type VolumeHeir = {
   /** The volume's `writer` at the removal. The record is void once another server has claimed the volume. */
@@ -27,8 +28,9 @@ export const reservedNamesMax = 10_000
 
 const servedNamesMax = { ofServer: 20_000, inAll: 200_000 }
 
-/** A name at one endpoint. Neither a server's name nor a path has a space. */
-export const servedNameOf = (path: string, list: string, name: string): string => `${path} ${list} ${name}`
+/** A name at one endpoint. It is a digest, because a personal server's lists are private to each user. */
+export const servedNameOf = (path: string, list: string, name: string): string =>
+  sha256Hex(`${path} ${list} ${name}`).slice(0, 32)
 export const servedNameKey = (server: string, served: string): string => `${server} ${served}`
 
 export const trustState = defineModule({
