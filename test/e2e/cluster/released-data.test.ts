@@ -243,5 +243,7 @@ it.each(releases.slice(4))('reads the key that "connect" of $version has saved',
   const [login] = JSON.parse(readFileSync(file, 'utf8')).logins
   expect(login).toMatchObject({ principal: 'key:ada', isKey: true, isDefault: true })
   const saved = new SavedLogins(file)
-  for (const found of [saved.default, ...login.members.map((url) => saved.find(url))]) expect(found).toEqual(login)
+  const secrets = saved.secretsFor({ urls: [...login.urls, ...login.members], isPrinted: true })
+  for (const found of [saved.default, ...login.members.map((url) => saved.find(url))])
+    expect({ ...found, ...secrets }).toEqual(login)
 })
