@@ -81,9 +81,12 @@ async function localRows({ stored, nodeFiles, members }: SettingsPorts): Promise
         (other) => other === file || (file.value !== null && sameValue(other.value, file.value)),
       )
       if (alike[0] !== file) continue
-      const comparison = file.use.file === 'same' || file.use.file === 'different' ? file.use.file : 'no'
+      const setting = { section, name: null, value: file.value }
+      // Gossip lags behind a change, so it serves only for a node that does not answer.
+      const gossiped = file.use.file === 'same' || file.use.file === 'different' ? file.use.file : 'no'
+      const comparison = file.value === null ? gossiped : stored.compare(setting)
       const nodes = alike.map(({ node }) => node)
-      rows.push(rowOf({ section, name: null, value: file.value }, { source: 'file', nodes, stored: comparison }))
+      rows.push(rowOf(setting, { source: 'file', nodes, stored: comparison }))
     }
   }
   return rows
