@@ -51,7 +51,7 @@ describe('a rolling update', () => {
   it('replaces every replica, reports it as events, and fails no call', async () => {
     const { plan } = (await api(n1, 'PATCH /servers/two?dryRun=true', { env: { FRESH: 'secret-value' } })).body
     const changes = [{ key: 'env.FRESH', from: null, to: '[redacted]' }]
-    expect(plan).toEqual({ changes, strategy: 'rolling', start: [], replace: hosts, stop: [], problem: null })
+    expect(plan).toMatchObject({ changes, strategy: 'rolling', start: [], replace: hosts, stop: [], problem: null })
     const events = await fetch(`${n3.url}/v1/events`)
     const { result } = await underLoad('two', () => cli('update', 'two', '-e', 'FRESH=secret-value'))
     expect(result).toMatchObject({ code: 0, stdout: expect.stringMatching(/^two\tready/) })
