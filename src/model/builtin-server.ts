@@ -5,3 +5,6 @@ export const builtinServerName = 'quorate' as ServerName
 
 /** The server whose tools are the exposed workflows. */
 export const workflowServerName = 'workflows' as ServerName
+
+/** The built-in tool that starts a one-off run. */
+export const oneOffTool = 'execute_workflow'

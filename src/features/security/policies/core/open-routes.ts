@@ -1,7 +1,6 @@
 /** A policy binds a built-in tool, but not the HTTP route of its operation. Otherwise `quorate__*` would lock the admins out. */
-import { builtinServerName } from '../../../../model/builtin-server.ts'
+import { builtinServerName, oneOffTool } from '../../../../model/builtin-server.ts'
 import type { Operation } from '../../../../operations/operation.ts'
-import { oneOffTool } from './policy-set.ts'
 
 /** The routes that the policies on their tools leave open, by the tool's own name. */
 export function openRoutesOf(operations: readonly Pick<Operation, 'tool' | 'method' | 'path'>[]): Map<string, string> {

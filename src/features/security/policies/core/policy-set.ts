@@ -8,7 +8,7 @@ import type { Listing, ListingEntry } from '../../../../mcp/routing/listing.ts'
 import { connectTool } from '../../../../mcp/routing/personal-servers.ts'
 import { literalName, publicName } from '../../../../mcp/routing/public-name.ts'
 import type { ServerName } from '../../../../model/ids.ts'
-import { builtinServerName, workflowServerName } from '../../../../model/builtin-server.ts'
+import { builtinServerName, oneOffTool, workflowServerName } from '../../../../model/builtin-server.ts'
 import { isObject } from '../../../../std/is-object.ts'
 import { matchesWildcard, wildcardMatcher } from '../../../../std/wildcard.ts'
 import { namesServer } from '../../access/core/patterns.ts'
@@ -37,9 +37,6 @@ export type ToolRules = {
 
 /** `server` is that of the tool which would start the same run: an exposed workflow, or the built-in tool for one-off runs. */
 type Start = { readonly canWait: boolean; readonly server?: ServerName }
-
-/** The built-in tool that starts a one-off run. */
-export const oneOffTool = 'execute_workflow'
 
 /** Compiled policies. Patterns are matched once per listed tool, so a call costs the same however many policies there are. */
 export class PolicySet {
