@@ -4,8 +4,19 @@
  */
 import { createHash } from 'node:crypto'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
+import { createRequire } from 'node:module'
 import path from 'node:path'
-import { build, type Metafile } from 'esbuild'
+import { build, type Metafile, type Plugin } from 'esbuild'
+
+/** The page shares files that import this package, and calls none of it. A bundler keeps CommonJS unless it is told that. */
+const dropUnusedAddressParser: Plugin = {
+  name: 'drop-unused-address-parser',
+  setup: (bundler) =>
+    bundler.onResolve({ filter: /^ipaddr\.js$/ }, ({ path: name }) => ({
+      path: createRequire(import.meta.url).resolve(name),
+      sideEffects: false,
+    })),
+}
 
 export async function buildDashboard(root: string): Promise<Metafile> {
   const source = path.join(root, 'src/dashboard')
@@ -16,6 +27,7 @@ export async function buildDashboard(root: string): Promise<Metafile> {
     outdir,
     bundle: true,
     minify: true,
+    plugins: [dropUnusedAddressParser],
     format: 'esm',
     target: 'es2023',
     write: false,
