@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process'
-import { copyFileSync, cpSync, existsSync, mkdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs'
+import { copyFileSync, cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs'
 import path from 'node:path'
 import { buildSync } from 'esbuild'
 import { afterAll, beforeAll, expect, it } from 'vitest'
@@ -90,7 +90,9 @@ it("runs the memory server with npx from the node's registry, and keeps its data
   await waitFor('an answer', async () => (await call(node, 'memory__read_graph')).status === 200)
   expect((await callTool(node, 'memory__read_graph')).structuredContent.entities).toEqual(entities)
   expect(new Set(authorizations)).toEqual(new Set([undefined]))
-  expect(existsSync(path.join(home, '.npm'))).toBe(false)
+  // Asked for the node's settings, npm may create its cache directory. Nothing of the sandbox gets there.
+  const cache = path.join(home, '.npm')
+  expect(existsSync(cache) ? readdirSync(cache) : []).toEqual([])
 })
 
 it('confines the filesystem server more tightly than its own arguments do', async () => {
