@@ -547,7 +547,7 @@ mcpServers:
 auth:
   # For example [{name: ci, key: "${CI_KEY}", roles: [client]}]. An entry may give sha256 instead of key.
   apiKeys: [] # default: []
-  # An OAuth issuer: {issuer, audience, audienceClaim, jwksUrl, rolesClaim, defaultRoles, scopes, claims}
+  # An OAuth issuer: {issuer, audience, audienceClaim, jwksUrl, rolesClaim, roleMap, nameClaim, defaultRoles, scopes, claims}
   jwt: null # default: none
   # The client with which the dashboard and "quorate login" sign in at that issuer: {clientId, clientSecret}
   login: null # default: none

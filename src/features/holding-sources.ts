@@ -83,6 +83,8 @@ export const impersonalTables: readonly string[] = [
   'keyring.progress',
   // It names sets of files, and gives nobody a right.
   'managed.claims',
+  // It describes people, and gives nobody a right.
+  'people.seen',
   // Indexes of other tables.
   'workflows.definitionUses',
   'workflows.slots',

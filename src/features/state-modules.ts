@@ -17,6 +17,7 @@ import { approvalsState } from './security/approvals/state.ts'
 import { policiesState } from './security/policies/state.ts'
 import { personalCredentialsState } from './security/credentials/personal/state.ts'
 import { authorsState } from './security/holdings/state.ts'
+import { peopleState } from './security/people/state.ts'
 import { trustState } from './security/trust/state.ts'
 import { packagesState } from './servers/registry/state/packages.ts'
 import { pinningState } from './servers/pinning/state.ts'
@@ -43,6 +44,7 @@ export const stateModules: readonly StateModule[] = [
   personalCredentialsState,
   trustState,
   authorsState,
+  peopleState,
   groupsState,
   managedState,
   pinningState,

@@ -117,6 +117,10 @@ export const levelOf = {
   storedSettings: 6,
   /** The cluster records which set of files manages an object. */
   managedObjects: 6,
+  /** `auth.jwt.roleMap` and `nameClaim`. */
+  roleMap: 6,
+  /** The list of people, their removal, and a change of a key's roles. */
+  directory: 6,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -11,7 +11,11 @@ export type Principal = {
   readonly rotations?: number
   /** Tells a token's subject from the same subject at another issuer. */
   readonly issuer?: string
+  /** Level 6. How many removals of this id preceded the caller's admission. Absent: none. */
+  readonly removals?: number
   readonly roles: readonly string[]
+  /** The claim of roles that the issuer has left out of the caller's token, because it has too many values. */
+  readonly omittedClaim?: string
   /** The claims of the caller's token that `auth.jwt.claims` lists. */
   readonly claims?: Readonly<Record<string, unknown>>
   /** When the caller's token expires. Subscriptions end then; calls in flight and runs continue. */

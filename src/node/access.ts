@@ -72,6 +72,7 @@ export function startAccess(
     | 'operations'
     | 'access'
     | 'peers'
+    | 'people'
     | 'policies'
     | 'gateway'
     | 'revocations'
@@ -111,6 +112,7 @@ export function startAccess(
     responses,
     oauth,
     gateway,
+    onAdmitted: (identity) => parts.people.noteUse(identity),
     onRefused: (context, ...denial) => audit.denied(context, 'authenticate', ...denial),
     log,
   }

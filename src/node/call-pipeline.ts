@@ -19,6 +19,7 @@ import { checkTaskOwnership } from '../features/security/access/task-ownership.t
 import type { AuditRecorder } from '../features/security/audit/recorder.ts'
 import { addConnectLinks } from '../features/security/credentials/personal/connect-links.ts'
 import { attachForwardedHeaders, attachSubjectToken } from '../features/security/identity/stages.ts'
+import { translateNames } from '../features/security/people/names.ts'
 import { batchOutcomes } from '../mcp/calls/batched-outcomes.ts'
 import { fallBack, isListed } from '../mcp/calls/fallback.ts'
 import { guarding, observing, type CallEnd, type Execute, type Receive } from '../mcp/calls/stages.ts'
@@ -57,6 +58,7 @@ type PipelineParts = Parts<
   | 'metrics'
   | 'operations'
   | 'peers'
+  | 'people'
   | 'reloader'
   | 'policies'
   | 'servers'
@@ -159,6 +161,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     authorizeOperations(access, limiter),
     // A request that was admitted before the node had caught up must also pass the current rules.
     recheckAfterCatchUp(access, () => catchUp.isDone),
+    // After authorization, because the refusal of an ambiguous name lists people.
+    translateNames(parts),
     // After authorization: a right to the operation covers only the caller's own objects.
     checkOwnership(access, operations),
     // The right to change a workflow must not yield the rights that it runs with.

@@ -1,4 +1,5 @@
 import type { BlobParts } from './blobs.ts'
+import type { PeopleDirectory } from '../features/security/people/directory.ts'
 import type { Revocations } from '../model/caller.ts'
 import type { Clock } from '../std/clock.ts'
 import type { Random } from '../std/random.ts'
@@ -89,6 +90,7 @@ export type NodeBase = {
   readonly tracer: Tracer
   readonly operations: OperationRegistry
   readonly access: Authorizer
+  readonly people: PeopleDirectory
   readonly revocations: Revocations
   readonly storedCredentials: StoredCredentials
   readonly storedSettings: StoredSettings

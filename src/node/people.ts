@@ -4,11 +4,28 @@ import { confirmOnAllNodes } from '../features/security/access/handlers.ts'
 import { handleKeys, type KeyPorts } from '../features/security/access/key-handlers.ts'
 import { Holdings } from '../features/security/holdings/holdings.ts'
 import { handleInvitations } from '../features/security/invitations/handlers.ts'
+import { PeopleDirectory } from '../features/security/people/directory.ts'
+import { peopleState } from '../features/security/people/state.ts'
 import type { NodeId } from '../model/ids.ts'
 import type { HoldingPorts } from '../state/holding-source.ts'
-import type { Parts } from './parts.ts'
+import type { NodeBase, Parts } from './parts.ts'
 
 type PeopleParts = Parts<'access' | 'cluster' | 'operations' | 'peers' | 'revocations' | 'sessions'>
+
+export function makePeopleDirectory(
+  parts: Pick<NodeBase, 'access' | 'cluster' | 'stops' | 'clock' | 'random' | 'log'>,
+): PeopleDirectory {
+  const { access, cluster, stops, clock, random, log } = parts
+  const people = new PeopleDirectory({
+    state: cluster.module(peopleState),
+    policies: access.policies,
+    clock,
+    random,
+    log,
+  })
+  stops.add('people', () => people.stop())
+  return people
+}
 
 /** `chain` is the current certificate chain of the HTTP listener. */
 export function wirePeople(parts: PeopleParts, chain: () => string | null): Holdings {

@@ -45,7 +45,7 @@ import { StoredSettings } from '../features/settings/stored-settings.ts'
 import { wireTrust } from './trust.ts'
 import { wirePackages } from './packages.ts'
 import { wireVolumes } from './volumes.ts'
-import { wirePeople } from './people.ts'
+import { makePeopleDirectory, wirePeople } from './people.ts'
 import { wirePolicies } from './policies.ts'
 import { declarePipelines } from './call-pipeline.ts'
 import { makeListingLoader, makeStoredCredentials } from './stored-credentials.ts'
@@ -169,6 +169,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     access,
     storedSettings,
     newDisk,
+    people: makePeopleDirectory({ access, cluster, stops, clock, random, log }),
     revocations: makeRevocations({ access, catchUp, stops, clock, random, log }),
     storedCredentials: makeStoredCredentials({ consensus, cluster, catalog, access, log }),
   }

@@ -20,3 +20,11 @@ export const managingOwner = z.string().max(1024).optional().describe('The set o
 export function integerBetween(min: number, max: number): z.ZodInt {
   return z.int(`expected an integer from ${min} to ${max}`).min(min).max(max)
 }
+
+/** The output field of an operation with `principals.shownIn`. */
+export const namesOutput = {
+  names: z
+    .record(z.string(), z.string())
+    .optional()
+    .describe("The names of the issuer's users in this result, by principal."),
+}

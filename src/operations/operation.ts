@@ -53,6 +53,15 @@ export type Operation<Input extends z.ZodType = z.ZodType, Output extends z.ZodT
    * the tools that this input field names need to be current.
    */
   readonly readsCatalog?: true | { readonly namedIn: string }
+  /** Where it takes and shows principals. See `features/security/people/names.ts`. */
+  readonly principals?: {
+    /** The input field that may hold a bare name. The handler gets the id, or `key:NAME` if nobody has the name. A pattern stays. */
+    readonly field?: string
+    /** The handler gets a name that nobody has as it was given. */
+    readonly keepsUnknown?: true
+    /** The ids in a result. It gains their `names`, which its schema declares with `namesOutput`. */
+    shownIn?(this: void, output: View<Output>): readonly (string | null | undefined)[]
+  }
   readonly audit?: AuditRule
   /**
    * Marks client work, which a drained node refuses. With `wait`, a drain also waits for it to finish. Operator requests

@@ -79,11 +79,11 @@ export class OperationRegistry {
     const { operation, handler, precheck } = entry
     const parsed = parseInput(operation.input, input)
     const valid = (parsed instanceof OperatingError ? null : parsed) as Invocation['input']
-    const run = (context: OperationContext): unknown => {
+    const run: Invocation['run'] = (context, given) => {
       if (context.idempotencyKey !== null && operation.mutates && operation.idempotencyKey !== true)
         throw new OperatingError('bad-request', `${name} does not support an idempotency-key; a retry may run twice`)
       if (parsed instanceof OperatingError) throw parsed
-      return handler(parsed, context)
+      return handler(given ?? parsed, context)
     }
     return (await this.#invoke({ operation, input: valid, context, precheck, run })) as View<Output>
   }
@@ -113,13 +113,13 @@ export type Invocation = {
   /** Throws the refusals that the handler decides from local state, and changes nothing. For when the handler cannot run. */
   readonly precheck?: ((input: unknown) => unknown) | undefined
   /** Runs the handler. Stages call `next` instead. */
-  readonly run: (context: OperationContext) => unknown
+  readonly run: (context: OperationContext, input?: Invocation['input']) => unknown
 }
 
 /** Handles an invocation. A stage rejects to refuse it, or returns the result of `next`, which it may filter. */
 export type Invoke = (invocation: Invocation) => Promise<unknown>
 
-const runHandler: Invoke = async ({ run, context }) => await run(context)
+const runHandler: Invoke = async ({ run, context, input }) => await run(context, input)
 
 /** The invocation with a changed context. A spread alone would lose the context's getters. */
 export function withContext(invocation: Invocation, changes: Partial<OperationContext>): Invocation {

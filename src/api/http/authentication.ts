@@ -27,6 +27,7 @@ export function authenticated(next: RequestListener, options: AuthenticationOpti
   const admit = (req: Admitted, res: ServerResponse, identity: Identity, isMcp: boolean): void => {
     if (res.destroyed) return
     const context = (req[contextKey] = makeContext(req, identity, isMcp, options.tracer))
+    options.onAdmitted(identity)
     if (isMcp && access.grantsOf(context).isEmpty)
       return refuse(res, denial(context, 'use MCP, because it has no known role'), options)
     responses.track(res, identity)
@@ -74,6 +75,7 @@ export type AuthenticationOptions = {
   /** Loads the endpoints of the authorization server. */
   readonly oauth: () => Promise<ServeOAuth>
   readonly gateway: { serves(path: string): boolean; refuse(res: ServerResponse, refusal: McpRefusal): void }
+  readonly onAdmitted: (identity: Identity) => void
   readonly onRefused: (context: RequestContext, request: string, code: string, traceId: string) => void
   readonly publicUrl: string | null
   readonly tracer: Tracer

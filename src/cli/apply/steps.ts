@@ -45,7 +45,10 @@ export type Step =
   | { readonly kind: 'settings'; readonly sections: Sections; readonly isInterim: boolean }
   | { readonly kind: 'group'; readonly name: string; readonly definition: Group | null; readonly isInterim: boolean }
 
-type Issuer = { readonly defaultRoles?: readonly string[] } | null
+type Issuer = {
+  readonly defaultRoles?: readonly string[]
+  readonly roleMap?: Readonly<Record<string, readonly string[]>>
+} | null
 
 export function orderSteps({ settings, groups, inner, namedGroups }: Moves): Step[] {
   const hasNewIssuer = replacesIssuer(settings)
@@ -98,7 +101,8 @@ export function conflictsWithIssuer({ settings, inner }: Moves): string[] {
 
 function replacesIssuer({ before, after }: SettingsMove): boolean {
   const [old, next] = [before['auth.jwt'], after['auth.jwt']] as (Issuer | undefined)[]
-  return Boolean(old && next) && !sameValue({ ...old, defaultRoles: [] }, { ...next, defaultRoles: [] })
+  const ignored = { defaultRoles: [], nameClaim: '' }
+  return Boolean(old && next) && !sameValue({ ...old, ...ignored }, { ...next, ...ignored })
 }
 
 /** The sections whose overlap differs from what is stored. */
@@ -122,11 +126,13 @@ function interimSettings(move: SettingsMove): Sections {
   return interim
 }
 
-/** The issuer's default roles must exist, so those that come later are declared without rights. */
+/** The roles that the issuer gives must exist, so those that come later are declared without rights. */
 function withNewIssuer({ before, after }: SettingsMove, interim: Sections): Sections {
   const roles = ('auth.roles' in interim ? interim['auth.roles'] : before['auth.roles']) as Roles | null | undefined
-  const awaited =
-    (after['auth.jwt'] as Issuer)?.defaultRoles?.filter((role) => role in Object(after['auth.roles'])) ?? []
+  const { defaultRoles = [], roleMap } = (after['auth.jwt'] as Issuer) ?? {}
+  const awaited = [...defaultRoles, ...Object.values(roleMap ?? {}).flat()].filter(
+    (role) => role in Object(after['auth.roles']),
+  )
   return {
     'auth.jwt': after['auth.jwt'],
     ...('auth.login' in after && { 'auth.login': after['auth.login'] }),

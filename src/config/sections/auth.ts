@@ -20,6 +20,11 @@ const patterns = (about: string, example: string): ReturnType<typeof textList> =
   textList({ ...filled, about, expected: `a list of patterns, for example ["${example}"]` })
 
 const claimsMax = 32
+const mappedValuesMax = 2000
+
+const roleMap = z
+  .record(z.string().min(1).max(1024), textList({ ...roleNames, about: 'the roles of this value' }))
+  .refine((map) => Object.keys(map).length <= mappedValuesMax)
 
 const apiKey = z.strictObject({
   name: requiredText({ ...name, about: 'name of the key' }),
@@ -46,6 +51,14 @@ const jwt = z.strictObject({
   audienceClaim: optionalText({ ...filled, about: 'the claim that holds the audience; aud if omitted' }),
   jwksUrl: optionalText({ ...secureUrl, about: "the issuer's public keys; discovered if omitted" }),
   rolesClaim: text({ ...filled, default: 'roles', about: 'the claim that lists roles' }),
+  roleMap: structure(roleMap.optional(), {
+    about: 'the roles that each value of rolesClaim gives; once it is set, any other value gives none',
+    expected: `a map of at most ${mappedValuesMax} groups to lists of roles, for example {staff: [client]}`,
+  }),
+  nameClaim: structure(z.string().min(1).max(256).optional(), {
+    about: "the claim that is shown as a user's name; name, email or preferred_username if omitted",
+    expected: 'the name of a claim, for example email',
+  }),
   defaultRoles: textList({ ...roleNames, about: 'roles of every valid token' }),
   scopes: textList({ ...filled, expected: 'a list of scopes', about: 'scopes that clients should request' }),
   claims: structure(z.array(z.string().min(1).max(256)).max(claimsMax).optional(), {
@@ -111,6 +124,14 @@ export function hasAuthentication(auth: AuthConfig): boolean {
   return auth.apiKeys.length > 0 || auth.jwt !== null
 }
 
+/** The lists of roles that the issuer's settings name, with their paths below `auth.jwt`. */
+export function rolesGivenBy(
+  jwt: Partial<Pick<JwtConfig, 'defaultRoles' | 'roleMap'>> | null | undefined,
+): { readonly path: string[]; readonly roles: readonly string[] }[] {
+  const mapped = Object.entries(jwt?.roleMap ?? {}).map(([value, roles]) => ({ path: ['roleMap', value], roles }))
+  return [{ path: ['defaultRoles'], roles: jwt?.defaultRoles ?? [] }, ...mapped]
+}
+
 export function isSecureUrl(value: string): boolean {
   if (!URL.canParse(value)) return false
   const { protocol, hostname, password } = new URL(value)
@@ -143,7 +164,7 @@ export function checkAuth(auth: AuthConfig, source: Findings): void {
     if (roles.length === 0) source.warn(path, 'has no roles, so it can use nothing; add roles: [client]')
     checkRoles(roles, [...path, 'roles'])
   }
-  if (auth.jwt !== null) checkRoles(auth.jwt.defaultRoles, ['auth', 'jwt', 'defaultRoles'])
+  for (const { path, roles } of rolesGivenBy(auth.jwt)) checkRoles(roles, ['auth', 'jwt', ...path])
   if (auth.login !== null && auth.jwt === null)
     source.reject(['auth', 'login'], 'needs auth.jwt in the same file, which names the issuer')
   checkIssuer(auth, source)

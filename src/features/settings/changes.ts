@@ -92,6 +92,9 @@ function rolesInUse({ section, name, action }: Difference, { policy }: Checked):
   const holders = [
     ...(count > 0 ? [count === 1 ? '1 key' : `${count} keys`] : []),
     ...(policy.jwt?.defaultRoles.includes(name) ? ['every token'] : []),
+    ...(Object.values(policy.jwt?.roleMap ?? {}).some((roles) => roles.includes(name))
+      ? ['a group of auth.jwt.roleMap']
+      : []),
   ]
   return holders.length === 0 ? [] : [`the role "${name}" ends, but is still held by ${holders.join(' and ')}`]
 }

@@ -1,4 +1,5 @@
 /** Turns given sections into what may be stored, or says why not. */
+import { rolesGivenBy } from '../../config/sections/auth.ts'
 import { problemsShownMax, problemText } from '../../config/source.ts'
 import { readSections, type SectionValues } from '../../config/stored-sections.ts'
 import { OperatingError } from '../../model/operating-error.ts'
@@ -6,6 +7,7 @@ import { systemContext, type Principal } from '../../model/principal.ts'
 import { keptSecret, settingSections, type SettingSection } from '../../model/settings.ts'
 import { isObject } from '../../std/is-object.ts'
 import { sameValue } from '../../std/same-value.ts'
+import { rolesOfClaim } from '../security/access/core/claims.ts'
 import type { Policy, StoredAccess } from '../security/access/core/policy.ts'
 import { keysWithVariables, withSecrets } from './core/secrets.ts'
 import { addressesIn, sectionRules, settingsIn } from './core/sections.ts'
@@ -58,10 +60,11 @@ export function checkSections(ports: SettingsPorts, given: GivenSections, withou
   })
   if (values['auth.login'] !== undefined && policy.jwt === null)
     problems.push('auth.login: needs auth.jwt, which names the issuer')
-  for (const role of values['auth.jwt']?.defaultRoles.filter((each) => !policy.roles.has(each)) ?? [])
-    problems.push(
-      `auth.jwt.defaultRoles: unknown role "${role}"; expected one of ${[...policy.roles.keys()].join(', ')}`,
-    )
+  for (const { path, roles } of rolesGivenBy(values['auth.jwt']))
+    for (const role of roles.filter((each) => !policy.roles.has(each)))
+      problems.push(
+        `auth.jwt.${path.join('.')}: unknown role "${role}"; expected one of ${[...policy.roles.keys()].join(', ')}`,
+      )
   if (problems.length > 0) throw invalid(problems)
 
   const variables = [...restored.keys()].flatMap((section) => keysWithVariables(section, written[section]))
@@ -91,11 +94,18 @@ export function requireAdmin({ access }: SettingsPorts, after: Policy, caller: P
   const keepsAll = (list: (policy: Policy) => readonly string[]): boolean =>
     list(before).every((each) => list(after).includes(each))
   const ownRoles = caller?.roles.filter((role) => !before.jwt?.defaultRoles.includes(role)) ?? []
+  // The caller's groups are not known, so each group that may have made it an admin must still do so.
+  const mapped = Object.entries(before.jwt?.roleMap ?? {})
+    .filter(([, roles]) => roles.includes('admin') && ownRoles.includes('admin'))
+    .map(([group]) => [group])
+  const possibleGroups = before.jwt?.roleMap === undefined ? [ownRoles] : mapped.length > 0 ? mapped : [[]]
   const staysAdmin =
     caller?.id.startsWith('jwt:') &&
     sameValue(acceptance(before), acceptance(after)) &&
     keepsAll(({ jwt }) => [jwt?.audience ?? []].flat()) &&
-    isAdmin({ ...caller, roles: [...ownRoles, ...(after.jwt?.defaultRoles ?? [])] })
+    possibleGroups.every((groups) =>
+      isAdmin({ ...caller, roles: [...rolesOfClaim(groups, after.jwt ?? {}), ...(after.jwt?.defaultRoles ?? [])] }),
+    )
   if (!staysAdmin)
     throw new OperatingError(
       'conflict',

@@ -1,6 +1,6 @@
 /** The operations that read the recent calls of all nodes. */
 import { z } from 'zod'
-import { nodeId, timestamp } from '../../../operations/fields.ts'
+import { namesOutput, nodeId, timestamp } from '../../../operations/fields.ts'
 import { defineOperation, type View } from '../../../operations/operation.ts'
 import { pageInput, pageOutput } from '../../../operations/paging.ts'
 import { eventStream } from '../../../operations/streams.ts'
@@ -86,8 +86,10 @@ export const callList = defineOperation({
     calls: z.array(callSchema),
     unreachable: z.array(z.string()).describe('Nodes that did not answer, or run an older release.'),
     disabled: z.array(z.string()).describe('Nodes with `calls.enabled: false`.'),
+    ...namesOutput,
     ...pageOutput,
   }),
+  principals: { field: 'principal', shownIn: ({ calls }) => calls.map(({ principal }) => principal) },
   permission: 'discover',
   mutates: false,
 })
@@ -102,6 +104,7 @@ export const callWatch = defineOperation({
   selectedBy: 'follow',
   input: callFilter.extend({ follow: z.boolean().refine((follow) => follow, 'must be true or left out') }),
   output: eventStream,
+  principals: { field: 'principal' },
   permission: 'discover',
   mutates: false,
 })
@@ -118,7 +121,8 @@ export const callShow = defineOperation({
       .max(512)
       .describe('A call id, or a trace id for the latest failed or else the latest call of that trace.'),
   }),
-  output: callDetail,
+  output: callDetail.extend(namesOutput),
+  principals: { shownIn: ({ principal }) => [principal] },
   permission: 'discover',
   mutates: false,
 })

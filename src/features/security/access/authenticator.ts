@@ -6,6 +6,7 @@ import type { Clock } from '../../../std/clock.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { sameValue } from '../../../std/same-value.ts'
+import type { Profile } from './core/claims.ts'
 import { askHook, type Authenticate } from './hook.ts'
 import { JwtVerifier, notJwt, type VerifiedToken } from './jwt.ts'
 import type { PolicyStore } from './policy-store.ts'
@@ -105,6 +106,7 @@ export type AuthenticatorOptions = {
 /** A principal, and what is needed to notice later that its credential is no longer valid. */
 export type Identity = {
   readonly principal: Principal | null
+  readonly profile?: Profile
   readonly keyHash?: string
   readonly issuer?: string
   /** Set for a token of the cluster. `current` returns undefined once its grant or its key is revoked. */

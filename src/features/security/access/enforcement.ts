@@ -100,7 +100,11 @@ export function authorizeCalls(access: Authorizer, limiter: Limiter, policyOf: P
 export function denial(context: RequestContext | undefined, action: string): OperatingError {
   const principal = context?.principal
   if (!principal) return new OperatingError('unauthenticated', `authentication is required to ${action}`)
-  return new OperatingError('denied', `${principal.id} may not ${action}; "quorate whoami" shows its rights`)
+  const advice =
+    principal.omittedClaim === undefined
+      ? '"quorate whoami" shows its rights'
+      : `the issuer has left the "${principal.omittedClaim}" claim out of its token (_claim_names or hasgroups), as Microsoft Entra does for a user with too many groups; have the issuer send only the groups that are assigned to this application`
+  return new OperatingError('denied', `${principal.id} may not ${action}; ${advice}`)
 }
 
 const concealedDenials = new WeakSet<OperatingError>()

@@ -4,8 +4,8 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { Principal } from '../../../model/principal.ts'
 import type { AddressGuard } from '../../../std/address-guard.ts'
 import type { Clock } from '../../../std/clock.ts'
-import { isObject } from '../../../std/is-object.ts'
 import type { Log } from '../../../std/log/log.ts'
+import { principalOfClaims, profileOfClaims, type Profile } from './core/claims.ts'
 
 /** Verifies the access tokens of one issuer. Results are cached briefly, because a signature check costs more than a call. */
 export class JwtVerifier {
@@ -39,7 +39,8 @@ export class JwtVerifier {
     const principal = principalOfClaims(claims, this.config)
     const named = [claims[this.config.audienceClaim ?? 'aud']].flat().filter((each) => typeof each === 'string')
     const isConfigured = [this.config.audience].flat().some((each) => named.includes(each))
-    const token = { principal, issuer: this.config.issuer, ...(!isConfigured && { otherAudiences: named }) }
+    const profile = profileOfClaims(claims, this.config)
+    const token = { principal, profile, issuer: this.config.issuer, ...(!isConfigured && { otherAudiences: named }) }
     if (this.#cache.size >= cachedTokensMax) this.#cache.clear()
     this.#cache.set(hash, { token, until: Math.min(expiresAt, now + cacheMs) })
     return token
@@ -106,17 +107,10 @@ export class JwtVerifier {
 
 export type VerifiedToken = {
   readonly principal: Principal
+  readonly profile: Profile
   readonly issuer: string
   /** Set if the token names no configured audience. It is then valid at most for a URL that it names. */
   readonly otherAudiences?: readonly string[]
-}
-
-/** The claims must be those of a token that was verified. */
-export function principalOfClaims(claims: JWTPayload, config: JwtConfig): Principal {
-  const id = `jwt:${String(claims.sub ?? claims['client_id'])}`
-  const roles = [...new Set([...rolesIn(claims, config.rolesClaim), ...config.defaultRoles])]
-  const chosen = config.claims && { claims: chosenClaims(claims, config.claims) }
-  return { id, issuer: config.issuer, roles, expiresAt: (claims.exp ?? 0) * 1000, ...chosen }
 }
 
 export const notJwt = 'it is not a signed JWT; have the issuer sign tokens for auth.jwt.audience'
@@ -134,26 +128,6 @@ async function jwksUrlOf({ issuer, jwksUrl }: JwtConfig, guard: AddressGuard | u
   const { jwks_uri: url } = await fetchIssuerMetadata(issuer, 'jwks_uri', guard)
   if (typeof url === 'string' && isSecureUrl(url)) return url
   throw new Error('the issuer publishes no https jwks_uri; set auth.jwt.jwksUrl')
-}
-
-/** `claim` is a name, which may contain dots, or else a dotted path. */
-function claimAt(claims: JWTPayload, claim: string): unknown {
-  const memberOf = (at: unknown, name: string): unknown => (isObject(at) && Object.hasOwn(at, name) ? at[name] : null)
-  return memberOf(claims, claim) ?? claim.split('.').reduce(memberOf, claims)
-}
-
-/** Each keeps the name under which it is listed. One that the token lacks is absent, so a condition that reads it denies. */
-function chosenClaims(claims: JWTPayload, names: readonly string[]): Record<string, unknown> {
-  return Object.fromEntries(
-    names.map((name) => [name, claimAt(claims, name)] as const).filter(([, each]) => each !== null),
-  )
-}
-
-/** The claim's value is a list or a space-separated string. */
-function rolesIn(claims: JWTPayload, claim: string): string[] {
-  const value = claimAt(claims, claim)
-  if (typeof value === 'string') return value.split(' ').filter(Boolean)
-  return Array.isArray(value) ? value.filter((role) => typeof role === 'string') : []
 }
 
 function notAccepted(claim: string, value: unknown): string {

@@ -1,5 +1,7 @@
 import type { ServerResponse } from 'node:http'
+import type { JwtConfig } from '../../../config/sections/auth.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
+import { sameValue } from '../../../std/same-value.ts'
 import type { Identity } from './authenticator.ts'
 import type { PolicyStore } from './policy-store.ts'
 import type { StalenessGate } from './staleness-gate.ts'
@@ -24,8 +26,9 @@ export class OpenResponses {
   }
 
   track(response: ServerResponse, identity: Identity): void {
-    const { signature } = this.#policies.current.grantsOf(identity.principal)
-    const entry = { response, identity, signature, index: this.#open.length }
+    const policy = this.#policies.current
+    const { signature } = policy.grantsOf(identity.principal)
+    const entry = { response, identity, signature, jwt: policy.jwt, index: this.#open.length }
     this.#open.push(entry)
     response.on('close', () => {
       const last = this.#open[entry.index] === entry ? this.#open.pop() : undefined
@@ -59,7 +62,7 @@ export class OpenResponses {
     this.#schedule()
   }
 
-  #isStale({ response: { req }, identity, signature }: Open): boolean {
+  #isStale({ response: { req }, identity, signature, jwt }: Open): boolean {
     const policy = this.#policies.current
     const { principal, keyHash, issuer, issued } = identity
     if (principal === null && policy.isEnabled) return true
@@ -69,6 +72,9 @@ export class OpenResponses {
     if (issuer !== undefined && issuer !== policy.jwt?.issuer) return true
     if (req.method !== 'GET' && req.headers['mcp-method'] !== 'subscriptions/listen') return false
     if (this.#staleness.isClosed) return true
+    // The token's claims are gone, so only a new request can show its roles.
+    if (issuer !== undefined && !issued && jwt !== policy.jwt && !sameValue(roleRules(jwt), roleRules(policy.jwt)))
+      return true
     const expiresAt = issued?.expiresAt ?? principal?.expiresAt ?? Infinity
     return expiresAt <= this.#clock.now() || policy.grantsOf(current).signature !== signature
   }
@@ -78,7 +84,12 @@ type Open = {
   readonly response: ServerResponse
   readonly identity: Identity
   readonly signature: string
+  readonly jwt: JwtConfig | null
   index: number
 }
 
 const sweepMs = 1000
+
+function roleRules(jwt: JwtConfig | null): unknown {
+  return jwt && [jwt.rolesClaim, jwt.roleMap ?? null, jwt.defaultRoles]
+}

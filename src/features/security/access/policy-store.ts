@@ -188,6 +188,15 @@ export class PolicyStore extends FileSection<Policy> {
   }
 
   warnings(): string[] {
+    const { jwt } = this.current
+    if (jwt?.rolesClaim !== 'groups' || jwt.roleMap !== undefined) return this.#fileWarnings()
+    return [
+      ...this.#fileWarnings(),
+      'auth.jwt.rolesClaim is "groups", so any group of the issuer that is named "admin" makes its members admins; set auth.jwt.roleMap',
+    ]
+  }
+
+  #fileWarnings(): string[] {
     if (this.current.isEnabled && !this.state.isEnabled)
       return [
         'authentication binds only nodes whose file has an auth section until the cluster reaches feature level 2',

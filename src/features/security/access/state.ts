@@ -85,6 +85,7 @@ export const accessState = defineModule({
   commandLevels: {
     declareExtended: 4,
     declareRefreshGrace: levelOf.refreshGrace,
+    declareMapped: levelOf.roleMap,
     createFreshKey: levelOf.people,
     rotateKey: levelOf.people,
     rotateLeaked: levelOf.holdings,
@@ -98,6 +99,7 @@ export const accessState = defineModule({
     /** For declarations with keys that an older node would ignore. */
     declareExtended: declare,
     declareRefreshGrace: declare,
+    declareMapped: declare,
     forget({ tables }, nodes: readonly string[]) {
       for (const node of nodes) tables.declarations.delete(node)
       return null

@@ -1,6 +1,6 @@
 /** Operations that search and verify the audit logs of all nodes. */
 import { z } from 'zod'
-import { nodeId, timestamp } from '../../../operations/fields.ts'
+import { namesOutput, nodeId, timestamp } from '../../../operations/fields.ts'
 import { defineOperation, type View } from '../../../operations/operation.ts'
 import { pageInput, pageOutput } from '../../../operations/paging.ts'
 
@@ -57,8 +57,10 @@ export const auditList = defineOperation({
     enabled: z.boolean().describe('Whether the answering node records events.'),
     records: z.array(record),
     unreachable: z.array(z.string()).describe('Nodes whose records are missing from this page.'),
+    ...namesOutput,
     ...pageOutput,
   }),
+  principals: { field: 'principal', shownIn: ({ records }) => records.map(({ principal }) => principal) },
   permission: 'admin',
   mutates: false,
 })

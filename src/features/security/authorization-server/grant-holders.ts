@@ -5,8 +5,8 @@ import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Sealer } from '../../../state/sealer.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { Identity, IssuedTokens } from '../access/authenticator.ts'
+import { claimsIn, principalOfClaims, profileOfClaims } from '../access/core/claims.ts'
 import type { Policy } from '../access/core/policy.ts'
-import { principalOfClaims } from '../access/jwt.ts'
 import type { PolicyStore } from '../access/policy-store.ts'
 import { endpointOfPath } from './core/endpoints.ts'
 import type { authorizationState, StoredGrant } from './state.ts'
@@ -72,8 +72,13 @@ export class GrantHolders implements IssuedTokens {
   #userOf(id: string, sealed: string, { jwt }: Policy): Identity | null {
     const { issuer, token } = this.openLogin(id, sealed)
     if (jwt?.issuer !== issuer) return null
-    const claims = JSON.parse(Buffer.from(token.split('.')[1] ?? '', 'base64url').toString()) as Record<string, unknown>
-    return { principal: principalOfClaims(claims, jwt), issuer, subjectToken: token }
+    const claims = claimsIn(token)
+    return {
+      principal: principalOfClaims(claims, jwt),
+      profile: profileOfClaims(claims, jwt),
+      issuer,
+      subjectToken: token,
+    }
   }
 
   /** Returns the reason for a refusal as text. */

@@ -1,6 +1,6 @@
 /** Operations on the grants that users have given to MCP clients. */
 import { z } from 'zod'
-import { timestamp } from '../../../operations/fields.ts'
+import { namesOutput, timestamp } from '../../../operations/fields.ts'
 import { defineOperation } from '../../../operations/operation.ts'
 import { pageInput, pageOutput } from '../../../operations/paging.ts'
 
@@ -23,14 +23,20 @@ export const grantList = defineOperation({
   method: 'GET',
   path: '/v1/grants',
   input: z.strictObject({
-    principal: z.string().max(1024).optional().describe('Only the grants of this principal, such as `key:ada`.'),
+    principal: z
+      .string()
+      .max(1024)
+      .optional()
+      .describe('Only the grants of this principal, such as `key:ada` or `ada`.'),
     ...pageInput,
   }),
   output: z.object({
     isEnabled: z.boolean().describe('Whether the cluster issues and accepts its own tokens.'),
     grants: z.array(grant),
+    ...namesOutput,
     ...pageOutput,
   }),
+  principals: { field: 'principal', shownIn: ({ grants }) => grants.map(({ principal }) => principal) },
   permission: 'discover',
   mutates: false,
 })

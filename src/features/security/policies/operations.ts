@@ -39,6 +39,7 @@ export const policyTest = defineOperation({
   description: 'Calls neither the tool nor a guard.',
   method: 'POST',
   path: '/v1/policies/test',
+  principals: { field: 'principal', keepsUnknown: true },
   input: z.strictObject({
     tool: z.string().max(1024),
     arguments: rawJsonObject.optional(),

@@ -40,6 +40,7 @@ async function setUp(name, edit = () => {}, publicUrl = null) {
         serves: (path) => /^\/(?:mcp|sse|messages)/.test(path),
         refuse: (res, { status, message }) => res.writeHead(status).end(message),
       },
+      onAdmitted() {},
       onRefused() {},
       tracer: {},
       log,

@@ -5,7 +5,7 @@ import type { Declaration } from '../state.ts'
 type ExtendedKey = { readonly key: string; readonly level: number; readonly meanwhile: string }
 
 export function extendedKeysIn({ roles, jwt, authorizationServer: server }: Declaration): ExtendedKey[] {
-  const { extendedAuth, refreshGrace } = levelOf
+  const { extendedAuth, refreshGrace, roleMap } = levelOf
   const used = (value: unknown, key: string, level: number, meanwhile: string): ExtendedKey[] =>
     value === undefined ? [] : [{ key: `auth.${key}`, level, meanwhile }]
   return [
@@ -13,6 +13,8 @@ export function extendedKeysIn({ roles, jwt, authorizationServer: server }: Decl
       used(groups, `roles.${name}.groups`, extendedAuth, 'the role has no tools, resources or prompts'),
     ),
     ...used(jwt?.claims, 'jwt.claims', extendedAuth, 'principal.claims is empty'),
+    ...used(jwt?.roleMap, 'jwt.roleMap', roleMap, 'a token has only auth.jwt.defaultRoles'),
+    ...used(jwt?.nameClaim, 'jwt.nameClaim', roleMap, 'it is ignored'),
     ...used(server, 'authorizationServer', extendedAuth, 'the cluster issues no tokens'),
     ...used(server?.clientDocuments, 'authorizationServer.clientDocuments', refreshGrace, 'documents are offered'),
     ...used(server?.refreshGraceMs, 'authorizationServer.refreshGraceMs', refreshGrace, 'there is no grace period'),
@@ -20,7 +22,8 @@ export function extendedKeysIn({ roles, jwt, authorizationServer: server }: Decl
 }
 
 /** Never grants more than the original. An older node would take a held role's patterns for rights at every endpoint. */
-export function declarationAt(level: number, whole: Declaration): Declaration {
+export function declarationAt(level: number, given: Declaration): Declaration {
+  const whole = level < levelOf.roleMap ? withoutRoleMap(given) : given
   if (extendedKeysIn(whole).every((key) => key.level <= level)) return whole
   const { authorizationServer: server, ...declaration } = whole
   if (level >= levelOf.extendedAuth && server !== undefined) {
@@ -35,9 +38,20 @@ export function declarationAt(level: number, whole: Declaration): Declaration {
   return { ...declaration, roles: Object.fromEntries(roles), jwt: declaration.jwt && jwt } as Declaration
 }
 
+/** An older node would take each value of the claim for a role, so it is told to read a claim that no token has. */
+function withoutRoleMap(declaration: Declaration): Declaration {
+  if (declaration.jwt === null) return declaration
+  const { roleMap, nameClaim, ...jwt } = declaration.jwt
+  if (roleMap === undefined && nameClaim === undefined) return declaration
+  return { ...declaration, jwt: roleMap === undefined ? jwt : { ...jwt, rolesClaim: '(withheld for roleMap)' } }
+}
+
 /** The command of the lowest level that may carry the declaration. */
-export function commandFor(declaration: Declaration): 'declare' | 'declareExtended' | 'declareRefreshGrace' {
+export function commandFor(
+  declaration: Declaration,
+): 'declare' | 'declareExtended' | 'declareRefreshGrace' | 'declareMapped' {
   const keys = extendedKeysIn(declaration)
+  if (keys.some(({ level }) => level === levelOf.roleMap)) return 'declareMapped'
   if (keys.some(({ level }) => level === levelOf.refreshGrace)) return 'declareRefreshGrace'
   return keys.length > 0 ? 'declareExtended' : 'declare'
 }

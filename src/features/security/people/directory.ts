@@ -1,0 +1,97 @@
+/**
+ * The people of the cluster: API keys, users of the issuer and users of an embedding program alike.
+ *
+ * A request only updates a note in memory. Each node writes its notes to the log in batches: a new person, name or role within
+ * seconds, and a mere use every five minutes. A reader who needs the exact last use asks the nodes for their unwritten notes.
+ */
+import { keyNameOf, type Principal } from '../../../model/principal.ts'
+import type { ModuleHandle } from '../../../state/module-handle.ts'
+import { firstBatch, ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
+import { sameValue } from '../../../std/same-value.ts'
+import type { Identity } from '../access/authenticator.ts'
+import { principalOf } from '../access/core/policy.ts'
+import type { PolicyStore } from '../access/policy-store.ts'
+import { merged, peopleMax, type peopleState, type Sighting } from './state.ts'
+
+export type Notes = readonly (readonly [id: string, sighting: Sighting])[]
+
+type Ports = LoopPorts & {
+  readonly state: ModuleHandle<typeof peopleState>
+  readonly policies: Pick<PolicyStore, 'current'>
+}
+
+/** `principal` is the object that the note was made from. The requests of one credential share it. */
+type Note = { readonly principal: Principal; readonly sighting: Sighting; usedAt: number }
+
+export const idLengthMax = 1024
+const rolesMax = 64
+const newsDelayMs = 3000
+const useDelayMs = 300_000
+
+export class PeopleDirectory {
+  readonly #ports: Ports
+  readonly #loop: ReconcileLoop
+  readonly #unwritten = new Map<string, Note>()
+
+  constructor(ports: Ports) {
+    this.#ports = ports
+    this.#loop = new ReconcileLoop(() => this.write(), ports)
+  }
+
+  /** Called for every request. */
+  noteUse({ principal, profile }: Identity): void {
+    if (principal === null) return
+    const { clock, policies, state } = this.#ports
+    const { id, issuer = null } = principal
+    const [note, usedAt] = [this.#unwritten.get(id), Math.floor(clock.now())]
+    if (note?.principal === principal) return void (note.usedAt = usedAt)
+    if (id.length > idLengthMax || (note === undefined && this.#unwritten.size >= peopleMax)) return
+    const roles = principal.roles.filter((role) => policies.current.roles.has(role)).slice(0, rolesMax)
+    const sighting = merged(this.find(id), { name: null, issuedAt: 0, ...profile, issuer, roles, usedAt })
+    this.#unwritten.set(id, { principal, sighting, usedAt })
+    const stored = state.tables.seen.get(id)
+    const isKnown =
+      stored?.name === sighting.name && stored.issuer === sighting.issuer && sameValue(stored.roles, sighting.roles)
+    this.#loop.trigger(isKnown ? useDelayMs : newsDelayMs)
+  }
+
+  get unwritten(): Notes {
+    return Array.from(this.#unwritten, ([id, { sighting, usedAt }]) => [id, { ...sighting, usedAt }])
+  }
+
+  find(id: string): Sighting | undefined {
+    const [stored, note] = [this.#ports.state.tables.seen.get(id), this.#unwritten.get(id)]
+    return note === undefined ? stored : merged(stored, { ...note.sighting, usedAt: note.usedAt })
+  }
+
+  /** The name from the issuer. A key has none, because its id is its name. */
+  nameOf(id: string): string | null {
+    return keyNameOf(id) === null ? (this.find(id)?.name ?? null) : null
+  }
+
+  /** Everyone who has a key or has made a request. */
+  ids(): Set<string> {
+    const { state, policies } = this.#ports
+    const keys = policies.current.keys.map((key) => principalOf(key).id)
+    return new Set([...keys, ...state.tables.seen.keys(), ...this.#unwritten.keys()])
+  }
+
+  /** Writes the notes that exist now. Below the feature level, they stay in memory. */
+  async write(): Promise<void> {
+    const { state } = this.#ports
+    if (!state.isEnabled) return this.#loop.trigger(newsDelayMs)
+    for (let rest = this.unwritten; rest.length > 0;) {
+      const batch = firstBatch(rest)
+      const notes = batch.map(([id]) => this.#unwritten.get(id))
+      await state.propose('note', batch)
+      for (const [at, [id, { usedAt }]] of batch.entries())
+        if (this.#unwritten.get(id) === notes[at] && notes[at]?.usedAt === usedAt) this.#unwritten.delete(id)
+      rest = rest.slice(batch.length)
+    }
+    if (this.#unwritten.size > 0) this.#loop.trigger(useDelayMs)
+  }
+
+  stop(): void {
+    this.#loop.stop()
+  }
+}
