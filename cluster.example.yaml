@@ -439,7 +439,7 @@ mcpServers:
     priority: 0 # default: 0; unit: points
     # Call timeout.
     timeoutMs: 60000 # default: 60000; unit: ms
-    # Each progress notification restarts timeoutMs, up to this total. Never less than timeoutMs.
+    # Each progress notification restarts timeoutMs, up to this total. Never less than timeoutMs. If written, the node asks for progress.
     timeoutMaxMs: 1800000 # default: 1800000; unit: ms
     # principal: one connection (or process) per principal, for all its clients.
     # session: one connection (or process) per client session. shared: one for all sessions; server-initiated requests

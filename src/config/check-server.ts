@@ -9,7 +9,7 @@ import { checkCapabilities } from './sections/capabilities.ts'
 import type { OrchestrationConfig } from './sections/orchestration.ts'
 import { checkPackage } from './sections/package.ts'
 import { checkVolume } from './sections/volume.ts'
-import type { ServerConfig } from './server-schema.ts'
+import { writesTimeoutMax, type ServerConfig } from './server-schema.ts'
 import type { Source } from './source.ts'
 import { valueAt } from './values.ts'
 
@@ -18,7 +18,7 @@ const lastPriority = 1001
 const httpKeys = ['headers', 'forwardHeaders', 'identityHeaders', 'oauth'] as const
 const stdioKeys = ['args', 'env', 'envFile', 'cwd', 'sandbox', 'package'] as const
 
-/** Also ranks the server last if it has no priority and the lowest one wins. */
+/** Also ranks the server last if it has no priority and the lowest one wins, and notes whether it writes `timeoutMaxMs`. */
 export function checkServer(name: string, server: ServerConfig, defaults: OrchestrationConfig, source: Source): void {
   const path = ['mcpServers', name]
   if (reservedServerNames.includes(name)) source.reject(path, `the name ${name} is reserved; choose another`)
@@ -32,6 +32,7 @@ export function checkServer(name: string, server: ServerConfig, defaults: Orches
   if (server.groups.length > groupsMax) source.reject([...path, 'groups'], `at most ${groupsMax} groups are allowed`)
   if (defaults.priorityOrder === 'lowest-first' && valueAt(source.values, [...path, 'priority']) === undefined)
     server.priority = lastPriority
+  if (valueAt(source.values, [...path, 'timeoutMaxMs']) !== undefined) server[writesTimeoutMax] = true
   checkTransport(path, server, source)
   checkVolume(path, server, source)
   checkPackage(path, server, source)

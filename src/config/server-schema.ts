@@ -7,6 +7,7 @@ import {
   affinities,
   endpointTiers,
   lostStatePolicies,
+  timeoutMaxDefaultMs,
   userPlacements,
   type Affinity,
   type EndpointTier,
@@ -137,11 +138,11 @@ export const serverSchema = z.strictObject({
     about: 'call timeout',
   }),
   timeoutMaxMs: wholeNumber({
-    default: 1_800_000,
+    default: timeoutMaxDefaultMs,
     unit: 'ms',
     min: 1,
     max: 86_400_000,
-    about: 'limit to which progress notifications extend the timeout',
+    about: 'limit to which progress extends the timeout; if set, the node asks for progress',
   }),
   isolation: text<(typeof configuredIsolations)[number]>({
     default: 'auto',
@@ -247,7 +248,10 @@ export const serverSchema = z.strictObject({
   retry: overridesOf(policies.retry, 'overrides orchestration.retry'),
 })
 
-export type ServerConfig = Classified<z.output<typeof serverSchema>>
+/** Marks an entry that writes `timeoutMaxMs`. As a symbol, it stays out of everything that shows a configuration. */
+export const writesTimeoutMax = Symbol('writesTimeoutMax')
+
+export type ServerConfig = Classified<z.output<typeof serverSchema>> & { [writesTimeoutMax]?: true }
 
 /** A compile error here names a key that `model/server-keys.ts` lacks, or one that only that table has. */
 type Classified<Config, _ extends never = Mismatch<PathsOf<z.output<typeof serverSchema>>, TablePaths>> = Config

@@ -6,7 +6,7 @@ import type { Config } from './schema.ts'
 import { enforcedFilters } from './sections/capabilities.ts'
 import type { OrchestrationConfig } from './sections/orchestration.ts'
 import { packageSettingsOf } from './sections/package.ts'
-import type { ServerConfig, ServerType } from './server-schema.ts'
+import { writesTimeoutMax, type ServerConfig, type ServerType } from './server-schema.ts'
 
 /** Converts the servers of a configuration to their runnable form, for one node or for all. */
 
@@ -51,6 +51,7 @@ export function resolveServer(name: string, server: ServerConfig, defaults: Orch
     headers: _headers,
     oauth: _oauth,
     disabled: _disabled,
+    [writesTimeoutMax]: asksForProgress,
     ...settings
   } = server
   const link = linkOf(server)
@@ -66,6 +67,7 @@ export function resolveServer(name: string, server: ServerConfig, defaults: Orch
     priority: defaults.priorityOrder === 'lowest-first' ? 0 - server.priority : server.priority,
     declaredPriority: server.priority,
     timeoutMaxMs: Math.max(server.timeoutMs, server.timeoutMaxMs),
+    ...(asksForProgress && { asksForProgress }),
     startTimeoutMs: server.startTimeoutMs ?? Math.max(60_000, server.timeoutMs),
     isolatedMax: server.isolatedMax ?? defaultIsolatedMax(server, link),
     groups: [...new Set(server.groups)].sort(compareIds),

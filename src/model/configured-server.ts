@@ -19,6 +19,8 @@ export type ConfiguredServer = {
   readonly timeoutMs: number
   /** The limit to which progress notifications can extend `timeoutMs`. */
   readonly timeoutMaxMs: number
+  /** The entry sets `timeoutMaxMs` itself, so the node asks for progress where the client does not. */
+  readonly asksForProgress?: true
   readonly protocol: 'auto' | 'legacy' | 'modern'
   readonly isolation: 'auto' | 'shared' | 'session' | 'principal'
   /** What the next call gets after its process was replaced: an error, or its result with a notice. Unset means `fail`. */
@@ -117,6 +119,8 @@ export type ConfiguredServer = {
     /** Runs inside the node's process. The code that adds the server supplies its links. */
     | { readonly kind: 'in-process' }
 }
+
+export const timeoutMaxDefaultMs = 1_800_000
 
 export const affinities = ['auto', 'principal', 'none'] as const
 export type Affinity = (typeof affinities)[number]

@@ -121,6 +121,8 @@ export const levelOf = {
   roleMap: 6,
   /** The list of people, their removal, and a change of a key's roles. */
   directory: 6,
+  /** A node asks for progress itself if the server's entry writes `timeoutMaxMs`. */
+  ownProgress: 6,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -4,6 +4,7 @@ import {
   dependsOnAnswer,
   isCommand,
   newServerDefaults,
+  progressDefault,
   withNamedHosts,
   type ClusterFacts,
   type StateAnswer,
@@ -16,7 +17,12 @@ type Replacement = { readonly entry: Entry; readonly stored: Entry; readonly sta
  * For a key that has a default and that the entry leaves out, the stored value stays if it could be a default. So does its absence.
  * Any other value gives way to the default of a new server.
  */
-export function withKeptDefaults({ entry, stored, state }: Replacement, facts: ClusterFacts): Entry {
+export function withKeptDefaults({ entry: given, stored, state }: Replacement, facts: ClusterFacts): Entry {
+  const entry = { ...given, ...(stored['timeoutMaxMs'] !== undefined && progressDefault(given)) }
+  return withCommandDefaults({ entry, stored, state }, facts)
+}
+
+function withCommandDefaults({ entry, stored, state }: Replacement, facts: ClusterFacts): Entry {
   if (!isCommand(entry)) return entry
   const offered = (to: Entry, answer: StateAnswer = 'unknown'): Entry => newServerDefaults(to, answer, facts).keys
   const declined = offered(stored)

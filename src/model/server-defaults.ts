@@ -3,6 +3,7 @@
  * written into the entry, so an upgrade never changes what an existing entry or program does. The dashboard imports this file.
  */
 import { isObject } from '../std/is-object.ts'
+import { timeoutMaxDefaultMs } from './configured-server.ts'
 import { levelOf } from './feature-level.ts'
 import { isLinkLocal, matchesHost, namesLoopback, splitHostPattern } from './hosts.ts'
 import { levelNeededBy } from './key-levels.ts'
@@ -41,7 +42,7 @@ export function newServerDefaults(
   state: StateAnswer,
   { featureLevel, authentication, guards }: ClusterFacts,
 ): { keys: Entry; notes: string[]; hostNotes: string[] } {
-  const keys: Record<string, unknown> = {}
+  const keys: Record<string, unknown> = featureLevel >= levelOf.ownProgress ? progressDefault(entry) : {}
   const notes: string[] = []
   if (!isCommand(entry)) return { keys, notes, hostNotes: [] }
   const offer = (key: string, value: unknown, note?: string): boolean => {
@@ -87,6 +88,11 @@ export function newServerDefaults(
       : 'gets one replica; for more, use --replicas N or --replicas all',
   )
   return { keys, notes, hostNotes }
+}
+
+/** Writing the key, even with its default, has the node ask a long tool for progress. Every release accepts it. */
+export function progressDefault({ timeoutMaxMs }: Entry): { timeoutMaxMs?: number } {
+  return timeoutMaxMs === undefined ? { timeoutMaxMs: timeoutMaxDefaultMs } : {}
 }
 
 /**

@@ -132,6 +132,7 @@ const derivedFields = {
   account: code,
   declaredPriority: tuning,
   hasOwnBalancing: tuning,
+  asksForProgress: tuning,
 } as const satisfies Readonly<Record<Exclude<keyof ConfiguredServer, ServerKey>, KeyRule>>
 
 type Rules = typeof serverKeys & typeof derivedFields

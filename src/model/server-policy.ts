@@ -4,7 +4,7 @@ import { withoutUnsetNewKeys } from './key-levels.ts'
 import { isSecretName, redacted, redactText } from './secrets.ts'
 
 /** A server's definition without its command, URLs and credentials. It is plain JSON that every node may know. */
-export type ServerPolicy = Omit<ConfiguredServer, 'link' | 'endpoints' | 'secrets'> & {
+export type ServerPolicy = Omit<ConfiguredServer, 'link' | 'endpoints' | 'secrets' | 'asksForProgress'> & {
   readonly transport: ConfiguredServer['link']['kind']
   readonly endpoints: readonly Pick<ServerEndpoint, 'weight' | 'tier'>[]
 }
@@ -15,7 +15,9 @@ export type ServerPolicy = Omit<ConfiguredServer, 'link' | 'endpoints' | 'secret
  */
 export type PolicyLookup = (server: ServerName) => ServerPolicy | undefined
 
-export function toPolicy({ link, endpoints, secrets: _secrets, ...settings }: ConfiguredServer): ServerPolicy {
+export function toPolicy(server: ConfiguredServer): ServerPolicy {
+  // Older nodes derive no `asksForProgress`, and their policy for the same entry must be equal.
+  const { link, endpoints, secrets: _secrets, asksForProgress: _asks, ...settings } = server
   return {
     ...withoutUnsetNewKeys(settings),
     transport: link.kind,

@@ -101,6 +101,7 @@ it('adds an uploaded server after its warnings, and ships a new version of it', 
     placement: { replicas: 1, users: 'spread' },
     isolation: 'principal',
     lostState: 'notify',
+    timeoutMaxMs: 1_800_000,
   })
 
   await button(page, 'Edit').click()

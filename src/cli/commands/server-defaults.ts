@@ -10,6 +10,7 @@ import {
   hostsNamedBy,
   isCommand,
   newServerDefaults,
+  progressDefault,
   withoutOptOut,
   type ClusterFacts,
   type StateAnswer,
@@ -36,7 +37,10 @@ export async function addWithDefaults(
   const flagged = answerOf(options)
   if (flagged !== null && !isCommand(entry))
     throw new OperatingError('bad-request', `--${flagged} is for a command; for a URL, use --set isolation=...`)
-  if (!isCommand(entry)) return { ...(await client.call(serverAdd, withoutOptOut({ ...entry, name }))), defaults: [] }
+  if (!isCommand(entry)) {
+    const added = await client.call(serverAdd, withoutOptOut({ ...entry, ...progressDefault(entry), name }))
+    return { ...added, defaults: [] }
+  }
   if (flagged !== null && entry['isolation'] !== undefined)
     throw new OperatingError('bad-request', `--${flagged} chooses the isolation, which the entry sets too; keep one`)
   const { authentication, featureLevel } = await factsOf(client)

@@ -1,6 +1,7 @@
 import {
   asJsonText,
   editJson,
+  jsonKind,
   jsonScalarAt,
   jsonMember,
   jsonScalar,
@@ -14,7 +15,7 @@ import { excessWidth } from './message-width.ts'
 import type { LargeJson, RawMessage } from '../../std/large-json.ts'
 import { resultOutcome, type ResultOutcome } from './results.ts'
 
-/** Classifies the messages that servers send. It is lenient: whatever can be matched to a request is accepted. */
+/** Classifies the messages that servers send. It is lenient: whatever can be matched to a request is accepted, unless it reads as a log line. */
 export type ServerMessage =
   | (ResultOutcome & { readonly id: number })
   | { readonly kind: 'error'; readonly id: number; readonly error: JsonText }
@@ -38,21 +39,46 @@ const malformed: ServerMessage = { kind: 'rubbish' }
 
 export const serverBatchMessagesMax = 10_000
 
-export function readServerMessages(received: RawMessage): readonly ServerMessage[] {
-  if (typeof received !== 'string') return readLargeResult(received) ?? readServerMessages(received.text)
+/** `isOnStream`: it came in the HTTP response to one request, where no server writes its log. */
+export function readServerMessages(received: RawMessage, isOnStream = false): readonly ServerMessage[] {
+  if (typeof received !== 'string') return readLargeResult(received) ?? readServerMessages(received.text, isOnStream)
   const payload = parsePayload(received, serverBatchMessagesMax)
-  if (payload.kind === 'message') return [classify(payload)]
-  return payload.kind === 'batch' ? payload.messages.map(classify) : [malformed]
+  const read = (envelope: Envelope): ServerMessage =>
+    !isOnStream && isLogLine(envelope) ? malformed : classify(envelope)
+  if (payload.kind === 'message') return [read(payload)]
+  return payload.kind === 'batch' ? payload.messages.map(read) : [malformed]
 }
 
 /** Null unless the message is a valid result. Anything else is rare at this size, and is read as text. */
 function readLargeResult(json: LargeJson): [ServerMessage] | null {
   const payload = parsePayload(json.outline, 0)
   if (payload.kind !== 'message' || excessWidth(payload.text, payload.members.get('result'), true) !== null) return null
-  const message = classify(payload)
+  const message = isLogLine(payload) ? malformed : classify(payload)
   return message.kind === 'result'
     ? [Object.assign(resultOutcome(json.with(message.result)), { id: message.id })]
     : null
+}
+
+/**
+ * A structured log line may have any member of a message, and the id of a request. Some servers omit `jsonrpc` or add members
+ * of their own, but none does both.
+ */
+function isLogLine(envelope: Envelope): boolean {
+  const { text, members } = envelope
+  const hasContent = members.has('method') || members.has('result') || members.has('error')
+  if (members.has('jsonrpc')) return !hasContent && hasOtherMembers(envelope)
+  if (!hasContent || hasOtherMembers(envelope)) return true
+  const [result, error] = [memberText(envelope, 'result'), memberText(envelope, 'error')]
+  if (typeof jsonScalar(text, members.get('method')) === 'string') return false
+  return result === undefined ? error !== undefined && !isErrorObject(error) : jsonKind(result) !== 'object'
+}
+
+function hasOtherMembers({ text, members }: Envelope): boolean {
+  const names = editJson(
+    text,
+    Array.from(members.values(), (range) => ({ ...range, text: '' })),
+  )
+  return /[^\s{}:,]/.test(names.replaceAll(/"(?:jsonrpc|id|method|params|result|error)"/g, ''))
 }
 
 function classify(envelope: Envelope): ServerMessage {

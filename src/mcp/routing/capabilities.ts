@@ -75,3 +75,16 @@ function union(a: Capabilities, b: Capabilities, depth: number): Record<string, 
   }
   return all
 }
+
+/** Those that `sharedCapabilities` merges, and those of clients, which some servers declare by mistake. */
+const knownCapabilities = /^(?:tools|resources|prompts|logging|completions|tasks|sampling|roots|elicitation)$/
+
+/** What a server declares and an endpoint of several servers, whose capabilities are `shared`, does not. */
+export function unrelayedCapabilities(own: Capabilities, shared: Capabilities): string[] {
+  return Object.entries(own).flatMap(([name, declared]) => {
+    if (knownCapabilities.test(name) || !declared) return []
+    if (name === 'experimental') return Object.keys(isObject(declared) ? declared : {}).map((each) => `${name}.${each}`)
+    if (name !== 'extensions') return [name]
+    return customExtensionsOf(own).flatMap(([each]) => (Object.hasOwn(extensionsOf(shared), each) ? [] : [each]))
+  })
+}

@@ -45,6 +45,36 @@ export function fileRefusals(
   return [{ kind: 'read', target: isFile ? path.dirname(file) : file, isAllowable: true }]
 }
 
+const unfound = new RegExp(
+  [
+    missing.source,
+    /FileNotFound|NotADirectory|ENOTDIR|invalid (?:\w+ )?(?:path|directory)|not an? (?:valid |existing )?(?:file|directory|folder|path|git repo)/
+      .source,
+    /(?:file|directory|folder|path|repository)\b.{0,300}(?:not (?:be )?found|not (?:exist|accessible)|is missing|must exist)/
+      .source,
+    /(?:cannot|can't|could not|couldn't|unable to|failed to) (?:find|locate|open|access|stat|read) (?:the |input )?(?:file|dir|folder|path|\W{0,2}[/~])/
+      .source,
+  ].join('|'),
+  'i',
+)
+/** As JSON writes them: in a home, or on a Windows drive. */
+const otherPaths = /(?<=["\s])(?:~\/|[A-Za-z]:(?:\\\\|\/(?!\/)))[^\s"]*/
+
+/**
+ * The caller has named a path that the server cannot see, and may have meant one of the node or of its own machine. That is no
+ * fault of the server, so nothing is recorded.
+ */
+export function pathNotes({ params, answer }: Failure, mounts: readonly Mount[]): Refusal[] {
+  if (!unfound.test(answer)) return []
+  const isHidden = (file: string): boolean =>
+    !/^\/(?:dev|proc)\//.test(file) &&
+    !['read', 'write'].includes(mountAround(path.normalize(file), mounts)?.kind ?? '')
+  if (params.match(absolutePaths)?.some(isHidden) !== true && !otherPaths.test(params)) return []
+  const advice =
+    "the server runs in a sandbox on a node, and sees neither that path of the node nor the caller's files; pass the content, or a path that its sandbox allows"
+  return [{ kind: 'other', target: null, advice, isAllowable: false, isIntended: true }]
+}
+
 /** AWS's SDKs do not say where they have looked. */
 export function credentialRefusals({ answer }: Failure, settings: SandboxSettings): Refusal[] {
   const isMissing =

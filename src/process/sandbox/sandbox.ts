@@ -27,6 +27,7 @@ import {
   credentialRefusals,
   fileRefusals,
   isReadOnlyFailure,
+  pathNotes,
 } from './failed-calls.ts'
 import { fileNotes } from './file-notes.ts'
 import { fileViewOf } from './file-view.ts'
@@ -126,6 +127,7 @@ export class Sandbox implements Confinement {
     return [
       ...browserRefusals(failure),
       ...this.#underRules([...credentialRefusals(failure, this.#settings), ...this.#fileRefusals(failure)]),
+      ...pathNotes(failure, this.#mounts),
       ...(this.#network === null ? [] : addressRefusals(failure)),
       ...unseen,
     ]

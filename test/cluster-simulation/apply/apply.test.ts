@@ -215,12 +215,23 @@ it("keeps a new server's defaults, unless the file sets the keys", () =>
       const { command: _, ...definition } = await definitionOf(cluster, 'notes')
       return definition
     }
-    const defaults = { isolation: 'principal', lostState: 'fail', placement: { users: 'spread', replicas: 1 } }
+    const timeoutMaxMs = 1_800_000
+    const defaults = {
+      isolation: 'principal',
+      lostState: 'fail',
+      placement: { users: 'spread', replicas: 1 },
+      timeoutMaxMs,
+    }
     expect(await applied({ state: 'stateful' })).toEqual(defaults)
     expect(await applied({ timeoutMs: 5000 })).toEqual({ ...defaults, timeoutMs: 5000 })
     expect(await applied({ placement: { replicas: 2 } })).toEqual({ ...defaults, placement: { replicas: 2 } })
+    expect(await applied({ timeoutMaxMs: 90_000 })).toEqual({ ...defaults, timeoutMaxMs: 90_000 })
     expect(await applied({})).toEqual(defaults)
-    expect(await applied({ state: 'stateless' })).toEqual({ isolation: 'shared', placement: { replicas: 1 } })
+    expect(await applied({ state: 'stateless' })).toEqual({
+      isolation: 'shared',
+      placement: { replicas: 1 },
+      timeoutMaxMs,
+    })
     await cluster.admin('PATCH /servers/notes', { disabled: true })
     await applied({ state: 'stateless' })
     expect((await cluster.admin('GET /servers/notes')).disabled).toBe(false)

@@ -107,7 +107,11 @@ export class ScriptedProcess implements Link {
 
   /** Sends a notification or a request to the node. */
   send(message: object): void {
-    const text = JSON.stringify({ jsonrpc: '2.0', ...message })
+    this.write(JSON.stringify({ jsonrpc: '2.0', ...message }))
+  }
+
+  /** Writes a line to stdout. */
+  write(text: string): void {
     if (this.isAlive) this.node.later(1, () => this.#hasEnded || this.#events.message(text, null))
   }
 

@@ -16,6 +16,17 @@ it.each([
   ['{"id":1,"result":null,"error":{"code":1,"message":"x"}}', { kind: 'error' }],
   ['{"id":"1","method":null,"result":null}', { kind: 'result', id: 1, result: '{}' }],
   ['{"level":"info","method":"GET","id":1}', { kind: 'rubbish' }],
+  ['{"level":"info","id":7,"msg":"called"}', { kind: 'rubbish' }],
+  ['{"level":"info","id":7,"result":{"ok":true}}', { kind: 'rubbish' }],
+  ['{"level":"warn","id":7,"error":{"code":1,"message":"will retry"}}', { kind: 'rubbish' }],
+  ['{"level":"info","id":7,"method":"tools/call"}', { kind: 'rubbish' }],
+  ['{"level":"info","jsonrpc":"2.0","id":7}', { kind: 'rubbish' }],
+  ['[{"id":7,"name":"a row"}]', { kind: 'rubbish' }],
+  ['{"id":7}', { kind: 'rubbish' }],
+  ['{"id":7,"result":"ok"}', { kind: 'rubbish' }],
+  ['{"id":7,"error":"will retry"}', { kind: 'rubbish' }],
+  ['{"jsonrpc":"2.0","id":7,"result":{},"tookMs":3}', { kind: 'result' }],
+  ['{"jsonrpc":"2.0","id":7}', { kind: 'bad-answer' }],
 ])('reads %s from a server', (text, message) => {
   expect(readServerMessages(text)).toMatchObject([message])
 })
@@ -24,7 +35,7 @@ it('finds the top-level id of an oversized message, however it is chunked', () =
   fc.assert(
     fc.property(fc.jsonValue(), fc.string(), fc.integer({ min: 1, max: 50 }), (value, text, size) => {
       const bytes = Buffer.from(
-        JSON.stringify({ note: text.repeat(200), result: { id: 1, value }, id: 7, more: [{ id: 2 }] }),
+        JSON.stringify({ jsonrpc: '2.0', note: text.repeat(200), result: { id: 1, value }, id: 7, more: [{ id: 2 }] }),
       )
       const outline = new MessageOutline()
       for (let at = 0; at < bytes.length; at += size) outline.push(bytes.subarray(at, at + size))

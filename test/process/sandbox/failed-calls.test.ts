@@ -4,6 +4,7 @@ import {
   browserRefusals,
   credentialRefusals,
   fileRefusals,
+  pathNotes,
 } from '../../../src/process/sandbox/failed-calls.ts'
 
 const mounts = [
@@ -24,6 +25,22 @@ it.each([
 ])('explains a call for %s that answers "%s" with %s', (file, answer, expected) => {
   const [refusal] = fileRefusals({ params: JSON.stringify({ file }), answer }, mounts, ['/srv'])
   expect(refusal && `${refusal.kind} ${refusal.target}`).toBe(expected)
+})
+
+it.each([
+  ['/data/a.txt', 'Path does not exist', true],
+  ['/tmp/report.pdf', "ENOENT: no such file or directory, open '/tmp/report.pdf'", true],
+  ['/Users/ann/repo', 'Not a git repository', true],
+  ['~/notes.md', 'The file was not found', true],
+  ['C:\\Users\\ann\\a.xlsx', 'Invalid file path', true],
+  ['file:///home/ann/a.pdf', 'Could not open file', true],
+  ['/srv/docs/../secret', 'Path does not exist', true],
+  ['/srv/docs/a.txt', 'Path does not exist', false],
+  ['https://example.org/a/b', 'The page does not exist', false],
+  ['/v1/users', 'Error: 404 for /v1/users', false],
+])('says where the server runs to a call for %s that answers "%s": %s', (file, answer, isTold) => {
+  const note = { advice: expect.stringContaining("nor the caller's files"), isIntended: true }
+  expect(pathNotes({ params: JSON.stringify({ file }), answer }, mounts)).toMatchObject(isTold ? [note] : [])
 })
 
 const failure = (answer: string) => ({ params: '{}', answer })

@@ -18,6 +18,7 @@ import type { Refusals } from './refusals.ts'
 import { serverView, serverViews, type ServerViewParts } from './views.ts'
 import {
   limitedSandboxes,
+  ownEndpointOnly,
   prefixedNames,
   refusedProgram,
   serverWarnings,
@@ -96,6 +97,7 @@ export class ServerQueries {
             ...serverWarnings(entry, published),
             ...unknownFallbacks(entry, registry.entries),
             ...prefixedNames(entry.name, catalog()),
+            ...ownEndpointOnly(entry.name, catalog()),
             ...limitedSandboxes(entry, published, registry),
             ...refusedProgram(published, registry.remedyFor),
             ...sharedProcess(entry, published, {

@@ -1,5 +1,6 @@
 import { spreadsUsers } from '../../../model/configured-server.ts'
 import path from 'node:path'
+import { unrelayedCapabilities } from '../../../mcp/routing/capabilities.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import { reservationWarnings } from '../../../mcp/routing/reserved-names.ts'
 import type { ServerName } from '../../../model/ids.ts'
@@ -33,6 +34,15 @@ export function prefixedNames(server: ServerName, catalog: Catalog): string[] {
   return [{ path: '/mcp', scope: catalog.all }, ...groups].flatMap((endpoint) =>
     endpoint.scope.servers.has(server) ? reservationWarnings(catalog.reserved, { ...endpoint, server }) : [],
   )
+}
+
+/** A request for such a capability does not say which server it is for. */
+export function ownEndpointOnly(server: ServerName, catalog: Catalog): string[] {
+  const names = unrelayedCapabilities(catalog.servers.get(server)?.capabilities ?? {}, catalog.all.capabilities)
+  if (names.length === 0) return []
+  const listed = names.slice(0, 10).map((name) => JSON.stringify(name.slice(0, 100)))
+  const what = `${names.length === 1 ? 'capability' : 'capabilities'} ${listed.join(', ')}`
+  return [`/mcp and groups do not relay its ${what}; a client that needs that connects to /mcp/${server}`]
 }
 
 function ignoredReplicas({ policy }: RegistryEntry): string | null {

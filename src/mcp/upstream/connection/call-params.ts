@@ -1,15 +1,25 @@
-import { jsonMember, replaceJson, sliceJson, type JsonText } from '../../../std/json-text.ts'
+import { asJsonText, jsonKind, jsonMember, replaceJson, sliceJson } from '../../../std/json-text.ts'
+import { withJsonMember, type JsonText } from '../../../std/json-text.ts'
 
 /**
  * Replaces `_meta.progressToken` with the upstream request id, because different clients may choose the same token.
- * Every other byte of the params is preserved.
+ * With `asks`, params without a token get one, unless they ask for a task. Every other byte of the params is preserved.
  */
-export function withProgressToken(params: JsonText, id: number): UpstreamParams {
+export function withProgressToken(params: JsonText, id: number, asks = false): UpstreamParams {
   const meta = jsonMember(params, '_meta')
   const range = meta === undefined ? undefined : jsonMember(params, 'progressToken', meta.start)
   const wantsTask = jsonMember(params, 'task') !== undefined
-  if (range === undefined) return { params, token: null, wantsTask }
-  return { params: replaceJson(params, range, String(id)), token: sliceJson(params, range), wantsTask }
+  if (range !== undefined)
+    return { params: replaceJson(params, range, String(id)), token: sliceJson(params, range), wantsTask }
+  if (!asks || wantsTask || jsonKind(params) !== 'object') return { params, token: null, wantsTask }
+  const given = meta && jsonKind(params, meta.start) === 'object' ? sliceJson(params, meta) : asJsonText('{}')
+  const own = withJsonMember(given, 'progressToken', asJsonText(String(id)))
+  return { params: withJsonMember(params, '_meta', own), token: null, wantsTask }
+}
+
+/** The requests that have a server do its work: they may take long, and their result carries content. */
+export function isWork(method: string): boolean {
+  return method === 'tools/call' || method === 'resources/read' || method === 'prompts/get'
 }
 
 export type UpstreamParams = {

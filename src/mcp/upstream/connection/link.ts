@@ -77,6 +77,8 @@ export type LinkFailure =
       readonly error: OperatingError
       /** The HTTP status, if it caused the failure. */
       readonly status?: number
+      /** The HTTP response arrived whole, and none of its messages answered the request. */
+      readonly isComplete?: true
     }
   | { readonly kind: 'session-lost' }
 

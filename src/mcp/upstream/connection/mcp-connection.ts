@@ -316,7 +316,8 @@ export class McpConnection {
 
   #onText(text: RawMessage, requestId: number | null): void {
     const secrets = this.#options.mask.inMessages?.()
-    for (const message of readServerMessages(text)) this.#onMessage(maskMessage(message, secrets), text, requestId)
+    for (const message of readServerMessages(text, requestId !== null))
+      this.#onMessage(maskMessage(message, secrets), text, requestId)
   }
 
   #onMessage(message: ServerMessage, text: RawMessage, requestId: number | null): void {
@@ -341,7 +342,7 @@ export class McpConnection {
         else this.#options.audience.notified(this, message, on)
         return
       case 'rubbish':
-        this.#onMalformed(wholeText(text))
+        this.#onMalformed(wholeText(text), requestId)
     }
   }
 
@@ -360,7 +361,8 @@ export class McpConnection {
     if (progress !== null) this.#options.audience.taskProgress(progress.session, progress.message)
   }
 
-  #onMalformed(text: string): void {
+  #onMalformed(text: string, requestId: number | null): void {
+    this.#requests.unreadable(text, requestId)
     this.#malformedCount += 1
     const suppressed = this.#malformedBudget.take()
     if (suppressed === null) return

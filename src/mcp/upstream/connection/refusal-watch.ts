@@ -122,7 +122,7 @@ const readMax = 4096
 
 /** Many servers return an error as ordinary content. */
 const failureWords =
-  /\b(?:errors?|fail(?:ed|ure)|refuse[sd]|unable to|could not|cannot|forbidden|not exist|no results|not?\b.{0,60}\b(?:found|detected))\b|\wError: /i
+  /\b(?:errors?|fail(?:ed|ure)|refuse[sd]|unable to|could not|cannot|forbidden|not exist|doesn't exist|no such|invalid path|no results|not?\b.{0,60}\b(?:found|detected))\b|\wError: /i
 const networkFailure =
   /fetch|connect|network|socket|proxy|tunnel|resol(?:ve|ution)|getaddrinfo|not known|\bE(?:NOTFOUND|AI_AGAIN|CONN|NETUNREACH|PIPE)|\b403\b|forbidden|timed? ?out|request failed|no results/i
 /** Python's SDKs can hide the exception behind a failure. */

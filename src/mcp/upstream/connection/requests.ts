@@ -2,18 +2,20 @@ import type { SessionId } from '../../../model/ids.ts'
 import { ChurningMap } from '../../../std/churning-map.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
 import { deferred, type Deferred } from '../../../std/deferred.ts'
-import { editJson, jsonMember, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { editJson, jsonKind, jsonMember, toJsonText, type JsonText } from '../../../std/json-text.ts'
 import type { Random } from '../../../std/random.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Flow, Outcome } from '../../calls/call.ts'
 import { cancellationOf } from '../../calls/cancellation.ts'
 import { notificationText, requestText } from '../../protocol/json-rpc.ts'
-import { describeRequest, withProgressToken } from './call-params.ts'
+import { describeRequest, isWork, withProgressToken } from './call-params.ts'
 import { edited, ownId, paramOf, paramRange, type ServerNotification } from '../../protocol/server-messages.ts'
+import { resultOutline } from '../../protocol/results.ts'
+import { asResponse } from './broken-response.ts'
 import type { Link, LinkEnd, LinkFailure } from './link.ts'
 import { LogAttribution } from './log-attribution.ts'
 import type { Principal } from '../../../model/principal.ts'
-import { notSent, unknownOutcome } from './unanswered.ts'
+import { malformedResponse, notSent, unknownOutcome } from './unanswered.ts'
 import type { Transit } from '../../../std/transit.ts'
 import { crowdedOut } from '../../calls/transit-limit.ts'
 
@@ -40,6 +42,8 @@ export type CallTime = {
   readonly leftMaxMs: number
   /** How long an abandoned call may stay in flight; see `CallListener.onAbandoned`. */
   readonly overrunMs?: number
+  /** Ask for progress even if the caller does not. That progress extends the deadline, and is not relayed. */
+  readonly asksForProgress?: boolean
 }
 
 /** The caller that waits for a call. */
@@ -140,6 +144,9 @@ export class Requests {
     // A late response, after a cancellation or timeout.
     if (pending === undefined) return
     const { party, token } = pending
+    // Clients discard such a response, and would wait for another.
+    if (outcome.kind === 'result' && isWork(pending.method) && jsonKind(resultOutline(outcome)) !== 'object')
+      return this.answer(id, this.#malformed(pending, 'its result is not an object'))
     if (pending.wantsTask && outcome.kind === 'result' && party !== null) {
       this.#attribution.lingers(sessionOf(party))
       this.#options.answered({ id, party, token, result: outcome.result })
@@ -149,8 +156,21 @@ export class Requests {
   }
 
   badAnswer(id: number, excess?: string): void {
-    const what = excess === undefined ? 'neither a result nor a valid error' : `a response that ${excess}`
-    this.answer(id, this.#unknown(`sent ${what} for`, id))
+    const pending = this.#pending.get(id)
+    if (pending === undefined) return
+    if (excess === undefined) this.answer(id, this.#malformed(pending, 'it has neither a result nor a valid error'))
+    else this.answer(id, this.#unknown(`sent a response that ${excess} for`, id))
+  }
+
+  /** Text that is no message may be a broken response. `streamId` is the request whose own stream carried it. */
+  unreadable(text: string, streamId: number | null): void {
+    if (this.#pending.size === 0) return
+    const response = asResponse(text)
+    if (streamId !== null) return this.#pending.get(streamId)?.doubt(response.fault, false)
+    const named = response.ids.flatMap((id) => this.#pending.get(id) ?? [])
+    for (const pending of named) pending.doubt(response.fault, response.isJsonRpc)
+    if (named.length === 0 && response.isJsonRpc)
+      for (const pending of this.#pending.values()) pending.doubt(response.fault, false)
   }
 
   /** Delivers progress to its caller. Returns false if it matches no request in flight. */
@@ -158,14 +178,15 @@ export class Requests {
     const range = paramRange(notification, 'progressToken')
     const pending = range === undefined ? undefined : this.#pending.get(ownId(paramOf(notification, 'progressToken')))
     if (range === undefined || pending === undefined) return false
-    if (pending.token === null) return true
-    pending.extend()
-    pending.onEvent(edited(notification, [{ ...range, text: pending.token }]))
+    if (pending.expectsProgress) pending.extend()
+    if (pending.token !== null) pending.onEvent(edited(notification, [{ ...range, text: pending.token }]))
     return true
   }
 
   failed(id: number, failure: LinkFailure): void {
-    this.#pending.get(id)?.settle(failure)
+    const pending = this.#pending.get(id)
+    const isUnexplained = failure.kind === 'unknown' && failure.isComplete === true
+    pending?.settle(isUnexplained && pending.fault !== null ? this.#malformed(pending, pending.fault) : failure)
   }
 
   inFlight(id: number): InFlightCall | null {
@@ -220,13 +241,21 @@ export class Requests {
     return unknownOutcome(this.#options.server, `${clause} ${label}`)
   }
 
+  #malformed(pending: Pending, fault: string): Outcome {
+    return malformedResponse(this.#options.server, fault, pending.label())
+  }
+
   #timedOut(delivery: 'withdrawn' | 'sent', pending: Pending): Outcome {
     const { server } = this.#options
     const [label, ms] = [pending.label(), pending.tookMs()]
     if (delivery === 'withdrawn') return notSent(server, `did not accept ${label} within ${ms} ms`)
     if (pending.call !== undefined && this.#options.transit?.hasDelayed(pending.call) === true)
       return crowdedOut(`the response of server ${server} to ${label} was not read within ${ms} ms`)
-    const hint = pending.method === 'initialize' ? '; raise startTimeoutMs if it needs longer' : ''
+    if (pending.isBroken) return this.#malformed(pending, pending.fault ?? '')
+    const hint =
+      pending.fault === null
+        ? pending.timeoutAdvice()
+        : `, but sent a malformed message meanwhile: ${pending.fault}; the node logs it as upstream-rubbish`
     return unknownOutcome(server, `did not answer ${label} within ${ms} ms${hint}`)
   }
 }
@@ -236,6 +265,9 @@ export class Requests {
  * alone, across the connections of all nodes. Some servers parse ids as 32-bit integers.
  */
 const firstIdMax = 2 ** 30
+
+/** A server that logs its responses to stdout sends the real one right after. */
+const brokenGraceMs = 1000
 
 /** The client's cancellation params, with the request id replaced by the upstream id. */
 function cancelParams(id: number, clientParams: JsonText | null): JsonText {
@@ -268,9 +300,15 @@ class Pending implements Flow {
   readonly token: JsonText | null
   /** Whether the request asks for a task. If so, its result may carry a task id. */
   readonly wantsTask: boolean
+  /** Whether the server got a token, from the caller or from the node. */
+  readonly expectsProgress: boolean
   readonly party: Party | null
   readonly principal: Principal | null | undefined
   readonly call: Call | undefined
+  /** What is wrong with a message that may have been its response. */
+  fault: string | null = null
+  /** That message had its id, so no other response is likely to come. */
+  isBroken = false
   readonly #time: CallTime
   readonly #cancelled: Signal | null
   readonly #options: PendingOptions
@@ -285,12 +323,13 @@ class Pending implements Flow {
 
   constructor({ method, params, time, party, cancelled, call }: Request, options: PendingOptions) {
     const { id, clock } = options
-    const prepared = withProgressToken(params, id)
+    const prepared = withProgressToken(params, id, time.asksForProgress === true && isWork(method))
     this.id = id
     this.method = method
     this.params = prepared.params
     this.token = prepared.token
     this.wantsTask = prepared.wantsTask
+    this.expectsProgress = prepared.token !== null || prepared.params !== params
     this.party = party
     this.principal = call?.context?.principal
     this.call = call
@@ -310,7 +349,7 @@ class Pending implements Flow {
   /** A server that waits for its caller's input would never answer, so it is told of the cancellation. */
   get mayOverrun(): boolean {
     const isAwaitingCaller = this.#pauses > Number(this.#isHeld)
-    return this.party?.listener.onAbandoned !== undefined && !this.#isOverrunning && !isAwaitingCaller
+    return this.party?.listener.onAbandoned !== undefined && !this.#isOverrunning && !isAwaitingCaller && !this.isBroken
   }
 
   /** Gives the caller its outcome, and keeps waiting for the server's response. */
@@ -360,9 +399,32 @@ class Pending implements Flow {
     const { timeoutMs, leftMaxMs } = this.#time
     const now = this.#options.clock.monotonic()
     const deadline = Math.min(now + timeoutMs, this.#startedAt + leftMaxMs)
+    this.isBroken = false
     if (deadline <= this.#deadline) return
     this.#deadline = deadline
     this.#isExtended = true
+  }
+
+  /** With `isCertain`, waits only briefly for a valid response. */
+  doubt(fault: string, isCertain: boolean): void {
+    this.fault = fault
+    if (!isCertain || this.isBroken) return
+    const { clock } = this.#options
+    this.isBroken = true
+    if (this.#deadline <= clock.monotonic() + brokenGraceMs) return
+    this.#deadline = clock.monotonic() + brokenGraceMs
+    this.#timer.cancel()
+    this.#timer = clock.after(brokenGraceMs, this.#onTimer)
+  }
+
+  /** Names the key that would have given it more time. */
+  timeoutAdvice(): string {
+    const { leftMs, leftMaxMs } = this.#time
+    if (this.method === 'initialize') return '; raise startTimeoutMs if it needs longer'
+    if (leftMaxMs <= leftMs || !isWork(this.method) || this.wantsTask) return ''
+    if (this.#deadline >= this.#startedAt + leftMaxMs) return '; raise timeoutMaxMs if it needs longer'
+    if (this.expectsProgress || this.#isExtended) return ''
+    return '; raise timeoutMs, or set timeoutMaxMs, so that the node asks for progress and waits while it comes'
   }
 
   pause(): void {

@@ -15,6 +15,22 @@ export function unknownOutcome(server: string, clause: string): Unanswered<'unkn
   return { kind: 'unknown', error: new OperatingError('outcome-unknown', `server ${server} ${clause}`) }
 }
 
+/** The server has answered, so it has probably executed the request. */
+export function malformedResponse(server: string, fault: string, request?: string): Unanswered<'unknown'> {
+  return unknownOutcome(server, `sent a malformed response${request === undefined ? '' : ` to ${request}`}: ${fault}`)
+}
+
+/** An HTTP response ended, and held no answer. `unreadType` is the media type of a body that was not read. */
+export function withoutResult(
+  server: string,
+  { unreadType }: { readonly unreadType?: string },
+): Unanswered<'unknown'> & { readonly isComplete?: true } {
+  if (unreadType === undefined)
+    return { ...unknownOutcome(server, 'ended its response without a result'), isComplete: true }
+  const type = /^[\w.+-]{1,40}\/[\w.+-]{1,40}$/.test(unreadType) ? unreadType : 'missing'
+  return malformedResponse(server, `its content type is ${type}, not application/json or text/event-stream`)
+}
+
 /** A limit of this node ended an HTTP response. */
 export function cutShort(server: string, end: { reason: string; isCrowdedOut?: true }): Unanswered<'unknown'> {
   if (end.isCrowdedOut) return crowdedOut(`the response of server ${server} was dropped`)

@@ -252,7 +252,7 @@ class EraLink implements Link {
     const mayRefuseEra = !this.#isEstablished || (text.length < 1024 && text.includes('-32022'))
     if (!mayRefuseEra) return this.#events.message(text, streamId)
     const report = (): void => this.#events.message(text, streamId)
-    const [message] = readServerMessages(text)
+    const [message] = readServerMessages(text, streamId !== null)
     if (message?.kind === 'result' && message.id === this.#initializeId) this.#initializeResult = message.result
     if (message?.kind === 'error') return this.#onRefused(message.id, message.error, report)
     return streamId === null ? report() : this.#onRefused(streamId, errorWithoutId(text), report)

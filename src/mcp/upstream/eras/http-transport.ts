@@ -5,7 +5,7 @@ import type { ExchangeEnd, HttpExchange } from '../http/http-exchange.ts'
 import { describeStatus, type HttpServer, type HttpServerOptions } from '../http/http-server.ts'
 import { isErrorFor } from '../http/http-session-loss.ts'
 import type { LinkEvents, OutgoingCall, RequestTransport } from '../connection/link.ts'
-import { cutShort, notSent, unknownOutcome } from '../connection/unanswered.ts'
+import { cutShort, notSent, unknownOutcome, withoutResult } from '../connection/unanswered.ts'
 import { bodyOf, type RawMessage } from '../../../std/large-json.ts'
 
 /** Modern requests over HTTP. Each is one POST that cannot be resumed, and closing its response cancels it. */
@@ -87,7 +87,7 @@ export class ModernHttpTransport implements RequestTransport {
   #fail(id: number, end: ExchangeEnd): void {
     const { name } = this.#options.server
     const unknown = (clause: string): void => this.#events.failed(id, unknownOutcome(name, clause))
-    if (end.kind === 'done') return unknown('ended its response without a result')
+    if (end.kind === 'done') return this.#events.failed(id, withoutResult(name, end))
     if (end.kind === 'refused') {
       if (isErrorFor(id, end)) return this.#events.message(end.body, id)
       if (end.status >= 400 && end.status < 500) return this.#events.failed(id, this.#server.refusal(end))

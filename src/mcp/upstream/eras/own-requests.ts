@@ -53,7 +53,7 @@ export class InternalRequests {
   /** Returns true if the message belongs to one of these requests. */
   receive(received: RawMessage, streamId: number | null): boolean {
     if (streamId === null ? !this.#isMentioned(outlineOf(received)) : !this.#open.has(streamId)) return false
-    const [message] = readServerMessages(received)
+    const [message] = readServerMessages(received, streamId !== null)
     if (message?.kind === 'result' || message?.kind === 'error') return this.end(message.id, message)
     if (message?.kind !== 'notification') return streamId !== null
     const params = objectAt(message.text, 'params') ?? emptyObject

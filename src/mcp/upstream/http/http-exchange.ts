@@ -55,7 +55,8 @@ export type ExchangeEvents = {
 }
 
 export type ExchangeEnd =
-  | { readonly kind: 'done' }
+  /** `unreadType`: the media type of a body that is neither JSON nor an event stream. */
+  | { readonly kind: 'done'; readonly unreadType?: string }
   | HttpRefusal
   /** `reason` is one clause, without secrets. */
   | { readonly kind: 'not-sent' | 'broken'; readonly reason: string }
@@ -67,6 +68,7 @@ export class HttpExchange {
   readonly #events: ExchangeEvents
   #controller: Controller | null = null
   #body: Body | null = null
+  #unreadType: string | null = null
   #refusal: Refusal | null = null
   #lastEventId: string | null = null
   #retryMs: number | null = null
@@ -258,6 +260,8 @@ export class HttpExchange {
       },
       retry: (ms) => (this.#retryMs = ms),
     })
+    if (this.#body === null && status === 200 && headers['content-length'] !== '0')
+      this.#unreadType = mediaType(headers)
     this.#events.accepted(headers)
   }
 
@@ -296,7 +300,7 @@ export class HttpExchange {
     this.#isWhole = true
     if (this.#refusal !== null) this.#refuse(this.#refusal)
     this.#body?.finish()
-    this.#end({ kind: 'done' })
+    this.#end(this.#unreadType === null ? { kind: 'done' } : { kind: 'done', unreadType: this.#unreadType })
   }
 
   #onRefusalData(refusal: Refusal, chunk: Buffer): void {

@@ -8,7 +8,7 @@ import { HttpRequest, isTransient, type RequestEnd } from './http-request.ts'
 import { describeStatus, type HttpServer, type HttpServerOptions } from './http-server.ts'
 import { HttpNotifications } from './http-notifications.ts'
 import type { Link, LinkEnd, LinkEvents, LinkFailure, OutgoingCall } from '../connection/link.ts'
-import { notSent, cutShort, unknownOutcome } from '../connection/unanswered.ts'
+import { notSent, cutShort, unknownOutcome, withoutResult } from '../connection/unanswered.ts'
 import { SessionCookies } from './http-cookies.ts'
 import { firstValue } from './http-body.ts'
 import { confirmsLostSession, isErrorFor, suggestsLostSession, wasRejectedUnread } from './http-session-loss.ts'
@@ -310,7 +310,7 @@ export class HttpLink implements Link {
     const { name } = this.#options.server
     switch (end.kind) {
       case 'done':
-        return unknownOutcome(name, 'ended its response without a result')
+        return withoutResult(name, end)
       case 'too-large':
         return cutShort(name, end)
       case 'broken':

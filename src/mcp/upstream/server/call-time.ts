@@ -19,12 +19,13 @@ function toolTimeoutOf(call: TimedCall, { tools }: ServerTimes): number | null {
 
 type TimedCall = Pick<Call, 'method' | 'params' | 'timeoutMs'>
 
-type ServerTimes = Pick<ConfiguredServer, 'timeoutMs' | 'timeoutMaxMs' | 'tools'>
+type ServerTimes = Pick<ConfiguredServer, 'timeoutMs' | 'timeoutMaxMs' | 'tools' | 'asksForProgress'>
 
 /** The remaining time of a call. Progress cannot extend a call that has an explicit timeout. */
 export function callTime(call: TimedCall, server: ServerTimes, leftMs: number): CallTime {
   const timeoutMs = timeOf(call, server)
   const extensionMs = call.timeoutMs === null ? Math.max(0, server.timeoutMaxMs - timeoutMs) : 0
   const left = Math.max(0, leftMs)
-  return { leftMs: left, timeoutMs, leftMaxMs: left + extensionMs, overrunMs: server.timeoutMaxMs }
+  const time = { leftMs: left, timeoutMs, leftMaxMs: left + extensionMs, overrunMs: server.timeoutMaxMs }
+  return server.asksForProgress === true && extensionMs > 0 ? Object.assign(time, { asksForProgress: true }) : time
 }

@@ -248,7 +248,10 @@ describe('the deadline of a call', () => {
     // The server would respond after five seconds.
     const outcome = await test.call(name, 'pause', { ms: 50, beats: 100 }, { session: a, meta })
     expect(outcome.kind).toBe('unknown')
-    const [, took] = /^server sessions did not answer tools\/call pause within (\d+) ms$/.exec(messageOf(outcome)) ?? []
+    const [, took] =
+      /^server sessions did not answer tools\/call pause within (\d+) ms; raise timeoutMaxMs/.exec(
+        messageOf(outcome),
+      ) ?? []
     expect(Number(took)).toBeGreaterThanOrEqual(400)
   })
 

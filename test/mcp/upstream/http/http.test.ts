@@ -467,8 +467,13 @@ describe('a Streamable HTTP server', () => {
   })
 
   it.each([
-    ['an answer that is neither JSON nor a stream', 'text/html', '<p>', 'ended its response without a result'],
-    ['JSON that is none', 'application/json', '{"jsonrpc":', 'ended its response without a result'],
+    [
+      'an answer that is neither JSON nor a stream',
+      'text/html',
+      '<p>',
+      'malformed response: its content type is text/html',
+    ],
+    ['JSON that is none', 'application/json', '{"jsonrpc":', 'malformed response to initialize: it is not valid JSON'],
     ['a stream that ends early', 'text/event-stream', 'data: {"jsonrpc"', 'ended its response without a result'],
     ['a JSON body over the limit', 'application/json', `"${'x'.repeat(3000)}"`, 'a message of more than 2000 bytes'],
     ['an event over the limit', 'text/event-stream', `data: "${'x'.repeat(3000)}"\n\n`, 'a message of more than 2000'],
