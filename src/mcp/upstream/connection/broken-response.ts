@@ -1,3 +1,4 @@
+/** Finds out whether text that is no message was meant as a response, and to which request. */
 import { isJson } from '../../../std/json-syntax.ts'
 
 export type BrokenResponse = {
