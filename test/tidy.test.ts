@@ -103,7 +103,16 @@ const featureImports: Record<string, readonly string[]> = {
   observability: ['cluster', 'clients', 'servers', 'workflows/state'],
   'cluster-state': ['kv', 'cluster/membership', 'clients/sessions', 'servers/registry', 'state-modules.ts'],
   'holding-sources.ts': ['cluster', 'clients', 'servers', 'security', 'settings', 'workflows'],
-  'state-modules.ts': ['cluster', 'clients', 'managed', 'servers', 'security', 'settings', 'workflows'],
+  'state-modules.ts': [
+    'cluster',
+    'clients',
+    'managed',
+    'observability/usage',
+    'servers',
+    'security',
+    'settings',
+    'workflows',
+  ],
 }
 
 // A folder of features/servers/ imports only from those before it. The files beside the folders assemble them.
@@ -130,7 +139,7 @@ const importPattern =
   /(?:^|\n)\s*(?:import|export)\s(?:[^'"]*?\sfrom\s)?['"]([^'"]+)['"]|import\(\s*['"]([^'"]+)['"]\s*\)/g
 /** The dashboard may import the types of operation declarations, which add no code to it, and the rules that it shares with the CLI. */
 const dashboardImports =
-  /^import (?:type [^']*'[./]+(?:features\/[\w/-]+\/operations|operations\/operation)|[^']*'[./]+(?:model\/(?:server-defaults|upload)|std\/decode-text))\.ts'$/gm
+  /^import (?:type [^']*'[./]+(?:features\/[\w/-]+\/operations|operations\/operation)|[^']*'[./]+(?:model\/(?:server-defaults|upload)|features\/observability\/usage\/report|std\/decode-text))\.ts'$/gm
 
 function sourceFiles(folder: string): string[] {
   return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {

@@ -40,6 +40,7 @@ export const commandFiles: readonly (readonly [names: readonly string[], load: (
   [['call'], async () => (await import('./commands/call.ts')).addCall],
   [['alert'], async () => (await import('./commands/alert.ts')).addAlert],
   [['history'], async () => (await import('./commands/history.ts')).addHistory],
+  [['usage'], async () => (await import('./commands/usage.ts')).addUsage],
   [['kv'], async () => (await import('./commands/kv.ts')).addKv],
   [['snapshot'], async () => (await import('./commands/snapshot.ts')).addSnapshot],
   [['config'], async () => (await import('./commands/config.ts')).addConfig],

@@ -73,6 +73,7 @@ export const impersonalTables: readonly string[] = [
   'placement.placements',
   'processes.servers',
   'audit.chains',
+  'usage.disks',
   'packages.resolutions',
   'packages.packages',
   'packages.jobs',

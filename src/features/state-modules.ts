@@ -23,6 +23,7 @@ import { packagesState } from './servers/registry/state/packages.ts'
 import { pinningState } from './servers/pinning/state.ts'
 import { settingsState } from './settings/state.ts'
 import { managedState } from './managed/state.ts'
+import { usageState } from './observability/usage/state.ts'
 import { volumesState } from './servers/volumes/state.ts'
 
 /** The state modules of all features. Nodes, `snapshot restore` and `raft recover` all use this list. */
@@ -37,6 +38,7 @@ export const stateModules: readonly StateModule[] = [
   approvalsState,
   policiesState,
   auditState,
+  usageState,
   authorizationState,
   callKeysState,
   credentialsState,

@@ -41,6 +41,7 @@ export const callerKeys = {
   listing: credentialKeyOf,
   task: credentialKeyOf,
   recentCall: credentialKeyOf,
+  usage: credentialKeyOf,
   /** A connection that is opened with the caller's headers. */
   connection: keyWithHeadersOf,
   heldCall: keyWithHeadersOf,

@@ -123,6 +123,8 @@ export const levelOf = {
   directory: 6,
   /** A node asks for progress itself if the server's entry writes `timeoutMaxMs`. */
   ownProgress: 6,
+  /** The cluster records which disks hold usage. */
+  usage: 6,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -38,6 +38,7 @@ type StageProviders = {
   readonly audit: AuditRecorder
   readonly limiter: RateLimiter
   readonly keyed: KeyedCalls
+  readonly countUsage: Stage<Receive>
   readonly serveBuiltinTools: Stage<Receive>
   readonly storeVolumeChanges: Stage<Execute>
   readonly noteAuthors: Stage<Invoke>
@@ -117,6 +118,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     parts.policies.serveRunStarts,
     // Before routing, so that all attempts share one claim of the idempotency key.
     keyed.deduplicate,
+    // After approvals and deduplication, and before fallbacks and routing, so that a call counts once.
+    providers.countUsage,
     // The node's own tools have no replicas. Each invokes an operation.
     serveBuiltinTools,
     // Nor have the servers that a program has mounted for one session.

@@ -28,6 +28,7 @@ import type { readServerCertificate } from '../config/certificates.ts'
 import { watchCertificate } from './https.ts'
 import { wireSessionSettings, wireSessionShares } from './session-settings.ts'
 import { startAudit } from './audit.ts'
+import { startUsage } from './usage.ts'
 import { requireConnections } from '../features/servers/require-connections.ts'
 import { startTracing } from './tracing.ts'
 import type { NodeOptions, RunningNode } from './node.ts'
@@ -230,6 +231,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const network: NodeNetwork = { ...base, draining, servers, peers, storedLimits, ...startBlobs(base, peers) }
   const { calls, toolCalls, keyed, ownListings, userMoves } = wireRouting(network)
   const audit = startAudit(network)
+  const countUsage = startUsage(network)
   const processes = new ProcessUsage(base.programs, clock, base.load)
   const membership = wireMembership(network, calls, processes)
   const { publisher } = membership
@@ -273,7 +275,16 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const { serveBuiltinTools } = builtin
   const { volumes, stage: storeVolumeChanges } = wireVolumes(parts)
   const watchManaged = wireManaged(parts)
-  declarePipelines(parts, { audit, limiter, keyed, serveBuiltinTools, storeVolumeChanges, noteAuthors, watchManaged })
+  declarePipelines(parts, {
+    audit,
+    limiter,
+    keyed,
+    countUsage,
+    serveBuiltinTools,
+    storeVolumeChanges,
+    noteAuthors,
+    watchManaged,
+  })
   const features: ServerFeatures = {
     volumes,
     packages: wirePackages(parts),

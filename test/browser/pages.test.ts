@@ -249,6 +249,8 @@ describe('every page', () => {
     ['runs', 'Recent runs'],
     ['alerts', 'Recent alerts'],
     ['history?by=server', /Memory.*sql.*MiB/],
+    ['usage?by=tool', /Calls per day.*By tool.*sql__/],
+    ['usage?by=unused', 'Unused since'],
     ['capacity', /sql would have 0 replicas.*512 MiB \/ 2 GiB/],
     ['audit?kind=change', 'workflow.apply'],
     ['runs/none', 'Not found'],

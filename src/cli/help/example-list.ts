@@ -137,6 +137,9 @@ routing usage
 alert list --state firing
 alert test
 history show error_rate --from 6h --by server
+usage --since 7d
+usage --by tool --sort bytes # The tools that return the most
+usage --unused --since 90d
 kv get greeting
 kv put greeting '"hello"'
 kv put settings '{"retries": 3}' --if-revision 12 # Only if nobody has changed it since

@@ -93,7 +93,11 @@ export async function download<Name extends OperationName>(
   file: string,
 ): Promise<void> {
   const response = await send(name, input)
-  const href = URL.createObjectURL(await response.blob().catch(() => Promise.reject(noAnswer(name))))
+  saveFile(await response.blob().catch(() => Promise.reject(noAnswer(name))), file)
+}
+
+export function saveFile(content: Blob, file: string): void {
+  const href = URL.createObjectURL(content)
   Object.assign(document.createElement('a'), { href, download: file }).click()
   setTimeout(() => URL.revokeObjectURL(href), 60_000)
 }

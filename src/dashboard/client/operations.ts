@@ -35,6 +35,7 @@ import type * as signIn from '../../features/security/sign-in/operations.ts'
 import type * as tools from '../../features/clients/tools/operations.ts'
 import type * as serverFiles from '../../features/servers/files/operations.ts'
 import type * as uploads from '../../features/servers/packages/upload/operations.ts'
+import type * as usage from '../../features/observability/usage/operations.ts'
 import type * as workflows from '../../features/workflows/operations.ts'
 
 /** The fields that do not travel where the method suggests. */
@@ -85,6 +86,7 @@ export const operations = {
   'group.delete': route<typeof groups.groupDelete>('DELETE', '/v1/groups/{name}'),
   'group.list': route<typeof groups.groupList>('GET', '/v1/groups'),
   'group.show': route<typeof groups.groupShow>('GET', '/v1/groups/{name}'),
+  'usage.show': route<typeof usage.usageShow>('GET', '/v1/usage'),
   'history.show': route<typeof history.historyShow>('GET', '/v1/history'),
   'invitation.accept': route<typeof invitations.invitationAccept>('POST', '/v1/invitation/accept'),
   'invitation.create': route<typeof invitations.invitationCreate>('POST', '/v1/invitations'),

@@ -12,6 +12,7 @@ const paths = {
   workflows: 'M3 9h6v6H3zM16 3h5v6h-5zM16 15h5v6h-5zM9 12h3M16 6h-4v12h4',
   runs: `${circle(12, 12, 9)}M10 9l5 3-5 3z`,
   history: 'M4 4v16h16M8 15l4-6 3 3 5-6',
+  usage: 'M6 20v-8M12 20V4M18 20V9',
   capacity: 'M5 19a9 9 0 1 1 14 0zM12 14l4-5',
   audit: 'M5 3h14v18H5zM9 8h6M9 12h6M9 16h3',
   calls: 'M4 8h15M15 4l4 4-4 4M20 16H5M9 12l-4 4 4 4',

@@ -27,6 +27,7 @@ import { ServersPage } from './servers/list.tsx'
 import { ServerPage } from './servers/server.tsx'
 import { ToolsPage } from './tools/list.tsx'
 import { ToolPage } from './tools/tool.tsx'
+import { UsagePage } from './usage.tsx'
 
 export const sectionGroups: readonly SectionGroup[] = [
   {
@@ -52,6 +53,7 @@ export const sectionGroups: readonly SectionGroup[] = [
       { path: 'calls', icon: 'calls', needs: 'call.list', Index: CallsPage, Detail: CallPage },
       { path: 'alerts', icon: 'warn', needs: 'alert.list', Index: AlertsPage },
       { path: 'history', icon: 'history', needs: 'history.show', Index: HistoryPage },
+      { path: 'usage', icon: 'usage', needs: 'usage.show', Index: UsagePage },
       { path: 'capacity', icon: 'capacity', needs: 'server.headroom', Index: CapacityPage },
       { path: 'audit', icon: 'audit', needs: 'audit.list', Index: AuditPage },
     ],

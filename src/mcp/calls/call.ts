@@ -104,6 +104,8 @@ export type Caller = {
   readonly left: Signal | null
   /** For a call made on a client's behalf: false while that client is disconnected. */
   isAttached?(): boolean
+  /** It asks several servers for a resource, and expects all but one to refuse. */
+  readonly isProbe?: boolean
 }
 
 /**

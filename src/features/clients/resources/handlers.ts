@@ -50,7 +50,12 @@ export function handleResources(operations: OperationRegistry, ports: ResourcePo
     let reason = ''
     const owners = ownersOf(ports.catalog(request), uri, only)
     for (const server of owners) {
-      const outcome = await send(ports, { server, method: 'resources/read', params: { uri } }, context)
+      const outcome = await send(
+        ports,
+        { server, method: 'resources/read', params: { uri } },
+        context,
+        owners.length > 1,
+      )
       if (outcome.kind === 'result') return { server, result: new RawJson(jsonOf(outcome)) }
       if (!missingCodes.has(errorCodeOf(outcome))) failure ??= errorOf(server, outcome)
       else if (owners.length === 1) reason = `: ${errorOf(server, outcome).message}`
@@ -83,9 +88,10 @@ function send(
   { calls, nextCallId }: ResourcePorts,
   { server, method, params }: { readonly server: ServerName; readonly method: string; readonly params: object },
   { request: context, signal }: OperationContext,
+  isProbe = false,
 ): Promise<Outcome> {
   const call = { id: nextCallId(), server, method, params: toJsonText(params), timeoutMs: null, origin: null, context }
-  return calls.call({ ...call, isMediated: true }, { onEvent: () => undefined, cancelled: signal, left: null })
+  return calls.call({ ...call, isMediated: true }, { onEvent: () => undefined, cancelled: signal, left: null, isProbe })
 }
 
 function errorOf(server: ServerName, outcome: Exclude<Outcome, { kind: 'result' }>): OperatingError {

@@ -97,9 +97,9 @@ export async function finishBootstrap(dataDir: string): Promise<Founded | null> 
 
 /**
  * These stay in place: the records used to end orphaned child processes, the staging folder, and what a node without a
- * configured secret starts from. The recovered state also still needs its blobs.
+ * configured secret starts from. The recovered state also still needs its blobs. Usage does not depend on the log.
  */
-const keptNames = ['children', 'blobs', 'answers', stagingName, secretsFileName, membershipFileName]
+const keptNames = ['children', 'blobs', 'answers', 'usage', stagingName, secretsFileName, membershipFileName]
 export const asidePrefix = 'before-'
 
 /** Removes the staging folder only if it is empty. An empty one does not block startup. */

@@ -102,6 +102,7 @@ class SearchRun {
       },
       cancelled,
       left,
+      isProbe: true,
     }
     const has = (): void => {
       if (this.#found === null && this.#open.has(probe)) this.#choose(probe)

@@ -1,0 +1,29 @@
+/** Decides whose calls an answer lacks. */
+import type { UsageDisk } from '../state.ts'
+import type { Query, Share } from './share.ts'
+import { dayOf } from './sums.ts'
+
+export type Coverage = { readonly missingNodes: string[]; readonly countedSince: number | null }
+
+export function coverageOf(
+  { firstDay, lastDay }: Pick<Query, 'firstDay' | 'lastDay'>,
+  members: readonly string[],
+  shares: ReadonlyMap<string, Pick<Share, 'origin' | 'isWhole'>>,
+  disks: readonly UsageDisk[],
+): Coverage {
+  const origins = [...shares.values()].flatMap(({ origin }) => origin ?? [])
+  const countedSince = Math.min(...[...origins, ...disks].map(({ createdAt }) => createdAt))
+  const silent = members.filter((node) => {
+    const { origin, isWhole } = shares.get(node) ?? {}
+    if (!origin || !isWhole) return true
+    // It was upgraded on a later day than the first node. `countedSince` stands for the day of a rolling upgrade.
+    return origin.isLate && dayOf(origin.createdAt) > dayOf(countedSince) && dayOf(origin.createdAt) >= firstDay
+  })
+  const lost = disks
+    .filter((disk) => disk.firstDay <= lastDay && disk.lastDay >= firstDay)
+    .filter(({ node, createdAt }) => shares.get(node)?.origin?.createdAt !== createdAt)
+  return {
+    missingNodes: [...new Set([...silent, ...lost.map(({ node }) => node)])].sort(),
+    countedSince: Number.isFinite(countedSince) ? countedSince : null,
+  }
+}

@@ -1,0 +1,138 @@
+/** Serves usage by asking each member for its share. It needs no leader. */
+import { publicName } from '../../../mcp/routing/public-name.ts'
+import type { Catalog } from '../../../mcp/routing/catalog.ts'
+import { builtinServerName } from '../../../model/builtin-server.ts'
+import { callerKeys, holderOf, nameOf } from '../../../model/caller.ts'
+import type { NodeId } from '../../../model/ids.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { RequestContext } from '../../../model/principal.ts'
+import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
+import { pageOf } from '../../../operations/paging.ts'
+import type { OperationRegistry } from '../../../operations/registry.ts'
+import { Budget } from '../../../std/budget.ts'
+import type { Clock } from '../../../std/clock.ts'
+import { parseTime } from '../history/times.ts'
+import { coverageOf } from './core/coverage.ts'
+import { anonymous, sumsIn, type Query, type Share } from './core/share.ts'
+import { addSums, dayMs, dayOf, keptDays, noSums, type Sums } from './core/sums.ts'
+import { usageShow, type UsageInput, type UsageView } from './operations.ts'
+import type { UsageDisk } from './state.ts'
+import type { UsageStore } from './store.ts'
+
+export type UsagePorts = {
+  readonly store: Pick<UsageStore, 'share'>
+  readonly rpc: Rpc
+  /** Includes this node. */
+  readonly members: () => readonly NodeId[]
+  readonly reachable: (node: NodeId) => boolean
+  readonly disks: () => readonly UsageDisk[]
+  readonly isAdmin: (context: RequestContext) => boolean
+  /** What the caller may use. */
+  readonly catalog: (context: RequestContext) => Catalog
+  /** Includes those that do not run. */
+  readonly servers: () => Iterable<string>
+  /** The valid API keys that the cluster has not seen in use since that time, with their credential keys. */
+  readonly idleKeys: (since: number) => readonly (readonly [owner: string, principal: string])[]
+  readonly clock: Pick<Clock, 'now'>
+}
+
+const readShare: RpcMethod<Query, Share> = { name: 'usage.share' }
+const timeoutMs = 8000
+const readsMax = 64
+const queriesPerPrincipalMax = 8
+
+export function handleUsage(operations: OperationRegistry, ports: UsagePorts): void {
+  const queries = new Budget()
+  let reading = 0
+  ports.rpc.handle(readShare, (query) => {
+    if (reading >= readsMax) throw new OperatingError('overloaded', `more than ${readsMax} usage queries are waiting`)
+    reading += 1
+    return ports.store.share(query).finally(() => (reading -= 1))
+  })
+
+  operations.register(usageShow, async (input, { request, signal }) => {
+    const query = queryOf(ports, input, request)
+    const holder = holderOf(request)
+    if (queries.heldBy(holder) >= queriesPerPrincipalMax)
+      throw new OperatingError('overloaded', `a principal can run ${queriesPerPrincipalMax} usage queries at a time`)
+    queries.charge(holder)
+    const members = ports.members()
+    const shares = await gather(ports, members, query, signal).finally(() => queries.release(holder))
+    const all = [...shares.values()]
+    const rows = merged(all.flatMap((share) => share.rows)).map(([key, sums]) => ({ key, ...sums }))
+    const days = merged(all.flatMap((share) => share.days)).map(([day, sums]) => ({ time: day * dayMs, ...sums }))
+    const total = noSums()
+    for (const day of days) addSums(total, day)
+    const page = pageOf(rows, input, { key: (row) => `${String(1e15 - row[input.sort]).padStart(16, '0')} ${row.key}` })
+    return {
+      from: query.firstDay * dayMs,
+      to: (query.lastDay + 1) * dayMs,
+      rows: page.items,
+      total,
+      days: days.sort((a, b) => a.time - b.time),
+      unused: input.unused ? unusedOf(ports, query, all, request) : undefined,
+      ...coverageOf(query, members, shares, ports.disks()),
+      isCondensed: all.some(({ isCondensed }) => isCondensed),
+      isOwn: query.owner !== undefined,
+      next: page.next,
+    }
+  })
+}
+
+function queryOf({ isAdmin, clock }: UsagePorts, input: UsageInput, request: RequestContext): Query {
+  const { by, principal, server } = input
+  const now = clock.now()
+  const [since, until] = [dayOf(parseTime('since', input.since, now)), dayOf(parseTime('until', input.until, now))]
+  const [firstDay, lastDay] = [Math.max(since, dayOf(now) - keptDays + 1), Math.min(until, dayOf(now))]
+  if (since > lastDay) throw new OperatingError('bad-request', '"since" must lie in the past, and before "until"')
+  if (firstDay > lastDay) throw new OperatingError('bad-request', `usage is kept for ${keptDays} days; raise "until"`)
+  const owner = isAdmin(request) ? undefined : (callerKeys.usage(request) ?? anonymous)
+  if (owner !== undefined && principal !== undefined && principal !== nameOf(request))
+    throw new OperatingError('denied', `${nameOf(request)} may see only its own usage; that of others needs an admin`)
+  return { by, firstDay, lastDay, owner, principal, server, listsUsed: input.unused }
+}
+
+/** Leaves out a node that fails, or runs a release without usage. */
+async function gather(
+  { rpc, reachable }: UsagePorts,
+  members: readonly NodeId[],
+  query: Query,
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, Share>> {
+  const ask = (node: NodeId): Promise<(readonly [NodeId, Share])[]> =>
+    rpc.request(node, readShare, query, { timeoutMs, signal }).then(
+      (share) => [[node, share] as const],
+      () => [],
+    )
+  return new Map((await Promise.all(members.filter(reachable).map(ask))).flat())
+}
+
+function merged<Key>(entries: readonly (readonly [Key, Sums])[]): [Key, Sums][] {
+  const all = new Map<Key, Sums>()
+  for (const [key, sums] of entries) addSums(sumsIn(all, key), sums)
+  return [...all]
+}
+
+function unusedOf(
+  ports: UsagePorts,
+  query: Query,
+  shares: readonly Share[],
+  request: RequestContext,
+): UsageView['unused'] {
+  const used = (kind: keyof Share['used']): Set<string> => new Set(shares.flatMap((share) => share.used[kind]))
+  const [owners, servers, tools] = [used('owners'), used('servers'), used('tools')]
+  const isWanted = (server: string): boolean => server !== builtinServerName && (query.server ?? server) === server
+  const catalog = ports.catalog(request)
+  const known = new Set([...catalog.servers.keys(), ...(query.owner === undefined ? ports.servers() : [])])
+  const offered = [...catalog.servers.values()]
+    .filter(({ server }) => isWanted(server))
+    .flatMap(({ server, tools: { entries } }) => entries.map(({ own }) => publicName(server, own)))
+  // A filter hides calls that a key has made.
+  const isFiltered = (query.owner ?? query.principal ?? query.server) !== undefined
+  const keys = isFiltered ? [] : ports.idleKeys(query.firstDay * dayMs).filter(([owner]) => !owners.has(owner))
+  return {
+    servers: [...known].filter((server) => isWanted(server) && !servers.has(server)).sort(),
+    tools: offered.filter((tool) => !tools.has(tool)).sort(),
+    keys: [...new Set(keys.map(([, principal]) => principal))].sort(),
+  }
+}
