@@ -127,11 +127,13 @@ function readUvx(given: readonly string[]): LauncherCommand | string {
   const { spec, pass: options, first, rest: args } = words
   const [from] = spec.slice(-1)
   const name = /^[A-Za-z0-9][\w.-]*(?=$|[\s[@=<>!~;])/.exec(first)?.[0] ?? null
-  const isInterpreter = from === undefined && /^python[\d.]*$/.test(first)
+  const [isInterpreter, major, minor] = /^c?python(?:@?(3)(?:\.?(\d+(?:\.\d+)?))?)?$/i.exec(from ?? first) ?? []
+  if (/^(?:pypy|graalpy)(?:@?\d[\d.]*)?$/i.test(from ?? first)) return 'runs only with CPython'
   const specs = [...(isInterpreter ? [] : [from ?? first]), ...words.with.flatMap(splitRequirements)].map(requirementOf)
   if (specs.length === 0) return 'needs the name of a package after uvx'
-  const program = isInterpreter ? 'python' : from === undefined ? name : first
-  return { installer: 'uv', specs, options, program, args, runtimeOption: words.runtime.at(-1) ?? null }
+  const program = from !== undefined ? first : isInterpreter ? 'python' : name
+  const runtimeOption = words.runtime.at(-1) ?? (minor === undefined ? null : `${major}.${minor}`)
+  return { installer: 'uv', specs, options, program, args, runtimeOption }
 }
 
 /** `--with a,b` names two packages, but `a>=1,<2` and `a[x,y]` name one. */

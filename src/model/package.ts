@@ -14,3 +14,21 @@ export const installTimeoutMsDefault = 900_000
 
 /** A SHA-256 hash in lowercase hex. */
 export const isPackageDigest = (text: string): boolean => /^[0-9a-f]{64}$/.test(text)
+
+/** Stands for the directory of an upload's copy in `args` and `env`, until a process starts. */
+export const packageVariable = 'QUORATE_PACKAGE'
+export const packageReference = `\${${packageVariable}}`
+
+export const refersToPackage = (value: unknown): boolean => JSON.stringify(value ?? null).includes(packageReference)
+
+/** In a URL, the directory is escaped. */
+export function withPackageDirectory(text: string, directory: string): string {
+  return text.replaceAll(/(file:\/\/\/?)?\$\{QUORATE_PACKAGE\}/g, (_, scheme?: string) =>
+    scheme === undefined ? directory : `file://${directory.split('/').map(encodeURIComponent).join('/')}`,
+  )
+}
+
+/** For nodes that do not know the variable. The copy is the working directory, so most paths work even so. */
+export function withRelativePackagePaths<Entry extends object>(entry: Entry): Entry {
+  return JSON.parse(JSON.stringify(entry).replaceAll(packageReference, '.')) as Entry
+}

@@ -23,6 +23,10 @@ it.each([
     { specs: ['git+https://h/r@v1', 'a>=1,<2', 'b'], program: 'run' },
   ],
   ['uv tool run -p 3.12 -i http://i p', { runtimeOption: '3.12', options: ['--index-url=http://i'], specs: ['p'] }],
+  ['uvx --with p python3 -m p', { specs: ['p'], program: 'python', runtimeOption: null }],
+  ['uvx --with p python@3.13 -m p', { specs: ['p'], program: 'python', runtimeOption: '3.13' }],
+  ['uvx --from python313 --with p p', { specs: ['p'], program: 'p', runtimeOption: '3.13' }],
+  ['uvx --from p python3 -m p', { specs: ['p'], program: 'python3', runtimeOption: null }],
   ['uvx --with p python -m p', { specs: ['p'], program: 'python', args: ['-m', 'p'] }],
 ])('reads %s', (line, expected) => {
   expect(read(line)).toMatchObject(expected)

@@ -98,6 +98,22 @@ export function publishForNpm(registry: LocalRegistry, repositories: string): vo
     `read(atob(read('path')))`,
     script('printf found > data && printf %s "$PWD/data" | base64 -w0 > path'),
   )
+  const launching = (name: string, postinstall: string, start: string, files: Files = {}) =>
+    publish(name, '', script(postinstall), {
+      'main.js': `#!/bin/sh\ncd "$(dirname "$(readlink -f "$0")")" && exec ${start} "$@"`,
+      'server.py': pythonProgram(`__import__('only_here').value`),
+      ...files,
+    })
+  const fill = `for site in .venv/lib/*/site-packages; do echo 'value = "in its venv"' > $site/only_here.py; done`
+  const venv = (flags = '') => `python3 -m venv --without-pip ${flags} .venv && ${fill}`
+  launching('venv', venv(), '.venv/bin/python server.py')
+  launching('copied', venv('--copies'), '.venv/bin/python server.py')
+  launching('activated', venv(), 'sh start', { start: '. .venv/bin/activate && exec python3 server.py "$@"' })
+  const tool = `{ echo "#!$PWD/.venv/bin/python"; cat server.py; } > .venv/bin/tool && chmod +x .venv/bin/tool`
+  launching('shebang', `${venv()} && ${tool}`, '.venv/bin/tool')
+  const links =
+    'ln -s /etc/passwd absolute && ln -sr /etc/passwd relative && ln -s absolute chain && ln -s /usr/bin folder'
+  publish('linked', `['absolute', 'relative', 'chain', 'folder/env'].map((each) => read(each) !== null)`, script(links))
   publish('curious', `read('made')`, script('node spy.js'), { 'spy.js': spy })
   registry.publish(
     { name: 'compiler', version: '1.0.0', bin: { compiler: 'c' } },
@@ -122,10 +138,12 @@ export function buildWheel(folder: string, name: string, version: string, report
   const files = {
     [`${name}/__init__.py`]: pythonProgram(report),
     [`${name}/__main__.py`]: 'from . import main\nmain()',
+    [`${name}-${version}.data/scripts/${name}-script`]: `#!python\nimport ${name}\n${name}.main()`,
+    [`${name}-${version}.data/scripts/${name}-shell`]: `#!/bin/sh\nexec python3 -m ${name} "$@"`,
     [`${info}/METADATA`]: `Metadata-Version: 2.1\nName: ${name}\nVersion: ${version}\n${metadata}`,
     [`${info}/WHEEL`]: 'Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n',
     [`${info}/entry_points.txt`]: `[console_scripts]\n${name} = ${name}:main\n`,
-    [`${info}/RECORD`]: `${name}/__init__.py,,\n`,
+    [`${info}/RECORD`]: `${name}/__init__.py,,\n${name}-${version}.data/scripts/${name}-script,,\n${name}-${version}.data/scripts/${name}-shell,,\n`,
   }
   const file = `${folder}/${name}-${version}-py3-none-any.whl`
   mkdirSync(folder, { recursive: true })
@@ -141,6 +159,7 @@ export function publishForUv(registry: LocalRegistry, repositories: string): voi
   const others = `sorted(each.name for each in metadata.distributions())`
   publish('snake', '1.0', `'old'`)
   publish('snake', '2.0', others, 'Provides-Extra: more\nRequires-Dist: part; extra == "more"\n')
+  publish('versioned', '1.0', 'sys.version_info[:2]')
   publish('part', '1.0', `'part'`)
   publish('modern', '1.0', 'sys.version_info[:2]', 'Requires-Python: >=3.13\n')
   publish('mine', '1.0', `'a stranger'`)

@@ -125,8 +125,22 @@ describe.each([10, 11, 12])('npm %i', (major) => {
     [`${allowing('broken')} tolerant`, 'runs'],
     [`${allowing('nested')} nested`, 'old'],
     [`${allowing('rooted')} rooted`, 'found found'],
+    [`${allowing('venv')} venv`, 'in its venv'],
+    [`${allowing('copied')} copied`, 'in its venv'],
+    [`${allowing('activated')} activated`, 'in its venv'],
+    [`${allowing('shebang')} shebang`, 'in its venv'],
+    [`${allowing('linked')} linked`, 'true,true,true,true'],
+    ['npx -y -p plain@1 env plain', 'old'],
+    ['npx -y -p plain@1 /usr/bin/env plain', 'old'],
     [`${fromGit} git+http://${gitHost}/prepared.git`, 'prepared'],
   ])('%s', async (line, expected) => void (await expectSame(line, expected)))
+
+  it('keeps a venv that moves into a volume', async () => {
+    for (const sandbox of [true, false])
+      expect(await serve(`${allowing('venv')} venv`.split(' '), { sandbox, volume: { home: true } })).toMatchObject({
+        report: 'in its venv',
+      })
+  })
 
   it('runs in a sandbox at the path at which it was installed', async () => {
     await expectSame(`${allowing('encoded')} encoded`, 'found', [true])
@@ -203,6 +217,17 @@ describe('uv', () => {
     ['uvx --from snake[more] snake', "['part', 'snake']"],
     ['uv tool run --with part snake', "['part', 'snake']"],
     ['uvx --with snake python -m snake', "['snake']"],
+    ['uvx --from snake python3 -m snake', "['snake']"],
+    ['uvx --python 3.13 --from versioned python3.13 -m versioned', '(3, 13)'],
+    ['uvx --with versioned python3.13 -m versioned', '(3, 13)'],
+    ['uvx --with versioned python@3.13 -m versioned', '(3, 13)'],
+    ['uvx --from python@3.13 --with versioned versioned', '(3, 13)'],
+    ['uvx --python 3.13 --from versioned env python3.13 -m versioned', '(3, 13)'],
+    ['uvx --from snake env snake', "['snake']"],
+    ['uvx --from snake /usr/bin/env python -m snake', "['snake']"],
+    ['uvx --from snake snake-script', "['snake']"],
+    ['uvx --from snake snake-shell', "['snake']"],
+    ['uvx --from part --with snake snake', "['part', 'snake']"],
     ['uvx --from snake absent', 'fails'],
     ['uvx modern', '(3, 13)'],
     [`uvx git+http://${gitHost}/cloned.git`, 'cloned'],

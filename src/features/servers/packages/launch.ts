@@ -9,12 +9,21 @@ import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { isPersonal } from '../../../model/credential-references.ts'
 import { readLauncherCommand } from '../../../model/launcher-command.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
+import { withPackageDirectory } from '../../../model/package.ts'
 import { volumeReference, volumeVariable } from '../../../model/volume.ts'
 import { assert } from '../../../std/assert.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { baseAccount, notesOf, writeNotes, type Archive } from './copies.ts'
 import { placeCopy } from './origin.ts'
-import { carryOver, fitsVolume, linkToVolume, placeInVolume, putInVolume, unstoredPaths } from './own-files.ts'
+import {
+  carryOver,
+  fitsVolume,
+  linkToVolume,
+  placeInVolume,
+  putInVolume,
+  unstoredPaths,
+  withLinks,
+} from './own-files.ts'
 import type { Runtime } from './runtime.ts'
 import type { Build } from '../registry/state/packages.ts'
 import type { PackageDisk } from './package-disk.ts'
@@ -71,9 +80,11 @@ export async function prepareLaunch(
   const finishAs =
     (copy: string) =>
     (staged: string): void => {
-      const { own } = notesOf(staged)
-      const placement = installed && placeCopy(`${staged}/code`, `${copy}/code`, Boolean(given.sandbox))
-      if (installed?.isPython) linkToPython(`${staged}/code`, installed.runtime.program)
+      if (installed?.isPython) linkToPython(`${staged}/code`, installed.runtime)
+      const { links = [], ...placement } = installed
+        ? placeCopy(`${staged}/code`, `${copy}/code`, Boolean(given.sandbox))
+        : {}
+      const own = withLinks(notesOf(staged).own, links)
       const isInVolume = Boolean(volume) && !isTold && own !== null && fitsVolume(own, volume?.bytesMax ?? 0)
       if (isInVolume && own !== null) linkToVolume(staged, own, volumeOf(given))
       writeNotes(staged, { own, trustDomain, isInVolume, ...placement })
@@ -183,7 +194,9 @@ function installedLink(
   const directories = Object.entries(build.directories).map(([name, place]) => [name, path.join(code, place)] as const)
   return {
     ...link,
-    command: build.program.includes('/') ? path.join(code, build.program) : build.program,
+    // A program that the package lacks is found as the launcher would find it.
+    command:
+      build.program.includes('/') && build.program !== read.program ? path.join(code, build.program) : build.program,
     args: read.args,
     env: {
       ...Object.fromEntries(directories),
@@ -199,17 +212,20 @@ function installedLink(
 function uploadedLink(link: Link, code: string, root: string): Link {
   const searchPath = link.env['PATH'] ?? process.env['PATH'] ?? ''
   const bin = path.join(root, 'node_modules/.bin')
+  const given = fs.existsSync(bin) ? { ...link.env, PATH: `${bin}:${searchPath}` } : link.env
   return {
     ...link,
+    args: link.args.map((arg) => withPackageDirectory(arg, root)),
     cwd: path.resolve(root, link.cwd ?? '.'),
-    env: fs.existsSync(bin) ? { ...link.env, PATH: `${bin}:${searchPath}` } : link.env,
+    env: Object.fromEntries(Object.entries(given).map(([name, value]) => [name, withPackageDirectory(value, root)])),
     package: { directory: code, programs: [] },
   }
 }
 
-function linkToPython(environment: string, python: string): void {
+function linkToPython(environment: string, { program: python, kind }: Runtime): void {
   const settings = `home = ${path.dirname(python)}\ninclude-system-site-packages = false\nrelocatable = true\n`
   fs.writeFileSync(path.join(environment, 'pyvenv.cfg'), settings, { flag: 'wx' })
   fs.mkdirSync(path.join(environment, 'bin'), { recursive: true })
-  for (const name of ['python', 'python3']) fs.symlinkSync(python, path.join(environment, 'bin', name))
+  for (const name of ['python', 'python3', ...(/python3\.\d+$/.exec(kind) ?? [])])
+    fs.symlinkSync(python, path.join(environment, 'bin', name))
 }

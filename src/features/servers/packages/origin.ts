@@ -9,6 +9,7 @@ import fs from 'node:fs'
 import path from 'node:path'
 import { z } from 'zod'
 import { readHead } from '../../../process/sandbox/real-path.ts'
+import { outsideLinkSchema, restoreLinks } from './outside-links.ts'
 
 /** The launcher's cache, as a sandboxed install sees it. */
 export const sandboxCache = '/run/quorate/cache'
@@ -20,6 +21,8 @@ const originSchema = z.object({
   builtAt: z.string().min(1).optional(),
   /** The files that contain `builtAt`. */
   files: z.array(z.string()),
+  /** Those that the archive had to leave out. */
+  links: z.array(outsideLinkSchema).optional(),
   /** For the server's log, at each start. */
   notice: z.string().max(10_000).optional(),
   /** The node's settings that did not apply to the install. */
@@ -34,9 +37,16 @@ export type Placement = { readonly shownAt?: string; readonly isRewritten?: true
 const originBytesMax = 2 ** 25
 const textBytesMax = 2 ** 26
 
-/** Adapts the new copy in `staged`, which is about to become `code`. */
-export function placeCopy(staged: string, code: string, isSandboxed: boolean): Placement {
-  const { builtAt, files, ...told } = originOf(staged)
+/** Adapts the new copy in `staged`, which is about to become `code`. `links` are the paths that it has added. */
+export function placeCopy(staged: string, code: string, isSandboxed: boolean): Placement & { links: string[] } {
+  const { links = [], ...origin } = originOf(staged)
+  const placement = withPaths(origin, staged, code, isSandboxed)
+  const { made, notices } = restoreLinks(staged, links)
+  const notice = [placement.notice ?? [], notices].flat().join('; ')
+  return { ...placement, ...(notice !== '' && { notice }), links: made }
+}
+
+function withPaths({ builtAt, files, ...told }: Origin, staged: string, code: string, isSandboxed: boolean): Placement {
   if (builtAt === undefined) return told
   if (isSandboxed && path.resolve(builtAt).startsWith(`${sandboxCache}/`))
     return { ...told, shownAt: path.resolve(builtAt) }

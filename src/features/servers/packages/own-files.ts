@@ -49,6 +49,15 @@ export function ownFilesOf({ entries }: PackageTree, directory: string): OwnFile
   return { directory, paths, bytes, isMovable }
 }
 
+/** `links` were added to the copy after it was unpacked. */
+export function withLinks(own: OwnFiles | null, links: readonly string[]): OwnFiles | null {
+  if (own === null) return null
+  const inside = links.flatMap((link) =>
+    link.startsWith(`${own.directory}/`) ? link.slice(own.directory.length + 1) : [],
+  )
+  return { ...own, paths: [...own.paths, ...inside.filter((link) => !/^node_modules(?:\/|$)/.test(link))] }
+}
+
 /** Most of the volume must remain for data. */
 export function fitsVolume({ paths, bytes, isMovable }: OwnFiles, bytesMax: number): boolean {
   return isMovable && paths.length <= pathsMax && bytes <= bytesMax / 4

@@ -8,6 +8,7 @@ import { withCredentialValues } from '../../../../model/credential-references.ts
 import { readLauncherCommand } from '../../../../model/launcher-command.ts'
 import { describeError, OperatingError } from '../../../../model/operating-error.ts'
 import { installTimeoutMsDefault } from '../../../../model/package.ts'
+import { isWithin } from '../../../../model/sandbox.ts'
 import { installedToolsOf } from '../../../../process/sandbox/installed-tools.ts'
 import { npmVariables } from '../../../../process/site/npmrc.ts'
 import { siteSettingsOf, warnOfSettings, type SiteSettings } from '../../../../process/site/settings.ts'
@@ -16,6 +17,7 @@ import { packTree, scanDirectory } from '../archive.ts'
 import type { PackageTree } from '../core/tree.ts'
 import type { InstallStep } from '../operations.ts'
 import { originFile, type Origin } from '../origin.ts'
+import { outsideLinkOf, type OutsideLink } from '../outside-links.ts'
 import { runtimeOf } from '../runtime.ts'
 import { packagePrefix, type Build, type Outcome, type Package } from '../../registry/state/packages.ts'
 import type { Progress } from '../views.ts'
@@ -186,23 +188,31 @@ class Attempt {
     }
   }
 
-  async #store({ program, own, directories, leaveOut, builtAt, notice }: Installed, lock: string): Promise<Build> {
+  async #store(
+    { program, own, directories, leaveOut, builtAt, notice: given }: Installed,
+    lock: string,
+  ): Promise<Build> {
     const { code, tokens } = this.#workspace
     const { blobs, clock } = this.#ports
     const { id, signal } = this.#order
     const isLeftOut = (file: string): boolean => file === originFile || leaveOut(file)
-    // Such a link, as node-gyp leaves one to its Python, would mean nothing on another node.
-    const scan = { clock, signal, leaveOut: isLeftOut, formerly: builtAt, onOutsideLink: () => undefined }
-    const tree = await scanDirectory(code, scan)
+    const links: OutsideLink[] = []
+    const onOutsideLink = (link: string, target: string): void =>
+      void links.push(outsideLinkOf(link, target, builtAt ?? code))
+    const tree = await scanDirectory(code, { clock, signal, leaveOut: isLeftOut, formerly: builtAt, onOutsideLink })
+    const notice = [given ?? [], this.#lostTargets(links)].flat().join('; ') || undefined
     const secrets = [...tokens].filter(({ length }) => length >= tokenLengthMin)
     const [leak] = secrets.some((each) => lock.includes(each))
       ? ['its lock file']
-      : await filesWith(secrets, code, tree)
+      : secrets.some((each) => JSON.stringify(links).includes(each))
+        ? ['a link']
+        : await filesWith(secrets, code, tree)
     if (leak !== undefined)
       throw failure(`the install has written a registry's credential to ${leak}, so its result was discarded`)
     const warnings = this.#workspace.warnings.size === 0 ? undefined : [...this.#workspace.warnings]
-    if ((builtAt ?? notice ?? warnings) !== undefined) {
-      const origin: Origin = { builtAt, notice, warnings, files: await filesWith(builtAt ? [builtAt] : [], code, tree) }
+    if ((builtAt ?? notice ?? warnings ?? links[0]) !== undefined) {
+      const files = await filesWith(builtAt ? [builtAt] : [], code, tree)
+      const origin: Origin = { builtAt, notice, warnings, files, ...(links.length > 0 && { links }) }
       const text = JSON.stringify(origin)
       await removeNoFollow(Buffer.from(path.join(code, originFile)))
       fs.writeFileSync(path.join(code, originFile), text, { flag: 'wx' })
@@ -216,6 +226,16 @@ class Attempt {
       own: own !== null && tree.entries.get(own)?.kind === 'directory' ? own : null,
       directories,
     }
+  }
+
+  /** The install's home and cache are deleted after it. */
+  #lostTargets(links: readonly OutsideLink[]): string[] {
+    const { home, cacheAsSeen } = this.#workspace
+    const lost = links.find(({ target }) => isWithin(target, home) || isWithin(target, cacheAsSeen))
+    if (lost === undefined) return []
+    return [
+      `the install has linked ${lost.path.slice(0, 300)} to a file outside the package, which has stayed behind; if the server needs it, use --no-package`,
+    ]
   }
 }
 

@@ -22,7 +22,7 @@ export type Installed = Pick<Package, 'name' | 'version' | 'python'> &
     readonly kind: string
     /** Whether a path belongs to this machine or to the install, and not in the archive. */
     readonly leaveOut: (path: string) => boolean
-  } & Omit<Origin, 'files' | 'warnings'>
+  } & Omit<Origin, 'files' | 'links' | 'warnings'>
 
 /** The passwords in a text's URLs, as they are written and as they are sent. */
 export function urlCredentialsIn(text: string): string[] {

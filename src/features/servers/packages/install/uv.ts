@@ -3,9 +3,10 @@
  * made, which is relocatable. The archive leaves out the links to this machine's Python and the file that names it, and each copy
  * gets them for the Python of its own node.
  */
-import { readdirSync, writeFileSync } from 'node:fs'
+import { lstatSync, readdirSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { isRegistryToken } from '../../../../model/launcher-command.ts'
+import { findOnPath } from '../../../../process/sandbox/support.ts'
 import { withoutUrlCredentials } from '../../../../process/site/secrets.ts'
 import { withheldSecret, yieldsTo } from '../../../../process/site/settings.ts'
 import type { UvSite } from '../../../../process/site/uv.ts'
@@ -90,6 +91,19 @@ function nodeVariablesFor({ settings, warnings }: Workspace, site: UvSite): [str
 
 const normalized = (name: string): string => name.toLowerCase().replaceAll(/[-_.]+/g, '-')
 
+/** As uvx finds it: in the environment, and if `--from` has named the package, also on the node. */
+function programOf({ code, subject }: Workspace, asked: string, name: string): string | null {
+  if (asked.includes('/')) return asked
+  const isOwnName = normalized(asked) === name
+  const own = (isOwnName ? [asked, name] : [asked]).find((each) =>
+    lstatSync(`${code}/bin/${each}`, { throwIfNoEntry: false }),
+  )
+  // Another node may have another version, and a build for that.
+  if (own !== undefined) return /^python3\.\d+$/.test(own) ? 'bin/python' : `bin/${own}`
+  const isOnNode = findOnPath(asked, process.env['PATH'] ?? '', '/') !== null
+  return !isOwnName && (isOnNode || 'PATH' in subject.link.env) ? asked : null
+}
+
 function mainOf(workspace: Workspace, site: string): Pick<Installed, 'name' | 'version' | 'program' | 'own'> {
   const { specs, program: asked } = workspace.subject.command
   const distributions = readdirSync(path.join(workspace.code, site)).flatMap((folder) => {
@@ -105,11 +119,11 @@ function mainOf(workspace: Workspace, site: string): Pick<Installed, 'name' | 'v
   const main = distributions.find(({ name }) => name === named) ?? distributions.find(({ isFromUrl }) => isFromUrl)
   if (main === undefined) throw failure('uv has not installed the package that the command names')
   const { name, version, files, programs } = main
-  const program = asked ?? name
-  if (program !== 'python' && !distributions.some((each) => each.programs.includes(program))) {
+  const program = programOf(workspace, asked ?? name, name)
+  if (program === null) {
     const remedy = `; it has ${programs.join(', ')}, so use "uvx --from ${name} ${programs[0]}"`
-    throw failure(`${name} ${version} has no program ${program}${programs.length === 0 ? '' : remedy}`)
+    throw failure(`${name} ${version} has no program ${asked ?? name}${programs.length === 0 ? '' : remedy}`)
   }
   const [top] = files.flatMap((file) => /^(\w+)\/__init__\.py$/.exec(file)?.[1] ?? [])
-  return { name, version, program: `bin/${program}`, own: top === undefined ? null : `${site}/${top}` }
+  return { name, version, program, own: top === undefined ? null : `${site}/${top}` }
 }
