@@ -9,7 +9,7 @@ import {
   noQuorum,
   processesEvicted,
   resourcesExhausted,
-  serversDown,
+  ServerOutages,
 } from '../features/observability/alerts/core/rules.ts'
 import type { ResourceObservation } from '../features/observability/alerts/core/rules.ts'
 import { clockSkews } from '../features/observability/alerts/core/clock-skew.ts'
@@ -68,6 +68,7 @@ export function startAlerts(
   const shared = new SharedConditions(peers.rpc, clock)
   const stuckRuns = new StuckRuns(cluster.module(workflowState).tables)
   const failedRuns = new FailedRuns(cluster.module(workflowState).tables)
+  const outages = new ServerOutages()
   const views = serverViewParts(parts)
   const { volumes } = cluster.module(volumesState).tables
   const volumeViews = (): Parameters<typeof volumesFull>[0] =>
@@ -108,7 +109,7 @@ export function startAlerts(
       return [
         ...membershipConditions(parts),
         ...expiringCertificates(memberCertificates(parts), { ...rules.certificate_expiring, now: clock.now() }),
-        ...serversDown(troubledServers(views), (server) => down.has(server)),
+        ...outages.conditions(troubledServers(views), down),
         ...volumesFull(volumeViews(), rules.volume_full.thresholdPercent),
         ...volumesFailing(volumeViews()),
         ...unappliedFiles(parts).map(({ node: subject, message }) => ({

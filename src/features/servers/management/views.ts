@@ -24,8 +24,11 @@ export function serverViews(
 }
 
 /** The part of `serverViews` that alerts judge. A server with a healthy replica that serves is left out. */
-export function troubledServers(parts: ServerViewParts): ServerView[] {
-  return serverViews(parts, (name) => !parts.replicas().has(name) || !parts.routingOf(name).some(isSound))
+export function troubledServers(parts: ServerViewParts): (ServerView & { isNew: boolean })[] {
+  const isNew = (name: string): boolean =>
+    [...(parts.replicas().get(name)?.values() ?? [])].every(({ offer }) => offer === null)
+  const views = serverViews(parts, (name) => !parts.replicas().has(name) || !parts.routingOf(name).some(isSound))
+  return views.map((view) => Object.assign(view, { isNew: isNew(view.name) }))
 }
 
 const isSound = ({ isServing, health }: Pick<ReplicaView, 'isServing' | 'health'>): boolean =>

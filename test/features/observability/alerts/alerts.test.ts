@@ -5,6 +5,7 @@ import { Outbox } from '../../../../src/features/observability/alerts/core/outbo
 import {
   highLatency,
   resourcesExhausted,
+  ServerOutages,
   serversDown,
 } from '../../../../src/features/observability/alerts/core/rules.ts'
 import { StuckRuns } from '../../../../src/features/observability/alerts/core/stuck-runs.ts'
@@ -89,6 +90,26 @@ it('reports the servers that cannot serve', () => {
     'looping',
     'unplaced',
   ])
+})
+
+// One word a look, one letter a replica. s: it starts; u: its node is unreachable; f: it has failed.
+it.each([
+  [true, 's u s s', '.x..'],
+  [true, 'ss su ss', '...'],
+  [true, 's f s u s', '.xxxx'],
+  [false, 's u s', '.xx'],
+])('sees in a server that is new (%s) and goes through %s the outage %s', (isNew, looks, expected) => {
+  const causes = { s: 'fetching', u: 'unreachable', f: 'failed' }
+  const outages = new ServerOutages()
+  let open = []
+  const seen = looks.split(' ').map((look) => {
+    const replicas = look
+      .split('')
+      .map((each) => ({ status: each === 's' ? 'starting' : 'failed', cause: causes[each] }))
+    open = subjects(outages.conditions([{ name: 'a', pending: null, problem: 'p', replicas, isNew }], new Set(open)))
+    return open.length > 0 ? 'x' : '.'
+  })
+  expect(seen.join('')).toBe(expected)
 })
 
 it("reports latency above a server's threshold, given enough calls", () => {

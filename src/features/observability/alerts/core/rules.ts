@@ -32,7 +32,9 @@ export function nodesDown(
 }
 
 export type ServerObservation = Pick<ServerView, 'name' | 'disabled' | 'pending' | 'problem'> & {
-  readonly replicas: readonly Pick<ServerView['replicas'][number], 'node' | 'status' | 'health' | 'reason'>[]
+  readonly replicas: readonly Pick<ServerView['replicas'][number], 'node' | 'status' | 'health' | 'reason' | 'cause'>[]
+  /** No replica has been ready yet. */
+  readonly isNew?: boolean
 }
 
 /**
@@ -40,7 +42,10 @@ export type ServerObservation = Pick<ServerView, 'name' | 'disabled' | 'pending'
  * outage, but the restart of a server that `wasDown` does not end one.
  */
 export function serversDown(servers: readonly ServerObservation[], wasDown: (server: string) => boolean): Condition[] {
-  return servers.flatMap(({ name, disabled, pending, problem, replicas }): Condition[] => {
+  return servers.flatMap(({ name, disabled, pending, problem, replicas: all, isNew }): Condition[] => {
+    // `node_down` reports those, and the start goes on elsewhere.
+    const replicas =
+      isNew === true && all.some(({ status }) => status === 'starting') ? all.filter((each) => !isAway(each)) : all
     if (disabled || (problem === null && replicas.some(({ health }) => health === 'healthy'))) return []
     if (replicas.length === 0 && pending === null) return []
     const isStarting =
@@ -50,6 +55,25 @@ export function serversDown(servers: readonly ServerObservation[], wasDown: (ser
     const reason = problem ?? `on ${unhealthy?.node}: ${unhealthy?.reason}`
     return [{ rule: 'server_down', subject: name, message: `server ${name} has no healthy replica (${reason})` }]
   })
+}
+
+const isAway = ({ cause }: ServerObservation['replicas'][number]): boolean =>
+  cause === 'unreachable' || cause === 'unreported'
+
+/** Remembers which open conditions are of a first start that has only waited for a node. Those end when the start goes on. */
+export class ServerOutages {
+  #waiting: ReadonlySet<string> = new Set()
+
+  conditions(servers: readonly ServerObservation[], open: ReadonlySet<string>): Condition[] {
+    const wasDown = (server: string): boolean => open.has(server) && !this.#waiting.has(server)
+    const conditions = serversDown(servers, wasDown)
+    const waiting = servers.filter(
+      ({ name, isNew, replicas }) =>
+        isNew === true && !wasDown(name) && replicas.every(({ cause }) => cause !== 'failed'),
+    )
+    this.#waiting = new Set(waiting.map(({ name }) => name))
+    return conditions
+  }
 }
 
 export function highLatency(
