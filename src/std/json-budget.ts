@@ -9,6 +9,8 @@ export type JsonBudget = {
   readonly bytes: number
   readonly values: number
   readonly depth: number
+  /** Further levels for what wraps the user's value. An error does not count them. */
+  readonly wrapperDepth?: number
 }
 
 export const jsonBudget: JsonBudget = { bytes: 32 * 1024 * 1024, values: 1_000_000, depth: 128 }
@@ -90,7 +92,8 @@ export function measureJson(text: string, budget: JsonBudget = jsonBudget): numb
       if (names.length > budget.values) throw new JsonLimitError('values', budget.values)
     } else if (code === comma) values++
     else if (code === openBrace || code === openBracket) {
-      if (starts.push(names.length) > budget.depth) throw new JsonLimitError('depth', budget.depth)
+      if (starts.push(names.length) > budget.depth + (budget.wrapperDepth ?? 0))
+        throw new JsonLimitError('depth', budget.depth)
     } else if (code === closeBrace || code === closeBracket) {
       const start = starts.pop() ?? 0
       if (previous !== openBrace && previous !== openBracket) values++
@@ -185,7 +188,7 @@ export function checkValue(root: unknown, budget: JsonBudget = jsonBudget): numb
     if (bytes > budget.bytes) throw new JsonLimitError('bytes', budget.bytes)
     if (value instanceof ExactNumber) return countExact()
     if (typeof value !== 'object' || value === null) return
-    if (depth === budget.depth) throw new JsonLimitError('depth', budget.depth)
+    if (depth === budget.depth + (budget.wrapperDepth ?? 0)) throw new JsonLimitError('depth', budget.depth)
     if (Array.isArray(value)) for (const element of value) visit(element, depth + 1)
     else
       for (const name of Object.keys(value)) {

@@ -12,7 +12,7 @@ import { isJson } from '../../../std/json-syntax.ts'
 import { parseExact } from '../../../std/exact-json.ts'
 
 /** A tool result wraps its value in a few more levels. */
-const storedBudget: JsonBudget = { ...jsonBudget, depth: jsonBudget.depth + 4 }
+const storedBudget: JsonBudget = { ...jsonBudget, wrapperDepth: 4 }
 
 export class ValueReader {
   /** The values that it has built, and one for every 64 characters that it has read. */

@@ -27,7 +27,7 @@ export type InProcessClient = {
 }
 
 /** The server parses each message on the node's own heap. The arguments are two levels down. */
-const messageBudget = { ...jsonBudget, depth: jsonBudget.depth + 2 }
+const messageBudget = { ...jsonBudget, wrapperDepth: 2 }
 
 function openLink(accept: InProcessServer, events: LinkEvents): Link {
   let hasEnded = false
