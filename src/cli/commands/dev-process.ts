@@ -9,6 +9,7 @@ import path from 'node:path'
 import { packageRoot } from '../../std/package-root.ts'
 import type { DevNode } from '../../config/dev.ts'
 import { realClock } from '../../std/clock.ts'
+import { rotateIfFull } from './dev-log.ts'
 
 export type DevProcess = {
   readonly node: DevNode
@@ -25,6 +26,7 @@ export type DevProcess = {
 
 const stopWithinMs = 15_000
 const lastLines = 15
+const rotationCheckMs = 250
 
 /** Per-node keys, which the nodes must not inherit from the launcher's environment. */
 const ownKeys = /^QUORATE_(?:CLUSTER_(?!NAME)|NODE_ID|NODE_DATA_DIR|LISTEN_|ADVERTISE_)/
@@ -40,10 +42,12 @@ export function startDevNode(node: DevNode, env: Readonly<Record<string, string 
     env: Object.fromEntries(Object.entries(env).filter(([name]) => !ownKeys.test(name))),
   })
   closeSync(log)
+  const rotation = setInterval(() => rotateIfFull(logFile), rotationCheckMs).unref()
   let ending: string | null = null
   const ended = new Promise<void>((resolve) => {
     const end = (text: string): void => {
       ending ??= text
+      clearInterval(rotation)
       resolve()
     }
     child.once('exit', (code, signal) => end(signal === null ? `exited with code ${code}` : `was killed by ${signal}`))

@@ -16,7 +16,8 @@ import { OperatingError } from '../../model/operating-error.ts'
 import type { CommandContext } from '../command.ts'
 import { fileOf, loadFor } from '../config-file.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
-import { say, type Terminal } from '../printers/terminal.ts'
+import { say, warn, type Terminal } from '../printers/terminal.ts'
+import { missingInitWarning } from './missing-init.ts'
 
 /** `startNode` of node/node.ts, or a test double. */
 export type StartNode = (config: Config, options: NodeOptions) => Promise<RunningNode>
@@ -63,6 +64,8 @@ async function runNode(context: CommandContext, options: StartOptions, startNode
   const started = deferred<RunningNode>()
   if (config.node.onSighup === 'reload') terminal.onHangup?.(() => void started.promise.then((node) => node.reload()))
   checkStart(config, { insecure: options.insecure === true })
+  const noInit = missingInitWarning()
+  if (noInit !== null) warn(terminal, noInit)
   const end = new EndOfNode()
   const stopped = new AbortController()
   const ask = (how: 'asked' | 'at-once'): void => {

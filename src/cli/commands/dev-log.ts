@@ -1,0 +1,21 @@
+/** Bounds the log of a `quorate dev` node, which shares a disk with its Raft log. */
+import { copyFileSync, statSync, truncateSync } from 'node:fs'
+
+export const devLogBytesMax = 8 * 2 ** 20
+
+/**
+ * Moves a log that has outgrown its limit to `FILE.1`. The node writes to the file itself, so that its last words outlive the
+ * launcher, and in append mode, so that it continues at the start. A line that it writes meanwhile may be lost.
+ */
+export function rotateIfFull(file: string, bytesMax = devLogBytesMax): void {
+  try {
+    if (statSync(file).size < bytesMax) return
+    try {
+      copyFileSync(file, `${file}.1`)
+    } finally {
+      truncateSync(file)
+    }
+  } catch {
+    // The file is gone, or the disk is too full for the copy. Neither is a reason to stop the cluster.
+  }
+}
