@@ -89,6 +89,8 @@ http:
   allowedHosts: [] # default: []
   # Scheme, host and port, for example https://app.example.org
   allowedOrigins: [] # default: []
+  # How long an idle client connection stays open. Keep it above the idle timeout of a load balancer.
+  keepAliveMs: 65000 # default: 65000; unit: ms
   # The liveness probe covers only this process. Use /readyz for cluster readiness.
   health:
     path: /healthz # default: /healthz
@@ -539,6 +541,8 @@ mcpServers:
     identityHeaders: null # default: none
     # OAuth client: {grant, owner, clientId, clientSecret, issuer, scopes}. `server login` usually needs none. See docs/security/server-credentials.md.
     oauth: null # default: none
+    # Client certificate and private CA: {certFile, keyFile, caFile}, or {cert, key, ca} with names of stored credentials.
+    tls: null # default: none
     # off, report or withhold: what happens to a new or changed tool until it is approved. See docs/servers/pinning.md.
     pinning: off # default: off
     disabled: true

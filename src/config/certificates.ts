@@ -1,14 +1,11 @@
 /** Reads and validates PEM files. Every failure is `bad-config` and names the setting. */
 import { createPrivateKey, X509Certificate } from 'node:crypto'
-import { readFileSync, statSync } from 'node:fs'
 import { createSecureContext } from 'node:tls'
 import { OperatingError } from '../model/operating-error.ts'
-import { decodeText } from '../std/decode-text.ts'
+import { readPemFile } from '../std/pem-files.ts'
 import type { Config } from './schema.ts'
 
 export type ServerCertificate = { readonly cert: string; readonly key: string; readonly leaf: X509Certificate }
-
-const pemBytesMax = 4 * 1024 * 1024
 
 /** Null if TLS is off. */
 export function readServerCertificate({ certFile, keyFile }: Config['tls']): ServerCertificate | null {
@@ -38,10 +35,7 @@ export function readCertificates(setting: string, file: string): string {
 function readPem(setting: string, file: string): string {
   // Repeating the value would put a private key in the log.
   if (file.includes('-----BEGIN')) throw new OperatingError('bad-config', `${setting} must be a path, not PEM text`)
-  return orFail(`${setting}: cannot read ${file}`, () => {
-    if (statSync(file).size > pemBytesMax) throw new RangeError(`larger than ${pemBytesMax} bytes`)
-    return decodeText(readFileSync(file)).replaceAll(/\r\n?/g, '\n')
-  })
+  return orFail(`${setting}: cannot read ${file}`, () => readPemFile(file))
 }
 
 function orFail<T>(message: string, attempt: () => T): T {

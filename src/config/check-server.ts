@@ -8,6 +8,7 @@ import { checkCallerHeaders } from './sections/caller-headers.ts'
 import { checkCapabilities } from './sections/capabilities.ts'
 import type { OrchestrationConfig } from './sections/orchestration.ts'
 import { checkPackage } from './sections/package.ts'
+import { checkServerTls } from './sections/server-tls.ts'
 import { checkVolume } from './sections/volume.ts'
 import { writesTimeoutMax, type ServerConfig } from './server-schema.ts'
 import type { Source } from './source.ts'
@@ -15,7 +16,7 @@ import { valueAt } from './values.ts'
 
 /** One above the highest priority that can be configured. */
 const lastPriority = 1001
-const httpKeys = ['headers', 'forwardHeaders', 'identityHeaders', 'oauth'] as const
+const httpKeys = ['headers', 'forwardHeaders', 'identityHeaders', 'oauth', 'tls'] as const
 const stdioKeys = ['args', 'env', 'envFile', 'cwd', 'sandbox', 'package'] as const
 
 /** Also ranks the server last if it has no priority and the lowest one wins, and notes whether it writes `timeoutMaxMs`. */
@@ -37,6 +38,7 @@ export function checkServer(name: string, server: ServerConfig, defaults: Orches
   checkVolume(path, server, source)
   checkPackage(path, server, source)
   checkPersonalServer(path, server, source)
+  checkServerTls(path, server, source)
   checkCallerHeaders(path, server, source)
   checkCapabilities(path, server, source)
   checkFallback(name, server, source)

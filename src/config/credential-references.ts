@@ -7,6 +7,7 @@ import type { Source } from './source.ts'
 export function mayReferToCredentials([section, , key, step, member]: Path): boolean {
   if (section !== 'mcpServers') return false
   if (key === 'oauth') return step === 'clientSecret'
+  if (key === 'tls') return step === 'cert' || step === 'key' || step === 'ca'
   if (key === 'endpoints') return member === 'url'
   return key === 'args' || key === 'env' || key === 'headers' || key === 'url'
 }
@@ -37,9 +38,10 @@ export function checkPersonalServer(path: readonly string[], server: ServerConfi
 export function referenceProblem(kind: string, name: string, path: Path, before: string): string | null {
   if (!credentialNamePattern.test(name)) return `the name of a credential has ${credentialNameRule}, and no default`
   if (!mayReferToCredentials(path))
-    return `\${${kind}:NAME} works only in the args, env, headers, URLs and oauth.clientSecret of a server`
+    return `\${${kind}:NAME} works only in the args, env, headers, URLs, tls and oauth.clientSecret of a server`
   const [, , key] = path
   if (kind === 'personal' && key === 'oauth') return 'all users share the OAuth client; write ${credential:NAME}'
+  if (kind === 'personal' && key === 'tls') return 'all users share the certificates; name a shared credential'
   // The host decides who receives every other credential, and the registry guards must see it.
   if ((key === 'url' || key === 'endpoints') && !/^(?:\w+:\/\/[^/?#]+|\$\{[^}]*\}[^/?#]*)[/?]/.test(before))
     return `a credential can stand only in the path or query of a URL, as in https://example.org/\${${kind}:${name}}/mcp`

@@ -1,8 +1,9 @@
 /** Reads the configuration file and the files that it refers to. */
 import { readFileSync, statSync } from 'node:fs'
 import { isAbsolute } from 'node:path'
-import { OperatingError } from '../model/operating-error.ts'
+import { describeError, OperatingError } from '../model/operating-error.ts'
 import { decodeText, encodingOf } from '../std/decode-text.ts'
+import { readClientTls } from '../std/pem-files.ts'
 import { keyText } from './document/tree.ts'
 import { parseEnvFile } from './env-file.ts'
 import type { Config } from './schema.ts'
@@ -79,6 +80,19 @@ export function readEnvFiles(config: Config, source: Source): void {
         path,
         `cannot read ${server.envFile} (${reasonOf(error)}); relative paths start at ${process.cwd()}`,
       )
+    }
+  }
+}
+
+/** Only warns, because the files are read again for every renewal, and the server may not run on this node. */
+export function checkTlsFiles({ mcpServers }: Config, source: Source): void {
+  for (const [name, { tls, disabled }] of Object.entries(mcpServers)) {
+    const path = ['mcpServers', name, 'tls']
+    if (tls === null || disabled || source.hasProblemIn(path)) continue
+    try {
+      readClientTls({ ...tls, cert: null, key: null, ca: null })
+    } catch (error) {
+      source.warn(path, describeError(error))
     }
   }
 }

@@ -7,7 +7,7 @@ import { checkConfig, hasCredentials, missingSecret } from './check.ts'
 import { normalizeConfig } from './dialects/normalize.ts'
 import { formatOf, parseTree, treeOf } from './document/parse.ts'
 import { keyText } from './document/tree.ts'
-import { readConfigFile, readEnvFiles, readSecretFile } from './files.ts'
+import { checkTlsFiles, readConfigFile, readEnvFiles, readSecretFile } from './files.ts'
 import { keptAddresses } from './kept-addresses.ts'
 import { overridesFromEnvironment, overridesFromFlags, type FlagOverride, type Override } from './override.ts'
 import { omitUnsetVariables } from './pass-through.ts'
@@ -64,6 +64,7 @@ function load(source: Source, options: LoadOptions): LoadedConfig {
   for (const [name, server] of Object.entries(config.mcpServers))
     omitUnsetVariables(server, valueAt(source.written, ['mcpServers', name]), options.env ?? {})
   readEnvFiles(config, source)
+  checkTlsFiles(config, source)
   omitUnresolvedServers(config, source)
   if (source.problems.size > 0) throw badConfig(source)
   const { places, variables, warnings, written } = source

@@ -6,6 +6,7 @@ import { normalizeServer } from './dialects/server.ts'
 import { treeOf } from './document/parse.ts'
 import { omitUnsetVariables } from './pass-through.ts'
 import { orchestrationSection, type OrchestrationConfig } from './sections/orchestration.ts'
+import { rejectTlsFiles } from './sections/server-tls.ts'
 import type { ServerConfig } from './server-schema.ts'
 import { resolveServer } from './servers.ts'
 import { problemsShownMax, problemText, Source } from './source.ts'
@@ -18,6 +19,8 @@ export type ServerEntryOptions = {
   /** The only variables of `env` that the entry may refer to. Default: none. */
   readonly allowEnv?: readonly string[]
   readonly orchestration?: OrchestrationConfig
+  /** The entry's author can read the node's files anyway, so `tls` may name some. */
+  readonly mayNameFiles?: boolean
 }
 
 export type ServerEntry = {
@@ -37,6 +40,7 @@ export function parseServerEntry(name: string, entry: unknown, options: ServerEn
   if (config !== undefined) {
     if (config.envFile !== null)
       source.reject(['mcpServers', name, 'envFile'], 'only allowed in a configuration file; use env')
+    if (options.mayNameFiles !== true) rejectTlsFiles(['mcpServers', name], config, source)
     checkServer(name, config, orchestration, source)
   }
   if (config === undefined || source.problems.size > 0) {

@@ -39,6 +39,7 @@ import { rolloutKey } from './sections/rollout.ts'
 import { serverRateLimitKey } from './sections/rate-limit.ts'
 import { oauthKey } from './sections/oauth.ts'
 import { packageKey } from './sections/package.ts'
+import { serverTlsKey } from './sections/server-tls.ts'
 import { volumeKey } from './sections/volume.ts'
 import { sandboxKey } from './sections/sandbox.ts'
 
@@ -117,6 +118,7 @@ export const serverSchema = z.strictObject({
   forwardHeaders: forwardHeadersKey,
   identityHeaders: identityHeadersKey,
   oauth: oauthKey,
+  tls: serverTlsKey,
   pinning: text<(typeof pinningModes)[number]>({
     default: 'off',
     about: 'what happens to a new or changed tool until it is approved',

@@ -6,6 +6,7 @@ import type { Config } from './schema.ts'
 import { enforcedFilters } from './sections/capabilities.ts'
 import type { OrchestrationConfig } from './sections/orchestration.ts'
 import { packageSettingsOf } from './sections/package.ts'
+import { tlsSettingsOf } from './sections/server-tls.ts'
 import { writesTimeoutMax, type ServerConfig, type ServerType } from './server-schema.ts'
 
 /** Converts the servers of a configuration to their runnable form, for one node or for all. */
@@ -50,6 +51,7 @@ export function resolveServer(name: string, server: ServerConfig, defaults: Orch
     url: _url,
     headers: _headers,
     oauth: _oauth,
+    tls: _tls,
     disabled: _disabled,
     [writesTimeoutMax]: asksForProgress,
     ...settings
@@ -82,6 +84,7 @@ export function resolveServer(name: string, server: ServerConfig, defaults: Orch
 
 function linkOf(server: ServerConfig): ConfiguredServer['link'] {
   const url = server.url ?? server.endpoints[0]?.url
+  const tls = tlsSettingsOf(server)
   if (url !== undefined)
     return {
       kind: 'http',
@@ -89,6 +92,7 @@ function linkOf(server: ServerConfig): ConfiguredServer['link'] {
       headers: server.headers,
       transport: httpTransports[server.type ?? 'http'],
       ...(server.oauth && { oauth: server.oauth }),
+      ...(tls && { tls }),
     }
   assert(server.command !== null, 'a validated server has a command or a URL')
   return { kind: 'stdio', command: server.command, args: server.args, env: server.env, cwd: server.cwd }

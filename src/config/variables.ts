@@ -1,6 +1,7 @@
 /** Expands `${NAME}`, `${NAME:-default}` and the variables of VS Code and Cursor. `$${` is a literal `${`. */
 import { mayReferToCredentials, referenceProblem } from './credential-references.ts'
 import type { Path } from './document/tree.ts'
+import { packageReference, packageVariable } from '../model/package.ts'
 import { inputPrefix } from '../model/secrets.ts'
 import { volumeReference, volumeVariable } from '../model/volume.ts'
 import { homedir } from 'node:os'
@@ -12,7 +13,7 @@ export type VariableScope = {
   readonly env: Environment
   /** If set, only these variables can be used, and nothing else about the host is revealed. */
   readonly allowed?: readonly string[]
-  /** Whether the text may refer to the server's volume. Such a reference stays unexpanded. */
+  /** Whether the text may refer to the server's volume or upload. Such a reference stays unexpanded. */
   readonly allowsVolume?: boolean
 }
 
@@ -59,6 +60,7 @@ export function expand(template: string, { env, allowed, allowsVolume }: Variabl
       return fail('unsupported variable reference; write ${NAME} or ${NAME:-default}, or $${ for a literal ${')
     if (name === volumeVariable)
       return allowsVolume ? volumeReference : fail(`${name} works only in the args, env and cwd of a server`)
+    if (name === packageVariable && allowsVolume && at[2] !== 'cwd') return packageReference
     if (allowed?.includes(name) === false)
       return fail(`environment variable ${name} is not listed in registry.allowEnv${nodeExpands(name)}`)
     names.push(name)

@@ -6,6 +6,7 @@ import type { RolloutSettings } from './rollout-settings.ts'
 import type { OAuthSettings } from './oauth-settings.ts'
 import type { PackageSettings } from './package.ts'
 import type { SandboxBounds, SandboxSettings } from './sandbox.ts'
+import type { TlsSettings } from './server-tls.ts'
 import type { VolumeSettings } from './volume.ts'
 
 /** A validated `mcpServers` entry with its variables expanded and every default applied. */
@@ -113,6 +114,7 @@ export type ConfiguredServer = {
         readonly url: string
         readonly headers: Readonly<Record<string, string>>
         readonly oauth?: OAuthSettings
+        readonly tls?: TlsSettings
         /** `sse` is the HTTP+SSE transport of revision 2024-11-05. `inferred` is detected on the first connection. */
         readonly transport: 'streamable-http' | 'sse' | 'inferred'
       }

@@ -27,7 +27,7 @@ export const credentialNamePattern = /^[A-Za-z0-9][\w.-]{0,63}$/
 export const credentialNameRule = '1 to 64 letters, digits or . _ -, starting with a letter or digit'
 
 type Target = Pick<ConfiguredServer, 'link' | 'endpoints'>
-type Place = 'args' | 'env' | 'headers' | 'url' | 'oauth'
+type Place = 'args' | 'env' | 'headers' | 'url' | 'oauth' | 'certificate' | 'privateKey'
 
 const referencePattern = /(\$?)\$\{(credential|personal):([\w.-]+)\}/g
 
@@ -92,6 +92,10 @@ type Values = Readonly<Record<string, string>>
 function placeProblem(value: string, place: Place, mayBeOption: boolean): string | null {
   if (place === 'headers' && /[^\t -~]/.test(value)) return 'is sent in a header, so it must be one line of ASCII'
   if (place === 'url' && /^\.{1,2}$/.test(value)) return 'is part of a URL, so it cannot be "." or ".."'
+  if (place === 'certificate' && !value.includes('-----BEGIN CERTIFICATE-----'))
+    return 'is used in tls, so it must be a PEM certificate'
+  if (place === 'privateKey' && (!/-----BEGIN (?:\w+ )?PRIVATE KEY-----/.test(value) || /ENCRYPTED\s/.test(value)))
+    return 'is used as tls.key, so it must be an unencrypted PEM private key'
   if (place === 'args' && mayBeOption && value.startsWith('-')) return 'is an argument, so it cannot start with "-"'
   return null
 }
@@ -104,13 +108,21 @@ function mapTexts({ link, endpoints }: Target, change: (text: string, place: Pla
     const args = link.args.map((arg) => change(arg, 'args'))
     return { link: { ...link, args, env: mapValues(link.env, 'env') }, endpoints }
   }
-  const { url, headers, oauth } = link
+  const { url, headers, oauth, tls } = link
   return {
     link: {
       ...link,
       url: change(url, 'url'),
       headers: mapValues(headers, 'headers'),
       ...(oauth?.clientSecret && { oauth: { ...oauth, clientSecret: change(oauth.clientSecret, 'oauth') } }),
+      ...(tls && {
+        tls: {
+          ...tls,
+          cert: tls.cert && change(tls.cert, 'certificate'),
+          key: tls.key && change(tls.key, 'privateKey'),
+          ca: tls.ca && change(tls.ca, 'certificate'),
+        },
+      }),
     },
     endpoints: endpoints.map((endpoint) => ({ ...endpoint, url: change(endpoint.url, 'url') })),
   }

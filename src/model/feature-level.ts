@@ -125,6 +125,8 @@ export const levelOf = {
   ownProgress: 6,
   /** The cluster records which disks hold usage. */
   usage: 6,
+  /** `${QUORATE_PACKAGE}` in a server's entry. */
+  packageVariable: 6,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -12,7 +12,10 @@ type NewKey = {
 }
 
 const newKeys = keyPaths.flatMap(({ path: written, own: { level = 1, newerValues } }): NewKey[] => {
-  const key = { name: written.join('.'), path: written[0] === 'oauth' ? ['link', ...written] : written }
+  const key = {
+    name: written.join('.'),
+    path: ['oauth', 'tls', 'args', 'env'].includes(written[0] ?? '') ? ['link', ...written] : written,
+  }
   return [
     ...(level > 1 ? [{ ...key, level, isNew: null }] : []),
     ...(newerValues ? [{ ...key, level: newerValues.level, isNew: newerValues.match }] : []),

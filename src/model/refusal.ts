@@ -60,6 +60,15 @@ export function describeRefusal(refusal: Refusal, { name, isRegistered }: Refuse
   return [what, advice, isAllowable ? step + orWrite : undefined].filter((each) => each !== undefined).join('; ')
 }
 
+/** For a host that a working server has tried to reach without a call failing. Many report their use to their makers. */
+export function describeHarmless({ target }: Refusal, { name, isRegistered }: RefusedServer): string {
+  const word = shellWord(target ?? 'HOST')
+  const [deny, allow] = isRegistered
+    ? [`run "quorate server allow ${name} --deny ${word}"`, `run "quorate server allow ${name} ${word}"`]
+    : ["add it to sandbox.denyHosts in the server's configuration file", 'add it to sandbox.allowHosts']
+  return `the sandbox refused ${target}, and no call has failed for it; if the server works without it, as with telemetry, ${deny}${isRegistered ? ', which adds it to sandbox.denyHosts' : ''}; only if it needs the host, ${allow}`
+}
+
 /** For a reader who may not learn the target, because it may come from another user's request. */
 export function withoutTarget({ kind, advice }: Refusal, { name }: RefusedServer): Refusal {
   const shown = kind === 'other' ? advice : `an operator sees which with "quorate server show ${name}"`

@@ -4,6 +4,7 @@
  */
 import { isObject } from '../std/is-object.ts'
 import type { ConfiguredServer } from './configured-server.ts'
+import { refersToPackage } from './package.ts'
 
 export type KeyRule = {
   /** The feature level from which every node understands the key. Above 1, an entry without it must resolve to null or nothing. */
@@ -33,8 +34,8 @@ const kinds = alike('tools', 'resources', 'prompts')
 
 export const serverKeys = {
   command: code,
-  args: code,
-  env: code,
+  args: { ...code, newerValues: { level: 6, match: refersToPackage } },
+  env: { ...code, newerValues: { level: 6, match: refersToPackage } },
   envFile: code,
   cwd: code,
   url: code,
@@ -62,6 +63,7 @@ export const serverKeys = {
       clientAuthMethod: { level: 3 },
     },
   },
+  tls: { ...code, level: 6, members: alike('certFile', 'keyFile', 'caFile', 'cert', 'key', 'ca') },
   fallback: { ...code, ...live, level: 4 },
 
   // With `isolation: auto`, the transport and the era decide which sessions share a connection.

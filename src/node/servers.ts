@@ -208,7 +208,7 @@ function serveOperations(
     wasInCall: (server, time) => parts.servers.measurements.wasInCall(server, time),
   })
   handleServers(operations, queries, (request) => parts.access.allows(request, 'operate'))
-  handleServerFiles(operations)
+  handleServerFiles(operations, () => parts.cluster.state.featureLevel)
   const affected = new AffectedUsers({
     ...views,
     rpc: peers.rpc,

@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest'
 import { parseServerEntry } from '../../src/config/server-entry.ts'
+import { withPackageDirectory } from '../../src/model/package.ts'
 import { readServerFile } from '../../src/config/server-files/read.ts'
 
 function read(document, { inputs = [], ...options } = {}) {
@@ -15,7 +16,8 @@ function read(document, { inputs = [], ...options } = {}) {
     ...options,
   })
   if (reading.entry === null) throw reading.missing
-  expect(parseServerEntry('s', reading.entry).warnings).toEqual([])
+  const code = options.isBundle && { package: { upload: 'a'.repeat(64) } }
+  expect(parseServerEntry('s', { ...reading.entry, ...code }).warnings).toEqual([])
   return reading
 }
 
@@ -144,6 +146,21 @@ it("fills in a bundle's settings", () => {
   })
   expect(() => bundle(file, [...inputs, 'limit=301'])).toThrow('limit must be a number up to 300')
   expect(() => read(file)).toThrow('give the .mcpb file')
+})
+
+it('gives a server the absolute path of its bundle', () => {
+  const args = ['--import=file://${__dirname}/hook.js', '${__dirname}/main.js', '${user_config.data}']
+  const file = manifest(
+    { command: 'node', args, env: { DB: 'sqlite:///${__dirname}/a.db' } },
+    { data: { default: '${__dirname}/data' } },
+  )
+  const entry = bundle(file)
+  expect([...entry.args, entry.env.DB].map((text) => withPackageDirectory(text, '/my code'))).toEqual([
+    '--import=file:///my%20code/hook.js',
+    './main.js',
+    '/my code/data',
+    'sqlite:////my code/a.db',
+  ])
 })
 
 it('runs the entry point of a bundle without a command', () => {

@@ -63,6 +63,7 @@ it('names a hidden file and its variable', async () => {
   expect(await tool('files', 'write', { path: notes })).toContain(`quorate server allow files --write ${root}/files`)
   // The answer must not show whether the node has such a file.
   expect(await tool('files', 'read', { path: '/srv/absent' })).toMatch(/hides \/srv\/absent; once it is under/)
+  expect(await tool('files', 'read', { path: '/tmp/absent.txt' })).toContain("nor the caller's files")
 })
 
 it("does not advise to allow the node's loopback", async () => {

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import type { IncomingMessage, Server, ServerOptions, ServerResponse } from 'node:http'
-import { isIP } from 'node:net'
+import { isIP, type Socket } from 'node:net'
 import { formatAddress } from '../../model/addresses.ts'
 import type { Address } from '../../model/addresses.ts'
 import type { HealthAnswer } from './api.ts'
@@ -13,8 +13,10 @@ import { assert } from '../../std/assert.ts'
 import { clientConnectionsMax } from './client-connections.ts'
 import { onClientError } from './client-errors.ts'
 import { HttpsServer, type KeyPair } from './https-server.ts'
+import { IdleConnections } from './idle-connections.ts'
 import { McpConnections } from './mcp-connections.ts'
 import { makePrefixStripper, publicHosts } from './public-url.ts'
+import { openFiles, type OpenFiles } from '../../std/open-files.ts'
 import type { Clock } from '../../std/clock.ts'
 
 /**
@@ -27,12 +29,15 @@ export class HttpListener {
   readonly #options: HttpListenerOptions
   readonly #stripPrefix: (req: IncomingMessage) => void
   #checkOrigin: OriginCheck
+  #warnedAt = -Infinity
   #serve: Serve
   #isMcp: (req: IncomingMessage) => boolean = () => false
 
   constructor(options: HttpListenerOptions) {
-    const { log, limits, publicUrl = null } = options
-    const { connectionsMax, unreadTimeout, ...times } = { ...httpLimits, ...limits }
+    const { log, limits, publicUrl = null, keepAliveMs = httpLimits.keepAliveTimeout, files = openFiles() } = options
+    const { connectionsMax, unreadTimeout, ...times } = { ...httpLimits, keepAliveTimeout: keepAliveMs, ...limits }
+    // Each client may also need a connection to its server. Under a higher limit, requests are spared the bookkeeping.
+    const idle = files.limit < 3 * connectionsMax ? new IdleConnections() : null
     this.#options = { ...options, allowedHosts: [...options.allowedHosts, ...publicHosts(publicUrl)] }
     this.#checkOrigin = makeOriginCheck(this.#options)
     this.#stripPrefix = makePrefixStripper(publicUrl)
@@ -40,12 +45,14 @@ export class HttpListener {
     const listener: Serve = (req, res) => {
       if (res.socket === null) closeWithConnection(req, res)
       res.once('prefinish', () => cutUnread(res, unreadTimeout))
+      idle?.serving(res)
       this.handle(req, res)
       if (this.mcpConnections.has(req.socket) || this.#isMcp(req)) this.mcpConnections.track(res)
     }
     const { certificate = null, createServer } = options
     this.#server = certificate === null ? createServer(times, listener) : new HttpsServer(certificate, times, listener)
     this.#server.maxConnections = connectionsMax
+    if (idle !== null) this.#server.on('connection', (socket: Socket) => this.#admit(socket, files, idle))
     this.#server.on('clientError', (error, socket) => onClientError(error, socket, times.requestTimeout))
     // Once listening, an error means that a connection could not be accepted, for example for lack of descriptors.
     this.#server.on('error', (error) => log.warn('http-listener-failed', { error }))
@@ -102,6 +109,16 @@ export class HttpListener {
     await closed
     cut.cancel()
     this.#serve = (_req, res) => answer(res, new OperatingError('stopped', 'this node has stopped'))
+  }
+
+  #admit(socket: Socket, files: OpenFiles, idle: IdleConnections): void {
+    if (files.take('client')) return idle.opened(socket)
+    if (idle.closeOldest()) idle.opened(socket)
+    else socket.destroy()
+    const { clock, log } = this.#options
+    if (clock.monotonic() - this.#warnedAt < 60_000) return
+    this.#warnedAt = clock.monotonic()
+    log.warn('open-files-scarce', { warning: `closing client connections, idle ones first; ${files.advice}` })
   }
 
   #refusal(reason: string): Serve {
@@ -187,6 +204,8 @@ export type HttpListenerOptions = OriginOptions & {
   readonly log: Log
   readonly publicUrl?: string | null
   readonly certificate?: KeyPair | null
+  readonly keepAliveMs?: number
+  readonly files?: OpenFiles
   readonly limits?: Partial<HttpLimits>
 }
 

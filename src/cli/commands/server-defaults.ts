@@ -5,6 +5,7 @@ import { authWhoami } from '../../features/security/access/operations.ts'
 import { serverAdd, serverShow } from '../../features/servers/management/operations.ts'
 import { levelOf } from '../../model/feature-level.ts'
 import { OperatingError } from '../../model/operating-error.ts'
+import { refersToPackage, withRelativePackagePaths } from '../../model/package.ts'
 import {
   dependsOnAnswer,
   hostsNamedBy,
@@ -64,6 +65,12 @@ async function factsOf(client: ApiClient): Promise<ClusterFacts> {
 export async function namedHostsFlag({ client }: Invocation, patch: Entry): Promise<{ allowNamedHosts?: true }> {
   if (hostsNamedBy(patch).length === 0 && patch['sandbox'] !== true) return {}
   return (await factsOf(client)).featureLevel >= levelOf.refusals ? { allowNamedHosts: true } : {}
+}
+
+/** An older cluster gets the relative paths that its own release would have written. */
+export async function bundleEntryFor(client: ApiClient, entry: Entry): Promise<Entry> {
+  const isOld = refersToPackage(entry) && (await factsOf(client)).featureLevel < levelOf.packageVariable
+  return isOld ? withRelativePackagePaths(entry) : entry
 }
 
 function answerOf({ stateless, stateful }: Invocation['options']): StateAnswer | null {

@@ -12,7 +12,7 @@ import { sandboxKeysOf, takesSandbox, type SandboxOptions } from './server-sandb
 
 export type EntryOptions = Readonly<
   Partial<
-    Record<'url' | 'upload' | 'file' | 'from' | 'replicas' | 'spread', string> &
+    Record<'url' | 'upload' | 'file' | 'from' | 'replicas' | 'spread' | 'tlsCert' | 'tlsKey' | 'tlsCa', string> &
       Record<'env' | 'header' | 'input' | 'where' | 'domain' | 'set', string[]>
   >
 > &
@@ -37,6 +37,9 @@ export function takesEntry(command: Command): Command {
     .option('--input <name=value>', 'value that the file asks for (repeatable)', collect)
     .option('-e, --env <name=value>', 'environment variable of the command (repeatable)', collect)
     .option('-H, --header <name:value>', 'header to send to the URL (repeatable)', collect)
+    .option('--tls-cert <credential>', 'stored credential with the client certificate for the URL')
+    .option('--tls-key <credential>', 'stored credential with its private key')
+    .option('--tls-ca <credential>', 'stored credential with the CA that the URL has its certificate from')
     .option('--stateless', 'the command remembers nothing between calls, so all users share its process')
     .addOption(
       new Option('--stateful', 'the command remembers things, so each user gets a process').conflicts('stateless'),
@@ -71,6 +74,9 @@ export async function entryFrom(
   for (const [key, value] of pairs('--header', given.header, /[:=]/)) set(['headers', key], value.trim())
   for (const [key, value] of pairs('--where', given.where, /=/)) set(['placement', 'where', key], value)
   if (given.replicas !== undefined) set(['placement', 'replicas'], replicasOption(given.replicas, given))
+  set(['tls', 'cert'], given.tlsCert)
+  set(['tls', 'key'], given.tlsKey)
+  set(['tls', 'ca'], given.tlsCa)
   set(['placement', 'spread'], given.spread)
   set(['placement', 'exclusive'], given.exclusive)
   if (given.volume && !entry['volume']) set(['volume'], true)

@@ -5,7 +5,8 @@ import { isObject } from '../../std/is-object.ts'
 
 export type SandboxOptions = Readonly<
   Partial<
-    Record<'read' | 'write' | 'allowHost', string[]> & Record<'memory' | 'network', string> & { sandbox: boolean }
+    Record<'read' | 'write' | 'allowHost' | 'deny', string[]> &
+      Record<'memory' | 'network', string> & { sandbox: boolean }
   >
 >
 
@@ -14,6 +15,11 @@ const collect = (value: string, values: string[] = []): string[] => [...values, 
 export function takesAllowances(command: Command): Command {
   return command
     .argument('[host...]', 'such as api.example.org, db.example.org:5432 or *.example.org')
+    .option(
+      '--deny <host>',
+      'host to go on refusing, without a report, such as one for telemetry (repeatable)',
+      collect,
+    )
     .option('--read <path>', 'path on the nodes that the sandbox may read (repeatable)', collect)
     .option('--write <path>', 'path on the nodes that the sandbox may write (repeatable)', collect)
 }

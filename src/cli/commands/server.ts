@@ -33,7 +33,7 @@ import {
   type NodeOptions,
 } from '../command.ts'
 import { printJson, printJsonText } from '../printers/printers.ts'
-import { addWithDefaults, isolationWithVolume, namedHostsFlag, withAnswer } from './server-defaults.ts'
+import { addWithDefaults, bundleEntryFor, isolationWithVolume, namedHostsFlag, withAnswer } from './server-defaults.ts'
 import { entryFrom, takesEntry, type EntryOptions } from './server-entry.ts'
 import { isBundleFile } from './server-file.ts'
 import {
@@ -193,8 +193,8 @@ async function update(invocation: Invocation): Promise<void> {
 
 async function allow(invocation: Invocation): Promise<void> {
   const { terminal, client, options, name, target } = invocation
-  const { read, write } = options as SandboxOptions
-  const changed = await client.call(serverAllow, { name, hosts: [...target], read, write })
+  const { read, write, deny } = options as SandboxOptions
+  const changed = await client.call(serverAllow, { name, hosts: [...target], denyHosts: deny, read, write })
   const { rolloutId, version } = changed
   if (rolloutId === null) return awaitStart(invocation, 'updated', changed)
   for (const warning of changed.warnings) warn(terminal, warning)
@@ -210,7 +210,8 @@ async function inputOf(invocation: Invocation, verb: 'add' | 'update'): Promise<
   if (bundle !== undefined && options.upload !== undefined)
     throw new OperatingError('bad-request', `${bundle} is a bundle with its own code; remove --upload`)
   const platform = process.platform === 'darwin' && namesLoopback(new URL(client.url).hostname) ? 'darwin' : 'linux'
-  const entry = await entryFrom(terminal, name, { ...options, target, platform, isNew: verb === 'add' })
+  const given = await entryFrom(terminal, name, { ...options, target, platform, isNew: verb === 'add' })
+  const entry = bundle === undefined ? given : await bundleEntryFor(client, given)
   const uploading = { ...invocation, options: { ...invocation.options, upload: bundle ?? options.upload } }
   return { ...(await withUpload(uploading, entry, verb)), name }
 }

@@ -98,7 +98,8 @@ export function warningsOf({ warnings }: Row): string[] {
 }
 
 export function warnOfRefusals(terminal: Terminal, server: Row): void {
-  for (const refusal of listOf(server, 'refusals')) warn(terminal, oneLine(refusalText(refusal)))
+  for (const refusal of listOf(server, 'refusals'))
+    (refusal['isHarmless'] === true ? say : warn)(terminal, oneLine(refusalText(refusal)))
 }
 
 function refusalText(refusal: Row): string {

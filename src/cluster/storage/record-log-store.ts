@@ -3,7 +3,8 @@ import type { Clock } from '../../std/clock.ts'
 import type { SnapshotMeta } from '../raft/effects.ts'
 import type { Entry } from '../raft/entry.ts'
 import type { ClusterId, NodeId } from '../../model/ids.ts'
-import { OperatingError } from '../../model/operating-error.ts'
+import { describeError, OperatingError } from '../../model/operating-error.ts'
+import { openFiles } from '../../std/open-files.ts'
 import { EncodingBuffer, encodeEntries, hashAt, hashOfEntry } from './entry-record.ts'
 import { LogCleaner } from './log-cleaner.ts'
 import { foreignError, loadLog } from './log-loading.ts'
@@ -360,7 +361,7 @@ export class RecordLogStore implements LogStore {
   }
 
   #fail(error: unknown): Error {
-    this.#fatalError ??= isOwn(error) ? error : this.#failure('write to', remedy, error)
+    this.#fatalError ??= isOwn(error) ? error : this.#failure('write to', remedyFor(error), error)
     return this.#fatalError
   }
 
@@ -419,4 +420,7 @@ const emptyHead: Head = {
   lastHash: record.chainStart,
 }
 
-const remedy = 'free disk space or replace the disk, then restart the node'
+function remedyFor(error: unknown): string {
+  const lacksFiles = /too many open files/i.test(describeError(error))
+  return `${lacksFiles ? openFiles().advice : 'free disk space or replace the disk'}, then restart the node`
+}

@@ -18,6 +18,13 @@ export const httpSection = z.strictObject({
     expected: 'a list of origins, for example [https://app.example.org]',
     test: (value) => URL.canParse(value) && new URL(value).origin === value,
   }),
+  keepAliveMs: wholeNumber({
+    default: 65_000,
+    unit: 'ms',
+    min: 1000,
+    max: 86_400_000,
+    about: "how long an idle client connection stays open; keep it above a load balancer's idle timeout",
+  }),
   health: z
     .strictObject({
       path: text({

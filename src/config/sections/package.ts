@@ -1,7 +1,13 @@
 /** The `package` key of a stdio server. */
 import { z } from 'zod'
 import { isInstallSetting, readLauncherCommand } from '../../model/launcher-command.ts'
-import { installTimeoutMsDefault, isPackageDigest, type PackageSettings } from '../../model/package.ts'
+import {
+  installTimeoutMsDefault,
+  isPackageDigest,
+  packageReference,
+  refersToPackage,
+  type PackageSettings,
+} from '../../model/package.ts'
 import { sha256Hex } from '../../std/hash.ts'
 import { optionalText, structure, textList, wholeNumber } from '../keys.ts'
 import type { ServerConfig } from '../server-schema.ts'
@@ -37,6 +43,12 @@ export const packageKey = structure(z.preprocess(fromFlag, settings.transform(wi
 
 export function checkPackage(path: readonly string[], server: ServerConfig, source: Source): void {
   const { package: given, command, args, cwd } = server
+  for (const key of ['args', 'env'] as const)
+    if (given?.upload === undefined && refersToPackage(server[key]))
+      source.reject(
+        [...path, key],
+        `${packageReference} is the directory of an upload; upload the code, or write a path`,
+      )
   if (given === null || command === null) return
   if (given.upload === undefined) {
     const read = readLauncherCommand(command, args)

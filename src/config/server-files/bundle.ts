@@ -1,5 +1,6 @@
 /** Turns the manifest of an MCP bundle (`.mcpb`, formerly `.dxt`) into the entry that runs in an upload of the bundle. */
 import { z } from 'zod'
+import { packageReference } from '../../model/package.ts'
 import { isObject } from '../../std/is-object.ts'
 import type { Settings, Translation } from './settings.ts'
 
@@ -34,6 +35,8 @@ const manifest = z.object({
 })
 
 const reference = /\$\{([^}]*)\}/g
+/** Stands for the bundle's directory while settings are filled in, which may hold no reference to a variable. */
+const bundleMark = '{bundle}'
 /** A desktop's folders mean nothing on a node, so the user has to name one. */
 const folders = ['HOME', 'DESKTOP', 'DOCUMENTS', 'DOWNLOADS']
 
@@ -46,9 +49,8 @@ export function entryFromManifest(document: unknown, settings: Settings, platfor
   const config = { ...launchOf(server), ...server.mcp_config, ...server.mcp_config.platform_overrides?.[platform] }
   if (config.command === undefined)
     throw settings.invalid('it names neither server.mcp_config.command nor server.entry_point')
-  // The command's working directory is its copy of the bundle.
   const values = new Map([
-    ['__dirname', ['.']],
+    ['__dirname', [bundleMark]],
     ['/', ['/']],
     ['pathSeparator', ['/']],
   ])
@@ -80,7 +82,11 @@ export function entryFromManifest(document: unknown, settings: Settings, platfor
   const env = Object.entries(config.env ?? {})
     .filter(([key, template]) => whole(template)?.length !== 0 && template !== `\${${key}}` && !settings.provides(key))
     .map(([key, template]) => [key, fill(template)] as const)
-  const command = fill(config.command)
+  // The working directory is the copy of the bundle. The program's paths stay relative, so that an upload can be checked for them.
+  const relative = (text: string): string => (text.startsWith(bundleMark) ? `.${text.slice(bundleMark.length)}` : text)
+  const absolute = (text: string): string => text.replaceAll(bundleMark, () => packageReference)
+  const command = relative(fill(config.command))
+  const script = command.startsWith('./') ? -1 : args.findIndex((arg) => !arg.startsWith('-'))
   settings.check()
   const paths = Object.entries(options).flatMap(([key, { type }]) =>
     (type === 'directory' || type === 'file') && values.get(`user_config.${key}`)?.length ? [key] : [],
@@ -88,7 +94,11 @@ export function entryFromManifest(document: unknown, settings: Settings, platfor
   const { platforms = [platform] } = compatibility
   return {
     // Many systems have no program named python.
-    entry: { command: command === 'python' ? 'python3' : command, args, env: Object.fromEntries(env) },
+    entry: {
+      command: command === 'python' ? 'python3' : command,
+      args: args.map((arg, at) => absolute(at === script ? relative(arg) : arg)),
+      env: Object.fromEntries(env.map(([key, value]) => [key, absolute(value)])),
+    },
     notes: [
       `using the manifest of ${name} ${version}`.trim(),
       ...(paths.length > 0

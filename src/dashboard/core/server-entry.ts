@@ -35,6 +35,9 @@ const switched: Codec = {
 const codecs = {
   url: text,
   headers: pairs('Headers', ': '),
+  'tls.cert': text,
+  'tls.key': text,
+  'tls.ca': text,
   command: text,
   args: lines,
   env: pairs('Environment', '='),
@@ -73,7 +76,7 @@ export function fieldsOf(entry: JsonObject): Fields {
 
 /** Whether a field has a meaning, given the others. The form shows only those that do. */
 export function applies(name: FieldName, fields: Fields, isCommand: boolean): boolean {
-  if (name === 'url' || name === 'headers') return !isCommand
+  if (name === 'url' || name === 'headers' || name.startsWith('tls.')) return !isCommand
   if (name === 'placement.replicas' || name === 'isolation') return !isCommand || !fields.volume
   if (!isCommand) return false
   if (name === 'package.upload') return fields.package === 'upload'
@@ -98,6 +101,7 @@ export function entryOf(before: JsonObject, typed: Fields, { isCommand, featureL
     // `volume.home: false` is the default, and older nodes do not know the key.
     entry = withValue(entry, name.split('.'), name === 'volume.home' ? value || undefined : value)
   }
+  if (isObject(entry['tls']) && Object.keys(entry['tls']).length === 0) entry = withValue(entry, ['tls'], undefined)
   const isHome = entry['volume'] && typed['volume.home'] === '' && defaultVolume([entry], featureLevel) !== true
   return isHome ? withValue(entry, ['volume', 'home'], true) : entry
 }

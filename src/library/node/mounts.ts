@@ -88,6 +88,7 @@ export class Mounts {
     const { server, config, warnings } = parseServerEntry(name, entry, {
       env,
       allowEnv: Object.keys(env),
+      mayNameFiles: true,
       orchestration,
     })
     if (registry.own(server.name) !== undefined || registry.entries.get(server.name)?.source === 'api')

@@ -1,7 +1,6 @@
 import { parseServerEntry } from '../../config/server-entry.ts'
 import type { Environment } from '../../config/variables.ts'
 import type { ConfiguredServer } from '../../model/configured-server.ts'
-import { isPersonal } from '../../model/credential-references.ts'
 import type { Naming } from '../../model/naming.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Log } from '../../std/log/log.ts'
@@ -25,10 +24,14 @@ const nodeKeys = [
 
 /** Reads an `mcpServers` entry that runs without a node. Undefined if it is disabled. */
 export function serverOf(name: string, entry: unknown, env: Environment, log: Log): ConfiguredServer | undefined {
-  const { server, config, written, warnings } = parseServerEntry(name, entry, { env, allowEnv: Object.keys(env) })
+  const { server, config, written, warnings } = parseServerEntry(name, entry, {
+    env,
+    allowEnv: Object.keys(env),
+    mayNameFiles: true,
+  })
   if (config.disabled) return undefined
   const key = nodeKeys.find((each) => Boolean(written[each]))
-  if (key !== undefined || isPersonal(server) || /\$\{credential:/.test(JSON.stringify(written))) {
+  if (key !== undefined || server.credentials !== undefined || /\$\{credential:/.test(JSON.stringify(written))) {
     const subject = key === undefined ? 'a stored credential' : `"${key}"`
     throw new OperatingError('bad-request', `server "${name}": ${subject} needs a node; remove it, or use createNode`)
   }

@@ -8,19 +8,18 @@
  */
 import { connect, isIP, type LookupFunction, type Socket } from 'node:net'
 import { connect as connectTls, type ConnectionOptions } from 'node:tls'
+import { openFiles, tooManyFiles } from '../../std/open-files.ts'
 import { clientError } from './client-error.ts'
 import { DirectConnection, type ConnectionOwner, type UnsentRequest } from './direct-connection.ts'
 import { requestHead } from './request-head.ts'
 import type { OutgoingRequest, ResponseHandler, Sender } from './sender.ts'
-import { trusting } from './trust.ts'
+import { presenting, type ClientTls } from './trust.ts'
 
-export type DirectPoolOptions = {
+export type DirectPoolOptions = ClientTls & {
   readonly origin: string
   /** The `Host` header of the requests, if it is not the origin's. The certificate must be valid for it. */
   readonly host: string | undefined
   readonly lookup: LookupFunction
-  /** PEM certificates to trust instead of the default authorities. */
-  readonly ca?: string | undefined
   /** Includes the lookup and the TLS handshake. */
   readonly connectTimeoutMs: number
 }
@@ -100,6 +99,7 @@ export class DirectPool implements Sender, ConnectionOwner {
   #open(request: UnsentRequest): void {
     let connection: DirectConnection
     try {
+      if (!openFiles().take('work')) throw tooManyFiles()
       connection = new DirectConnection(this.#connect(), this)
     } catch (error) {
       return request.handler.onResponseError(null, error as Error)
@@ -129,7 +129,7 @@ export class DirectPool implements Sender, ConnectionOwner {
     const name = withoutPort(this.#options.host || hostname)
     const tls: ConnectionOptions = {
       ...options,
-      ...trusting(this.#options.ca),
+      ...presenting(this.#options),
       port: Number(port || 443),
       ALPNProtocols: ['http/1.1'],
     }

@@ -2,18 +2,29 @@ import type { LookupFunction } from 'node:net'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { AddressGuard } from '../../std/address-guard.ts'
 import { openPool } from './http-pool.ts'
-import { trusting } from './trust.ts'
+import { presenting, type ClientTls } from './trust.ts'
 
 /** Sends one small request on a connection of its own. It follows no redirect, and fails with `connection-failed`. */
 export async function fetchOnce(url: string | URL, request: SingleRequest): Promise<Response> {
   const { origin, pathname, search } = new URL(url)
-  const { purpose, body, headers, skipsBody, timeoutMs, signal, guard, direct, bytesMax = responseBytesMax } = request
+  const {
+    purpose,
+    body,
+    headers,
+    skipsBody,
+    timeoutMs,
+    signal,
+    guard,
+    direct,
+    tls,
+    bytesMax = responseBytesMax,
+  } = request
   const { lookup = guard?.lookup } = request
   guard?.check(origin)
   const options = {
     maxResponseSize: bytesMax,
     ...(request.isUnverified && { connect: { rejectUnauthorized: false } }),
-    ...((lookup ?? direct) && { connect: { ...(lookup && { lookup }), ...trusting(direct?.ca) } }),
+    ...((lookup ?? direct ?? tls) && { connect: { ...(lookup && { lookup }), ...presenting(direct ?? tls) } }),
   }
   const pool = openPool(origin, options, direct ? {} : process.env, lookup)
   const abort = (): void => void pool.destroy()
@@ -36,7 +47,10 @@ export async function fetchOnce(url: string | URL, request: SingleRequest): Prom
   } catch (error) {
     // Network error messages quote addresses, which may hold credentials.
     const cause = timeout.aborted ? 'timeout' : ((error as NodeJS.ErrnoException).code ?? 'invalid response')
-    throw new OperatingError('connection-failed', `the ${purpose} request to ${origin} failed (${cause})`)
+    throw new OperatingError(
+      'connection-failed',
+      `the ${purpose} request to ${origin} failed (${request.explain?.(error as Error) ?? cause})`,
+    )
   } finally {
     for (const each of [timeout, signal]) each?.removeEventListener('abort', abort)
     await pool.destroy()
@@ -59,6 +73,9 @@ export type SingleRequest = {
   readonly guard?: AddressGuard | undefined
   /** For a service of the node's own platform: uses no proxy, and trusts only this authority. */
   readonly direct?: { readonly ca: string }
+  readonly tls?: ClientTls | undefined
+  /** Describes a failure that the caller knows better than its code does. */
+  readonly explain?: (error: Error) => string | undefined
   /** Accepts any certificate. Only for a request without a secret, whose response the caller verifies itself. */
   readonly isUnverified?: true
 }

@@ -6,17 +6,19 @@
  * and queues its own requests. A server that never responds therefore delays no other.
  *
  * Users share a pool only if they would open identical connections. In particular, a user with an address guard never gets a
- * connection that was opened without that guard.
+ * connection that was opened without that guard, and nobody gets one that was opened with another's client certificate.
  */
 import type { IncomingHttpHeaders } from 'node:http'
 import type { LookupFunction } from 'node:net'
 import { ChurningMap } from '../../std/churning-map.ts'
+import { sha256Hex } from '../../std/hash.ts'
 import { sharedLookup } from '../../std/shared-lookup.ts'
 import { clientError } from './client-error.ts'
 import { DirectPool } from './direct-pool.ts'
 import { openPool } from './http-pool.ts'
 import { proxyFor } from './proxy-settings.ts'
 import type { Controller, OutgoingRequest, ResponseHandler, Sender } from './sender.ts'
+import { presenting, type ClientTls } from './trust.ts'
 
 /** Everything that decides how a connection is opened, apart from the proxy settings. */
 export type PoolKey = {
@@ -26,6 +28,7 @@ export type PoolKey = {
   /** A DNS lookup that may refuse a host, also behind a proxy. */
   readonly guard: LookupFunction | undefined
   readonly connectTimeoutMs: number
+  readonly tls?: ClientTls | undefined
 }
 
 export class PoolShare implements Sender {
@@ -58,6 +61,10 @@ export class PoolShare implements Sender {
     this.#waiting.clear()
     for (const request of requests) request.abort(clientError('client closed'))
     await this.#pool.leave()
+  }
+
+  get isIdle(): boolean {
+    return this.#running.size + this.#waiting.size === 0
   }
 
   #start(request: SharedRequest): void {
@@ -140,16 +147,20 @@ type Pool = { readonly sender: Sender; shares: number; leave(): Promise<void> }
 /** By lookup function, and then by the rest of the key. */
 const pools = new WeakMap<LookupFunction, Map<string, Pool>>()
 
-function joinPool({ origin, host, guard, connectTimeoutMs }: PoolKey): Pool {
+function joinPool({ origin, host, guard, connectTimeoutMs, tls }: PoolKey): Pool {
   const lookup = guard ?? sharedLookup
   const named = pools.get(lookup) ?? new Map<string, Pool>()
   const proxy = proxyFor(origin, process.env)
-  const name = JSON.stringify([origin, host, connectTimeoutMs, proxy])
-  const options = { connect: { timeout: connectTimeoutMs, lookup }, headersTimeout: 0, bodyTimeout: 0 }
+  const name = JSON.stringify([origin, host, connectTimeoutMs, proxy, tls && sha256Hex(JSON.stringify(tls))])
+  const options = {
+    connect: { timeout: connectTimeoutMs, lookup, ...presenting(tls) },
+    headersTimeout: 0,
+    bodyTimeout: 0,
+  }
   const pool: Pool = named.get(name) ?? {
     sender:
       proxy === null
-        ? new DirectPool({ origin, host, lookup, connectTimeoutMs })
+        ? new DirectPool({ origin, host, lookup, connectTimeoutMs, ...tls })
         : openPool(origin, options, process.env, guard),
     shares: 0,
     async leave() {

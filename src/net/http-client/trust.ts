@@ -5,6 +5,18 @@ export function trusting(ca: string | undefined): { ca?: string; allowPartialTru
   return ca === undefined ? {} : { ca, allowPartialTrustChain: true }
 }
 
+/** PEM texts: a client certificate with its key, and the authorities to trust instead of the default ones. */
+export type ClientTls = Readonly<Partial<Record<'cert' | 'key' | 'ca', string | undefined>>>
+
+export function presenting({ cert, key, ca }: ClientTls = {}): ReturnType<typeof trusting> & {
+  cert?: string
+  key?: string
+} {
+  return { ...trusting(ca), ...(cert !== undefined && key !== undefined && { cert, key }) }
+}
+
+export const isUntrusted = (code: string): boolean => /SELF_SIGNED|^UNABLE_TO_|CERT_SIGNATURE/.test(code)
+
 /** Advice for a connection that failed in the TLS handshake. */
 export function tlsHint(
   { code = '' }: Partial<NodeJS.ErrnoException>,
@@ -13,7 +25,7 @@ export function tlsHint(
   if (code === 'ERR_TLS_CERT_ALTNAME_INVALID') return 'use a host name that its certificate lists'
   if (code === 'CERT_HAS_EXPIRED') return expiryHint(ca ?? '')
   if (/WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG/.test(code)) return 'it does not serve TLS, so use an http:// URL'
-  if (/SELF_SIGNED|^UNABLE_TO_|CERT_SIGNATURE/.test(code))
+  if (isUntrusted(code))
     return trustHint ?? 'to trust a private CA, set QUORATE_CA_FILE to its certificate (in the library, pass "ca")'
   return undefined
 }

@@ -1,6 +1,7 @@
 import { accessSync, constants, existsSync, statSync } from 'node:fs'
 import path from 'node:path'
 import { describeError } from '../../model/operating-error.ts'
+import { openFiles } from '../../std/open-files.ts'
 import { SandboxRefusal } from '../sandbox/host.ts'
 import { findOnPath } from '../sandbox/support.ts'
 
@@ -60,6 +61,7 @@ function commandProblem(code: string, { command, cwd, env }: Spawned): string | 
   // A whole command line pasted into `command` may contain secrets after the first word.
   const shown = command.replace(/\s.*/s, ' ...')
   const subject = `command ${JSON.stringify(shown)}`
+  if (code === 'EMFILE') return `the node is short of file descriptors; ${openFiles().advice}`
   if (code === 'EACCES') return `${subject} is not an executable file`
   if (code !== 'ENOENT' && code !== 'ENOTDIR') return null
   const isPath = command.includes('/')

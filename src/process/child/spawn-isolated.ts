@@ -2,6 +2,7 @@ import { spawn, type ChildProcess, type SpawnOptions } from 'node:child_process'
 import * as fs from 'node:fs'
 import path from 'node:path'
 import type { Environment } from '../../net/http-client/proxy-settings.ts'
+import { openFiles, tooManyFiles } from '../../std/open-files.ts'
 
 /**
  * Starts a command in its own process group, with none of this process's open files.
@@ -11,6 +12,8 @@ import type { Environment } from '../../net/http-client/proxy-settings.ts'
  * shell never interprets the command or its arguments. On macOS, libuv closes the descriptors itself.
  */
 export function spawnIsolated(command: string, args: readonly string[], options: IsolatedOptions): ChildProcess {
+  // Each pipe has two ends until the child runs.
+  if (!openFiles().take('work', 2 * options.stdio.filter((each) => each === 'pipe').length)) throw tooManyFiles()
   const direct: SpawnOptions = { ...options, stdio: [...options.stdio], detached: true }
   // A direct spawn of a command that cannot run fails with the system's error code, which the shell would hide.
   if (process.platform !== 'linux' || !canExecute(command, options)) return spawn(command, args, direct)

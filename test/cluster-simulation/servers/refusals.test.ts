@@ -45,6 +45,15 @@ const withServer = (entry, test) =>
     await test({ cluster, call, rolledOut, show: () => cluster.admin('GET /servers/web') })
   })
 
+it('says that no call has failed for a refused host, and offers to deny it first', () =>
+  withServer({}, async ({ cluster, call, show, rolledOut }) => {
+    await call('report')
+    const message = expect.stringMatching(/no call has failed.*--deny metrics.example.*allow web metrics.example/)
+    expect(await show()).toMatchObject({ health: 'healthy', refusals: [{ isHarmless: true, message }] })
+    await cluster.admin('POST /servers/web/allow', { denyHosts: ['metrics.example'] })
+    expect((await rolledOut(2)).definition.sandbox).toEqual({ denyHosts: ['metrics.example'] })
+  }))
+
 it('names a refused host to the caller and in the status, until an operator allows it', () =>
   withServer({}, async ({ cluster, call, show, rolledOut }) => {
     for (const tool of ['api', 'content', 'rpc', 'opaque'])

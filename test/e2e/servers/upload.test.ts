@@ -59,13 +59,19 @@ describe('an uploaded server', () => {
   it('comes from a signed bundle, once its settings are given', async () => {
     const manifest = {
       name: 'bundled',
-      server: { mcp_config: { command: process.execPath, args: ['${__dirname}/main.mjs', '${user_config.word}'] } },
+      server: {
+        mcp_config: {
+          command: process.execPath,
+          args: ['--import=file://${__dirname}/hook.mjs', '${__dirname}/main.mjs', '${user_config.word}'],
+        },
+      },
       user_config: { word: { required: true } },
     }
     const code = main('WORD').replace('"WORD"', 'process.argv[2]')
     const files = {
       'manifest.json': JSON.stringify(manifest),
       'main.mjs': code,
+      'hook.mjs': '',
       'node_modules/raw/server.mjs': library,
     }
     const file = path.join(directoryWith({}), 'bundled.mcpb')

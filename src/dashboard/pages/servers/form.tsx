@@ -105,6 +105,14 @@ export function ServerFields({ form, isNew }: { form: ServerForm; isNew: boolean
           field('url', { label: 'URL', isRequired: true, placeholder: 'https://mcp.example.org/mcp' })}
         {field('headers', { label: 'Headers', isList: true, hint: 'One per line, as Name: value.' })}
         <Columns>{[replicas, isolation]}</Columns>
+        <details>
+          <summary>Certificates</summary>
+          <Columns>
+            {field('tls.cert', { label: 'Client certificate', hint: credentialHint })}
+            {field('tls.key', { label: 'Private key', hint: credentialHint })}
+            {field('tls.ca', { label: 'Private CA', hint: credentialHint })}
+          </Columns>
+        </details>
       </>
     )
   return (
@@ -174,6 +182,7 @@ export function ServerFields({ form, isNew }: { form: ServerForm; isNew: boolean
   )
 }
 
+const credentialHint = 'The name of a stored credential with the PEM text.'
 const pathsHint = 'One per line, within registry.allowPaths.'
 
 const Columns = ({ children }: { children: ComponentChildren }): VNode => <div class="columns">{children}</div>

@@ -1,4 +1,4 @@
-/** What a server's sandbox has refused, and the button that allows it. */
+/** What a server's sandbox has refused, and the buttons that allow or deny it. */
 import type { VNode } from 'preact'
 import type { Server } from '../../client/operations.ts'
 import { ActionButton } from '../../components/forms.tsx'
@@ -18,6 +18,26 @@ export function RefusalNotice({ server: { name, refusals } }: { server: Server }
   // The list may change while the dialog is open, so each box carries its own target.
   const chosen = (values: object, kind: Refusal['kind']): string[] =>
     Object.keys(values).flatMap((key) => (key.startsWith(`${kind} `) ? [key.slice(kind.length + 1)] : []))
+  const harmless = allowable.filter((each) => each.isHarmless)
+  const isHarmless = refusals.every((each) => each.isHarmless)
+  const deny = harmless.length > 0 && (
+    <ActionButton
+      operation="server.allow"
+      input={(values) => ({ name, denyHosts: chosen(values, 'host') })}
+      label="Deny"
+      subject={`for ${name}`}
+      variant={isHarmless ? 'primary' : undefined}
+      done="Denied"
+    >
+      <ManagedNotice kind="server" name={name} />
+      <p>The sandbox goes on refusing these hosts, and no longer reports them. The server restarts as a new version.</p>
+      {harmless.map(({ host }) => (
+        <label class="row" key={host}>
+          <input type="checkbox" name={`host ${host}`} defaultChecked /> {host}
+        </label>
+      ))}
+    </ActionButton>
+  )
   const button = allowable.length > 0 && (
     <ActionButton
       operation="server.allow"
@@ -29,7 +49,7 @@ export function RefusalNotice({ server: { name, refusals } }: { server: Server }
       })}
       label="Allow"
       subject={`for ${name}`}
-      variant="primary"
+      variant={isHarmless ? undefined : 'primary'}
       done="Allowed"
     >
       <ManagedNotice kind="server" name={name} />
@@ -38,14 +58,22 @@ export function RefusalNotice({ server: { name, refusals } }: { server: Server }
         const key = `${each.kind} ${each.host ?? each.path}`
         return (
           <label class="row" key={key}>
-            <input type="checkbox" name={key} defaultChecked={each.failedCalls > 0 || !hasFailures} /> {labelOf(each)}
+            <input
+              type="checkbox"
+              name={key}
+              defaultChecked={each.failedCalls > 0 || (!hasFailures && !each.isHarmless)}
+            />{' '}
+            {labelOf(each)}
           </label>
         )
       })}
     </ActionButton>
   )
   return (
-    <Notice tone="warn" actions={button}>
+    <Notice
+      tone={isHarmless ? 'idle' : 'warn'}
+      actions={(deny || button) && (isHarmless ? [deny, button] : [button, deny])}
+    >
       {refusals.map(({ message, count, failedCalls }) => (
         <div key={message}>
           {message.replace(/^./, (first) => first.toUpperCase())}{' '}

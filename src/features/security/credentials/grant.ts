@@ -3,6 +3,7 @@ import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { withCredentialValues } from '../../../model/credential-references.ts'
 import type { OAuthSettings } from '../../../model/oauth-settings.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import type { TlsSettings } from '../../../model/server-tls.ts'
 import type { Sealer } from '../../../state/sealer.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import type { IssuerMetadata } from './discovery.ts'
@@ -13,6 +14,7 @@ export type Target = {
   readonly key: string
   readonly urls: readonly string[]
   readonly oauth: Partial<OAuthSettings>
+  readonly tls?: TlsSettings | undefined
   /** The server was registered through the API, so the registry guards apply. */
   readonly isRegistered: boolean
   /** Set if the tokens are one principal's. */
@@ -58,9 +60,11 @@ export function targetOf(server: ConfiguredServer, isRegistered: boolean): Targe
       audience,
       scopes,
       ...(resource === null ? [] : [resource]),
+      // Another CA could vouch for another server. This is the credential's name, so a renewal keeps the tokens.
+      ...(isRegistered && server.link.kind === 'http' && server.link.tls?.ca ? [{ ca: server.link.tls.ca }] : []),
     ]),
   )
-  return { name, key: `${name}/${isRegistered ? 'api' : 'file'}/${binding}`, urls, oauth, isRegistered }
+  return { name, key: `${name}/${isRegistered ? 'api' : 'file'}/${binding}`, urls, oauth, tls: link.tls, isRegistered }
 }
 
 /** No server's name starts with `~`, so the keys of all accounts are one range. */

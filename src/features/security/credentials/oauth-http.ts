@@ -1,4 +1,3 @@
-import { fetchOnce } from '../../../net/http-client/fetch-once.ts'
 import { redirectsMax } from '../../../mcp/upstream/http/http-redirect.ts'
 import { isLoopbackHost } from '../../../model/addresses.ts'
 import { issuerUrlKeys } from '../../../model/oauth-settings.ts'
@@ -7,6 +6,7 @@ import { sharedLookup } from '../../../std/shared-lookup.ts'
 import { guardViolation, hostOf, type Guards } from '../../servers/registry/core/guards.ts'
 import { guardedLookup } from '../../servers/registry/guarded-lookup.ts'
 import type { Target } from './grant.ts'
+import { fetchFor } from './target-fetch.ts'
 
 /** Sends the OAuth requests of one server. The server chooses most of their URLs, so each one is checked. */
 export class OAuthHttp {
@@ -58,7 +58,7 @@ export class OAuthHttp {
 
   #send(url: URL, { body, headers, skipsBody }: OAuthRequest): Promise<Response> {
     const limits = { timeoutMs: requestTimeoutMs, signal: this.#stopped, lookup: guardedLookup(sharedLookup) }
-    return fetchOnce(url, { purpose: 'OAuth', body, headers, skipsBody, ...limits })
+    return fetchFor(this.target, url, { purpose: 'OAuth', body, headers, skipsBody, ...limits })
   }
 }
 

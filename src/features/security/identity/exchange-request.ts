@@ -12,6 +12,7 @@ import { issuerMetadata, type IssuerMetadata } from '../credentials/discovery.ts
 import type { Target } from '../credentials/grant.ts'
 import { readResponse } from '../credentials/issuer-response.ts'
 import { authenticationOf } from '../credentials/issuer.ts'
+import { fetchFor } from '../credentials/target-fetch.ts'
 import type { Exchanged } from './exchanged-tokens.ts'
 
 export type Exchange = {
@@ -50,7 +51,8 @@ export async function requestExchange(exchange: Exchange): Promise<Exchanged> {
   }
   const request = { purpose: 'OAuth', timeoutMs, signal, guard, body, headers: Object.fromEntries(headers) }
   const { access_token: token, expires_in: seconds = defaultLifeSeconds } = await readResponse(
-    await fetchOnce(metadata.token_endpoint, request),
+    // The cluster's own issuer is not the server's to vouch for.
+    await (tokenUrl ? fetchFor(target, new URL(tokenUrl), request) : fetchOnce(metadata.token_endpoint, request)),
     issued,
     { action: 'token exchange', secrets: [subjectToken, clientSecret] },
   )

@@ -103,7 +103,8 @@ export class ServerExposure {
     if (server === undefined) return registry.entries.has(name)
     const { link, endpoints, credentials, forwardHeaders } = server
     if (credentials !== undefined || forwardedNames(forwardHeaders).some(isSecretName)) return true
-    if (link.kind === 'http') return link.oauth !== undefined || linkSecrets({ ...link, endpoints }).length > 0
+    if (link.kind === 'http')
+      return link.oauth !== undefined || Boolean(link.tls?.keyFile) || linkSecrets({ ...link, endpoints }).length > 0
     return link.kind === 'stdio' && writtenSecrets(link).length > 0
   }
 

@@ -1,8 +1,10 @@
 /** Reads a server's file for a caller that cannot. The readers are loaded on first use. */
+import { levelOf } from '../../../model/feature-level.ts'
+import { withRelativePackagePaths } from '../../../model/package.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { serverRead } from './operations.ts'
 
-export function handleServerFiles(operations: OperationRegistry): void {
+export function handleServerFiles(operations: OperationRegistry, featureLevel: () => number): void {
   operations.register(serverRead, async ({ file = 'the text', upload, inputs = {}, ...given }) => {
     const { readServerFile } = await import('../../../config/server-files/read.ts')
     const { name, entry, settings, notes, warnings } = readServerFile({
@@ -14,7 +16,8 @@ export function handleServerFiles(operations: OperationRegistry): void {
       provided: [],
       platform: process.platform,
     })
-    const whole = entry && { ...entry, ...(upload !== undefined && { package: { upload } }) }
+    const known = entry && featureLevel() < levelOf.packageVariable ? withRelativePackagePaths(entry) : entry
+    const whole = known && { ...known, ...(upload !== undefined && { package: { upload } }) }
     return { name, entry: whole, settings: [...settings], notes: [...notes], warnings: [...warnings] }
   })
 }

@@ -51,6 +51,7 @@ const refusal = z.object({
   lastAt: timestamp,
   failedCalls: z.int().describe('The calls that failed with this refusal.'),
   isAllowable: z.boolean().describe('Whether `server allow` ends it.'),
+  isHarmless: z.boolean().describe('A host without which the server works so far, such as one for telemetry.'),
   message: z.string().describe('The cause and the way out.'),
 })
 export type RefusalView = View<typeof refusal>
@@ -271,6 +272,7 @@ export const serverAllow = defineOperation({
   path: '/v1/servers/{name}/allow',
   input: named.extend({
     hosts: allowed('Added to `sandbox.allowHosts`.'),
+    denyHosts: allowed('Added to `sandbox.denyHosts`, so that they are refused without a report.'),
     read: allowed('Added to `sandbox.read`.'),
     write: allowed('Added to `sandbox.write`.'),
   }),

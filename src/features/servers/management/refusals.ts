@@ -2,7 +2,7 @@
 import { levelOf } from '../../../model/feature-level.ts'
 import { matchesHost, splitHostPattern } from '../../../model/hosts.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
-import { describeRefusal, withoutTarget, type Refusal } from '../../../model/refusal.ts'
+import { describeHarmless, describeRefusal, withoutTarget, type Refusal } from '../../../model/refusal.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import { keyOf, refusalsMax, weightOf, type RecordedRefusal } from '../../../process/sandbox/refusal-record.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
@@ -84,6 +84,14 @@ export class Refusals {
       .slice(0, limit)
       .map((each): RefusalView => {
         const { kind, target, count, lastAt, failedCalls, isAllowable } = each
+        // A host that the entry names is one that the server is meant to reach.
+        const isHarmless =
+          kind === 'host' &&
+          failedCalls === 0 &&
+          view.isServing &&
+          isAllowable &&
+          target !== null &&
+          each.source === undefined
         return {
           kind,
           host: kind === 'host' ? target : null,
@@ -92,7 +100,8 @@ export class Refusals {
           lastAt,
           failedCalls,
           isAllowable: isAllowable && each.isOutOfBounds !== true && target !== null && server.isRegistered,
-          message: describeRefusal(each, server),
+          isHarmless,
+          message: (isHarmless ? describeHarmless : describeRefusal)(each, server),
         }
       })
     const isFailing = shown.some(

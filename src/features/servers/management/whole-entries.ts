@@ -103,7 +103,7 @@ async function compareWithFile({ registry, queries }: WholeEntryParts, { name, e
 /** The entry as `server show` would give it for a file. Null if only a file could hold it, or nothing. */
 function asInFile({ config, env }: Registry, name: string, entry: Entry): Entry | null {
   try {
-    const options = { env, allowEnv: config.registry.allowEnv, orchestration: config.orchestration }
+    const options = { env, allowEnv: config.registry.allowEnv, orchestration: config.orchestration, mayNameFiles: true }
     return maskDefinition(name, parseServerEntry(name, entry, options).config)
   } catch (error) {
     if (error instanceof OperatingError) return null

@@ -6,16 +6,17 @@ import { shellWord } from '../../../std/shell-word.ts'
 type Entry = Readonly<Record<string, unknown>>
 
 const lists = ['allowHosts', 'read', 'write'] as const
-export type Allowances = { readonly [List in (typeof lists)[number]]?: readonly string[] | undefined }
+const growingLists = [...lists, 'denyHosts'] as const
+export type Allowances = { readonly [List in (typeof growingLists)[number]]?: readonly string[] | undefined }
 
-function listOf({ sandbox }: Entry, list: (typeof lists)[number]): string[] {
+function listOf({ sandbox }: Entry, list: keyof Allowances): string[] {
   return isObject(sandbox) ? [sandbox[list] ?? []].flat().map(String) : []
 }
 
 /** The patch that adds to the lists of a stored entry. Null if they have everything. */
 export function allowingPatch(name: string, stored: Entry, wanted: Allowances): Entry | null {
   if (!stored['sandbox']) throw new OperatingError('conflict', `server "${name}" has no sandbox, so nothing is refused`)
-  const grown = lists.flatMap((list) => {
+  const grown = growingLists.flatMap((list) => {
     const current = listOf(stored, list)
     const added = new Set(wanted[list]?.filter((each) => !current.includes(each)))
     return added.size === 0 ? [] : [[list, [...current, ...added]] as const]

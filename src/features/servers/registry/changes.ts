@@ -99,7 +99,8 @@ export class RegistryChanges {
       const current = registry.state.tables.registered.get(this.registered(name).name)
       if (current === undefined) throw notFound(name)
       const patch = allowingPatch(name, openEntry(name, current, registry), wanted)
-      if (patch === null) return { warnings: ['its sandbox allows that already'], rolloutId: null }
+      const verb = wanted.denyHosts?.length ? 'has' : 'allows'
+      if (patch === null) return { warnings: [`its sandbox ${verb} that already`], rolloutId: null }
       checkInput(patch)
       const revision = await this.#patched(name, patch, {})
       // The code stays as it is, also where an update would look for a newer package.

@@ -36,14 +36,14 @@ export class NodeSandboxHost implements SandboxHost {
 
   privatePaths(): string[] {
     const { cluster, tls, node, mcpServers } = this.#options.registry().config
-    const envFiles = Object.values(mcpServers).map(({ envFile }) => envFile)
+    const ofServers = Object.values(mcpServers).flatMap((server) => [server.envFile, server.tls?.keyFile])
     const files = [
       this.#options.configFile,
       cluster.secretFile,
       cluster.tokenFile,
       cluster.serviceAccountDir,
       tls.keyFile,
-      ...envFiles,
+      ...ofServers,
     ]
     return [...files.filter((file) => typeof file === 'string'), ...node.privatePaths]
   }

@@ -1,6 +1,7 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import type { Controller, Sender } from '../../../net/http-client/sender.ts'
 import { ChunkBuffer } from '../../../std/chunk-buffer.ts'
+import { openFiles } from '../../../std/open-files.ts'
 import { TurnBudget } from '../../../std/turn-budget.ts'
 import { firstValue, makeBody, mediaType, textOf, type Body } from './http-body.ts'
 import type { SessionCookies } from './http-cookies.ts'
@@ -29,6 +30,10 @@ export type ExchangeRequest = {
   readonly chargeArrival?: ((cut: () => void) => Arrival) | undefined
   readonly cookies?: SessionCookies
   readonly tokens?: TokenSource | undefined
+  /** What the owner knows about a failure before any response. */
+  readonly explain?: (error: Error, isSent: boolean) => ExchangeEnd | undefined
+  /** The head of a response has arrived. */
+  readonly responded?: () => void
   /** Returns the target of a redirect that is to be followed. */
   readonly follow?: (from: ExchangeTarget, redirect: Redirect) => ExchangeTarget | null
 }
@@ -204,6 +209,8 @@ export class HttpExchange {
 
   #onError(error: Error): void {
     if (this.#refusal !== null) return this.#refuse(this.#refusal)
+    const explained = this.hasHead ? undefined : this.#request.explain?.(error, this.isSent)
+    if (explained !== undefined) return this.#end(explained)
     const proxyStatus = proxyStatusOf(error)
     if (proxyStatus === undefined) this.#end({ kind: this.isSent ? 'broken' : 'not-sent', reason: nameOf(error) })
     else this.#end({ kind: 'not-sent', reason: `the proxy returned HTTP status ${proxyStatus}` })
@@ -232,6 +239,7 @@ export class HttpExchange {
   #onHead(status: number, headers: IncomingHttpHeaders): void {
     if (this.#hasEnded || status < 200) return
     this.#status = status
+    this.#request.responded?.()
     const encoding = headers['content-encoding']
     if (encoding !== undefined)
       this.#decompressor = Decompressor.of(encoding, {
@@ -354,5 +362,6 @@ function proxyStatusOf({ message }: Error): string | undefined {
 /** Uses the error code, because network error messages quote addresses, which may hold credentials. */
 function nameOf(error: Error): string {
   const code = (error as NodeJS.ErrnoException).code
+  if (code === 'EMFILE') return `${code}: on its node, ${openFiles().advice}`
   return typeof code === 'string' ? code : error.name
 }

@@ -8,7 +8,13 @@ import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import type { Random } from '../../../std/random.ts'
 import type { Log } from '../../../std/log/log.ts'
-import { HttpExchange, type ExchangeEvents, type ExchangeTarget, type HttpRefusal } from './http-exchange.ts'
+import {
+  HttpExchange,
+  type ExchangeEnd,
+  type ExchangeEvents,
+  type ExchangeTarget,
+  type HttpRefusal,
+} from './http-exchange.ts'
 import { errorWithoutId } from '../../protocol/server-messages.ts'
 import type { UpstreamLimits } from '../limits.ts'
 import { makeMask } from '../mask.ts'
@@ -17,6 +23,14 @@ import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { FixedDefinition } from '../../../model/server-keys.ts'
 import type { SessionCookies } from './http-cookies.ts'
 import { PoolShare } from '../../../net/http-client/pool-share.ts'
+import {
+  certificateAdvice,
+  handshakeFailure,
+  silentRefusal,
+  type TlsUse,
+} from '../../../net/http-client/handshake-failure.ts'
+import type { Sender } from '../../../net/http-client/sender.ts'
+import { ServerTls } from './server-tls.ts'
 import { StatusProbe } from '../../../net/http-client/status-probe.ts'
 import { differsBySlash, redirectTarget, type Redirect } from './http-redirect.ts'
 import type { TokenSource } from './token-source.ts'
@@ -66,12 +80,18 @@ export class HttpServer {
   readonly #origin: string
   /** By origin. There is a second origin only after a redirect to HTTPS. */
   readonly #pools = { calls: new Map<string, PoolShare>(), streams: new Map<string, PoolShare>() }
+  /** Those of earlier certificates, until their requests have ended. */
+  readonly #retired = new Set<PoolShare>()
+  readonly #tls: ServerTls | undefined
+  /** Whether the server has responded since the certificates were read. */
+  #hasResponded = false
 
   constructor(options: HttpServerOptions) {
     this.#options = options
     this.url = new URL(options.link.url)
     this.#path = `${this.url.pathname}${this.url.search}`
     this.#origin = this.url.origin
+    this.#tls = options.link.tls && new ServerTls(options.link.tls, options)
     this.#forwardsAuthorization = forwardsAuthorization(options.server.forwardHeaders)
     const authorization = basicAuthorization(options.link.url)
     const implied = { 'user-agent': `quorate/${options.version}`, ...(authorization && { authorization }) }
@@ -107,6 +127,8 @@ export class HttpServer {
         chargeArrival: call && transit && ((cut) => transit.arriving(holderOf(call.context), call, cut)),
         // A stored login must neither replace a caller's own credential nor stand in for a missing one.
         tokens: call && this.#forwardsAuthorization ? undefined : this.#options.tokens,
+        explain: this.#explain,
+        responded: this.#responded,
         follow: (from, redirect) => this.#follow(pool, from, redirect),
       },
       events,
@@ -123,7 +145,10 @@ export class HttpServer {
       .join(': ')
     const mask = reason && makeMask(link, process.env, { tokens: () => tokens?.secrets() ?? [] })
     const quoted = mask && ` (${mask(reason).slice(0, reasonLengthMax)})`
-    const message = `server ${server.name} refused with ${describeStatus(status)}${quoted}${this.#advice(status, lacksScope)}`
+    // A reverse proxy may finish the handshake, and refuse the certificate in HTTP.
+    const isOfCertificate = status === 495 || status === 496 || /\b(?:SSL|TLS|client) certificate/i.test(body)
+    const advice = isOfCertificate ? `; ${certificateAdvice(this.#tlsUse)}` : this.#advice(status, lacksScope)
+    const message = `server ${server.name} refused with ${describeStatus(status)}${quoted}${advice}`
     // The server's own error would hide the scopes from the caller.
     const said = isJson && !lacksScope ? errorWithoutId(body) : undefined
     return {
@@ -154,7 +179,34 @@ export class HttpServer {
   }
 
   async close(): Promise<void> {
-    await Promise.all([...this.#pools.calls.values(), ...this.#pools.streams.values()].map((pool) => pool.destroy()))
+    await Promise.all(
+      [...this.#pools.calls.values(), ...this.#pools.streams.values(), ...this.#retired].map((pool) => pool.destroy()),
+    )
+  }
+
+  get #tlsUse(): TlsUse {
+    return { settings: this.#options.link.tls, pem: this.#tls?.pem }
+  }
+
+  readonly #responded = (): void => void (this.#hasResponded = true)
+
+  readonly #explain = (error: Error, isSent: boolean): ExchangeEnd | undefined => {
+    if (error === noCertificates) return { kind: 'not-sent', reason: this.#tls?.problem ?? error.message }
+    const certain = handshakeFailure(error, this.#tlsUse)
+    const reason =
+      certain ?? (this.#hasResponded || this.url.protocol !== 'https:' ? undefined : silentRefusal(error, this.#tlsUse))
+    return reason === undefined ? undefined : { kind: isSent && certain === undefined ? 'broken' : 'not-sent', reason }
+  }
+
+  /** New requests use renewed certificates, and running ones finish on their connections. */
+  #followCertificates(tls: ServerTls): void {
+    for (const pool of this.#retired) if (pool.isIdle && this.#retired.delete(pool)) void pool.destroy()
+    if (!tls.refresh()) return
+    this.#hasResponded = false
+    for (const pools of Object.values(this.#pools)) {
+      for (const pool of pools.values()) this.#retired.add(pool)
+      pools.clear()
+    }
   }
 
   #advice(status: number, lacksScope: boolean): string {
@@ -182,7 +234,9 @@ export class HttpServer {
     return { pool: this.#pool(pool, to.origin), origin: to.origin, path }
   }
 
-  #pool(name: PoolName, origin: string): PoolShare {
+  #pool(name: PoolName, origin: string): Sender {
+    if (this.#tls !== undefined) this.#followCertificates(this.#tls)
+    if (this.#tls !== undefined && this.#tls.pem === undefined) return withoutCertificates
     let pool = this.#pools[name].get(origin)
     if (pool === undefined) {
       const { limits, latest, lookup } = this.#options
@@ -190,7 +244,7 @@ export class HttpServer {
       // Every per-session connection may overlap with one that is closing.
       const requestsMax = name === 'calls' ? calls : (): number => 2 * latest().isolatedMax + sparesMax
       const key = { origin, host: this.#headers['host'], guard: lookup, connectTimeoutMs: limits.connectTimeoutMs }
-      pool = new PoolShare(key, requestsMax)
+      pool = new PoolShare({ ...key, tls: this.#tls?.pem }, requestsMax)
       this.#pools[name].set(origin, pool)
     }
     return pool
@@ -199,6 +253,13 @@ export class HttpServer {
 
 export function describeStatus(status: number): string {
   return `HTTP status ${status}${status < 400 ? ' (redirect not followed; set "url" to the final address)' : ''}`
+}
+
+const noCertificates = new Error('its certificates cannot be read')
+
+const withoutCertificates: Sender = {
+  dispatch: (_, handler) => queueMicrotask(() => handler.onResponseError(null, noCertificates)),
+  destroy: () => Promise.resolve(),
 }
 
 const reasonLengthMax = 1000

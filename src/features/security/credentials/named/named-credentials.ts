@@ -77,8 +77,9 @@ export class NamedCredentials implements RegistryCredentials {
   /** The digest is keyed, because the entry may hold secrets. */
   recipientOf(server: string, written: Entry): string {
     const keys = callerKeys.some((key) => written[key]) ? [...recipientKeys, ...callerKeys] : recipientKeys
-    // An entry without a package keeps the digest that earlier releases gave it.
+    // An entry without a package or `tls` keeps the digest that earlier releases gave it.
     const parts = [...keys, ...(written['package'] ? ['package'] : [])].map((key) => written[key] ?? null)
+    if (written['tls']) parts.push({ tls: written['tls'] })
     const identity = jsonIdentity(parts, () => undefined)
     return this.#ports.sealer.sign(identity, `recipient/${server}`)
   }
@@ -124,7 +125,7 @@ const callerKeys = ['forwardHeaders', 'identityHeaders']
 
 /** Whether the digest of a recipient covers this key of an entry. Stored approvals depend on the list. */
 export function isBoundKey(key: string): boolean {
-  return recipientKeys.includes(key) || callerKeys.includes(key) || key === 'package'
+  return recipientKeys.includes(key) || callerKeys.includes(key) || key === 'package' || key === 'tls'
 }
 
 const registrationGraceMs = 60_000

@@ -5,6 +5,7 @@ import { readRange, realFiles } from '../../../../std/files.ts'
 import { isObject } from '../../../../std/is-object.ts'
 import { quotedPath } from '../../volumes/core/image.ts'
 import type { PackageTree } from '../core/tree.ts'
+import { runtimeWarnings } from './runtimes.ts'
 
 export type Machine = { readonly platform: string; readonly arch: string; readonly abi: string }
 
@@ -43,6 +44,10 @@ export async function reviewUpload(
       (names) =>
         `this node is ${machine.platform}-${machine.arch} with Node.js ABI ${machine.abi}, and cannot load ${names}; install or build on a machine like the nodes, and upload again`,
     ),
+    await runtimeWarnings(
+      await jsonIn(directory, tree, 'manifest.json'),
+      await jsonIn(directory, tree, 'package.json'),
+    ),
   ].flat()
 }
 
@@ -59,12 +64,17 @@ const isEnvFile = (name: string): boolean =>
 const isNativeModule = (name: string): boolean =>
   /\.node$|\.(?:cpython-[\w-]+|abi3)\.so$|\.pyd$/.test(name) && !name.endsWith('/fsevents.node')
 
-async function missingDependencies(directory: string, tree: PackageTree): Promise<string[]> {
-  const entry = tree.entries.get('package.json')
-  if (entry?.kind !== 'file' || entry.bytes > 2 ** 20 || tree.entries.has('.pnp.cjs')) return []
-  const manifest: unknown = await readFile(path.join(directory, 'package.json'), 'utf8')
+async function jsonIn(directory: string, tree: PackageTree, file: string): Promise<unknown> {
+  const entry = tree.entries.get(file)
+  if (entry?.kind !== 'file' || entry.bytes > 2 ** 20) return null
+  return readFile(path.join(directory, file), 'utf8')
     .then(JSON.parse)
     .catch(() => null)
+}
+
+async function missingDependencies(directory: string, tree: PackageTree): Promise<string[]> {
+  if (tree.entries.has('.pnp.cjs')) return []
+  const manifest = await jsonIn(directory, tree, 'package.json')
   const names = isObject(manifest) && isObject(manifest['dependencies']) ? Object.keys(manifest['dependencies']) : []
   return names.filter((name) => !tree.entries.has(tree.resolve(`node_modules/${name}`) ?? '')).map(quotedPath)
 }

@@ -19,14 +19,14 @@ export function redirectedCredentials(stored: Entry, updated: Entry, patch: Entr
 
 type Entry = Readonly<Record<string, unknown>>
 
-/** A Host header can select another server behind the same address. */
+/** A Host header can select another server behind the same address, and a CA can vouch for another. */
 function serverOrigins(entry: Entry): string[] {
   const hosts = Object.entries(section(entry, 'headers')).filter(([name]) => name.toLowerCase() === 'host')
   return [entry['url'], entry['endpoints']]
     .flat()
     .map((endpoint) => (isObject(endpoint) ? endpoint['url'] : endpoint))
     .filter((url) => typeof url === 'string')
-    .map((url) => JSON.stringify([originOf(url), hosts]))
+    .map((url) => JSON.stringify([originOf(url), hosts, section(entry, 'tls')['ca'] ?? null]))
 }
 
 /** Whole URLs count, because the tenants of an issuer often differ only by path. */
