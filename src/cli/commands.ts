@@ -23,6 +23,7 @@ export const commandFiles: readonly (readonly [names: readonly string[], load: (
   [['connect'], async () => (await import('./commands/connect.ts')).addConnect],
   [['login', 'logout'], async () => (await import('./commands/login.ts')).addLogin],
   [['key', 'whoami'], async () => (await import('./commands/key.ts')).addKey],
+  [['person'], async () => (await import('./commands/person.ts')).addPerson],
   [['grant'], async () => (await import('./commands/grant.ts')).addGrant],
   [['credential'], async () => (await import('./commands/credential.ts')).addCredential],
   [['policy'], async () => (await import('./commands/policy.ts')).addPolicy],

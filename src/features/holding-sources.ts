@@ -13,7 +13,13 @@ import { accountHoldings, credentialHoldings } from './security/credentials/hold
 import { processHoldings } from './servers/processes/holdings.ts'
 import { serverHoldings, uploadHoldings } from './servers/registry/holdings.ts'
 import { settingHoldings } from './settings/holdings.ts'
-import { boundRunHoldings, runHoldings, scheduleHoldings, workflowHoldings } from './workflows/holdings.ts'
+import {
+  activeRunHoldings,
+  boundRunHoldings,
+  runHoldings,
+  scheduleHoldings,
+  workflowHoldings,
+} from './workflows/holdings.ts'
 
 /** In the order in which they are shown. */
 export const holdingSources: readonly HoldingSource[] = [
@@ -23,6 +29,7 @@ export const holdingSources: readonly HoldingSource[] = [
   invitationHoldings,
   joinTokenHoldings,
   boundRunHoldings,
+  activeRunHoldings,
   heldCallHoldings,
   approvalHoldings,
   sessionHoldings,
@@ -66,6 +73,11 @@ export const impersonalTables: readonly string[] = [
   'access.flags',
   'access.declarations',
   'access.revoked',
+  // They only take rights away.
+  'access.removals',
+  'access.removedCredentials',
+  'access.uncleared',
+  'access.revisions',
   'policies.declarations',
   'groups.declared',
   'servers.declared',

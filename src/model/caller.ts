@@ -77,12 +77,15 @@ export function credentialKeyOf(caller: Caller | undefined): string | null {
 }
 
 /** Stored accounts and homes depend on this form. `assumedIssuer` stands in for a principal that was stored without its own. */
-export function credentialKey({ id, keyId = '', issuer }: Principal, assumedIssuer = ''): string {
+export function credentialKey({ id, keyId = '', issuer, removals }: Principal, assumedIssuer = ''): string {
   const proof = id.startsWith('jwt:') ? (issuer ?? assumedIssuer) : keyId
-  return `${id.startsWith('key:') ? apiKeyPrefix : 'p'}${sha256Hex(JSON.stringify([id, proof])).slice(0, 32)}`
+  const isKey = id.startsWith('key:')
+  // A readmitted user is another credential, as a new key is, and so starts with nothing.
+  const parts = removals && !isKey ? [id, proof, removals] : [id, proof]
+  return `${isKey ? apiKeyPrefix : 'p'}${sha256Hex(JSON.stringify(parts)).slice(0, 32)}`
 }
 
-/** Whether a key of `callerKeys` is that of an API key. No other credential can be revoked. */
+/** Whether a key of `callerKeys` is that of an API key. */
 export function isOfApiKey(key: string): boolean {
   return key.startsWith(apiKeyPrefix)
 }
@@ -92,7 +95,7 @@ export function credentialIn(key: string): string {
   return key.slice(0, credentialKeyLength)
 }
 
-/** Tells the features that keep something for a caller when its API key is revoked, expires or leaves the files. */
+/** Tells the features that keep something for a caller when it is removed, or its API key is revoked, expires or leaves the files. */
 export type Revocations = {
   /**
    * The listener ends whatever it holds under a key for which `hasEnded` is true. It is called when this node learns that a key

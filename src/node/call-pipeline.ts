@@ -10,7 +10,7 @@ import { keepUsersWithFiles } from '../features/servers/routing/users-with-files
 import { countCalls, drainOperations } from '../features/cluster/drain/stages.ts'
 import type { KeyedCalls } from '../features/clients/idempotency/keyed-calls.ts'
 import { traceAttempts, traceCalls, traceOperations } from '../features/observability/tracing/call-spans.ts'
-import { refreshRoles } from '../features/security/access/current-roles.ts'
+import { refreshRoles, refuseRemoved } from '../features/security/access/current-roles.ts'
 import { authorizeCalls, authorizeOperations } from '../features/security/access/enforcement.ts'
 import { checkOwnership } from '../features/security/access/ownership.ts'
 import type { RateLimiter } from '../features/security/access/rate-limiter.ts'
@@ -142,6 +142,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     // Before admission, so that a call keeps its slot while a stateless client fetches input.
     servers.suspended.suspendForInput,
     servers.admission.admit,
+    // After admission, so that it also stops a call that was queued.
+    refuseRemoved(access.policies),
     // Passes on the outcomes of one event loop turn together, which saves CPU.
     batchOutcomes(),
     // After admission, so that a queued call does not count as writing and delay a checkpoint.

@@ -1,16 +1,19 @@
-/** Wires keys, invitations, and what the features hold for a person. */
+/** Wires people, keys, invitations, and what the features hold for a person. */
 import { holdingSources, unrecordedTables } from '../features/holding-sources.ts'
 import { confirmOnAllNodes } from '../features/security/access/handlers.ts'
 import { handleKeys, type KeyPorts } from '../features/security/access/key-handlers.ts'
 import { Holdings } from '../features/security/holdings/holdings.ts'
 import { handleInvitations } from '../features/security/invitations/handlers.ts'
 import { PeopleDirectory } from '../features/security/people/directory.ts'
+import { handlePeople } from '../features/security/people/handlers.ts'
+import { Removals } from '../features/security/people/removals.ts'
 import { peopleState } from '../features/security/people/state.ts'
+import { runsToUndo } from '../features/workflows/holdings.ts'
 import type { NodeId } from '../model/ids.ts'
 import type { HoldingPorts } from '../state/holding-source.ts'
 import type { NodeBase, Parts } from './parts.ts'
 
-type PeopleParts = Parts<'access' | 'cluster' | 'operations' | 'peers' | 'revocations' | 'sessions'>
+type PeopleParts = Parts<'access' | 'cluster' | 'operations' | 'peers' | 'people' | 'revocations' | 'sessions'>
 
 export function makePeopleDirectory(
   parts: Pick<NodeBase, 'access' | 'cluster' | 'stops' | 'clock' | 'random' | 'log'>,
@@ -32,7 +35,10 @@ export function wirePeople(parts: PeopleParts, chain: () => string | null): Hold
   const { config, access, cluster, operations, peers, clock, random } = parts
   const members = (): NodeId[] => cluster.state.members().map(({ node }) => node)
   const unrecorded = Object.keys(unrecordedTables)
-  const holdings = new Holdings({ sources: holdingSources, unrecorded, ports: holdingPorts(parts), access, operations })
+  const held = holdingPorts(parts)
+  const holdings = new Holdings({ sources: holdingSources, unrecorded, ports: held, access, operations })
+  const removals = new Removals({ policies: access.policies, holdings, runsToUndo: (id) => runsToUndo(held, id) })
+  parts.revocations.onRevoked(() => removals.clearAll())
   parts.revocations.onRevoked(() => holdings.clearLeaks())
   const ports: KeyPorts = {
     access,
@@ -48,6 +54,8 @@ export function wirePeople(parts: PeopleParts, chain: () => string | null): Hold
       .filter((url) => URL.canParse(url))
   }
   handleKeys(operations, ports)
+  const others = (): NodeId[] => members().filter((node) => node !== parts.node)
+  handlePeople(operations, { ...ports, people: parts.people, removals, rpc: peers.rpc, others })
   handleInvitations(operations, { ...ports, publicUrl: config.http.publicUrl, nodeUrls, chain })
   return holdings
 }

@@ -25,7 +25,6 @@ import type { Subject } from '../features/security/rules/core/subject.ts'
 import { createdTask, followTask } from '../features/workflows/driver/tool-tasks.ts'
 import { workflowState } from '../features/workflows/state/module.ts'
 import type { Catalog } from '../mcp/routing/catalog.ts'
-import { credentialIn, isOfApiKey } from '../model/caller.ts'
 import type { RequestContext } from '../model/principal.ts'
 import type { View } from '../operations/operation.ts'
 import type { ModuleHandle } from '../state/module-handle.ts'
@@ -161,7 +160,7 @@ function revocationTest({
     const { grant, principal, workflow } = proof.context ?? {}
     if (grant !== undefined && !grants.has(grant)) return true
     if (workflow === undefined && policy.isLeaked(principal)) return true
-    return isOfApiKey(proof.key) && !policy.activeKeys.has(credentialIn(proof.key))
+    return policy.isRemoved(principal) || policy.hasCredentialEnded(proof.key)
   }
 }
 

@@ -14,9 +14,11 @@ export type HoldingSource = {
   /** The tables that it accounts for, as `MODULE.TABLE`. */
   readonly tables: readonly string[]
   /** After a rotation that ends a leaked secret. A thing that ends needs an `origin`. */
-  readonly onLeak: 'ends' | 'stays'
+  readonly onLeak: 'ends' | 'stays' | 'unlisted'
   /** After the end of the key. What `passes` belongs to the next key of its name. */
   readonly onRevoke: 'ends' | 'passes' | 'stays' | 'unlisted'
+  /** After the removal of the person. A thing that `ends` needs an `end`, or a feature that asks whether its credential has ended. */
+  readonly onRemove: 'ends' | 'pauses' | 'stays' | 'unlisted'
   /** Stands for things that cannot be listed from the replicated state. */
   readonly text?: string
   list?(ports: HoldingPorts, principal: Principal): readonly Held[]

@@ -37,3 +37,18 @@ it('leads from an invitation to a key and the steps for each client, once', asyn
   await button(row(admin, 'in a file'), 'Revoke').click()
   await expectText(admin.getByRole('dialog'), /This deletes.*last admin key/)
 })
+
+it('shows a person, changes their roles and removes them', async () => {
+  const page = await open(`${url}/#/keys`, keyOf('admin'))
+  await act(page, 'Create key', { Name: 'bob', Roles: 'client' })
+  await page.getByLabel('Secret').waitFor()
+  await page.goto(`${url}/#/people`)
+  await expectText(card(page, 'Keys and users'), /key:bob bob active client/)
+  await expectAccessible(page, 'people')
+  await page.getByRole('link', { name: 'key:bob' }).click()
+  await act(page, 'Change roles', { Roles: 'viewer' })
+  await expectText(card(page, 'Person'), /Roles viewer/i)
+  await expectAccessible(page, 'person')
+  await act(page, 'Remove')
+  await expectText(card(page, 'Person'), /by key:admin/)
+})

@@ -21,6 +21,8 @@ export async function startSignInIssuer(rolesOf: (user: string) => string[] = ()
     auth: { jwt: { issuer: url, audience }, login: { clientId: 'quorate', clientSecret } },
     /** The life of the next access tokens. */
     tokenSeconds: 600,
+    /** Further claims of a user's tokens. */
+    claimsOf: (_user: string): object => ({}),
     isDown: false,
     grants: [],
     grantErrors: [],
@@ -44,7 +46,7 @@ export async function startSignInIssuer(rolesOf: (user: string) => string[] = ()
     pkce: { required: () => true },
     rotateRefreshToken: true,
     ttl: { AccessToken: () => issuer.tokenSeconds },
-    extraTokenClaims: (_, token) => ({ roles: rolesOf(token.accountId) }),
+    extraTokenClaims: (_, token) => ({ roles: rolesOf(token.accountId), ...issuer.claimsOf(token.accountId) }),
     features: {
       devInteractions: { enabled: false },
       revocation: { enabled: true },

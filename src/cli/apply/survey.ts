@@ -171,10 +171,13 @@ export class Survey {
     for (const { name, value, text: definition = '', locate } of this.#of('workflow'))
       await this.attempt(locate, async () => {
         const shown = present.has(name) ? await this.#client.call(workflowShow, { name }) : undefined
-        const isSame = shown !== undefined && sameValue(shown.definition, JSON.parse(JSON.stringify(value)))
+        // A schedule whose principal was removed needs a new one.
+        const isOrphaned = shown?.schedule?.isOrphaned === true
+        const isSame =
+          shown !== undefined && !isOrphaned && sameValue(shown.definition, JSON.parse(JSON.stringify(value)))
         const runsAs = isSame ? (shown.schedule?.runsAs ?? null) : principal
         if (value['schedule'] !== undefined) this.schedules.push({ workflow: name, runsAs })
-        if (value['schedule'] !== undefined && shown?.schedule?.paused)
+        if (value['schedule'] !== undefined && shown?.schedule?.paused && !isOrphaned)
           this.#findings.warn(
             `the schedule of workflow ${name} is paused, and apply leaves it so; start it with "quorate workflow resume ${name}"`,
           )

@@ -15,7 +15,7 @@ import { isJson } from '../../std/json-syntax.ts'
 import { argumentText, onward, talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
 import type { ExitCode } from '../exit-codes.ts'
 import { withExamples } from '../help/examples.ts'
-import { printPairs, printJson, printRows, timeText } from '../printers/printers.ts'
+import { nameColumn, printPairs, printJson, printRows, timeText } from '../printers/printers.ts'
 import { say } from '../printers/terminal.ts'
 
 export type Approval = Result<typeof approvalShow.output>
@@ -45,12 +45,18 @@ export function addApproval(program: Command, context: CommandContext): void {
     .action((id: string, options: DecideOptions) => context.run(() => decide(context, 'reject', id, options)))
 }
 
-export async function approvalsWith(client: ApiClient, status: ListOptions['status']): Promise<Approval[]> {
+/** Adds the names of their principals to `names`. */
+export async function approvalsWith(
+  client: ApiClient,
+  status: ListOptions['status'],
+  names: Record<string, string> = {},
+): Promise<Approval[]> {
   const approvals: Approval[] = []
   let after: string | undefined
   do {
     const page = await client.call(approvalList, { status, after })
     approvals.push(...page.approvals)
+    Object.assign(names, page.names)
     after = page.next
   } while (after !== undefined)
   return approvals
@@ -60,7 +66,8 @@ function list(context: CommandContext, options: ListOptions): Promise<ExitCode> 
   const { terminal } = context
   const { status } = options
   return withClient(context, options, async (client) => {
-    const approvals = await approvalsWith(client, status)
+    const names = {}
+    const approvals = await approvalsWith(client, status, names)
     if (options.json === true) return printJson(terminal, { approvals })
     if (approvals.length === 0) return say(terminal, status === 'all' ? 'no approvals' : `no ${status} approvals`)
     printRows(terminal, approvals, [
@@ -71,6 +78,7 @@ function list(context: CommandContext, options: ListOptions): Promise<ExitCode> 
       { title: 'POLICY', text: (row) => row.policy ?? '-' },
       { title: 'SUBJECT', text: (row) => row.tool ?? `workflow ${row.workflow}` },
       { title: 'DETAILS', text: (row) => row.message ?? argumentsText(row), max: 60 },
+      ...nameColumn(names),
     ])
     const unawaited = approvals.filter(({ isCallerWaiting }) => isCallerWaiting === false).map(({ id }) => id)
     if (unawaited.length > 0)
@@ -89,6 +97,7 @@ function show(context: CommandContext, id: string, options: NodeOptions): Promis
       ['id', id],
       ['status', status],
       ['principal', principal],
+      ['name', approval.names?.[principal ?? '']],
       ['caller', callerText(approval)],
       ['tool', tool],
       ...Object.entries(approval.headers ?? {}).map(

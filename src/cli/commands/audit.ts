@@ -5,7 +5,7 @@ import { OperatingError } from '../../model/operating-error.ts'
 import { talksToNode, wholeNumberOption, withClient, type CommandContext, type NodeOptions } from '../command.ts'
 import { parseDuration } from '../../std/duration.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
-import { printJson, printRows, timeText } from '../printers/printers.ts'
+import { nameColumn, printJson, printRows, timeText } from '../printers/printers.ts'
 import { say, warn } from '../printers/terminal.ts'
 
 type VerifyOptions = NodeOptions & { readonly node?: string }
@@ -15,7 +15,7 @@ type ListOptions = VerifyOptions &
 export function addAudit(program: Command, context: CommandContext): void {
   const audit = program.command('audit').description('search and verify the audit log')
   talksToNode(audit.command('list').description('list the records of all nodes, newest first; text filters accept *'))
-    .option('--principal <id>', 'who acted, such as key:ci')
+    .option('--principal <id>', 'who acted, such as key:ci or a name')
     .option('--kind <kind>', 'call, step, change, denial, policy or gap')
     .option('--action <name>', 'MCP method or operation, such as tools/call or key.*')
     .option('--target <name>', 'tool, URI or other object of the action')
@@ -41,22 +41,25 @@ function list(context: CommandContext, options: ListOptions): Promise<ExitCode> 
   return withClient(context, options, async (client) => {
     const records: AuditRecord[] = []
     const unreachable = new Set<string>()
+    let names: Readonly<Record<string, string>> | undefined
     let next: string | undefined
     do {
       const input = { ...query, limit: Math.min(1000, limit - records.length), after: next }
       const page = await client.call(auditList, input, { waitMs: 0 })
       records.push(...page.records)
+      names = page.names ? { ...names, ...page.names } : names
       for (const node of page.unreachable) unreachable.add(node)
       next = page.next
       if (records.length === 0)
         say(terminal, page.enabled ? 'no records match' : 'audit is off; set audit.enabled: true')
     } while (next !== undefined && records.length < limit)
     for (const node of unreachable) warn(terminal, `node ${node} did not answer, so its records are not shown`)
-    if (json === true) return printJson(terminal, { records, unreachable: [...unreachable], next })
+    if (json === true) return printJson(terminal, { records, names, unreachable: [...unreachable], next })
     const fields = ['node', 'seq', 'principal', 'action', 'target', 'outcome'] as const
     printRows(terminal, records, [
       { title: 'TIME', text: ({ time }) => timeText(time) },
       ...fields.map((field) => ({ title: field.toUpperCase(), text: (row: AuditRecord) => String(row[field] ?? '-') })),
+      ...nameColumn(names),
     ])
     if (next !== undefined) say(terminal, 'more records match; raise --limit to see them')
   })

@@ -6,7 +6,15 @@ import type { CallFilter, CallView } from '../../features/observability/calls/op
 import { OperatingError } from '../../model/operating-error.ts'
 import { talksToNode, wholeNumberOption, withClient, type CommandContext, type NodeOptions } from '../command.ts'
 import { withExamples } from '../help/examples.ts'
-import { printJson, printJsonText, printPairs, printRows, timeText, type Column } from '../printers/printers.ts'
+import {
+  nameColumn,
+  printJson,
+  printJsonText,
+  printPairs,
+  printRows,
+  timeText,
+  type Column,
+} from '../printers/printers.ts'
 import { oneLine, say, warn, type Terminal } from '../printers/terminal.ts'
 
 type WatchOptions = NodeOptions & CallFilter
@@ -46,7 +54,7 @@ function filtered(command: Command): Command {
     .option('--server <name>', 'server that was called; accepts *')
     .option('--tool <name>', 'tool, with or without its server prefix; accepts *')
     .addOption(new Option('--outcome <outcome>', '"failed" is all but ok and cancelled').choices(outcomes))
-    .option('--principal <id>', 'who called, such as key:ci; accepts *')
+    .option('--principal <id>', 'who called, such as key:ci or a name; accepts *')
     .option('--node <id>', 'node that received the call')
     .option('--run <id>', 'workflow run that made the call')
     .option('--trace-id <id>', 'trace id')
@@ -78,6 +86,7 @@ async function list(terminal: Terminal, client: ApiClient, options: ListOptions)
   const limit = wholeNumberOption('--limit', limitText, 1)
   const calls: CallView[] = []
   const [unreachable, disabled] = [new Set<string>(), new Set<string>()]
+  let names: Readonly<Record<string, string>> | undefined
   let next: string | undefined
   do {
     const page = await client.call(callList, {
@@ -88,15 +97,17 @@ async function list(terminal: Terminal, client: ApiClient, options: ListOptions)
       after: next,
     })
     calls.push(...page.calls)
+    names = page.names ? { ...names, ...page.names } : names
     for (const node of page.unreachable) unreachable.add(node)
     for (const node of page.disabled) disabled.add(node)
     next = page.next
   } while (next !== undefined && calls.length < limit)
   for (const node of unreachable) warn(terminal, `node ${node} ${gapTexts.unreachable}`)
   for (const node of disabled) warn(terminal, `node ${node} ${gapTexts.disabled}`)
-  if (json === true) return printJson(terminal, { calls, unreachable: [...unreachable], disabled: [...disabled], next })
+  if (json === true)
+    return printJson(terminal, { calls, names, unreachable: [...unreachable], disabled: [...disabled], next })
   if (calls.length === 0) return say(terminal, 'no recent calls match')
-  printRows(terminal, calls, columns)
+  printRows(terminal, calls, [...columns, ...nameColumn(names)])
   if (next !== undefined) say(terminal, 'more calls match; raise --limit to see them')
 }
 
@@ -111,6 +122,7 @@ async function show(terminal: Terminal, client: ApiClient, id: string, { json }:
     ['id', call.id],
     ['time', timeText(call.time)],
     ['principal', call.principal],
+    ['name', call.names?.[call.principal ?? '']],
     ['node', call.node],
     ['server', call.server],
     ['answered by', call.answeredBy],

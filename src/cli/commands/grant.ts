@@ -3,7 +3,7 @@ import type { Command } from 'commander'
 import { grantList, grantRevoke } from '../../features/security/authorization-server/operations.ts'
 import { talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
 import type { ExitCode } from '../exit-codes.ts'
-import { printJson, printRows, timeText } from '../printers/printers.ts'
+import { nameColumn, printJson, printRows, timeText } from '../printers/printers.ts'
 import { say, warn } from '../printers/terminal.ts'
 
 type ListOptions = NodeOptions & { readonly principal?: string }
@@ -24,11 +24,13 @@ function list(context: CommandContext, options: ListOptions): Promise<ExitCode> 
   return withClient(context, options, async (client) => {
     let page = await client.call(grantList, filter)
     const grants = [...page.grants]
+    let { names } = page
     while (page.next !== undefined) {
       page = await client.call(grantList, { ...filter, after: page.next })
       grants.push(...page.grants)
+      names = page.names ? { ...names, ...page.names } : names
     }
-    if (options.json === true) return printJson(terminal, { isEnabled: page.isEnabled, grants })
+    if (options.json === true) return printJson(terminal, { isEnabled: page.isEnabled, grants, names })
     printRows(terminal, grants, [
       { title: 'ID', text: ({ id }) => id },
       { title: 'PRINCIPAL', text: ({ principal }) => principal },
@@ -36,6 +38,7 @@ function list(context: CommandContext, options: ListOptions): Promise<ExitCode> 
       { title: 'REDIRECTS TO', text: ({ redirectsTo }) => redirectsTo },
       { title: 'ENDPOINT', text: ({ endpoint }) => endpoint },
       { title: 'REFRESHED', text: ({ refreshedAt }) => timeText(refreshedAt) },
+      ...nameColumn(names),
     ])
     if (!page.isEnabled)
       say(terminal, 'the cluster neither issues nor accepts tokens of its own; see auth.authorizationServer')

@@ -1,7 +1,14 @@
 /** `quorate key` and `quorate whoami`. */
 import { Option, type Command } from 'commander'
 import type { ApiClient } from '../../api/client/client.ts'
-import { authWhoami, keyCreate, keyHoldings, keyList, keyRevoke } from '../../features/security/access/operations.ts'
+import {
+  authWhoami,
+  keyCreate,
+  keyHoldings,
+  keyList,
+  keyRevoke,
+  keyUpdate,
+} from '../../features/security/access/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Result } from '../../operations/operation.ts'
 import { urlsOf } from '../cluster-address.ts'
@@ -22,11 +29,12 @@ import type { RotateOptions } from './key-rotate.ts'
 
 export type NewKeyOptions = NodeOptions & { readonly fresh?: boolean; readonly takeOver?: boolean }
 type CreateOptions = NewKeyOptions & { readonly role: string[]; readonly expires?: string }
+type UpdateOptions = NodeOptions & { readonly role: string[]; readonly force?: boolean }
 type RevokeOptions = NodeOptions & { readonly force?: boolean; readonly yes?: boolean }
 type Holdings = Result<typeof keyHoldings.output>
 
 export function addKey(program: Command, context: CommandContext): void {
-  const key = program.command('key').description('create, list, rotate and revoke API keys')
+  const key = program.command('key').description('create, list, update, rotate and revoke API keys')
   withTakeOver(talksToNode(key.command('create <name>').description('create an API key (shown only once)')))
     .addOption(roleOption().makeOptionMandatory())
     .option('--expires <duration>', 'key lifetime, such as 12h or 90d (default: unlimited)')
@@ -34,6 +42,10 @@ export function addKey(program: Command, context: CommandContext): void {
   talksToNode(key.command('list').description('list API keys')).action((options: NodeOptions) =>
     context.run(() => list(context, options)),
   )
+  talksToNode(key.command('update <name>').description("replace an API key's roles, and keep everything else"))
+    .addOption(roleOption().makeOptionMandatory())
+    .option('--force', 'change it even if no admin key remains')
+    .action((name: string, options: UpdateOptions) => context.run(() => update(context, name, options)))
   talksToNode(key.command('rotate [name]').description('give an API key a new secret (default: your own key)'))
     .option('--overlap <duration>', 'how long the old secret still works, such as 1h (default: it ends at once)')
     .option('--end-grants', 'the key has leaked: end what it has left pending, and list what stays')
@@ -145,6 +157,16 @@ function list(context: CommandContext, options: NodeOptions): Promise<ExitCode> 
   })
 }
 
+function update(context: CommandContext, name: string, options: UpdateOptions): Promise<ExitCode> {
+  const { terminal } = context
+  return withClient(context, options, async (client) => {
+    const updated = await client.call(keyUpdate, { name, roles: options.role, force: options.force })
+    if (options.json === true) return printJson(terminal, updated)
+    say(terminal, `the roles of key ${name} are now ${updated.roles.join(', ')}`)
+    warnOfUnconfirmed(terminal, updated.unconfirmed, 'old roles')
+  })
+}
+
 function revoke(context: CommandContext, name: string, options: RevokeOptions): Promise<ExitCode> {
   const { terminal } = context
   const { force, yes } = options
@@ -182,6 +204,7 @@ function whoami(context: CommandContext, options: NodeOptions): Promise<ExitCode
     const lists = ['roles', 'tools', 'resources', 'prompts', 'operations'] as const
     printPairs(context.terminal, [
       ['principal', principal ?? 'anonymous (authentication is off)'],
+      ...Object.values(self.names ?? {}).map((name) => ['name', name] as const),
       ...lists.map((name) => [name, self[name].join(', ') || '-'] as const),
       ...Object.entries(held).filter(([, text]) => text !== ''),
       ['rate limit', rateLimit === null ? '-' : `${rateLimit.requests} requests per ${rateLimit.perMs} ms`],

@@ -72,10 +72,15 @@ token list
 token revoke TOKEN_ID
 key create ada --role operator --expires 30d
 key list
+key update ada --role viewer
 key rotate # Your own
 key rotate ci --overlap 1h
 key revoke ada
 key print
+person list
+person show ada
+person remove ada@example.org
+person readmit jwt:7f3c9a1e
 grant list --principal key:ada
 grant revoke 5f1c0a7e9b3d4c2a8e6f7b10
 whoami

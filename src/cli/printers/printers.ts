@@ -49,6 +49,14 @@ export function printPairs(terminal: Terminal, pairs: readonly (readonly [string
   }
 }
 
+type Names = Readonly<Record<string, string>> | undefined
+
+/** The column of users' names, if there are any. It goes last, so that the columns of a pipe keep their places. */
+export function nameColumn(names: Names = {}): Column<{ readonly principal: string | null }>[] {
+  const text = ({ principal }: { readonly principal: string | null }): string => names[principal ?? ''] ?? '-'
+  return Object.keys(names).length === 0 ? [] : [{ title: 'NAME', text }]
+}
+
 /** Formats a wall time in ms as a log-style timestamp. */
 export function timeText(ms: unknown): string {
   return typeof ms === 'number' && Math.abs(ms) < 8.64e15 ? new Date(ms).toISOString() : '-'

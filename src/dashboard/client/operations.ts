@@ -22,6 +22,7 @@ import type * as monitoring from '../../features/observability/status/operations
 import type { Result } from '../../operations/operation.ts'
 import type * as logins from '../../features/security/credentials/operations.ts'
 import type * as grants from '../../features/security/authorization-server/operations.ts'
+import type * as people from '../../features/security/people/operations.ts'
 import type * as personal from '../../features/security/credentials/personal/operations.ts'
 import type * as placement from '../../features/servers/placement/operations.ts'
 import type * as policies from '../../features/security/policies/operations.ts'
@@ -98,6 +99,7 @@ export const operations = {
   'key.list': route<typeof access.keyList>('GET', '/v1/keys'),
   'key.revoke': route<typeof access.keyRevoke>('DELETE', '/v1/keys/{name}'),
   'key.rotate': route<typeof access.keyRotate>('POST', '/v1/keys/{name}/rotate'),
+  'key.update': route<typeof access.keyUpdate>('PATCH', '/v1/keys/{name}'),
   'kv.delete': route<typeof kv.kvDelete>('DELETE', '/v1/kv/{key}', { ifMatch: 'ifRevision' }),
   'kv.list': route<typeof kv.kvList>('GET', '/v1/kv'),
   'kv.put': route<typeof kv.kvPut>('PUT', '/v1/kv/{key}', { text: 'value', ifMatch: 'ifRevision' }),
@@ -112,6 +114,10 @@ export const operations = {
   'node.logs': route<typeof logs.nodeLogs>('GET', '/v1/nodes/{id}/logs'),
   'node.undrain': route<typeof membership.nodeUndrain>('DELETE', '/v1/nodes/{id}/drain'),
   'managed.list': route<typeof managed.managedList>('GET', '/v1/managed'),
+  'person.list': route<typeof people.personList>('GET', '/v1/people'),
+  'person.readmit': route<typeof people.personReadmit>('POST', '/v1/people/{id}/readmit'),
+  'person.remove': route<typeof people.personRemove>('DELETE', '/v1/people/{id}'),
+  'person.show': route<typeof people.personShow>('GET', '/v1/people/{id}'),
   'policy.list': route<typeof policies.policyList>('GET', '/v1/policies'),
   'prompt.get': route<typeof resources.promptGet>('POST', '/v1/prompts/{name}/get'),
   'prompt.list': route<typeof tools.promptList>('GET', '/v1/prompts'),

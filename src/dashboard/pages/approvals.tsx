@@ -5,6 +5,7 @@ import { useQuery } from '../client/query.ts'
 import { link, route, setFilter } from '../client/router.ts'
 import { ActionButton, Field, Segments, type FormValues } from '../components/forms.tsx'
 import { Card, Code, Facts, Page } from '../components/layout.tsx'
+import { Principal } from '../components/principal.tsx'
 import { Badge, Empty, Loaded, Notice, type Tone } from '../components/status.tsx'
 import { actionsColumn, CursorPager, Table } from '../components/table.tsx'
 import { formatTime } from '../core/format.ts'
@@ -76,7 +77,7 @@ export function ApprovalsPage(): VNode {
     <Page title="Approvals" summary="Held calls and workflow steps that wait for a decision.">
       <Card title="Inbox" actions={filter}>
         <Loaded query={query}>
-          {({ approvals, next }) => (
+          {({ approvals, names, next }) => (
             <>
               <Table
                 rows={approvals}
@@ -94,7 +95,7 @@ export function ApprovalsPage(): VNode {
                       {approval.message ?? visibleJson(approval.arguments)?.slice(0, 300)}
                     </span>
                   ),
-                  Principal: ({ principal }) => principal,
+                  Principal: ({ principal }) => principal && <Principal id={principal} names={names} />,
                   Caller: callerOf,
                   Policy: ({ policy }) => policy,
                   Created: ({ createdAt }) => <span class="nowrap">{formatTime(createdAt)}</span>,
@@ -139,7 +140,7 @@ function Details({ approval }: { approval: Approval }): VNode {
         <Facts
           facts={{
             Id: id,
-            Principal: principal,
+            Principal: principal && <Principal id={principal} names={approval.names} />,
             Caller: callerOf(approval),
             Policies: needs.join(', '),
             Run: run && <a href={link('runs', run)}>{run}</a>,

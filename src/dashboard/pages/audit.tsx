@@ -2,6 +2,7 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import { Card, Code, Page } from '../components/layout.tsx'
+import { Principal } from '../components/principal.tsx'
 import { Badge, Empty, ErrorNotice, Loaded, Notice, toneOf, Unreachable } from '../components/status.tsx'
 import { CursorPager, pageSize, SearchFilter, SelectFilter, Table } from '../components/table.tsx'
 import { formatDuration, formatTime, missing, optional, plural } from '../core/format.ts'
@@ -61,7 +62,7 @@ export function AuditPage(): VNode {
       <Unreachable nodes={query.data?.unreachable} />
       <Card title="Records" actions={filters}>
         <Loaded query={query}>
-          {({ records }) => (
+          {({ records, names }) => (
             <Table
               rows={records}
               keyOf={({ node, seq }) => `${node} ${seq}`}
@@ -73,7 +74,7 @@ export function AuditPage(): VNode {
                     {formatTime(record.time)}
                   </button>
                 ),
-                Principal: ({ principal }) => principal ?? <span class="muted">anonymous</span>,
+                Principal: ({ principal }) => <Principal id={principal} names={names} />,
                 Action: (record) => <code>{record.action}</code>,
                 Target: ({ target }) => <span class="clamp">{target ?? missing}</span>,
                 Outcome: (record) => (

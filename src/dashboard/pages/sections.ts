@@ -3,6 +3,7 @@ import type { SectionGroup } from '../components/navigation.tsx'
 import { ConnectionsPage } from './access/connections.tsx'
 import { CredentialsPage } from './access/credentials.tsx'
 import { KeysPage } from './access/keys.tsx'
+import { PeoplePage, PersonPage } from './access/people.tsx'
 import { SettingsPage } from './access/settings.tsx'
 import { SetupPage } from './access/setup.tsx'
 import { TokensPage } from './access/tokens.tsx'
@@ -88,6 +89,7 @@ export const sectionGroups: readonly SectionGroup[] = [
         Index: ConnectionsPage,
         Detail: ConnectionsPage,
       },
+      { path: 'people', icon: 'sessions', needs: 'person.list', Index: PeoplePage, Detail: PersonPage },
       { path: 'keys', title: 'API keys', icon: 'keys', needs: 'key.list', Index: KeysPage },
       { path: 'settings', title: 'Roles and settings', icon: 'settings', needs: 'settings.show', Index: SettingsPage },
       { path: 'tokens', title: 'Join tokens', icon: 'tokens', needs: 'token.list', Index: TokensPage },

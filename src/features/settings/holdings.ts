@@ -8,6 +8,7 @@ export const settingHoldings: HoldingSource = {
   tables: tablesOf(settingsState, 'sections', 'revision'),
   onLeak: 'stays',
   onRevoke: 'stays',
+  onRemove: 'stays',
   list: ({ module }, principal) =>
     module(settingsState)
       .tables.sections.entries()

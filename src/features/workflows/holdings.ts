@@ -1,9 +1,13 @@
 /** A principal's runs and schedules, and the workflows that it has stored. */
 import { nameOf } from '../../model/caller.ts'
-import { tablesOf, type HoldingSource } from '../../state/holding-source.ts'
+import { tablesOf, type Held, type HoldingPorts, type HoldingSource } from '../../state/holding-source.ts'
+import { hasResult, hasUnrecordedEffect } from './core/compensation.ts'
+import type { Definition } from './definition/schema.ts'
 import { workflowApply } from './operations.ts'
 import { boundsOf, isStopping } from './run-owner.ts'
 import { workflowState } from './state/module.ts'
+import { tasksOf, type RunSpec, type WorkflowTables } from './state/records.ts'
+import { parseTaskKey, taskKey } from './state/task-key.ts'
 
 /** One-off runs, and the runs that a client's token has started. Their children end with them. */
 export const boundRunHoldings: HoldingSource = {
@@ -12,6 +16,7 @@ export const boundRunHoldings: HoldingSource = {
   tables: [],
   onLeak: 'ends',
   onRevoke: 'ends',
+  onRemove: 'unlisted',
   list({ module }, principal) {
     const { unfinished, specs, runs } = module(workflowState).tables
     return unfinished.keys().flatMap((id) => {
@@ -22,7 +27,66 @@ export const boundRunHoldings: HoldingSource = {
       return [{ id, origin: { keyId: starter.keyId, rotations: starter.rotations ?? 0, at: spec.createdAt } }]
     })
   },
-  end: ({ module }, { id }) => module(workflowState).propose('request', { run: id, request: { kind: 'cancel' } }),
+  end: cancel,
+}
+
+function cancel({ module }: HoldingPorts, { id }: Held): Promise<unknown> {
+  return module(workflowState).propose('request', { run: id, request: { kind: 'cancel' } })
+}
+
+/** All runs that still go on, bound or not. Only a removal treats them alike. */
+export const activeRunHoldings: HoldingSource = {
+  kind: 'runs',
+  noun: 'unfinished run',
+  tables: [],
+  onLeak: 'unlisted',
+  onRevoke: 'unlisted',
+  onRemove: 'ends',
+  list({ module }, principal) {
+    const { unfinished, specs, runs } = module(workflowState).tables
+    return unfinished.keys().flatMap((id) => {
+      const [spec, run] = [specs.get(id), runs.get(id)]
+      if (spec === undefined || run === undefined || spec.parent !== undefined || isStopping(run)) return []
+      return nameOf(spec.context) === principal.id ? [{ id, origin: { at: spec.createdAt } }] : []
+    })
+  },
+  end: cancel,
+}
+
+/** The principal's runs with steps that only its rights could undo or clean up, and that have not been. */
+export function runsToUndo(
+  { module }: HoldingPorts,
+  principal: string,
+): { id: string; workflow: string; steps: string[] }[] {
+  const { tables } = module(workflowState)
+  return tables.specs.values().flatMap((spec) => {
+    const steps = nameOf(spec.context) === principal ? stepsToUndo(tables, spec) : []
+    return steps.length === 0 ? [] : [{ id: spec.id, workflow: spec.workflow, steps }]
+  })
+}
+
+function stepsToUndo(tables: WorkflowTables, { id, digest, isReversible, finallySteps }: RunSpec): string[] {
+  const { phase, status, stop, isTerminated } = tables.runs.get(id)?.progress ?? {}
+  if (!isReversible && finallySteps.length === 0) return []
+  const tasks = tasksOf(tables, id)
+  const isDenied = (key: string): boolean => tasks.get(key)?.error?.code === 'denied'
+  const { steps } = JSON.parse(tables.definitions.get(digest) ?? '{"steps":{}}') as Pick<Definition, 'steps'>
+  const needsRollback =
+    phase === 'steps' ||
+    (stop !== undefined && (phase !== 'done' || isTerminated === true || status === 'compensation-failed'))
+  const uncompensated = [...tasks].flatMap(([key, task]) => {
+    const { step, item, isCompensation } = parseTaskKey(key)
+    if (!needsRollback || isCompensation || task.items !== undefined || steps[step]?.compensate === undefined) return []
+    const isUndone = ['succeeded', 'skipped'].includes(tasks.get(taskKey(step, item, true))?.status ?? '')
+    const mayHaveEffect = hasResult(task) || hasUnrecordedEffect(task) || task.status === 'running'
+    return mayHaveEffect && !isUndone ? [step] : []
+  })
+  const cleanups = finallySteps.filter((step) =>
+    phase === 'done'
+      ? isDenied(step)
+      : tasks.size > 0 && !['succeeded', 'skipped'].includes(tasks.get(step)?.status ?? ''),
+  )
+  return [...new Set([...uncompensated, ...cleanups])]
 }
 
 export const runHoldings: HoldingSource = {
@@ -31,6 +95,7 @@ export const runHoldings: HoldingSource = {
   tables: tablesOf(workflowState, 'specs', 'runs', 'tasks', 'blobs', 'files', 'runKeys', 'expiredRuns'),
   onLeak: 'stays',
   onRevoke: 'passes',
+  onRemove: 'stays',
   list: ({ module }, principal) =>
     module(workflowState)
       .tables.specs.values()
@@ -43,6 +108,7 @@ export const scheduleHoldings: HoldingSource = {
   tables: tablesOf(workflowState, 'schedules'),
   onLeak: 'stays',
   onRevoke: 'passes',
+  onRemove: 'pauses',
   list: ({ module }, principal) =>
     module(workflowState)
       .tables.schedules.entries()
@@ -55,6 +121,7 @@ export const workflowHoldings: HoldingSource = {
   tables: tablesOf(workflowState, 'workflows', 'definitions'),
   onLeak: 'stays',
   onRevoke: 'stays',
+  onRemove: 'stays',
   authored: {
     operation: workflowApply.name,
     written: ({ name, digest }: { name: string; digest: string }) => ({ id: name, version: digest }),

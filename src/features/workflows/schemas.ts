@@ -20,6 +20,10 @@ export const workflowSummary = z.object({
   schedule: z
     .object({
       paused: z.boolean(),
+      isOrphaned: z
+        .boolean()
+        .optional()
+        .describe('Its principal was removed, so it is paused until the workflow is applied again.'),
       runsAs: z.string().optional().describe('The principal of its runs. Absent without authentication.'),
       deferred: z
         .boolean()

@@ -4,6 +4,7 @@ import { useQuery } from '../../client/query.ts'
 import { route } from '../../client/router.ts'
 import { ActionButton } from '../../components/forms.tsx'
 import { Card } from '../../components/layout.tsx'
+import { Principal } from '../../components/principal.tsx'
 import { Empty, Loaded } from '../../components/status.tsx'
 import { actionsColumn, CursorPager, pageSize, Table } from '../../components/table.tsx'
 import { formatDate } from '../../core/format.ts'
@@ -16,14 +17,14 @@ export function Grants(): VNode | null {
   return (
     <Card title="Authorized clients">
       <Loaded query={query}>
-        {({ grants }) => (
+        {({ grants, names }) => (
           <Table
             rows={grants}
             keyOf={({ id }) => id}
             empty={<Empty title="No clients">An MCP client appears here once you have allowed it to act as you.</Empty>}
             columns={{
               Client: ({ client }) => <bdi class="name">{client}</bdi>,
-              'Acts as': ({ principal }) => principal,
+              'Acts as': ({ principal }) => <Principal id={principal} names={names} />,
               'Redirects to': ({ redirectsTo }) => redirectsTo,
               Endpoint: ({ endpoint }) => <code>{endpoint}</code>,
               Allowed: ({ createdAt }) => formatDate(createdAt),

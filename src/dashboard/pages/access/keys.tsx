@@ -1,4 +1,4 @@
-/** API keys: list, create, rotate and revoke. */
+/** API keys: list, create, change, rotate and revoke. */
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import { call, rotateOwnKey } from '../../client/api.ts'
@@ -14,7 +14,7 @@ import { actionsColumn, CursorPager, pageSize, Table } from '../../components/ta
 import { formatDate, missing, optional } from '../../core/format.ts'
 import { Invitations, Invite, NewLink } from './invitations.tsx'
 import { LifetimeField } from './lifetime.tsx'
-import { Holdings, PersonFields, personOf } from './person.tsx'
+import { ChangeRoles, Holdings, lagging, PersonFields, personOf } from './person.tsx'
 
 export function KeysPage(): VNode {
   const query = useQuery('key.list', { limit: pageSize, after: route.value.parameters.after }, { events: /^access-/ })
@@ -64,14 +64,18 @@ export function KeysPage(): VNode {
                 Created: ({ source, createdAt }) => (source === 'file' ? 'in a file' : optional(createdAt, formatDate)),
                 By: ({ createdBy }) => createdBy || missing,
                 Expires: ({ expiresAt }) => (expiresAt === null ? 'never' : formatDate(expiresAt)),
-                ...actionsColumn<(typeof keys)[number]>(['key.rotate', 'key.revoke'], ({ name, status, source }) => (
-                  <>
-                    {status === 'active' && source === 'api' && (may('key.create') || name === ownKeyName()) && (
-                      <RotateKey name={name} onDone={setCreated} />
-                    )}
-                    {status !== 'revoked' && <RevokeKey name={name} />}
-                  </>
-                )),
+                ...actionsColumn<(typeof keys)[number]>(
+                  ['key.rotate', 'key.revoke'],
+                  ({ name, roles, status, source }) => (
+                    <>
+                      {status === 'active' && source === 'api' && <ChangeRoles name={name} roles={roles} />}
+                      {status === 'active' && source === 'api' && (may('key.create') || name === ownKeyName()) && (
+                        <RotateKey name={name} onDone={setCreated} />
+                      )}
+                      {status !== 'revoked' && <RevokeKey name={name} />}
+                    </>
+                  ),
+                ),
               }}
             />
           )}
@@ -172,8 +176,4 @@ function Consequences({ name }: { name: string }): VNode {
       )}
     </>
   )
-}
-
-function lagging(nodes: readonly string[]): string {
-  return nodes.length === 0 ? '' : `. ${nodes.join(', ')} may accept it until they reach the leader again.`
 }

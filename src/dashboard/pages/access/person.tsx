@@ -1,9 +1,9 @@
-/** The fields that a new key and an invitation share. */
+/** What the pages of people, keys and invitations share. */
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import type { Output } from '../../client/operations.ts'
 import { useQuery } from '../../client/query.ts'
-import { Field, type FormValues } from '../../components/forms.tsx'
+import { ActionButton, Field, type FormValues } from '../../components/forms.tsx'
 
 export function personOf({ name = '', roles = '', heritage }: FormValues): {
   name: string
@@ -26,9 +26,7 @@ export function PersonFields(): VNode {
       <Field label="Name" hint="Identifies the caller in the audit log.">
         <input name="name" required onChange={({ currentTarget }) => setName(currentTarget.value.trim())} />
       </Field>
-      <Field label="Roles" hint="client, viewer, operator, admin or your own roles, separated by commas.">
-        <input name="roles" required placeholder="client" />
-      </Field>
+      <RolesField />
       <Holdings title="An earlier key of this name has left" holdings={leaves} />
       {leaves.length > 0 && (
         <Field label="The new key">
@@ -40,6 +38,33 @@ export function PersonFields(): VNode {
       )}
     </>
   )
+}
+
+function RolesField({ roles = [] }: { roles?: readonly string[] }): VNode {
+  return (
+    <Field label="Roles" hint="client, viewer, operator, admin or your own roles, separated by commas.">
+      <input name="roles" required placeholder="client" defaultValue={roles.join(', ')} />
+    </Field>
+  )
+}
+
+export function ChangeRoles({ name, roles }: { name: string; roles: readonly string[] }): VNode {
+  return (
+    <ActionButton
+      operation="key.update"
+      label="Change roles"
+      subject={`of ${name}`}
+      input={(values) => ({ name, roles: personOf(values).roles })}
+      done={({ unconfirmed }) => `Roles changed${lagging(unconfirmed)}`}
+    >
+      The key keeps its secret, files and accounts. Its open sessions follow.
+      <RolesField roles={roles} />
+    </ActionButton>
+  )
+}
+
+export function lagging(nodes: readonly string[]): string {
+  return nodes.length === 0 ? '' : `. ${nodes.join(', ')} may not apply this until they reach the leader again.`
 }
 
 export function Holdings({

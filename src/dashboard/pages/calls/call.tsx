@@ -1,6 +1,7 @@
 /** One recent call: its error, its attempts and its payloads. */
 import type { VNode } from 'preact'
 import { Card, Code, Facts, Page } from '../../components/layout.tsx'
+import { Principal } from '../../components/principal.tsx'
 import { Badge, Empty, Loaded } from '../../components/status.tsx'
 import { Table } from '../../components/table.tsx'
 import { formatDuration, formatTime, missing } from '../../core/format.ts'
@@ -51,7 +52,7 @@ function CallCards({ call }: { call: CallDetail }): VNode {
             facts={{
               Ended: formatTime(call.time),
               Duration: formatDuration(call.durationMs),
-              Principal: call.principal ?? 'anonymous',
+              Principal: <Principal id={call.principal} names={call.names} />,
               Server: linked('server.show', 'servers', call.server),
               Method: call.method,
               'Received by': linked('cluster.status', 'nodes', call.node),

@@ -1,6 +1,7 @@
 /** The recent calls of all nodes. */
 import type { VNode } from 'preact'
 import { Card, Page } from '../../components/layout.tsx'
+import { Principal } from '../../components/principal.tsx'
 import { Badge, Empty, Loaded, Notice, Unreachable } from '../../components/status.tsx'
 import { CursorPager, pageSize, SearchFilter, SelectFilter, Table } from '../../components/table.tsx'
 import { formatDuration, formatTime, missing } from '../../core/format.ts'
@@ -48,7 +49,7 @@ export function CallsPage(): VNode {
         </Notice>
       )}
       <Card title="Recent calls" actions={filters}>
-        <Loaded query={query}>{({ calls }) => <CallTable calls={calls} />}</Loaded>
+        <Loaded query={query}>{({ calls, names }) => <CallTable calls={calls} names={names} />}</Loaded>
         <CursorPager next={query.data?.next} />
       </Card>
     </Page>
@@ -57,7 +58,13 @@ export function CallsPage(): VNode {
 
 export const titleOf = ({ target, server, method }: Call): string => target ?? `${server} ${method}`
 
-function CallTable({ calls }: { calls: readonly Call[] }): VNode {
+function CallTable({
+  calls,
+  names,
+}: {
+  calls: readonly Call[]
+  names: Readonly<Record<string, string>> | undefined
+}): VNode {
   return (
     <Table
       rows={calls}
@@ -72,7 +79,7 @@ function CallTable({ calls }: { calls: readonly Call[] }): VNode {
         ),
         Outcome: ({ outcome }) => <Badge state={outcome} />,
         Error: ({ error, code }) => <span class="clamp">{error ?? code ?? missing}</span>,
-        Principal: ({ principal }) => principal ?? <span class="muted">anonymous</span>,
+        Principal: ({ principal }) => <Principal id={principal} names={names} />,
         Replica: ({ replica }) => replica ?? missing,
         Duration: ({ durationMs }) => formatDuration(durationMs),
         Time: ({ time }) => formatTime(time),

@@ -92,6 +92,7 @@ export function WorkflowPage({ id: name }: { id: string }): VNode {
     <>
       <Tags tags={[`version ${data.version}`]} />
       {data.schedule?.paused && <Badge state="schedule paused" tone="warn" />}
+      {data.schedule?.isOrphaned && <Tags tags={[`${data.schedule.runsAs} was removed; save it again`]} />}
       {data.schedule?.paused === false && <Tags tags={[`next run ${optional(data.schedule.nextAt, formatTime)}`]} />}
     </>
   )

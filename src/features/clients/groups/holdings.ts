@@ -9,6 +9,7 @@ export const groupHoldings: HoldingSource = {
   tables: tablesOf(groupsState, 'registered'),
   onLeak: 'stays',
   onRevoke: 'stays',
+  onRemove: 'stays',
   authored: {
     operation: groupApply.name,
     written: ({ name, revision }: { name: string; revision: number | null }) => ({ id: name, version: revision }),

@@ -10,6 +10,7 @@ export const sessionHoldings: HoldingSource = {
   tables: tablesOf(sessionSettingsState, 'roots', 'unmounted', 'holders'),
   onLeak: 'ends',
   onRevoke: 'unlisted',
+  onRemove: 'ends',
   list: ({ sessions }, principal) =>
     sessions
       .all()

@@ -10,6 +10,7 @@ export const joinTokenHoldings: HoldingSource = {
   tables: [],
   onLeak: 'ends',
   onRevoke: 'stays',
+  onRemove: 'ends',
   authored: {
     ...creation,
     all: ({ joinTokens }) => joinTokens.all().flatMap(({ id, isUsable }) => (isUsable ? [{ id, version: null }] : [])),
@@ -24,6 +25,7 @@ export const joinHoldings: HoldingSource = {
   tables: [],
   onLeak: 'stays',
   onRevoke: 'stays',
+  onRemove: 'stays',
   authored: {
     ...creation,
     all: ({ joinTokens }) =>

@@ -31,7 +31,11 @@ export class Authenticator {
     const hash = credential === '' ? '' : sha256Hex(credential)
     if (issued && credential.startsWith(issued.prefix))
       return this.#key(hash) ?? issued.identify(request, credential, hash)
-    return this.#key(hash) ?? this.#cachedToken(request, hash) ?? this.#verify(request, credential, hash)
+    return (
+      this.#key(hash) ??
+      this.#cachedToken(request, hash) ??
+      this.#verify(request, credential, hash).then((found) => this.#admit(found))
+    )
   }
 
   /** Throws unless the token is valid for every URL. */
@@ -40,12 +44,22 @@ export class Authenticator {
     if (verifier === null) throw new OperatingError('not-configured', 'auth.jwt is not set')
     const token = await verifier.verify(text, sha256Hex(text))
     if (token.otherAudiences !== undefined) throw verifier.wrongAudience(token)
-    return token.principal
+    return this.#admit(token).principal
+  }
+
+  /** Throws for a user who was removed, whatever the age of the token. */
+  #admit<Found extends Identity>(found: Found): Found {
+    const policy = this.#options.policies.current
+    if (found.principal === null) return found
+    if (policy.isBarred(found.principal.id)) throw removedUser(found.principal.id)
+    const principal = policy.admit(found.principal)
+    return principal === found.principal ? found : { ...found, principal }
   }
 
   #cachedToken(request: IncomingMessage, hash: string): Identity | undefined {
     const token = this.#verifier?.cached(hash)
-    return token !== undefined && this.#fits(token, request) ? token : undefined
+    if (token === undefined || this.#options.policies.current.isBarred(token.principal.id)) return undefined
+    return this.#fits(token, request) ? this.#admit(token) : undefined
   }
 
   #fits({ otherAudiences }: VerifiedToken, request: IncomingMessage): boolean {
@@ -126,6 +140,11 @@ const nobody: Identity = { principal: null }
 const newKeyWaitMs = 1000
 const missing =
   'authentication is required: send a key or token in the Authorization or X-API-Key header; the CLI reads QUORATE_API_KEY'
+
+export function removedUser(id: string): OperatingError {
+  const advice = 'an admin can let them in again with "quorate person readmit"'
+  return new OperatingError('unauthenticated', `${id} has been removed from this cluster; ${advice}`)
+}
 
 /** X-API-Key comes first, because a proxy may use Authorization for its own purposes. Empty if there is no credential. */
 export function credentialOf({ headers }: Pick<IncomingMessage, 'headers'>): string {

@@ -10,6 +10,7 @@ export const invitationHoldings: HoldingSource = {
   tables: tablesOf(accessState, 'invitations'),
   onLeak: 'ends',
   onRevoke: 'ends',
+  onRemove: 'ends',
   list: ({ module }, principal) =>
     module(accessState)
       .tables.invitations.entries()
@@ -29,6 +30,7 @@ export const keyHoldingSource: HoldingSource = {
   tables: tablesOf(accessState, 'keys', 'leaks'),
   onLeak: 'stays',
   onRevoke: 'stays',
+  onRemove: 'stays',
   list: ({ module }, principal) =>
     module(accessState)
       .tables.keys.values()

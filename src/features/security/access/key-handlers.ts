@@ -1,7 +1,8 @@
 /** Handles the operations on API keys. A key is a person: it keeps its identity through rotations, and ends with a revocation. */
 import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
+import { levelOf } from '../../../model/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { keyNameOf, systemContext } from '../../../model/principal.ts'
+import { keyNameOf, systemContext, type RequestContext } from '../../../model/principal.ts'
 import type { View } from '../../../operations/operation.ts'
 import { pageOf } from '../../../operations/paging.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
@@ -11,10 +12,10 @@ import type { Random } from '../../../std/random.ts'
 import { endsOnLeak, viewsOf, type Holding, type Holdings, type HoldingViews } from '../holdings/holdings.ts'
 import { createdKeyPrefix } from './authenticator.ts'
 import type { Authorizer } from './authorizer.ts'
-import { principalOf, type KnownKey } from './core/policy.ts'
+import { principalOf, type KnownKey, type Policy } from './core/policy.ts'
 import { denial } from './enforcement.ts'
-import { keyCreate, keyHoldings, keyList, keyRevoke, keyRotate } from './operations.ts'
-import { createdKeysMax, type CreatedKey } from './state.ts'
+import { keyCreate, keyHoldings, keyList, keyRevoke, keyRotate, keyUpdate } from './operations.ts'
+import { createdKeysMax, type Admin, type CreatedKey } from './state.ts'
 
 export type KeyPorts = {
   readonly access: Authorizer
@@ -104,17 +105,41 @@ export function handleKeys(operations: OperationRegistry, ports: KeyPorts): void
     return { ...keyView(rotated), key, overlapEndsAt, unconfirmed: await confirmEverywhere(), ...remedy }
   })
 
+  operations.register(keyUpdate, async ({ name, roles, force }, { request, timeoutMs }) => {
+    await state.requireLevel(levelOf.directory, "changing a key's roles", timeoutMs)
+    await state.barrier(timeoutMs)
+    checkGrantable(access, roles)
+    const named = activeKeysNamed(access, name)
+    const key = named.find(({ source }) => source === 'file') ?? named[0]
+    if (key === undefined) throw noSuchKey()
+    if (key.source === 'file')
+      throw new OperatingError(
+        'conflict',
+        `key "${name}" is defined in auth.apiKeys; change its roles in each node's file, and run "quorate config reload"`,
+      )
+    const staysAdmin = policies.current.grantsOf({ id: '', roles }).has('admin')
+    const admins = staysAdmin || force || isEmbedder(request) ? null : adminsBesides(access, name)
+    if (admins?.length === 0) throw lastAdmin(name)
+    const change = { name, firstHash: key.rotation?.firstHash ?? key.hash, roles: [...new Set(roles)], admins }
+    const updated = await state.propose('setRoles', change, { timeoutMs })
+    if (updated === 'last-admin') throw lastAdmin(name)
+    if (updated === 'changed') throw noSuchKey()
+    return { ...keyView(updated), unconfirmed: await confirmEverywhere() }
+  })
+
   operations.register(keyRevoke, async ({ name, force }, { request, timeoutMs }) => {
     await policies.publish()
     await state.barrier(timeoutMs)
     // The name may be a secret that was given by mistake, which must not reach the log.
     if (!policies.current.keys.some((key) => key.name === name)) throw noSuchKey()
-    // The embedding program needs no key.
-    const admins = force || request.principal?.id === systemContext.principal?.id ? null : adminsBesides(access, name)
+    const admins = force || isEmbedder(request) ? null : adminsBesides(access, name)
     if (admins?.length === 0) throw lastAdmin(name)
-    const result = state.supports('revokeUnlessLast')
-      ? await state.propose('revokeUnlessLast', { name, admins }, { timeoutMs })
-      : await state.propose('revokeKey', name, { timeoutMs })
+    const names = admins && admins.flatMap(({ id }) => keyNameOf(id) ?? [])
+    const result = state.supports('revokeUnlessLastAdmin')
+      ? await state.propose('revokeUnlessLastAdmin', { name, admins }, { timeoutMs })
+      : state.supports('revokeUnlessLast')
+        ? await state.propose('revokeUnlessLast', { name, admins: names }, { timeoutMs })
+        : await state.propose('revokeKey', name, { timeoutMs })
     if (result === 'last-admin') throw lastAdmin(name)
     if (!result) throw noSuchKey()
     return { name, revoked: true as const, unconfirmed: await confirmEverywhere() }
@@ -136,7 +161,9 @@ async function endLeak(
     warnings.push(`not all of it has ended yet (${error.message}); the nodes finish that once they have a leader`)
   })
   const endedIds = new Set(ended.map(({ id, source }) => `${source.kind}/${id}`))
-  const stays = holdings.of(principal, () => true).filter(({ id, source }) => !endedIds.has(`${source.kind}/${id}`))
+  const stays = holdings
+    .of(principal, ({ onLeak }) => onLeak !== 'unlisted')
+    .filter(({ id, source }) => !endedIds.has(`${source.kind}/${id}`))
   const unattributed = holdings.unattributed(principal, { names: isAdmin })
   if (key.rotation?.outgoing !== undefined)
     warnings.push('the leaked secret keeps its rights during the overlap; rotate again without one to end it')
@@ -184,14 +211,24 @@ function activeKeysNamed({ policies }: Authorizer, name: string): KnownKey[] {
   return policies.current.keys.filter((key) => key.name === name && key.status === 'active')
 }
 
-/** The names of the other admin keys. Null if the revocation cannot lock anybody out. */
-function adminsBesides({ policies }: Authorizer, name: string): string[] | null {
+/** The embedding program needs no key. */
+export function isEmbedder({ principal }: RequestContext): boolean {
+  return principal?.id === systemContext.principal?.id
+}
+
+export function adminKeysOf(policy: Policy): Admin[] {
+  return [...policy.activeKeys.values()].flatMap((key) =>
+    policy.grantsOf(key).has('admin') ? [{ id: key.id, roles: key.roles }] : [],
+  )
+}
+
+/** The other admin keys. Null if the loss of this one cannot lock anybody out. */
+function adminsBesides({ policies }: Authorizer, name: string): Admin[] | null {
   const policy = policies.current
   if (policy.jwt !== null || policies.hasHook) return null
-  const admins = [...policy.activeKeys.values()]
-    .filter((principal) => policy.grantsOf(principal).has('admin'))
-    .flatMap(({ id }) => keyNameOf(id) ?? [])
-  return admins.includes(name) ? admins.filter((admin) => admin !== name) : null
+  const admins = adminKeysOf(policy)
+  const others = admins.filter(({ id }) => keyNameOf(id) !== name)
+  return others.length < admins.length ? others : null
 }
 
 export function nameTaken(name: string): OperatingError {

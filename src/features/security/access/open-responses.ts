@@ -7,7 +7,7 @@ import type { PolicyStore } from './policy-store.ts'
 import type { StalenessGate } from './staleness-gate.ts'
 
 /**
- * Closes responses that outlive their credential. Revocation closes all of them. An expired token, a changed role or
+ * Closes responses that outlive their credential. A revocation or a removal closes all of them. An expired token, a changed role or
  * unconfirmed rules close only subscriptions, so that a long call still gets its result.
  */
 export class OpenResponses {
@@ -68,7 +68,7 @@ export class OpenResponses {
     if (principal === null && policy.isEnabled) return true
     // A file key can gain roles while its stream is open.
     const current = issued ? issued.current() : keyHash === undefined ? principal : policy.principalOfKey(keyHash)
-    if (current === undefined) return true
+    if (current === undefined || policy.isRemoved(principal)) return true
     if (issuer !== undefined && issuer !== policy.jwt?.issuer) return true
     if (req.method !== 'GET' && req.headers['mcp-method'] !== 'subscriptions/listen') return false
     if (this.#staleness.isClosed) return true

@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import { holdingKinds } from '../../../model/holding.ts'
 import { accessNamePattern } from '../../../model/principal.ts'
-import { integerBetween, timestamp } from '../../../operations/fields.ts'
+import { integerBetween, namesOutput, timestamp } from '../../../operations/fields.ts'
 import { defineOperation } from '../../../operations/operation.ts'
 import { pageInput, pageOutput } from '../../../operations/paging.ts'
 
@@ -68,7 +68,9 @@ export const authWhoami = defineOperation({
     groups: strings.describe('The groups that a role of the caller is held to.'),
     claims: z.record(z.string(), z.unknown()).describe('What policies read as `principal.claims`.'),
     rateLimit: z.object({ requests: z.number(), perMs: z.number() }).nullable(),
+    ...namesOutput,
   }),
+  principals: { shownIn: ({ principal }) => [principal] },
   permission: 'discover',
   mutates: false,
 })
@@ -153,6 +155,26 @@ export const keyRotate = defineOperation({
   audit: {
     fields: ({ name: given }, output) => (output === undefined && isSecret(given) ? { target: undefined } : {}),
   },
+})
+
+export const keyUpdate = defineOperation({
+  name: 'key.update',
+  summary: "Change an API key's roles",
+  description: 'It stays the same person, with the same secret. Its open sessions, grants, runs and schedules follow.',
+  method: 'PATCH',
+  path: '/v1/keys/{name}',
+  input: z.strictObject({
+    name,
+    roles: roleNames.describe('They replace its roles.'),
+    force: z.boolean().optional().describe('Change it even if no admin key remains.'),
+  }),
+  output: key.extend({
+    unconfirmed: strings.describe('Nodes that may apply the old roles until they reach the leader again.'),
+  }),
+  permission: 'admin',
+  needsPermissionItself: true,
+  mutates: true,
+  audit: { fields: ({ name: given, roles }) => ({ roles, ...(isSecret(given) && { target: undefined }) }) },
 })
 
 export const keyRevoke = defineOperation({

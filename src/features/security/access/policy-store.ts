@@ -37,7 +37,8 @@ export class PolicyStore extends FileSection<Policy> {
       !auth.authorizationServer
     this.#own = { node, declaration: isEmpty ? null : declaration }
     state.watch(({ keys, restored }) => {
-      const mayBeAddition = !restored && keys.flags.size + keys.declarations.size + keys.revoked.size === 0
+      const mayBeAddition =
+        !restored && keys.flags.size + keys.declarations.size + keys.revoked.size + keys.removals.size === 0
       if (!mayBeAddition || ![...keys.keys].every((name) => this.#tryAdd(name))) this.changed()
     })
     options.stored?.onChanged(['auth.roles', 'auth.jwt', 'auth.login'], () => this.changed())
@@ -84,7 +85,7 @@ export class PolicyStore extends FileSection<Policy> {
   /** The log index of the last change of a role. */
   get rolesRevision(): number {
     const declared = this.state.tables.declarations.values().map(({ index }) => index)
-    return Math.max(this.#options.stored?.revision ?? 0, ...declared)
+    return Math.max(this.#options.stored?.revision ?? 0, this.state.tables.revisions.get('roles') ?? 0, ...declared)
   }
 
   /** Set while the issuer is stored. */

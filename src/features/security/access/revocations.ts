@@ -5,8 +5,8 @@ import type { Policy } from './core/policy.ts'
 import type { PolicyStore } from './policy-store.ts'
 
 /**
- * Tells this node's features which API keys have ended. It keeps no list of them: a key has ended if it is not active, so a node
- * that was down needs no history.
+ * Tells this node's features which credentials have ended. A key has ended if it is not active, and a user's credential if the state
+ * lists it as removed, so a node that was down needs no history.
  *
  * An unknown key may also be one that another node created a moment ago. So listeners first hear of the keys that this node has
  * seen active, which needs no quorum, and of all others only after a read barrier.
@@ -18,6 +18,8 @@ export class KeyRevocations implements Revocations {
   readonly #loop: ReconcileLoop
   /** The keys that this node has seen end, until every listener has handled them. */
   readonly #ended = new Set<string>()
+  /** The number of removed credentials that every listener has handled. */
+  #removedCount = 0
   #active: ReadonlyMap<string, Principal> = new Map()
 
   constructor(ports: Ports) {
@@ -47,15 +49,17 @@ export class KeyRevocations implements Revocations {
 
   async #pass(): Promise<void> {
     const { policies, isCaughtUp, clock } = this.#ports
-    const { isEnabled, validUntil } = policies.current
-    const hasEnded = (key: string): boolean => isOfApiKey(key) && !policies.current.activeKeys.has(credentialIn(key))
+    const { isEnabled, validUntil, removedCount } = policies.current
+    const hasEnded = (key: string): boolean => policies.current.hasCredentialEnded(key)
     if (!isEnabled) return
     if (!isCaughtUp()) return this.#loop.trigger(catchUpPollMs)
     // The expiry of a key changes no state.
     if (validUntil !== Infinity) this.#loop.trigger(Math.min(Math.max(1, validUntil - clock.now()), waitMaxMs))
     this.#noteEnded()
     const { size } = this.#ended
-    if (size > 0) await this.#notify((key) => this.#ended.has(credentialIn(key)) && hasEnded(key))
+    const isCertain = (key: string): boolean => !isOfApiKey(key) || this.#ended.has(credentialIn(key))
+    if (size > 0 || removedCount !== this.#removedCount) await this.#notify((key) => isCertain(key) && hasEnded(key))
+    this.#removedCount = removedCount
     if (this.#ended.size === size) this.#ended.clear()
     await policies.state.barrier()
     await this.#notify(hasEnded)
@@ -81,7 +85,7 @@ export class KeyRevocations implements Revocations {
 
 type Ports = LoopPorts & {
   readonly policies: Pick<PolicyStore, 'onChanged'> & {
-    readonly current: Pick<Policy, 'isEnabled' | 'activeKeys' | 'validUntil'>
+    readonly current: Pick<Policy, 'isEnabled' | 'activeKeys' | 'validUntil' | 'removedCount' | 'hasCredentialEnded'>
     readonly state: { barrier(): Promise<void> }
   }
   readonly isCaughtUp: () => boolean

@@ -4,6 +4,7 @@
  *
  * - The grant: a run that a client's token has started ends with that token's grant.
  * - The key: a one-off run ends with its key, or with a secret that has leaked. The run of a stored workflow belongs to the key's name (`Policy.refresh`).
+ * - The person: every run ends with the removal of its principal, and a schedule starts no more of them.
  * - The endpoint: what a token for one group does through a built-in tool stays within that group (`Authorizer.mayCall`).
  */
 import type { CallGuard } from '../../../mcp/calls/stages.ts'
@@ -43,14 +44,20 @@ export class RunBounds {
   }
 
   /** What has ended that a run with this context depends on, or null. */
-  endOf(context: RequestContext): 'key' | 'grant' | null {
+  endOf(context: RequestContext): 'person' | 'key' | 'grant' | null {
+    if (this.isRemoved(context.principal)) return 'person'
     if (context.isOneOff && this.hasKeyEnded(context.principal)) return 'key'
     if (context.isOneOff && this.#ports.policies.current.isLeaked(context.principal)) return 'key'
     return this.#hasGrantEnded(context) ? 'grant' : null
   }
 
+  isRemoved(principal: Principal | null): boolean {
+    return this.#ports.policies.current.isRemoved(principal)
+  }
+
   /** A key that has left the files lives on in another file key of its name, unless it was revoked. */
   hasKeyEnded(principal: Principal | null): boolean {
+    if (this.isRemoved(principal)) return true
     const { activeKeys, keys, isEnabled } = this.#ports.policies.current
     const credential = credentialKeyOf({ principal }) ?? ''
     if (!isEnabled || principal?.keyId === undefined || activeKeys.has(credential)) return false
@@ -62,6 +69,7 @@ export class RunBounds {
   /** Following or cancelling a server's task starts nothing new. */
   readonly refuseEndedSteps: CallGuard = ({ context, method }) => {
     const ended = context?.workflow === undefined || method.startsWith('tasks/') ? null : this.endOf(context)
+    if (ended === 'person') return new OperatingError('denied', 'the person who started this run has been removed')
     return ended === null ? null : new OperatingError('denied', `the ${ended} that started this run is no longer valid`)
   }
 

@@ -1,4 +1,4 @@
-/** Replicated access settings: what each node's file declares, keys created at run time, invitations and revocations. */
+/** Replicated access settings: what each node's file declares, keys created at run time, invitations, revocations and removals. */
 import type { JwtConfig } from '../../../config/sections/auth.ts'
 import type { AuthorizationServerConfig } from '../../../config/sections/authorization-server.ts'
 import { levelOf } from '../../../model/feature-level.ts'
@@ -56,6 +56,23 @@ export type Declaration = {
   readonly authorizationServer?: AuthorizationServerConfig
 }
 
+/** It outlives a readmission, so that what was stored before the removal never regains its rights. */
+export type Removal = {
+  readonly count: number
+  /** Log time of the last removal. */
+  readonly at: number
+  readonly by: string | null
+  readonly name: string | null
+  /** Until a readmission. A key is revoked instead, and a later key of its name is another person. */
+  readonly isBarred: boolean
+}
+
+/** Another admin that the proposer knows. A key counts only if it is active and has kept its `roles`. */
+export type Admin = { readonly id: string; readonly roles: readonly string[] }
+/** Unless `admins` is null, one of them must remain. So two admins cannot shut each other out at once. */
+type Guarded = { readonly admins: readonly Admin[] | null }
+
+export const removalsMax = 100_000
 export const createdKeysMax = 10_000
 export const invitationsMax = 2000
 /** How long an expired key or invitation stays listed. */
@@ -72,6 +89,14 @@ const specs = {
   leaks: table<{ readonly firstHash: string; readonly count: number }>(),
   /** Hashes of revoked file keys. They are kept so that an old file cannot bring a key back. */
   revoked: table<true>(),
+  /** Level 6, like the next three tables. By principal id. */
+  removals: table<Removal>(),
+  /** By credential key, except for API keys, which have ended if they are not active. */
+  removedCredentials: table<true>(),
+  /** By principal id: the removals whose sessions, runs and tokens may not all be ended yet. */
+  uncleared: table<true>(),
+  /** `roles` is the log index of the last change of a key's roles. */
+  revisions: table<number>(),
   /** By the hash of the link's secret. They share the module with the keys, so that one entry uses up a link and creates its key. */
   invitations: table<Invitation>({
     expiresAt: ({ acceptedAt, expiresAt }) => (acceptedAt ?? expiresAt) + retentionMs,
@@ -90,6 +115,11 @@ export const accessState = defineModule({
     rotateKey: levelOf.people,
     rotateLeaked: levelOf.holdings,
     revokeUnlessLast: levelOf.people,
+    revokeUnlessLastAdmin: levelOf.directory,
+    setRoles: levelOf.directory,
+    remove: levelOf.directory,
+    cleared: levelOf.directory,
+    readmit: levelOf.directory,
     invite: levelOf.people,
     uninvite: levelOf.people,
     accept: levelOf.people,
@@ -110,12 +140,34 @@ export const accessState = defineModule({
     /** Unless `admins` is null, one of these keys must remain. So two admins cannot revoke each other at once. */
     revokeUnlessLast(context, { name, admins }: { name: string; admins: readonly string[] | null }) {
       if (admins?.some((admin) => isTaken(context, admin)) === false) return 'last-admin'
-      if (!revokeKey(context, name)) return false
-      // A later key of the name must not revive a link.
-      const { invitations } = context.tables
-      for (const [hash, each] of invitations.entries())
-        if (each.acceptedAt === null && [each.name, keyNameOf(each.inviter.id)].includes(name)) invitations.delete(hash)
-      return true
+      return revokeWithLinks(context, name)
+    },
+    /** Like `revokeUnlessLast`, for a cluster in which a key can lose its roles. */
+    revokeUnlessLastAdmin: (context, { name, admins }: Guarded & { name: string }) =>
+      keepsAdmin(context, admins) ? revokeWithLinks(context, name) : 'last-admin',
+    setRoles(
+      context,
+      { name, firstHash, roles, admins }: Guarded & Pick<FileKey, 'name' | 'roles'> & { firstHash: string },
+    ) {
+      const { keys, revisions } = context.tables
+      const key = keys.get(name)
+      if (key === undefined || (key.rotation?.firstHash ?? key.hash) !== firstHash) return 'changed'
+      if (!keepsAdmin(context, admins)) return 'last-admin'
+      keys.set(name, { ...key, roles })
+      revisions.set('roles', context.index)
+      return { ...key, roles }
+    },
+    remove,
+    cleared({ tables }, { id, count }: { id: string; count: number }) {
+      return tables.removals.get(id)?.count === count && tables.uncleared.delete(id)
+    },
+    /** What the removal has left must be ended first, or it could not be told from what the person makes next. */
+    readmit({ tables }, id: string) {
+      const removal = tables.removals.get(id)
+      if (removal?.isBarred !== true) return 'not-removed'
+      if (tables.uncleared.has(id)) return 'uncleared'
+      tables.removals.set(id, { ...removal, isBarred: false })
+      return 'readmitted'
     },
     rotateKey,
     /** Like `rotateKey` with `endsGrants`, and the leak stays known through later rotations. */
@@ -169,6 +221,52 @@ function revokeKey(context: Context, name: string): boolean {
   const inFiles = fileKeys(context).filter((key) => key.name === name)
   for (const { hash } of inFiles) context.tables.revoked.set(hash, true)
   return context.tables.keys.delete(name) || inFiles.length > 0
+}
+
+function revokeWithLinks(context: Context, name: string): boolean {
+  if (!revokeKey(context, name)) return false
+  // A later key of the name must not revive a link.
+  const { invitations } = context.tables
+  for (const [hash, each] of invitations.entries())
+    if (each.acceptedAt === null && [each.name, keyNameOf(each.inviter.id)].includes(name)) invitations.delete(hash)
+  return true
+}
+
+function keepsAdmin(context: Context, admins: Guarded['admins']): boolean {
+  const { keys, removals } = context.tables
+  const remains = ({ id, roles }: Admin): boolean => {
+    const name = keyNameOf(id)
+    if (name === null) return removals.get(id)?.isBarred !== true
+    return isTaken(context, name) && (keys.get(name)?.roles ?? roles).join() === roles.join()
+  }
+  return admins?.some(remains) ?? true
+}
+
+type Remove = Guarded &
+  Pick<Removal, 'by' | 'name'> & {
+    readonly id: string
+    /** The number of earlier removals that the proposer knows. */
+    readonly count: number
+    /** Whether the id is that of the present key of its name, which is then revoked. */
+    readonly revokesKey: boolean
+    readonly credentials: readonly string[]
+  }
+
+/** One entry takes all rights away. Of two removals at once, the second changes nothing. */
+function remove(context: Context, input: Remove): 'removed' | 'last-admin' | 'full' {
+  const { tables, time } = context
+  const { id, count, by, name } = input
+  const earlier = tables.removals.get(id)
+  if ((earlier?.count ?? 0) !== count) return 'removed'
+  if (!keepsAdmin(context, input.admins)) return 'last-admin'
+  const isFull = tables.removals.size >= removalsMax || tables.removedCredentials.size >= 2 * removalsMax
+  if (isFull) return 'full'
+  const key = keyNameOf(id)
+  if (key !== null && input.revokesKey) revokeWithLinks(context, key)
+  for (const credential of input.credentials) tables.removedCredentials.set(credential, true)
+  tables.removals.set(id, { count: count + 1, at: time, by, name, isBarred: key === null })
+  tables.uncleared.set(id, true)
+  return 'removed'
 }
 
 type NewSecret = {

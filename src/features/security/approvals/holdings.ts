@@ -11,6 +11,7 @@ export const heldCallHoldings: HoldingSource = {
   tables: tablesOf(approvalsState, 'approvals', 'blobs'),
   onLeak: 'ends',
   onRevoke: 'ends',
+  onRemove: 'ends',
   list: (ports, principal) =>
     waiting(ports)
       .filter((each) => each.principal === principal.id && each.step === null)
@@ -26,6 +27,7 @@ export const approvalHoldings: HoldingSource = {
   tables: [],
   onLeak: 'ends',
   onRevoke: 'stays',
+  onRemove: 'stays',
   list: (ports, principal) =>
     waiting(ports).flatMap(({ id, tool, decisions }) => {
       const given = decisions.find(({ by }) => by === principal.id)
@@ -40,6 +42,6 @@ function waiting({ module }: HoldingPorts): Approval[] {
 }
 
 function cancel({ module }: HoldingPorts, { id }: Held): Promise<boolean> {
-  const comment = 'the key that made or approved it has leaked'
+  const comment = 'its caller was removed, or the key that made or approved it has leaked'
   return module(approvalsState).propose('decide', { id, verdict: 'cancel', by: null, comment, policies: [] })
 }

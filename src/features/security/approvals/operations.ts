@@ -1,6 +1,6 @@
 /** The inbox of held calls and waiting workflow steps. None of these is a built-in tool, so an agent cannot decide. */
 import { z } from 'zod'
-import { timestamp } from '../../../operations/fields.ts'
+import { namesOutput, timestamp } from '../../../operations/fields.ts'
 import { defineOperation, type View } from '../../../operations/operation.ts'
 import { pageInput, pageOutput } from '../../../operations/paging.ts'
 import { rawJson } from '../../../operations/raw-json.ts'
@@ -57,7 +57,8 @@ export const approvalList = defineOperation({
   method: 'GET',
   path: '/v1/approvals',
   input: z.strictObject({ status: z.enum([...approvalStatuses, 'all']).default('all'), ...pageInput }),
-  output: z.object({ approvals: z.array(approval), ...pageOutput }),
+  output: z.object({ approvals: z.array(approval), ...namesOutput, ...pageOutput }),
+  principals: { shownIn: ({ approvals }) => approvals.map(({ principal }) => principal) },
   permission: 'discover',
   mutates: false,
   exactNumbers: true,
@@ -69,7 +70,8 @@ export const approvalShow = defineOperation({
   method: 'GET',
   path: '/v1/approvals/{id}',
   input: z.strictObject({ id }),
-  output: approval,
+  output: approval.extend(namesOutput),
+  principals: { shownIn: ({ principal, decisions }) => [principal, ...decisions.map(({ by }) => by)] },
   permission: 'discover',
   mutates: false,
   exactNumbers: true,

@@ -34,7 +34,7 @@ export class GrantHolders implements IssuedTokens {
     return typeof found === 'string' ? this.#checkAgain(request, text, hash) : found
   }
 
-  /** Null if the key has ended, or the cluster no longer trusts the grant's issuer. */
+  /** Null if the key has ended, the user was removed, or the cluster no longer trusts the grant's issuer. */
   holderOf(
     id: string,
     { owner, login, createdAt }: Pick<StoredGrant, 'owner' | 'login' | 'createdAt'>,
@@ -44,6 +44,7 @@ export class GrantHolders implements IssuedTokens {
       const principal = policy.grantor(owner, createdAt)
       return principal === undefined ? null : { principal }
     }
+    if (policy.hasCredentialEnded(owner)) return null
     const users = this.#users.get(policy) ?? new WeakMap<object, Identity | null>()
     if (!users.has(login)) this.#users.set(policy, users.set(login, this.#userOf(id, login.sealed, policy)))
     return users.get(login) ?? null
@@ -69,12 +70,15 @@ export class GrantHolders implements IssuedTokens {
   }
 
   /** The issuer's token was verified before it was stored, so only the current settings are applied to it here. */
-  #userOf(id: string, sealed: string, { jwt }: Policy): Identity | null {
+  #userOf(id: string, sealed: string, policy: Policy): Identity | null {
+    const { jwt } = policy
     const { issuer, token } = this.openLogin(id, sealed)
     if (jwt?.issuer !== issuer) return null
     const claims = claimsIn(token)
+    const principal = policy.admit(principalOfClaims(claims, jwt))
+    if (policy.isRemoved(principal)) return null
     return {
-      principal: principalOfClaims(claims, jwt),
+      principal,
       profile: profileOfClaims(claims, jwt),
       issuer,
       subjectToken: token,

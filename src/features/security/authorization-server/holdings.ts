@@ -9,6 +9,7 @@ export const grantHoldings: HoldingSource = {
   tables: tablesOf(authorizationState, 'grants', 'leases'),
   onLeak: 'ends',
   onRevoke: 'ends',
+  onRemove: 'ends',
   list({ module }, principal) {
     const credential = credentialKey(principal)
     return module(authorizationState)

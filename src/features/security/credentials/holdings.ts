@@ -10,6 +10,7 @@ export const accountHoldings: HoldingSource = {
   tables: tablesOf(personalCredentialsState, 'credentials', 'logins', 'offers', 'listings', 'sizes'),
   onLeak: 'stays',
   onRevoke: 'ends',
+  onRemove: 'ends',
   list({ module }, principal) {
     const { tables } = module(personalCredentialsState)
     const prefix = `${credentialKey(principal)}/`
@@ -25,6 +26,7 @@ export const credentialHoldings: HoldingSource = {
   tables: tablesOf(namedCredentialsState, 'credentials', 'approvals'),
   onLeak: 'stays',
   onRevoke: 'passes',
+  onRemove: 'stays',
   list: ({ module }, principal) =>
     module(namedCredentialsState)
       .tables.credentials.entries()

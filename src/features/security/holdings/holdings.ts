@@ -84,6 +84,12 @@ export class Holdings {
     return distinct(things).filter(({ origin }) => origin !== undefined && policy.hasLeaked(principal.id, origin))
   }
 
+  /** Ends what a removed person had. If a new key has the name, what came after the removal stays. */
+  async endRemoved(principal: Principal, removedAt: number, hasSuccessor: boolean): Promise<void> {
+    const things = this.of(principal, ({ onRemove }) => onRemove === 'ends')
+    await this.end(things.filter(({ origin }) => !hasSuccessor || (origin?.at ?? Infinity) <= removedAt))
+  }
+
   async end(things: readonly Holding[]): Promise<void> {
     for (let at = 0; at < things.length; at += batchMax) {
       const batch = things.slice(at, at + batchMax)

@@ -17,13 +17,13 @@ export type Notes = readonly (readonly [id: string, sighting: Sighting])[]
 
 type Ports = LoopPorts & {
   readonly state: ModuleHandle<typeof peopleState>
-  readonly policies: Pick<PolicyStore, 'current'>
+  readonly policies: Pick<PolicyStore, 'current' | 'state'>
 }
 
 /** `principal` is the object that the note was made from. The requests of one credential share it. */
 type Note = { readonly principal: Principal; readonly sighting: Sighting; usedAt: number }
 
-export const idLengthMax = 1024
+const idLengthMax = 1024
 const rolesMax = 64
 const newsDelayMs = 3000
 const useDelayMs = 300_000
@@ -66,14 +66,20 @@ export class PeopleDirectory {
 
   /** The name from the issuer. A key has none, because its id is its name. */
   nameOf(id: string): string | null {
-    return keyNameOf(id) === null ? (this.find(id)?.name ?? null) : null
+    if (keyNameOf(id) !== null) return null
+    return this.find(id)?.name ?? this.#ports.policies.state.tables.removals.get(id)?.name ?? null
   }
 
-  /** Everyone who has a key or has made a request. */
+  /** Everyone who has a key, has made a request or was removed. */
   ids(): Set<string> {
     const { state, policies } = this.#ports
     const keys = policies.current.keys.map((key) => principalOf(key).id)
-    return new Set([...keys, ...state.tables.seen.keys(), ...this.#unwritten.keys()])
+    return new Set([
+      ...keys,
+      ...state.tables.seen.keys(),
+      ...this.#unwritten.keys(),
+      ...policies.state.tables.removals.keys(),
+    ])
   }
 
   /** Writes the notes that exist now. Below the feature level, they stay in memory. */

@@ -15,7 +15,7 @@ type Ports = {
 
 const candidatesShownMax = 10
 
-export function isPrincipalId(text: string): boolean {
+function isPrincipalId(text: string): boolean {
   return /^(?:key|jwt|custom):./s.test(text) || text === systemContext.principal?.id
 }
 

@@ -2,6 +2,8 @@
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { sameValue } from '../../../std/same-value.ts'
+import { removedUser } from '../access/authenticator.ts'
+import { claimsIn, idOfClaims } from '../access/core/claims.ts'
 import type { PolicyStore } from '../access/policy-store.ts'
 import { loginBegin, loginEnd, loginFinish, loginRefresh, loginShow } from './operations.ts'
 import type { SignIn, SignInPorts } from './sign-in.ts'
@@ -14,7 +16,13 @@ export function handleSignIn(operations: OperationRegistry, policies: PolicyStor
   })
   operations.register(loginBegin, ({ redirectUri }) => run((signIn) => signIn.begin(redirectUri)))
   operations.register(loginFinish, ({ ticket, callbackUrl }) => run((signIn) => signIn.finish(ticket, callbackUrl)))
-  operations.register(loginRefresh, ({ session }) => run((signIn) => signIn.refresh(session)))
+  operations.register(loginRefresh, async ({ session }) => {
+    const renewed = await run((signIn) => signIn.refresh(session))
+    // Only the issuer's answer says whose session it is.
+    const id = idOfClaims(claimsIn(renewed.token))
+    if (policies.current.isBarred(id)) throw removedUser(id)
+    return renewed
+  })
   operations.register(loginEnd, ({ session }) => run((signIn) => signIn.end(session)))
 }
 

@@ -8,5 +8,6 @@ export const processHoldings: HoldingSource = {
   tables: tablesOf(processesState, 'records'),
   onLeak: 'stays',
   onRevoke: 'ends',
+  onRemove: 'ends',
   text: 'any processes of its own, with their sandbox files',
 }

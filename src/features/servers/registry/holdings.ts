@@ -10,6 +10,7 @@ export const serverHoldings: HoldingSource = {
   tables: tablesOf(registryState, 'registered', 'versions', 'rollouts'),
   onLeak: 'stays',
   onRevoke: 'passes',
+  onRemove: 'stays',
   list({ module }, principal) {
     const { tables } = module(registryState)
     const isAuthor = (server: string): boolean => historyOf(tables, server).some(({ by }) => by === principal.id)
@@ -23,6 +24,7 @@ export const uploadHoldings: HoldingSource = {
   tables: tablesOf(packagesState, 'uploads'),
   onLeak: 'stays',
   onRevoke: 'stays',
+  onRemove: 'stays',
   list: ({ module }, principal) =>
     module(packagesState)
       .tables.uploads.entries()

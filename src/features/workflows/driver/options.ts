@@ -56,7 +56,8 @@ export type RuntimeOptions = {
   readonly admitStart?: (workflow: string, inputs: unknown, context: RunSpec['context']) => void
   readonly bounds: {
     /** What has ended that a run with this context depends on, or null. */
-    endOf(context: RunSpec['context']): 'key' | 'grant' | null
+    endOf(context: RunSpec['context']): 'person' | 'key' | 'grant' | null
+    isRemoved(principal: RunSpec['context']['principal']): boolean
     hasKeyEnded(principal: RunSpec['context']['principal']): boolean
   }
   /** Whether a server is known to have no account or process for each user, now or from `since` until now. */

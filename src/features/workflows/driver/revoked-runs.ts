@@ -1,4 +1,4 @@
-/** On the leader: cancels the runs whose key or grant has ended. The call pipeline already denies their steps. */
+/** On the leader: cancels the runs whose principal was removed, or whose key or grant has ended. The call pipeline already denies their steps. */
 import { boundsOf, isStopping } from '../run-owner.ts'
 import type { RuntimeOptions } from './options.ts'
 
@@ -32,7 +32,7 @@ export class RevokedRuns {
   }
 
   /** Null also for a run that is stopping already, and for a child, which its parent cancels. */
-  #endOf(id: string): 'key' | 'grant' | null {
+  #endOf(id: string): 'person' | 'key' | 'grant' | null {
     const { specs, runs } = this.#options.state.tables
     const [spec, run] = [specs.get(id), runs.get(id)]
     if (spec === undefined || spec.parent !== undefined || run === undefined || isStopping(run)) return null

@@ -22,9 +22,14 @@ export class Schedules {
     this.#services = services
   }
 
+  /** Whether its principal was removed. It is then paused until someone applies the workflow again. */
+  isOrphaned({ context }: ScheduleState): boolean {
+    return this.#services.options.bounds.isRemoved(context.principal)
+  }
+
   /** Infinity: it is paused, or has no further firing. */
   nextAt(name: string, record: ScheduleState): number {
-    if (record.isPaused) return Infinity
+    if (record.isPaused || this.isOrphaned(record)) return Infinity
     const { options, tables } = this.#services
     const now = options.clock.now()
     const isPast = (time: number): boolean => time <= now + clockToleranceMs

@@ -60,6 +60,7 @@ export class WorkflowService {
     const text = JSON.stringify(compiled.definition)
     const workflow = { name, digest: hashOf(text), description, steps: compiled.steps.size, concurrencyMax, expose }
     this.#checkRoomFor(name, text)
+    await this.#skipMissedFirings(name, timeoutMs)
     const scheduledBy = schedule === undefined ? null : request
     const stored = await (ifDigest === undefined
       ? state.propose('define', { workflow, text, scheduledBy }, { timeoutMs })
@@ -69,6 +70,14 @@ export class WorkflowService {
       throw new OperatingError('conflict', `the limit of ${limits.workflows} workflows is reached; delete one`)
     const warnings = await findWarnings()
     return { ...this.#appliedView(stored, compiled), warnings }
+  }
+
+  /** As after any pause, a schedule that gets a principal again does not make up for the firings in between. */
+  async #skipMissedFirings(name: string, timeoutMs: number): Promise<void> {
+    const { tables, schedules, options } = this.#runtime
+    const record = tables.schedules.get(name)
+    if (record !== undefined && schedules.isOrphaned(record))
+      await options.state.propose('fire', { name, at: Math.floor(options.clock.now()), run: null }, { timeoutMs })
   }
 
   /** A definition may always replace one that is as large. */
@@ -134,7 +143,8 @@ export class WorkflowService {
     return {
       ...workflow,
       schedule: {
-        paused: record.isPaused,
+        paused: record.isPaused || schedules.isOrphaned(record),
+        isOrphaned: schedules.isOrphaned(record) || undefined,
         runsAs: nameOf(record.context) ?? undefined,
         deferred: schedules.isDeferred(workflow.name, record) || undefined,
         nextAt: at === Infinity ? null : at,
@@ -185,6 +195,12 @@ export class WorkflowService {
   }
 
   async pauseSchedule(name: string, isPaused: boolean, { timeoutMs }: OperationContext): Promise<WorkflowView> {
+    const record = this.#runtime.tables.schedules.get(name)
+    if (!isPaused && record !== undefined && this.#runtime.schedules.isOrphaned(record))
+      throw new OperatingError(
+        'conflict',
+        `the schedule of workflow "${name}" ran as ${nameOf(record.context)}, who has been removed; apply the workflow again, and it runs as you`,
+      )
     const hasSchedule = await this.#runtime.options.state.propose('pauseSchedule', { name, isPaused }, { timeoutMs })
     const workflow = this.#runtime.definitions.find(name)
     if (!hasSchedule) throw new OperatingError('conflict', `workflow "${name}" has no schedule`)

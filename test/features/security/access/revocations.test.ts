@@ -1,6 +1,6 @@
 import { expect, it, onTestFinished } from 'vitest'
 import { KeyRevocations } from '../../../../src/features/security/access/revocations.ts'
-import { callerKeys, credentialKey } from '../../../../src/model/caller.ts'
+import { callerKeys, credentialIn, credentialKey, isOfApiKey } from '../../../../src/model/caller.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
 import { realClock } from '../../../../src/std/clock.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'
@@ -21,7 +21,8 @@ function start(active) {
   }
   const activate = (keys) => {
     const activeKeys = new Map(keys.map((each) => [credentialKey(each), each]))
-    policies.current = { isEnabled: true, validUntil: Infinity, activeKeys }
+    const hasCredentialEnded = (each) => isOfApiKey(each) && !activeKeys.has(credentialIn(each))
+    policies.current = { isEnabled: true, validUntil: Infinity, activeKeys, removedCount: 0, hasCredentialEnded }
     changed()
   }
   const revocations = new KeyRevocations({

@@ -1,6 +1,6 @@
 import type { JwtConfig, LoginConfig } from '../../../../config/sections/auth.ts'
 import type { AuthorizationServerConfig } from '../../../../config/sections/authorization-server.ts'
-import { credentialKey, credentialKeyOf } from '../../../../model/caller.ts'
+import { credentialIn, credentialKey, credentialKeyOf, isOfApiKey } from '../../../../model/caller.ts'
 import type { Origin } from '../../../../model/holding.ts'
 import { isGuardCall, systemContext, type Principal } from '../../../../model/principal.ts'
 import type { ReadonlyTables } from '../../../../state/machine/module.ts'
@@ -26,6 +26,7 @@ export class Policy {
   readonly roles: ReadonlyMap<string, Role>
   /** 0 means no limit. */
   readonly staleMaxMs: number
+  readonly #tables: Tables
   readonly #keys: KnownKey[] = []
   readonly #names = new Set<string>()
   #validFrom = -Infinity
@@ -42,6 +43,7 @@ export class Policy {
   #grantsByPrincipal = new WeakMap<Principal, Grants>()
 
   constructor(tables: Tables, own: OwnDeclaration, now: number, stored: StoredAccess = {}) {
+    this.#tables = tables
     const declarations = oldestFirst(tables, own)
     this.isEnabled = tables.flags.has('enabled') || own.declaration?.enablesAuthentication === true
     const declared = declarations.findLast(({ jwt }) => jwt !== null)?.jwt
@@ -103,7 +105,7 @@ export class Policy {
     for (const end of [expiresAt ?? Infinity, rotation?.outgoing?.until ?? Infinity])
       if (end <= now) this.#validFrom = Math.max(this.#validFrom, end)
     if (key.status !== 'active') return
-    const principal = principalOf(key)
+    const principal = this.admit(principalOf(key))
     this.#principalByHash.set(hash, principal)
     this.#activeKeys?.set(credentialKey(principal), principal)
     this.#keyRoles.set(principal.id, [...(this.#keyRoles.get(principal.id) ?? []), ...roles])
@@ -147,6 +149,36 @@ export class Policy {
     return this.hasLeaked(principal.id, { keyId: principal.keyId, rotations: principal.rotations ?? 0 })
   }
 
+  /** The principal of a credential that has just been checked, with the number of its id's removals. See `isRemoved`. */
+  admit(principal: Principal): Principal {
+    const removals = this.#tables.removals.get(principal.id)?.count
+    return removals === undefined ? principal : { ...principal, removals }
+  }
+
+  /** Whether the tokens of this user are refused. */
+  isBarred(id: string): boolean {
+    return this.#tables.removals.get(id)?.isBarred === true
+  }
+
+  /** Whether the person has been removed since this principal was admitted. A readmission or a new key does not change the answer. */
+  isRemoved(principal: Principal | null | undefined): boolean {
+    const removal = principal ? this.#tables.removals.get(principal.id) : undefined
+    if (!principal || removal === undefined) return false
+    if (removal.isBarred) return true
+    return (principal.removals ?? 0) < removal.count && !this.activeKeys.has(credentialKey(principal))
+  }
+
+  /** How many credentials of users have been removed. It only grows. */
+  get removedCount(): number {
+    return this.#tables.removedCredentials.size
+  }
+
+  /** Takes a key of `callerKeys`, other than a name. An API key that this node does not know yet counts as ended. */
+  hasCredentialEnded(key: string): boolean {
+    const credential = credentialIn(key)
+    return isOfApiKey(key) ? !this.activeKeys.has(credential) : this.#tables.removedCredentials.has(credential)
+  }
+
   /** Whether the principal's own API key is no longer valid, even if another key has its name now. */
   hasEnded(principal: Principal | null | undefined): boolean {
     return principal?.keyId !== undefined && !this.activeKeys.has(credentialKey(principal))
@@ -158,6 +190,7 @@ export class Policy {
    */
   refresh(principal: Principal): Principal {
     const { id, roles, issuer } = principal
+    if (this.isRemoved(principal)) return roles.length === 0 ? principal : { ...principal, roles: [] }
     if (id.startsWith('jwt:') && issuer === undefined && this.jwt) return { ...principal, issuer: this.jwt.issuer }
     if (!id.startsWith('key:')) return principal
     const own = this.activeKeys.get(credentialKeyOf({ principal }) ?? '')

@@ -1,4 +1,4 @@
-import { callerKeys, isOfApiKey } from '../../../../model/caller.ts'
+import { callerKeys } from '../../../../model/caller.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import type { Principal } from '../../../../model/principal.ts'
 import type { Policy } from '../../access/core/policy.ts'
@@ -13,7 +13,7 @@ export class Owners {
 
   /** Null without authentication, and for a key that is no longer valid. */
   accountOf(principal: Principal | null | undefined): string | null {
-    if (!principal) return null
+    if (!principal || this.#policy().isRemoved(principal)) return null
     // A node of an older release forwards a token's principal without its issuer.
     const account = callerKeys.account({ principal: this.#policy().refresh(principal) })
     return account === null || this.hasEnded(account) ? null : account
@@ -25,9 +25,9 @@ export class Owners {
     throw new OperatingError('not-configured', whyNoAccount(principal))
   }
 
-  /** Whether the account's key was revoked, has expired, or was removed from every file. */
+  /** Whether the account's owner was removed, or its key was revoked, has expired, or has left every file. */
   hasEnded(account: string): boolean {
-    return isOfApiKey(account) && !this.#policy().activeKeys.has(account)
+    return this.#policy().hasCredentialEnded(account)
   }
 }
 
