@@ -2,7 +2,6 @@
  * Keeps a reserve of file descriptors for storage, because a node that cannot open a file of its log has to stop. Whatever opens
  * descriptors on a client's behalf asks here first. New clients are turned away sooner, so that those inside can still be served.
  */
-import { execFileSync } from 'node:child_process'
 import { readdirSync, readFileSync } from 'node:fs'
 
 export type Purpose = 'client' | 'work'
@@ -57,11 +56,14 @@ export function openFiles(): OpenFiles {
 
 export const tooManyFiles = (): Error => Object.assign(new Error('too many open files'), { code: 'EMFILE' })
 
+/** The stdio bridge imports this file, and must not load the module for child processes. */
 function readLimit(): number {
   try {
     const text =
       process.platform === 'darwin'
-        ? execFileSync('/bin/sh', ['-c', 'ulimit -n'], { encoding: 'utf8' })
+        ? process
+            .getBuiltinModule('node:child_process')
+            .execFileSync('/bin/sh', ['-c', 'ulimit -n'], { encoding: 'utf8' })
         : /^Max open files\s+(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8'))?.[1]
     return Number(text) || Infinity
   } catch {

@@ -17,7 +17,7 @@ import type { CommandContext } from '../command.ts'
 import { fileOf, loadFor } from '../config-file.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { say, warn, type Terminal } from '../printers/terminal.ts'
-import { missingInitWarning } from './missing-init.ts'
+import { missingInitWarning } from '../../std/missing-init.ts'
 
 /** `startNode` of node/node.ts, or a test double. */
 export type StartNode = (config: Config, options: NodeOptions) => Promise<RunningNode>

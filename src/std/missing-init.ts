@@ -1,4 +1,4 @@
-import { readProc } from '../../std/process-tree.ts'
+import { readProc } from './process-tree.ts'
 
 /** Process 1 inherits the orphans of servers. Node.js never reaps them, and neither does npm, which may have started this node. */
 export function missingInitWarning(pid = process.pid, read: (file: string) => string = readProc): string | null {
