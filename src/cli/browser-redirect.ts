@@ -9,6 +9,7 @@ import { OperatingError } from '../model/operating-error.ts'
 import { deferred } from '../std/deferred.ts'
 import { wholeNumberOption } from './command.ts'
 import { say, unlessInterrupted, type Terminal } from './printers/terminal.ts'
+import { browserCommand } from '../std/platform.ts'
 
 export type RedirectOptions = {
   readonly redirectUri?: string | undefined
@@ -115,9 +116,7 @@ async function readPasted(terminal: Terminal, host: string): Promise<string> {
 /** Best effort, since the URL has been printed. It comes from a remote server, so no shell is involved. */
 function openBrowser({ protocol, href }: URL): void {
   if (protocol !== 'https:' && protocol !== 'http:') return
-  const openers: Record<string, string[]> = { darwin: ['open'], win32: ['rundll32', 'url.dll,FileProtocolHandler'] }
-  const [command = 'xdg-open', ...args] = openers[process.platform] ?? []
-  spawn(command, [...args, href], { stdio: 'ignore', detached: true })
+  spawn(...browserCommand(href), { stdio: 'ignore', detached: true })
     .on('error', () => {})
     .unref()
 }

@@ -3,12 +3,13 @@ import { readCertificates } from '../config/certificates.ts'
 import { isLoopbackHost } from '../model/addresses.ts'
 import type { Terminal } from './printers/terminal.ts'
 import { SavedLogins } from './saved-logins.ts'
+import { itemsOf } from './lists.ts'
 
 export const defaultUrl = 'http://127.0.0.1:6270'
 
 /** A key in the environment may be that of another cluster, so it never goes to the one from `quorate connect` unasked. */
 export function urlsOf({ env }: Terminal, urls = env['QUORATE_URL']): string[] {
-  if (urls !== undefined) return urls.split(',').map((url) => url.trim())
+  if (urls !== undefined) return itemsOf(urls)
   const connected = env['QUORATE_API_KEY']?.trim() ? undefined : SavedLogins.of(env)?.default
   return connected?.urls ?? [defaultUrl]
 }

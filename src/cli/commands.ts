@@ -21,6 +21,7 @@ export const commandFiles: readonly (readonly [names: readonly string[], load: (
   [['token'], async () => (await import('./commands/token.ts')).addToken],
   [['invite'], async () => (await import('./commands/invite.ts')).addInvite],
   [['connect'], async () => (await import('./commands/connect.ts')).addConnect],
+  [['offer'], async () => (await import('./commands/offer.ts')).addOffer],
   [['login', 'logout'], async () => (await import('./commands/login.ts')).addLogin],
   [['key', 'whoami'], async () => (await import('./commands/key.ts')).addKey],
   [['person'], async () => (await import('./commands/person.ts')).addPerson],

@@ -5,11 +5,12 @@ import path from 'node:path'
 import { loadWithCodeCache } from '../std/code-cache.ts'
 import type { runProcess } from './process.ts'
 
-const [command, ...rest] = process.argv.slice(2)
+const [command, ...words] = process.argv.slice(2)
+const rest = words.at(-1) === '--search' ? words.slice(0, -1) : words
 const isPlainBridge =
   command === 'stdio' &&
   rest.length % 2 === 0 &&
-  rest.every((word, at) => (at % 2 === 0 ? word === '--url' || word === '--path' : !word.startsWith('-')))
+  rest.every((word, at) => (at % 2 === 0 ? ['--url', '--path', '--servers'].includes(word) : !word.startsWith('-')))
 // The scripts exist only in a build.
 const script = path.resolve(import.meta.dirname, isPlainBridge ? 'stdio.script' : 'program.script')
 if (existsSync(script)) {

@@ -1,9 +1,8 @@
 /** The terminal of this process: real streams, signals and the exit code. */
 import { readFileSync } from 'node:fs'
 import path from 'node:path'
-import { shellWord } from '../std/shell-word.ts'
 import { exitCodes, type ExitCode } from './exit-codes.ts'
-import type { Terminal } from './printers/terminal.ts'
+import { shellWord, type Terminal } from './printers/terminal.ts'
 
 /** A launcher forwards the signal that the terminal already sent, so a repeat within this time is ignored. */
 const sameSignalMs = 500

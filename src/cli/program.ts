@@ -14,6 +14,8 @@ import { loginAdvice } from './login-advice.ts'
 import { reportFailure } from './printers/failure.ts'
 import { hasColour, textOnly, type Terminal } from './printers/terminal.ts'
 import { SavedLogins } from './saved-logins.ts'
+import { withJoinedLists } from './lists.ts'
+import { canRunNode } from '../std/platform.ts'
 
 export type ProgramOptions = {
   /** The arguments after the program's name. */
@@ -32,7 +34,7 @@ export async function runProgram(options: ProgramOptions): Promise<ExitCode> {
   let chosen = program
   program.hook('preAction', (_, command) => void (chosen = command))
   try {
-    await program.parseAsync(args, { from: 'user' })
+    await program.parseAsync(withJoinedLists(program, args), { from: 'user' })
     return work === null ? exitCodes.done : await (work as Work)()
   } catch (error) {
     if (error instanceof CommanderError) return wasRequested(error, args) ? exitCodes.done : exitCodes.badUsage
@@ -87,9 +89,9 @@ function takeBefore(program: Command): void {
   })
 }
 
-/** A node needs directory fsync and POSIX process groups. Client commands run anywhere. */
+/** Client commands run anywhere. */
 function checkPlatform(command: Command): void {
-  if (process.platform === 'win32' && ['start', 'dev'].includes(command.name()))
+  if (!canRunNode() && ['start', 'dev'].includes(command.name()))
     command.error('error: a node cannot run on native Windows; install WSL 2 ("wsl --install") and run Quorate there')
 }
 

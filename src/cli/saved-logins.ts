@@ -5,13 +5,14 @@
  * destination. Addresses and a CA are saved only by the rules in sign-in-destination.ts.
  */
 import { randomBytes } from 'node:crypto'
-import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { readCertificates } from '../config/certificates.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { sha256Hex } from '../std/hash.ts'
 import type { Terminal } from './printers/terminal.ts'
+import { isFileInUse, replaceFile, userConfigFolder } from '../std/platform.ts'
 
 /** Nodes, and the certificates that they must have. A `ca` of null stands for the system's authorities. */
 export type Destination = { readonly urls: readonly string[]; readonly ca: string | null }
@@ -34,6 +35,8 @@ export type SavedLogin = {
   trustsSystem?: boolean | undefined
   /** Commands go to this cluster unless they are told otherwise. */
   isDefault?: boolean | undefined
+  /** What the user has chosen for their clients. connect-choice.ts reads it. */
+  choices?: unknown
 }
 
 type StoredLogin = SavedLogin & Secrets
@@ -51,8 +54,7 @@ export class SavedLogins {
 
   /** Undefined if the environment names no home directory. */
   static of(env: Terminal['env']): SavedLogins | undefined {
-    const home = env['HOME'] && path.join(env['HOME'], '.config')
-    const directory = env['XDG_CONFIG_HOME'] || env['APPDATA'] || home
+    const directory = userConfigFolder(env)
     return directory ? new SavedLogins(path.join(directory, 'quorate', 'logins.json'), env) : undefined
   }
 
@@ -170,15 +172,17 @@ export class SavedLogins {
     const temporary = `${this.file}.tmp`
     rmSync(temporary, { force: true })
     writeFileSync(temporary, JSON.stringify({ logins }, null, 2), { mode: 0o600, flag: 'wx', flush: true })
-    renameSync(temporary, this.file)
+    replaceFile(temporary, this.file)
   }
 
   #guarded<Result>(work: () => Result): Result {
     try {
       return work()
     } catch (cause) {
-      const message = `cannot write ${this.file}; set XDG_CONFIG_HOME to a writable directory`
-      throw new OperatingError('storage-failed', message, { cause })
+      const wayOut = isFileInUse(cause)
+        ? 'close any program that has it open, and run this command again'
+        : 'set XDG_CONFIG_HOME to a writable directory'
+      throw new OperatingError('storage-failed', `cannot write ${this.file}; ${wayOut}`, { cause })
     }
   }
 }

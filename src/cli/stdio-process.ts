@@ -19,7 +19,8 @@ export async function runProcess(onWarm?: () => void): Promise<void> {
   }
   await withProcessTerminal((given) => {
     const terminal = textOnly(given)
-    const options = { url: valueOf('--url'), path: valueOf('--path') ?? '/mcp', onFirstAnswer }
+    const choice = { servers: valueOf('--servers'), search: args.at(-1) === '--search' }
+    const options = { url: valueOf('--url'), path: valueOf('--path') ?? '/mcp', ...choice, onFirstAnswer }
     return runBridge({ terminal, version: ownVersion() }, options).catch((error) => reportFailure(terminal, error))
   })
 }

@@ -21,6 +21,7 @@ import { addConnectLinks } from '../features/security/credentials/personal/conne
 import { attachForwardedHeaders, attachSubjectToken } from '../features/security/identity/stages.ts'
 import { translateNames } from '../features/security/people/names.ts'
 import { batchOutcomes } from '../mcp/calls/batched-outcomes.ts'
+import { continueEarlierSessions } from '../mcp/calls/earlier-sessions.ts'
 import { fallBack, isListed } from '../mcp/calls/fallback.ts'
 import { guarding, observing, type CallEnd, type Execute, type Receive } from '../mcp/calls/stages.ts'
 import type { Invoke } from '../operations/registry.ts'
@@ -89,6 +90,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
   const receiving: Stage<Receive>[] = [
     // First, so that every later record has the trace id.
     traceCalls(parts),
+    // Before everything that can wait, because it adds to the head of the response.
+    continueEarlierSessions(servers.policyOf),
     // Before everything that reads roles.
     refreshRoles(access.policies),
     // Before every record, so that it shows a refusal even if the client gets a URL elicitation.

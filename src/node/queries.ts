@@ -1,4 +1,6 @@
 import type { QueryPorts } from '../features/clients/query/answer.ts'
+import { offerTo } from '../features/clients/offer/offer.ts'
+import { offerShow } from '../features/clients/offer/operations.ts'
 import { queryCheck, queryRun } from '../features/clients/query/operations.ts'
 import { Activity } from '../features/clients/resources/activity.ts'
 import { sourcesOf } from '../features/clients/resources/core/sources.ts'
@@ -9,7 +11,7 @@ import { ignoreRefusal } from '../mcp/calls/ignore-refusal.ts'
 import type { Parts } from './parts.ts'
 import { toJsonText } from '../std/json-text.ts'
 
-/** Wires tool search, resource reads, gather, resolve and query. */
+/** Wires tool search, the offer, resource reads, gather, resolve and query. */
 export function wireQueries(
   parts: Parts<
     | 'catalog'
@@ -76,6 +78,11 @@ export function wireQueries(
   }
   handleToolDiscovery(operations, ports.index, ports)
   handleResources(operations, ports)
+  access.openToEveryRole(offerShow)
+  operations.register(offerShow, async (_, { request }) => {
+    await catchUp()
+    return offerTo(request, { ...ports, heldGroups: (context) => access.grantsOf(context).groups })
+  })
   operations.register(queryRun, (input, caller) =>
     activity.run(queryRun, caller, async (context) => {
       const { answerQuery } = await import('../features/clients/query/answer.ts')

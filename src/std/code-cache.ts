@@ -29,7 +29,8 @@ export function loadWithCodeCache(file: string, purpose = 'all'): CachedModule {
   const source = readFileSync(file)
   // V8 checks only its own version and flags and the length of the source, and crashes on damaged data.
   const sourceChecksum = crc32(source)
-  const cacheFile = `${file}.${purpose}.${cachedDataVersionTag()}.cache`
+  // Nor does it check the system that compiled the code, and WSL shares folders with Windows.
+  const cacheFile = `${file}.${process.platform}-${process.arch}.${purpose}.${cachedDataVersionTag()}.cache`
   const data = attempt(() => {
     const stored = readFileSync(cacheFile)
     const code = stored.subarray(0, -checksumBytes)

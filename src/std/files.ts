@@ -6,6 +6,7 @@ import fs from 'node:fs'
 import { link, mkdir, open, readdir, readFile, rename, rm, stat, truncate, writeFile } from 'node:fs/promises'
 import { emptyNoFollow, openDirectoryNoFollow, removeNoFollow } from './no-follow.ts'
 import { readProc } from './process-tree.ts'
+import { canSyncFolders } from './platform.ts'
 
 export type Files = {
   /** A number stands for the flags of `noFollowReadFlags`. */
@@ -103,7 +104,7 @@ export async function withFile<Result>(
 
 /** Makes a folder's entries durable. Without this, even a synced file may vanish in a power cut. */
 export function syncFolder(files: Files, folder: string): Promise<void> {
-  return withFile(files.open(folder, 'r'), (handle) => handle.sync())
+  return canSyncFolders() ? withFile(files.open(folder, 'r'), (handle) => handle.sync()) : Promise.resolve()
 }
 
 /** Reads a part of a file. The result is shorter if the file ends first. */

@@ -1,5 +1,7 @@
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
+import { fixture } from '../e2e/server-api.ts'
+import { waitFor } from '../wait.ts'
 import { act, button, card, expectAccessible, expectText, open, row } from './browser.ts'
 import { keyOf } from './cluster.ts'
 
@@ -7,8 +9,11 @@ let cluster, url
 
 beforeAll(async () => {
   const auth = { apiKeys: [{ name: 'admin', key: keyOf('admin'), roles: ['admin'] }], authorizationServer: true }
-  cluster = await startLocalCluster({ nodes: 1, config: { auth } })
+  cluster = await startLocalCluster({ nodes: 1, servers: { echo: fixture('echo') }, config: { auth } })
   url = cluster.nodes[0].url
+  const headers = { authorization: `Bearer ${keyOf('admin')}` }
+  const isOffered = async () => (await (await fetch(`${url}/v1/offer`, { headers })).text()).includes('echo')
+  await waitFor('the server', isOffered, 60_000, 300)
 })
 afterAll(() => cluster?.stop())
 
@@ -25,6 +30,10 @@ it('leads from an invitation to a key and the steps for each client, once', asyn
   const first = await page.getByLabel('Secret').inputValue()
   await page.getByLabel('Client', { exact: true }).selectOption('Codex')
   await expectText(card(page, 'By hand'), `url = "${url}/mcp"`)
+  await page.getByRole('checkbox', { name: 'echo' }).check()
+  await page.getByRole('checkbox', { name: 'Tool search' }).check()
+  await expectText(card(page, 'With the quorate command'), '--servers echo --search')
+  await expectText(card(page, 'By hand'), `url = "${url}/mcp?servers=echo&discovery=search"`)
   await expectAccessible(page, 'setup')
   await expectText((await open(link)).getByRole('alert'), 'has been used')
 

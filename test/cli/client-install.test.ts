@@ -5,6 +5,7 @@ import * as fc from 'fast-check'
 import { parse as parseJsonc } from 'jsonc-parser'
 import { parse as parseToml, stringify as stringifyToml } from 'smol-toml'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest'
+import { bridgeCommand } from '../../src/cli/client-install/bridge-command.ts'
 import { clients } from '../../src/cli/client-install/clients.ts'
 import { jsonFile } from '../../src/cli/client-install/json-file.ts'
 import { tomlFile } from '../../src/cli/client-install/toml-file.ts'
@@ -47,10 +48,10 @@ afterEach(() => {
 
 const [cursor, codex] = ['.cursor/mcp.json', '.codex/config.toml']
 const settings = process.platform === 'darwin' ? 'Library/Application Support' : '.config'
-const bridge = (urls: string) => ({
-  command: process.execPath,
-  args: [expect.stringMatching(/^\/.*dist\/cli\/main\.js$/), 'stdio', '--url', urls],
-})
+const bridge = (urls: string) => {
+  const [command, ...args] = bridgeCommand({ HOME: home }).words
+  return { command, args: [...args, 'stdio', '--url', urls] }
+}
 
 it.each([
   ['claude-code', '.claude.json', 'mcpServers', () => ({ type: 'http', url: `${url}/mcp` })],
@@ -61,6 +62,9 @@ it.each([
   ['gemini', '.gemini/settings.json', 'mcpServers', () => ({ httpUrl: `${url}/mcp` })],
   ['opencode', '.config/opencode/opencode.json', 'mcp', () => ({ type: 'remote', url: `${url}/mcp` })],
   ['windsurf', '.codeium/windsurf/mcp_config.json', 'mcpServers', () => ({ serverUrl: `${url}/mcp` })],
+  ['copilot', '.copilot/mcp-config.json', 'mcpServers', () => ({ type: 'http', url: `${url}/mcp` })],
+  ['antigravity', '.gemini/config/mcp_config.json', 'mcpServers', () => ({ serverUrl: `${url}/mcp` })],
+  ['devin', '.config/devin/mcp_config.json', 'mcpServers', () => ({ url: `${url}/mcp` })],
   ['zed', '.config/zed/settings.json', 'context_servers', () => ({ url: `${url}/mcp` })],
 ])('creates the file of %s, and a repeat changes nothing', async (client, file, section, entry) => {
   expect(await install(client)).toMatchObject({ code: 0, stderr: expect.not.stringContaining('warning') })
@@ -86,6 +90,12 @@ it('writes the file of a project, for a group', async () => {
   vi.spyOn(process, 'cwd').mockReturnValue(at('project'))
   await install('vscode --project --group support')
   expect(JSON.parse(read('project/.vscode/mcp.json')).servers['quorate-support'].url).toBe(`${url}/mcp/group/support`)
+})
+
+it('puts a choice into the URL, and warns of a server that is not offered', async () => {
+  node.answers.set('GET /v1/offer', { body: { servers: [{ name: 'a' }] } })
+  expect((await install('cursor --servers a,b --search')).stderr).toContain('no server "b"')
+  expect(JSON.parse(read(cursor)).mcpServers.quorate).toEqual({ url: `${url}/mcp?servers=a,b&discovery=search` })
 })
 
 it('refuses a mistyped group, unless it is forced', async () => {
@@ -261,7 +271,7 @@ describe('an existing entry', () => {
     await install('opencode --bridge', { QUORATE_API_KEY: 'k' })
     expect(JSON.parse(read(file)).mcp.servers.quorate).toEqual({
       type: 'local',
-      command: [process.execPath, ...bridge(`${url}/mcp`).args],
+      command: [bridge('').command, ...bridge(`${url}/mcp`).args],
       environment: { QUORATE_API_KEY: '{env:QUORATE_API_KEY}' },
     })
   })
@@ -271,6 +281,7 @@ describe('further steps', () => {
   it.each([
     ['codex --project', {}, 'trust the project'],
     ['vscode', { QUORATE_API_KEY: 'k' }, 'if VS Code gets 401, use --key-file'],
+    ['gemini', {}, '"antigravity" in place of "gemini"'],
     ['zed', { QUORATE_API_KEY: 'k' }, 'Zed cannot read QUORATE_API_KEY'],
     ['claude-desktop', { WSL_DISTRO_NAME: 'Debian' }, '--file /mnt/c/'],
   ])('are named for %s', async (line, env, step) => {
@@ -299,6 +310,8 @@ describe('further steps', () => {
       args: ['--distribution', 'Debian', '--exec', command, ...args],
       env: { WSLENV: 'QUORATE_API_KEY:QUORATE_CA_FILE' },
     })
+    const env = { WSL_DISTRO_NAME: 'Debian', XDG_CONFIG_HOME: at('xdg') }
+    expect((await entryOf('zed --bridge --dry-run --file /mnt/c/z.json', env)).env.WSLENV).toMatch(/:XDG_CONFIG_HOME$/)
   })
 })
 

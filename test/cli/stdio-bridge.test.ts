@@ -737,3 +737,52 @@ describe('a call that is lost with its node', () => {
     expect(next.asked.find(({ path }) => path.includes('/v1/'))?.path).toBe(asks)
   })
 })
+
+describe('a refusal that names a wait', () => {
+  const limited = (retryAfterMs: number) => ({
+    code: -32_000,
+    message: 'm',
+    data: { code: 'rate-limited', retryAfterMs },
+  })
+
+  it('fails the call at once if the wait is beyond the deadline, and tries no other node', async () => {
+    const refuses = ({ name, id, response }: Asked) => {
+      if (name === 'tools/call') answerJson(response, { id, error: limited(60_000) }, 429)
+      return name === 'tools/call'
+    }
+    const nodes = [await startNode(refuses), await startNode(refuses)]
+    const under = await open(nodes)
+    await under.bridge.take(call('1'))
+    expect(await answered(under)).toMatchObject([{ error: limited(60_000) }])
+    expect(nodes.flatMap((node) => named(node, 'tools/call'))).toHaveLength(1)
+  })
+
+  it('is waited out if it is shorter', async () => {
+    let freeAt: number | undefined
+    const node = await startNode(({ name, id, response }) => {
+      if (name !== 'tools/call' || performance.now() >= (freeAt ??= performance.now() + 400)) return false
+      answerJson(response, { id, error: limited(400) }, 429)
+      return true
+    })
+    const under = await open([node], 60_000)
+    await under.bridge.take(call('1'))
+    expect([await answered(under), named(node, 'tools/call').length]).toMatchObject([[{ result: {} }], 2])
+  })
+
+  it.each(['3600', new Date(2 ** 42).toUTCString()])('may come from a proxy, as Retry-After: %s', async (wait) => {
+    const node = await startNode(({ name, response }) => {
+      if (name === 'tools/call') response.writeHead(429, { 'retry-after': wait }).end()
+      return name === 'tools/call'
+    })
+    const under = await open([node])
+    await under.bridge.take(call('1'))
+    await answered(under)
+    expect(named(node, 'tools/call')).toHaveLength(1)
+  })
+})
+
+it('warns once of a node that ignores the choice of servers', async () => {
+  const node = await startNode()
+  node.url.search = '?servers=a'
+  expect((await open([node])).said.filter((text) => text.includes('ignores your choice'))).toHaveLength(1)
+})

@@ -23,7 +23,7 @@ it('uses the cache of an earlier process, unless the cache is damaged or the bun
   expect([run(), run()]).toEqual(['2 false', '2 true'])
   const cache = path.join(
     dir,
-    readdirSync(dir).find((name) => name.endsWith('.cache')),
+    readdirSync(dir).find((name) => name.includes(`.${process.platform}-${process.arch}.`)),
   )
   writeFileSync(cache, readFileSync(cache).fill(7, 80))
   expect([run(), run()]).toEqual(['2 false', '2 true'])

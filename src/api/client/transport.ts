@@ -10,6 +10,7 @@ import { tlsHint, trusting } from '../../net/http-client/trust.ts'
 import { sharedLookup } from '../../std/shared-lookup.ts'
 import { missingOperation, parseError, unexpectedResponse } from './errors.ts'
 import type { EncodedRequest } from './request.ts'
+import { localNetworkHint } from '../../std/platform.ts'
 
 /**
  * Sends requests to one of several nodes. It tries the next node only when that cannot apply a change twice: the connection
@@ -139,7 +140,7 @@ export class Transport {
       if (!isSent && cause instanceof Error)
         return new OperatingError(
           'timeout',
-          `cannot connect to ${url}; ${tlsHint(cause, { ca: (access ?? this.#options).ca, trustHint: access?.login?.trustHint }) ?? connectHint}`,
+          `cannot connect to ${url}; ${tlsHint(cause, { ca: (access ?? this.#options).ca, trustHint: access?.login?.trustHint }) ?? localNetworkHint((cause as NodeJS.ErrnoException).code) ?? connectHint}`,
           { cause },
         )
       return noResponse(url, request, cause)

@@ -11,10 +11,11 @@ import { InvalidFile, isSame, withValue, type FileFormat } from './file-format.t
 import { jsonFile } from './json-file.ts'
 import { mergeEntry } from './merge-entry.ts'
 import { tomlFile } from './toml-file.ts'
+import { replaceFile } from '../../std/platform.ts'
 
 export type Change = {
   readonly file: string
-  readonly action: 'add' | 'replace' | 'none'
+  readonly action: 'add' | 'replace' | 'remove' | 'none'
   /** Null if the file does not exist. */
   readonly before: string | null
   readonly after: string
@@ -22,15 +23,27 @@ export type Change = {
   readonly removed: readonly string[]
 }
 
-type Target = { readonly client: Client; readonly name: string; readonly entry: Entry }
+/** An `entry` of null removes it. */
+type Target = { readonly client: Client; readonly name: string; readonly entry: Entry | null }
 
 const formats: Readonly<Record<Client['format'], FileFormat>> = { json: jsonFile, toml: tomlFile }
 const fileBytesMax = 128 * 1024 * 1024
 const byteOrderMark = '\uFEFF'
 
 /** The entry as a file of its own. */
-export function entryText({ client: { format, section }, name, entry }: Target): string {
+export function entryText({ client: { format, section }, name, entry }: Target & { readonly entry: Entry }): string {
   return formats[format].withEntry('', { path: [...section({}), name], entry, eol: '\n' })
+}
+
+/** By name. Empty if the file cannot be read, which `planChange` reports. */
+export function entriesIn(file: string, { format, section }: Client): Entry {
+  try {
+    const document = formats[format].parse(readText(file)?.replace(byteOrderMark, '') ?? '')
+    const entries = isObject(document) ? valueAt(document, section(document)) : undefined
+    return isObject(entries) ? entries : {}
+  } catch {
+    return {}
+  }
 }
 
 export function planChange(file: string, target: Target): Change {
@@ -57,15 +70,16 @@ function edit(text: string, { client, name, entry: set }: Target): Pick<Change, 
   const servers = valueAt(document, section) ?? {}
   if (!isObject(servers)) throw new InvalidFile(`${section.join('.')} is not an object`)
   const old = Object.hasOwn(servers, name) ? servers[name] : undefined
-  const { entry, removed } = mergeEntry(isObject(old) ? old : {}, set)
+  const { entry, removed } = set ? mergeEntry(isObject(old) ? old : {}, set) : { entry: undefined, removed: [] }
   if (isSame(old, entry)) return { action: 'none', after: text, removed }
   const path = [...section, name]
-  const after = format.withEntry(text, { path, entry, eol: text.includes('\r\n') ? '\r\n' : '\n' })
+  const eol = text.includes('\r\n') ? '\r\n' : '\n'
+  const after = entry ? format.withEntry(text, { path, entry, eol }) : format.withoutEntry(text, path)
   if (!parsesAs(format, after, withValue(document, path, entry)))
     throw new InvalidFile(
       `${section.join('.')} is written in a form that cannot be edited safely, such as an inline table`,
     )
-  return { action: old === undefined ? 'add' : 'replace', after, removed }
+  return { action: old === undefined ? 'add' : entry ? 'replace' : 'remove', after, removed }
 }
 
 function parsesAs(format: FileFormat, text: string, expected: unknown): boolean {
@@ -115,7 +129,7 @@ export function applyChange({ file, before, after }: Change, holdsKey: boolean):
 /** A file that is mounted into a container cannot be renamed over, so it is written in place. Its backup exists by then. */
 function replace(temporary: string, target: string): void {
   try {
-    fs.renameSync(temporary, target)
+    replaceFile(temporary, target)
   } catch (error) {
     if (!['EBUSY', 'EXDEV'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error
     const { mode } = fs.statSync(temporary)

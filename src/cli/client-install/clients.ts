@@ -2,6 +2,7 @@
 import { existsSync, readdirSync } from 'node:fs'
 import path from 'node:path'
 import { isObject } from '../../std/is-object.ts'
+import { appData, programFiles, xdgConfig, type Machine } from '../../std/platform.ts'
 
 export const clientNames = [
   'claude-code',
@@ -13,14 +14,11 @@ export const clientNames = [
   'opencode',
   'windsurf',
   'zed',
+  'copilot',
+  'antigravity',
+  'devin',
 ] as const
 export type ClientName = (typeof clientNames)[number]
-
-export type Machine = {
-  readonly platform: NodeJS.Platform
-  readonly home: string
-  readonly env: Readonly<Record<string, string | undefined>>
-}
 
 /** The key itself, or the variable from which the client reads it. */
 export type Key = { readonly value: string } | { readonly variable: string } | null
@@ -54,6 +52,8 @@ export type Client = {
   readonly caVariable?: string
   /** Its program, if it has one on the PATH. */
   readonly command?: string
+  /** The client whose file newer versions of this one read instead. */
+  readonly successor?: ClientName
 }
 
 const json = {
@@ -102,6 +102,7 @@ export const clients: Readonly<Record<ClientName, Client>> = {
     ...json,
     title: 'VS Code',
     command: 'code',
+    successor: 'copilot',
     section: () => ['servers'],
     userFile: (machine) => path.join(appData(machine), 'Code', 'User', 'mcp.json'),
     projectFile: inProject('.vscode/mcp.json'),
@@ -126,6 +127,7 @@ export const clients: Readonly<Record<ClientName, Client>> = {
     ...json,
     title: 'Gemini CLI',
     command: 'gemini',
+    successor: 'antigravity',
     caVariable: 'NODE_EXTRA_CA_CERTS',
     userFile: ({ env, home }) => path.join(env['GEMINI_CLI_HOME'] || home, '.gemini', 'settings.json'),
     projectFile: inProject('.gemini/settings.json'),
@@ -149,6 +151,7 @@ export const clients: Readonly<Record<ClientName, Client>> = {
   windsurf: {
     ...json,
     title: 'Windsurf',
+    successor: 'devin',
     userFile: ({ home }) => path.join(home, '.codeium', 'windsurf', 'mcp_config.json'),
     projectFile: null,
     entry: (connection, key) => plainEntry(connection, keyText(key, envVariable), { url: 'serverUrl' }),
@@ -169,23 +172,42 @@ export const clients: Readonly<Record<ClientName, Client>> = {
     readsVariables: false,
     entry: (connection, key) => plainEntry(connection, keyText(key, plainVariable)),
   },
+  copilot: {
+    ...json,
+    title: 'VS Code or Copilot CLI',
+    command: 'copilot',
+    userFile: ({ env, home }) => path.join(env['COPILOT_HOME'] || path.join(home, '.copilot'), 'mcp-config.json'),
+    projectFile: inProject('.mcp.json'),
+    entry: (connection, key) => ({ type: connection.kind, ...plainEntry(connection, keyText(key, plainVariable)) }),
+  },
+  antigravity: {
+    ...json,
+    title: 'Antigravity',
+    command: 'agy',
+    userFile: ({ home }) => path.join(home, '.gemini', 'config', 'mcp_config.json'),
+    projectFile: inProject('.agents/mcp_config.json'),
+    readsVariables: false,
+    entry: (connection, key) => plainEntry(connection, keyText(key, plainVariable), { url: 'serverUrl' }),
+  },
+  devin: {
+    ...json,
+    title: 'Devin Desktop',
+    command: 'devin',
+    userFile: (machine) =>
+      path.join(machine.platform === 'win32' ? appData(machine) : xdgConfig(machine), 'devin', 'mcp_config.json'),
+    projectFile: inProject('.devin/mcp_config.json'),
+    readsVariables: false,
+    entry: (connection, key) => plainEntry(connection, keyText(key, plainVariable)),
+  },
 }
 
 /** The clients whose file, folder or program exists. */
 export function installedClients(machine: Machine): ClientName[] {
-  const { home, env, platform } = machine
-  const extensions = platform === 'win32' ? ['.exe', '.cmd'] : ['']
-  const programs = (command: string): string[] =>
-    (env['PATH'] ?? '')
-      .split(path.delimiter)
-      .flatMap((folder) => extensions.map((end) => path.join(folder, command + end)))
   return clientNames.filter((name) => {
     const { userFile, command } = clients[name]
     const file = userFile(machine)
-    const place = path.dirname(file) === path.resolve(home) ? file : path.dirname(file)
-    return [place, ...(command === undefined ? [] : programs(command).filter((each) => path.isAbsolute(each)))].some(
-      (each) => existsSync(each),
-    )
+    const place = path.dirname(file) === path.resolve(machine.home) ? file : path.dirname(file)
+    return [place, ...(command === undefined ? [] : programFiles(machine, command))].some((each) => existsSync(each))
   })
 }
 
@@ -220,17 +242,6 @@ function plainEntry(connection: Connection, key: string | null, { url = 'url', h
 function opencodeFile(folder: string): string {
   const withComments = path.resolve(folder, 'opencode.jsonc')
   return existsSync(withComments) ? withComments : path.resolve(folder, 'opencode.json')
-}
-
-function xdgConfig({ home, env }: Machine): string {
-  return env['XDG_CONFIG_HOME'] || path.join(home, '.config')
-}
-
-/** Where Electron applications keep their settings. */
-function appData(machine: Machine): string {
-  const { platform, home, env } = machine
-  if (platform === 'darwin') return path.join(home, 'Library', 'Application Support')
-  return platform === 'win32' ? env['APPDATA'] || path.join(home, 'AppData', 'Roaming') : xdgConfig(machine)
 }
 
 /** Claude Desktop's MSIX package reads a private copy of the roaming folder. */

@@ -10,6 +10,7 @@ export type FileFormat = {
   parse(text: string): unknown
   /** The text with the entry added, or with its differing members changed. The caller verifies the result. */
   withEntry(text: string, edit: EntryEdit): string
+  withoutEntry(text: string, path: readonly string[]): string
 }
 
 /** The message never quotes the file, which holds secrets. */

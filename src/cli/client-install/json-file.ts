@@ -10,6 +10,8 @@ export const jsonFile: FileFormat = {
   },
 
   withEntry: (text, { path, entry, eol }) => withMember(text, path, entry, eol),
+
+  withoutEntry: (text, path) => withMember(text, path, undefined, ''),
 }
 
 /** Sets the value, or removes the member if it is undefined. Of a map that exists, only the differing members change. */

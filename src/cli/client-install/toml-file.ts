@@ -17,7 +17,7 @@ export const tomlFile: FileFormat = {
   withEntry(text, { path, entry, eol }) {
     const print = (members: Entry): string =>
       `${stringify(withValue({}, path, members)).trim()}\n`.replaceAll('\n', eol)
-    const blocks = text.split(/^(?=[ \t]*\[.*\][ \t]*(?:#.*)?$)/m)
+    const blocks = blocksOf(text)
     const below = blocks.map((block) => memberOfHeader(block, path))
     const last = below.findLastIndex((member) => member !== null)
     if (last === -1) return `${text}${text === '' ? '' : text.endsWith('\n') ? eol : eol + eol}${print(entry)}`
@@ -32,9 +32,8 @@ export const tomlFile: FileFormat = {
       .map((block, index) => {
         const member = below[index] ?? null
         if (member === null) return block
-        // The comments at the end of a table introduce the next one.
         const all = (block.endsWith('\n') ? block : block + eol).split(/(?<=\n)/)
-        const end = all.findLastIndex((line) => !/^\s*(?:#|$)/.test(line)) + 1
+        const end = endOfTable(all)
         const [header = '', ...body] = all.slice(0, end)
         const own = member === '' ? header + lines + withoutMembers(body, isChanged) : header + body.join('')
         const kept = member !== '' && isChanged(member) ? '' : own
@@ -44,6 +43,25 @@ export const tomlFile: FileFormat = {
       })
       .join('')
   },
+
+  withoutEntry: (text, path) =>
+    blocksOf(text)
+      .map((block) => {
+        if (memberOfHeader(block, path) === null) return block
+        const lines = block.split(/(?<=\n)/)
+        return lines.slice(endOfTable(lines)).join('').trimStart()
+      })
+      .join(''),
+}
+
+/** Each but the first begins with a table's header. */
+function blocksOf(text: string): string[] {
+  return text.split(/^(?=[ \t]*\[.*\][ \t]*(?:#.*)?$)/m)
+}
+
+/** The comments at the end of a table introduce the next one. */
+function endOfTable(lines: readonly string[]): number {
+  return lines.findLastIndex((line) => !/^\s*(?:#|$)/.test(line)) + 1
 }
 
 /** '' if the block's header names the table, the member if it names one below it, and otherwise null. Quoting does not matter. */

@@ -1,14 +1,23 @@
 /** `quorate client install`: adds the cluster to the configuration file of an MCP client. */
-import { homedir } from 'node:os'
 import path from 'node:path'
 import { Argument, Option, type Command } from 'commander'
 import { groupList } from '../../features/clients/groups/operations.ts'
+import { offerShow } from '../../features/clients/offer/operations.ts'
 import { toolList } from '../../features/clients/tools/operations.ts'
 import { authWhoami } from '../../features/security/access/operations.ts'
 import { endpointsInstead } from '../../model/group.ts'
 import { describeError, OperatingError } from '../../model/operating-error.ts'
 import { fetchOnce } from '../../net/http-client/fetch-once.ts'
-import { packageRoot } from '../../std/package-root.ts'
+import { problemOfServers, queryOf } from '../../model/tool-choice.ts'
+import {
+  changedEnvironment,
+  isOnWindowsDrive,
+  machineOf,
+  userConfigVariables,
+  windowsHost,
+  wslDistribution,
+} from '../../std/platform.ts'
+import { bridgeCommand, saveLauncher, type BridgeCommand } from '../client-install/bridge-command.ts'
 import { tlsHint } from '../../net/http-client/trust.ts'
 import {
   clientNames,
@@ -17,13 +26,13 @@ import {
   type ClientName,
   type Connection,
   type Key,
-  type Machine,
 } from '../client-install/clients.ts'
 import { clientAt, makeClient } from '../client.ts'
 import { caFileOf, trustedCa, urlsOf } from '../cluster-address.ts'
 import { talksToNode, type CommandContext, type NodeOptions } from '../command.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { withExamples } from '../help/examples.ts'
+import { itemsOf } from '../lists.ts'
 import { mcpUrls } from '../mcp-urls.ts'
 import { printJson } from '../printers/printers.ts'
 import { say, shellWord, warn, type Terminal } from '../printers/terminal.ts'
@@ -33,7 +42,9 @@ type Options = NodeOptions &
   Readonly<
     Partial<
       Record<'group' | 'name' | 'keyFile' | 'file', string | undefined> &
-        Record<'project' | 'bridge' | 'direct' | 'dryRun' | 'force', boolean | undefined>
+        Record<'project' | 'bridge' | 'direct' | 'dryRun' | 'force' | 'search', boolean | undefined> & {
+          servers: readonly string[] | null
+        }
     >
   >
 
@@ -47,6 +58,8 @@ export function addClient(program: Command, context: CommandContext): void {
   const command = talksToNode(group.command('install').description("add the cluster to an MCP client's configuration"))
     .addArgument(new Argument('<client>', 'the client to connect').choices(clientNames))
     .option('--group <name>', 'connect to this group instead of all servers')
+    .option('--servers <name,...>', 'give the client only these servers', itemsOf)
+    .option('--search', 'give the client only two tools, which find and call the others')
     .option('--name <name>', 'name of the entry (default: quorate, or quorate-GROUP)')
     .addOption(
       new Option('--key-file <file>', 'store the API key from this file in the entry; - reads stdin').conflicts(
@@ -62,6 +75,7 @@ export function addClient(program: Command, context: CommandContext): void {
     .action((name: ClientName, options: Options) =>
       context.run(async () => {
         await installClient(context.terminal, name, options, { isChecked: true })
+        for (const note of otherPlaces(context.terminal, name, options)) say(context.terminal, note)
         return exitCodes.done
       }),
     )
@@ -85,10 +99,14 @@ export async function installClient(
   const { group, name = group === undefined ? 'quorate' : `quorate-${group}`, dryRun = false } = options
   if (group !== undefined && !/^\w[\w.-]*$/.test(group)) throw badUsage('--group must be the name of a group')
   if (!/^[A-Za-z0-9][\w-]{0,63}$/.test(name)) throw badUsage('give a --name of 1 to 64 characters from A-Z a-z 0-9 _ -')
+  const problem = options.servers && problemOfServers(options.servers)
+  if (problem) throw badUsage(`--servers: ${problem}`)
   const file = fileOf(terminal, client, options)
   const key = await keyOf(terminal, clientName, options)
-  const connection = forWindows(terminal, options, connectionOf(terminal, client, options, key))
+  const bridge = bridgeCommand(terminal.env)
+  const connection = forWindows(terminal, options, connectionOf(terminal, client, options, key, bridge))
   if (isChecked && group !== undefined) await checkGroup(terminal, options, group)
+  if (isChecked && options.servers) await checkServers(terminal, options, options.servers)
   const holdsKey = key !== null && 'value' in key
   const shown = client.entry(connection, holdsKey ? { value: '[redacted]' } : key)
   // Printed first, so that it can be added by hand to a file that cannot be edited.
@@ -100,6 +118,7 @@ export async function installClient(
       'conflict',
       `${file} already has a different entry "${name}"; change it with --force, or choose another --name`,
     )
+  if (!dryRun && connection.kind === 'stdio') saveLauncher(bridge)
   const backup = dryRun || action === 'none' ? null : applyChange(change, holdsKey)
   const { removed } = change
   const installed = { client: clientName, file, name, action, dryRun, entry: shown, removed, backup }
@@ -137,37 +156,46 @@ function* furtherSteps(
     if (kind === 'http' && variableProblem !== undefined)
       yield `if ${title} gets 401, use --key-file: ${variableProblem}`
   }
-  if (env['WSL_DISTRO_NAME'] && options.file === undefined && options.project !== true)
-    yield `this file is inside WSL; if ${title} runs on Windows, name its file there with --file /mnt/c/...`
+}
+
+/** Where else the client may look. `connect` looks after these itself. */
+function* otherPlaces({ env }: Terminal, name: ClientName, { file, project }: Options): Generator<string> {
+  const { title, successor, userFile } = clients[name]
+  if (file !== undefined) return
+  if (successor !== undefined)
+    yield `newer versions of ${title} use another file; for those, repeat this with "${successor}" in place of "${name}"`
+  if (wslDistribution(env) !== undefined && project !== true)
+    yield `this file is inside WSL; if ${title} runs on Windows, repeat this with --file ${shellWord(userFile(windowsHost(env)))}`
 }
 
 /** A Windows program starts a command of this WSL distribution through wsl.exe, which passes on only the variables in WSLENV. */
-function forWindows({ env }: Terminal, { file = '' }: Options, connection: Connection): Connection {
-  const distribution = env['WSL_DISTRO_NAME']
-  if (connection.kind === 'http' || !distribution || !/^\/mnt\/[a-z]\//.test(file && path.resolve(file)))
-    return connection
+function forWindows({ env }: Terminal, { file }: Options, connection: Connection): Connection {
+  const distribution = wslDistribution(env)
+  if (connection.kind === 'http' || !distribution || file === undefined || !isOnWindowsDrive(file)) return connection
+  const passed = new Set([keyVariable, 'QUORATE_CA_FILE', ...Object.keys(connection.env)])
   return {
     kind: 'stdio',
     command: 'wsl.exe',
     args: ['--distribution', distribution, '--exec', connection.command, ...connection.args],
-    env: { ...connection.env, WSLENV: `${keyVariable}:QUORATE_CA_FILE` },
+    env: { ...connection.env, WSLENV: [...passed].join(':') },
   }
-}
-
-export function machineOf({ env }: Terminal): Machine {
-  const { platform } = process
-  return { platform, env, home: env[platform === 'win32' ? 'USERPROFILE' : 'HOME'] || homedir() }
 }
 
 function fileOf(terminal: Terminal, client: Client, { file, project }: Options): string {
   if (file !== undefined) return path.resolve(file)
-  if (project !== true) return client.userFile(machineOf(terminal))
+  if (project !== true) return client.userFile(machineOf(terminal.env))
   if (client.projectFile === null) throw badUsage(`${client.title} has no project file; omit --project`)
   return client.projectFile(process.cwd())
 }
 
 /** Clients take one URL and trust only public authorities. The stdio bridge adds failover and a private CA. */
-function connectionOf(terminal: Terminal, client: Client, options: Options, key: Key): Connection {
+function connectionOf(
+  terminal: Terminal,
+  client: Client,
+  options: Options,
+  key: Key,
+  bridge: BridgeCommand,
+): Connection {
   const { env } = terminal
   const mcpPath = options.group === undefined ? '/mcp' : `/mcp/group/${options.group}`
   const given = urlsOf(terminal, options.url)
@@ -179,16 +207,22 @@ function connectionOf(terminal: Terminal, client: Client, options: Options, key:
   const [url, second] = urls
   const needsBridge = second !== undefined || hasPrivateCa || client.isStdioOnly || options.bridge === true
   if (options.direct && client.isStdioOnly) throw badUsage(`${client.title} takes no URL; omit --direct`)
-  if (url !== undefined && (options.direct || !needsBridge)) return { kind: 'http', url }
+  const { servers = null, search = false } = options
+  if (url !== undefined && (options.direct || !needsBridge)) {
+    const query = queryOf({ servers, search })
+    return { kind: 'http', url: url + (url.includes('?') ? query.replace('?', '&') : query) }
+  }
+  const [command, ...args] = [...bridge.words, 'stdio', '--url', urls.join(',')]
+  if (servers !== null) args.push('--servers', servers.join())
+  if (search) args.push('--search')
   return {
     kind: 'stdio',
-    // A client that starts from the desktop does not have the shell's PATH or directory.
-    command: process.execPath,
-    args: [path.join(packageRoot, 'dist/cli/main.js'), 'stdio', '--url', urls.join(',')],
+    command,
+    args,
     env: {
       ...(hasPrivateCa && { QUORATE_CA_FILE: path.resolve(caFileOf(env, urls) ?? '') }),
       // Most clients pass on only a few variables, and the bridge must find the saved login.
-      ...(key === null && env['XDG_CONFIG_HOME'] && { XDG_CONFIG_HOME: path.resolve(env['XDG_CONFIG_HOME']) }),
+      ...(key === null && userConfigVariables(env)),
     },
   }
 }
@@ -223,6 +257,16 @@ async function checkGroup(terminal: Terminal, options: Options, group: string): 
   warn(terminal, `group "${group}" does not exist yet; the client cannot connect until it does`)
 }
 
+/** The cluster may also be started later, which `checkAccess` reports. */
+async function checkServers(terminal: Terminal, options: Options, servers: readonly string[]): Promise<void> {
+  const client = makeClient(terminal, nodeUrls(terminal, options).join(','))
+  const offer = await client.call(offerShow, {}, { waitMs: checkWithinMs }).catch(() => null)
+  await client.close()
+  for (const name of servers)
+    if (offer?.servers.every((each) => each.name !== name))
+      warn(terminal, `no server "${name}" is offered to you; see "${terminal.self} offer"`)
+}
+
 function nodeUrls(terminal: Terminal, options: Options): string[] {
   return urlsOf(terminal, options.url).map((url) => url.replace(/\/mcp\/.*/, '/mcp'))
 }
@@ -235,7 +279,7 @@ async function checkAccess(
   key: Key,
   signInStep: string,
 ): Promise<void> {
-  const env = key !== null && 'value' in key ? { ...terminal.env, [keyVariable]: key.value } : terminal.env
+  const env = changedEnvironment(terminal.env, key !== null && 'value' in key ? { [keyVariable]: key.value } : {})
   const nodes = nodeUrls(terminal, options)
   // Only the bridge can use the login that this CLI has saved.
   const isAnonymous = key === null && connection.kind === 'http'

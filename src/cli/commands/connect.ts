@@ -4,17 +4,21 @@
  * Every entry runs the stdio bridge, which reads the saved login. So the key is in one file and can be rotated, no client has to
  * trust the CA itself, and each fails over between the nodes.
  */
+import { randomInt } from 'node:crypto'
 import { existsSync } from 'node:fs'
+import path from 'node:path'
 import { Option, type Command } from 'commander'
+import type { ApiClient } from '../../api/client/client.ts'
 import { authWhoami } from '../../features/security/access/operations.ts'
 import { clientSetup, invitationAccept, invitationCa } from '../../features/security/invitations/operations.ts'
 import { pinOf } from '../../features/security/invitations/pins.ts'
 import { loginShow } from '../../features/security/sign-in/operations.ts'
 import { formatLink, parseLink, type ClusterLink } from '../../model/cluster-link.ts'
-import { describeError, OperatingError } from '../../model/operating-error.ts'
+import { OperatingError } from '../../model/operating-error.ts'
 import { fetchOnce } from '../../net/http-client/fetch-once.ts'
 import { assert } from '../../std/assert.ts'
-import { clientNames, installedClients, type ClientName } from '../client-install/clients.ts'
+import { changedEnvironment } from '../../std/platform.ts'
+import { clientNames, type ClientName } from '../client-install/clients.ts'
 import { makeClient, objectOf } from '../client.ts'
 import { argumentText, printsJson, type CommandContext } from '../command.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
@@ -25,16 +29,28 @@ import { say, warn, type Terminal } from '../printers/terminal.ts'
 import { callOnce, exchange, holderOf, keyFromUser } from '../saved-keys.ts'
 import { clusterUrl, keyFields, SavedLogins, type Destination, type SavedLogin } from '../saved-logins.ts'
 import { answers, learntUrls, signInAt, type SignIn } from '../sign-in-destination.ts'
-import { installClient, machineOf, type Installed } from './client.ts'
+import {
+  checkChoice,
+  choiceOf,
+  describeChoice,
+  savedChoices,
+  suggestChoosing,
+  withChoice,
+  withChoiceOptions,
+  type Choice,
+  type ChoiceOptions,
+  type SavedChoices,
+} from './connect-choice.ts'
 
-type Options = Readonly<
-  Partial<{ client: ClientName[]; clients: boolean; keyFile: string; force: boolean; json: boolean }>
->
+type Options = ChoiceOptions &
+  Readonly<
+    Partial<{ client: ClientName[]; clients: boolean; file: string; keyFile: string; force: boolean; json: boolean }>
+  >
 
 export function addConnect(program: Command, context: CommandContext): void {
   const about = 'a client to set up; repeat it for several (default: those on this machine)'
-  const command = printsJson(
-    program.command('connect').description('join a cluster with a link, and set up your clients'),
+  const command = withChoiceOptions(
+    printsJson(program.command('connect').description('join a cluster with a link, and set up your clients')),
   )
     .argument(
       '[link]',
@@ -42,27 +58,81 @@ export function addConnect(program: Command, context: CommandContext): void {
     )
     .addOption(new Option('--client <name...>', about).choices(clientNames))
     .addOption(new Option('--no-clients', 'set up no client').conflicts('client'))
+    .option('--file <file>', 'with one --client: write this file, such as that of a Windows client from WSL')
     .option('--key-file <file>', 'for a link without an invitation: your API key; - reads stdin')
     .option('--force', 'replace a saved key that still works, a saved CA, and differing entries of clients')
-    .action((link: string | undefined, options: Options) => context.run(() => connect(context.terminal, link, options)))
-  withExamples(command, 'connect LINK', 'connect --client cursor # Later, for one more client')
+    .action((link: string | undefined, options: Options) =>
+      context.run(() => connect(context.terminal, ...withSplitList(link, options))),
+    )
+  withExamples(
+    command,
+    'connect LINK',
+    'connect --client cursor # Later, for one more client',
+    'connect --servers files,git # Only their tools',
+  )
 }
 
 async function connect(shell: Terminal, text: string | undefined, options: Options): Promise<ExitCode> {
+  const choice = choiceOf(options)
+  if (options.file !== undefined && options.client?.length !== 1)
+    throw new OperatingError('bad-request', '--file needs one --client, which gives its format')
   const store = SavedLogins.require(shell.env)
   const link = text === undefined ? savedLink(store) : linkOf(await argumentText(shell, text))
-  const known = store.find(link.urls.find((url) => store.find(url)) ?? '')?.urls ?? []
+  const before = store.find(link.urls.find((url) => store.find(url)) ?? '')
+  const known = before?.urls ?? []
   await saveLogin(shell, store, link, options)
   // From here on, only the saved login counts, as it will for the clients.
   const overriding = ['QUORATE_URL', 'QUORATE_API_KEY', 'QUORATE_CA_FILE'].filter((name) => shell.env[name])
-  const env = Object.fromEntries(Object.entries(shell.env).filter(([name]) => !overriding.includes(name)))
+  const env = changedEnvironment(shell.env, Object.fromEntries(overriding.map((name) => [name, undefined])))
   const terminal: Terminal = Object.create(shell, { env: { value: env } })
-  const { principal, roles, groups, urls } = await learnNodes(terminal, store, [...known, ...link.urls])
-  say(terminal, `signed in as ${principal} (${roles.join(', ')}) at ${urls.join(', ')}; the login is in ${store.file}`)
-  const { installed, hasFailed } = await setUpClients(terminal, groups, options)
-  if (overriding.length > 0) warn(terminal, `unset ${overriding.join(' and ')}, or commands use that instead`)
-  if (options.json) printJson(terminal, { principal, roles, urls, clients: installed })
-  return hasFailed ? exitCodes.failed : exitCodes.done
+  const client = makeClient(terminal)
+  try {
+    // The order of a link is the cluster's, while a plain address is the user's.
+    const isOrdered = known.length > 0 || (link.token === null && link.pin === null && link.urls.length === 1)
+    const { principal, roles, groups, urls } = await learnNodes(
+      terminal,
+      client,
+      store,
+      [...known, ...link.urls],
+      isOrdered,
+    )
+    say(
+      terminal,
+      `signed in as ${principal} (${roles.join(', ')}) at ${urls.join(', ')}; the login is in ${store.file}`,
+    )
+    if (choice !== undefined) await checkChoice(terminal, client, choice, options.force)
+    const choices = changedChoices(savedChoices(before?.choices), choice, options)
+    if (choice !== undefined || options.file !== undefined || before?.choices !== undefined)
+      await store.update(client.url, (saved) => saved && { ...saved, choices })
+    const cluster = { urls, knownUrls: [...known, ...urls], groups }
+    const request = { ...options, choices, hasChosen: choice !== undefined }
+    const { installed, hasFailed } =
+      options.clients === false
+        ? { installed: [], hasFailed: false }
+        : await (await import('./connect-clients.ts')).setUpClients(terminal, cluster, request)
+    if (choice !== undefined) say(terminal, `your choice: ${describeChoice(choice)}`)
+    else if (before?.choices === undefined && installed.length > 0) await suggestChoosing(terminal, client)
+    if (overriding.length > 0) warn(terminal, `unset ${overriding.join(' and ')}, or commands use that instead`)
+    if (options.json) printJson(terminal, { principal, roles, urls, clients: installed })
+    return hasFailed ? exitCodes.failed : exitCodes.done
+  } finally {
+    await client.close()
+  }
+}
+
+function changedChoices(saved: SavedChoices, choice: Choice | undefined, { client, file }: Options): SavedChoices {
+  const [name] = client ?? []
+  const files = { ...saved.files, ...(file !== undefined && name !== undefined && { [path.resolve(file)]: name }) }
+  // VS Code has two files.
+  const names = client?.includes('vscode') ? [...client, 'copilot' as const] : client
+  return { ...(choice === undefined ? saved : withChoice(saved, choice, names)), files }
+}
+
+/** PowerShell passes `--servers a,b` as `--servers a b`, and `b` is then taken for the link. */
+function withSplitList(text: string | undefined, options: Options): [string | undefined, Options] {
+  const list = options.servers === undefined ? 'group' : 'servers'
+  if (text === undefined || options[list] === undefined || !/^\w[\w-]*$/.test(text)) return [text, options]
+  return [undefined, { ...options, [list]: [...options[list], text] }]
 }
 
 /** The text is not echoed, because it may hold the secret. */
@@ -187,31 +257,29 @@ async function pinnedCa(terminal: Terminal, { urls, pin, isPublic }: ClusterLink
   throw failure
 }
 
-/** Saves the nodes that the cluster lists, in the order of `known`. `groups` has the endpoints at which the user reaches servers; undefined is `/mcp`. */
+/** Saves the nodes that the cluster lists, in the order of `known` if that `isOrdered`. `groups` has the endpoints at which the user reaches servers; undefined is `/mcp`. */
 async function learnNodes(
   terminal: Terminal,
+  client: ApiClient,
   store: SavedLogins,
   known: readonly string[],
+  isOrdered: boolean,
 ): Promise<{ principal: string | null; roles: readonly string[]; groups: (string | undefined)[]; urls: string[] }> {
-  const client = makeClient(terminal)
-  try {
-    const { principal, roles, groups, tools, resources, prompts } = await client.call(authWhoami, {})
-    const { urls: listed } = await client.call(clientSetup, {})
-    const learnt = learntUrls(terminal, store, client.url, listed)
-    // The user may reach the cluster under a name that it does not know. She then keeps her addresses.
-    const urls = listed.includes(client.url)
-      ? learnt
-      : [...(store.find(client.url)?.urls ?? []), ...known.filter((url) => learnt.includes(url))]
-    await store.update(client.url, (saved) => saved && { ...saved, urls: inKnownOrder(urls, known) })
-    const isOnlyInGroups = groups.length > 0 && tools.length + resources.length + prompts.length === 0
-    return {
-      principal,
-      roles,
-      urls: store.default?.urls ?? urls,
-      groups: [...(isOnlyInGroups ? [] : [undefined]), ...groups],
-    }
-  } finally {
-    await client.close()
+  const { principal, roles, groups, tools, resources, prompts } = await client.call(authWhoami, {})
+  const { urls: listed } = await client.call(clientSetup, {})
+  const learnt = learntUrls(terminal, store, client.url, listed)
+  // The user may reach the cluster under a name that it does not know. She then keeps her addresses.
+  const urls = listed.includes(client.url)
+    ? learnt
+    : [...(store.find(client.url)?.urls ?? []), ...known.filter((url) => learnt.includes(url))]
+  const ordered = isOrdered ? inKnownOrder(urls, known) : shuffled([...new Set(urls)])
+  await store.update(client.url, (saved) => saved && { ...saved, urls: ordered })
+  const isOnlyInGroups = groups.length > 0 && tools.length + resources.length + prompts.length === 0
+  return {
+    principal,
+    roles,
+    urls: store.default?.urls ?? urls,
+    groups: [...(isOnlyInGroups ? [] : [undefined]), ...groups],
   }
 }
 
@@ -220,26 +288,8 @@ function inKnownOrder(urls: readonly string[], known: readonly string[]): string
   return [...new Set([...known.filter((url) => urls.includes(url)), ...urls])]
 }
 
-/** The link is used up by now, so one client's failure does not stop the others. */
-async function setUpClients(
-  terminal: Terminal,
-  groups: readonly (string | undefined)[],
-  { client, clients, force }: Options,
-): Promise<{ installed: Installed[]; hasFailed: boolean }> {
-  const names = clients === false ? [] : (client ?? installedClients(machineOf(terminal)))
-  const result = { installed: [] as Installed[], hasFailed: false }
-  const again = `${terminal.self} connect --client`
-  if (names.length === 0 && clients !== false) say(terminal, `found no MCP client here; to set one up: ${again} NAME`)
-  for (const name of names)
-    for (const group of groups)
-      try {
-        result.installed.push(await installClient(terminal, name, { group, force, bridge: true }, { isChecked: false }))
-      } catch (error) {
-        if (!(error instanceof OperatingError)) throw error
-        const isDifferent = error.code === 'conflict'
-        const cause = isDifferent ? 'it has a different entry of that name' : describeError(error)
-        warn(terminal, `${name} is not set up: ${cause}; next: ${again} ${name}${isDifferent ? ' --force' : ''}`)
-        result.hasFailed = true
-      }
-  return result
+/** Otherwise every colleague's clients would start at the same node. */
+function shuffled(urls: readonly string[]): string[] {
+  const left = [...urls]
+  return urls.flatMap(() => left.splice(randomInt(left.length), 1))
 }

@@ -7,7 +7,6 @@ import {
   readdirSync,
   readFileSync,
   realpathSync,
-  renameSync,
   rmSync,
   statSync,
   writeFileSync,
@@ -16,6 +15,7 @@ import path from 'node:path'
 import type { ExistingNode } from '../../features/security/tls/added-node.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { decodeText } from '../../std/decode-text.ts'
+import { replaceFile } from '../../std/platform.ts'
 
 /** Writes the files of `quorate init`, all private except the CA certificate. It never overwrites one. */
 export function writeAll(dir: string, files: ReadonlyMap<string, string>): void {
@@ -57,8 +57,8 @@ export function replaceAll(
       if (exists) writeLike(file + suffix, readFileSync(file), file, undo)
     }
     for (const { file, exists } of targets) {
-      renameSync(`${file}.new`, file)
-      undo.push(() => (exists ? renameSync(file + suffix, file) : rmSync(file)))
+      replaceFile(`${file}.new`, file)
+      undo.push(() => (exists ? replaceFile(file + suffix, file) : rmSync(file)))
     }
   } catch (cause) {
     for (const step of undo.toReversed()) step()

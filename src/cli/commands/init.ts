@@ -16,6 +16,8 @@ import { allowedPaths, allowPathOption } from './allow-path.ts'
 import { writeAll } from './init-files.ts'
 import { addNode } from './init-node.ts'
 import { renew } from './init-renew.ts'
+import { itemsOf } from '../lists.ts'
+import { userShell } from '../../std/platform.ts'
 
 type InitOptions = Readonly<
   Partial<Record<'hosts' | 'aliases' | 'port' | 'addNode' | 'nodeId' | 'from', string>> & {
@@ -112,9 +114,10 @@ async function init(terminal: Terminal, dir: string, options: InitOptions): Prom
     )
   say(terminal, `then set these variables and run: ${terminal.self} status`)
   say(terminal, `to let a colleague in: ${terminal.self} invite NAME --role client`)
-  terminal.stdout.write(`export QUORATE_URL=${shellWord(nodes.map(({ url }) => url).join(','))}\n`)
-  terminal.stdout.write(`export QUORATE_CA_FILE=${shellWord(caFile)}\n`)
-  terminal.stdout.write(`export QUORATE_API_KEY="$(cat ${shellWord(adminKeyFile)})"\n`)
+  const shell = userShell(terminal.env)
+  terminal.stdout.write(`${shell.set('QUORATE_URL', nodes.map(({ url }) => url).join(','))}\n`)
+  terminal.stdout.write(`${shell.set('QUORATE_CA_FILE', caFile)}\n`)
+  terminal.stdout.write(`${shell.setFromFile('QUORATE_API_KEY', adminKeyFile)}\n`)
   return exitCodes.done
 }
 
@@ -140,8 +143,8 @@ function layoutOf(dir: string, options: InitOptions): ClusterLayout {
 }
 
 function hostList(flag: string, text: string): string[] {
-  return text.split(',').map((entry) => {
-    const host = certifiableHost(entry.trim())
+  return itemsOf(text).map((entry) => {
+    const host = certifiableHost(entry)
     if (host !== null && parseIp(host)?.range() !== 'unspecified') return host
     throw badUsage(`${flag}: expected a reachable host name or IP address without a port, got ${JSON.stringify(entry)}`)
   })

@@ -55,19 +55,26 @@ async function rotateSaved(
   change: Change,
 ): Promise<Rotated> {
   let done: { readonly rotated: Rotated; forget(): void } | undefined
-  await store.update(urls[0] ?? '', async (saved) => {
-    const old = store.secretsFor({ urls, ca })?.token
-    if (saved === undefined || old === undefined) return saved
-    const pending = store.pendingKey(old)
-    const { key } = pending
-    const rotated = await exchange(urls, pending, async (order, isRepeat): Promise<Rotated> => {
-      if (isRepeat && (await holderOf(terminal, { urls: order, ca, apiKey: key })) !== null) return { name, key }
-      const input = { name, ...change, newKey: key }
-      return (await callOnce(terminal, { urls: order, ca, apiKey: old }, keyRotate, input)).result
+  await store
+    .update(urls[0] ?? '', async (saved) => {
+      const old = store.secretsFor({ urls, ca })?.token
+      if (saved === undefined || old === undefined) return saved
+      const pending = store.pendingKey(old)
+      const { key } = pending
+      const rotated = await exchange(urls, pending, async (order, isRepeat): Promise<Rotated> => {
+        if (isRepeat && (await holderOf(terminal, { urls: order, ca, apiKey: key })) !== null) return { name, key }
+        const input = { name, ...change, newKey: key }
+        return (await callOnce(terminal, { urls: order, ca, apiKey: old }, keyRotate, input)).result
+      })
+      done = { ...pending, rotated }
+      return { ...saved, token: key }
     })
-    done = { ...pending, rotated }
-    return { ...saved, token: key }
-  })
+    .catch((cause: unknown) => {
+      if (done === undefined) throw cause
+      // The new secret is still in its pending file.
+      const message = `the key has a new secret, but ${store.file} could not be changed; once it can, run this command again to finish`
+      throw new OperatingError('storage-failed', message, { cause: (cause as Error).cause })
+    })
   if (done === undefined) throw new OperatingError('conflict', 'another command has just changed the saved login')
   done.forget()
   return done.rotated

@@ -3,6 +3,9 @@ import { existsSync } from 'node:fs'
 import type { Command } from 'commander'
 import { isLoopbackHost } from '../../model/addresses.ts'
 import { OperatingError } from '../../model/operating-error.ts'
+import { userShell } from '../../std/platform.ts'
+
+const separator = (): string => userShell().separator
 
 /** Explains options that were meant for the server's command, as in `server add m npx -y pkg`. */
 export function explainsCommandOptions(command: Command): Command {
@@ -11,8 +14,10 @@ export function explainsCommandOptions(command: Command): Command {
       const option = /^error: unknown option '([^'=]+)/.exec(text)?.[1]
       const [name, program = '-'] = command.args
       if (option === undefined || /^[-{]|:\/\//.test(program) || text.includes('Did you mean')) return write(text)
-      const corrected = `server ${command.name()} ${name} -- ${program} ${option} ...`
-      write(`error: unknown option '${option}'; to pass it to ${program}, put -- before the command: ${corrected}\n`)
+      const corrected = `server ${command.name()} ${name} ${separator()} ${program} ${option} ...`
+      write(
+        `error: unknown option '${option}'; to pass it to ${program}, put ${separator()} before the command: ${corrected}\n`,
+      )
     },
   })
 }
@@ -29,14 +34,14 @@ function warnOfTakenOptions(command: Command): void {
   const option = taken.split('=')[0]
   command
     .configureOutput()
-    .writeErr?.(`warning: Quorate takes ${option}; to pass it to ${target[0]}, put -- before the command\n`)
+    .writeErr?.(`warning: Quorate takes ${option}; to pass it to ${target[0]}, put ${separator()} before the command\n`)
 }
 
 /** Throws if the name is really the target. */
 export function checkServerName(name: string, [first]: readonly string[]): void {
   if (/^https?:\/\//i.test(name)) throw mistake("the server's name is missing; write: server add NAME URL")
   if (first?.startsWith('-'))
-    throw mistake(`the server's name is missing before --; write: server add NAME -- ${name} ${first} ...`)
+    throw mistake(`the server's name is missing before --; write: server add NAME ${separator()} ${name} ${first} ...`)
 }
 
 /** Throws if what would be run as a command is an address or a package. A file of that name is left alone. */
@@ -51,9 +56,11 @@ export function checkCommand(command: string, args: readonly string[]): void {
     throw mistake(`a URL needs its scheme; write ${scheme}://${command.replace(/\?.*/s, '?...')}`)
   }
   if (/^@[\w.-]+\/[\w.-]+(?:@\S+)?$/.test(command))
-    throw mistake(`${command} is an npm package, not a command; write: -- npx -y ${command}`)
+    throw mistake(`${command} is an npm package, not a command; write: ${separator()} npx -y ${command}`)
   if (/^(?:npx|uvx|node|python3?|docker|uv|bunx|deno) /.test(command))
-    throw mistake('the command and its arguments are one word; remove the quotes around them, and put -- before them')
+    throw mistake(
+      `the command and its arguments are one word; remove the quotes around them, and put ${separator()} before them`,
+    )
 }
 
 /** The host in HOST:PORT[/PATH], localhost[/PATH] or a dotted name before an MCP path. */

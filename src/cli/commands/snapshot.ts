@@ -8,6 +8,7 @@ import { printsJson, talksToNode, withClient, type CommandContext, type NodeOpti
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { printJson, printPairs } from '../printers/printers.ts'
 import { say, shellWord } from '../printers/terminal.ts'
+import { itemsOf } from '../lists.ts'
 
 type SaveOptions = NodeOptions & { readonly stale?: boolean; readonly force?: boolean }
 type InspectOptions = NodeOptions & { readonly secretFile?: string }
@@ -178,7 +179,7 @@ function sayNext(
 }
 
 function votersOf(text: string): readonly NodeId[] {
-  const voters = text.split(',').map((id) => nodeIdOf('--voters', id.trim()))
+  const voters = itemsOf(text).map((id) => nodeIdOf('--voters', id))
   if (new Set(voters).size !== voters.length)
     throw new OperatingError('bad-request', '--voters contains a duplicate node id')
   if (voters.length <= votersMax) return voters

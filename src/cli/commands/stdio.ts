@@ -10,5 +10,7 @@ export function addStdio(program: Command, context: CommandContext): void {
     .description('connect a stdio-only MCP client to the cluster')
     .addOption(new Option('--url <url,...>', `node HTTP URLs, tried in order (or QUORATE_URL; default ${defaultUrl})`))
     .option('--path <path>', 'MCP endpoint: /mcp, /mcp/{server} or /mcp/group/{group}', '/mcp')
+    .option('--servers <name,...>', 'serve only these servers')
+    .option('--search', 'serve only two tools, which find and call the others')
     .action((options: BridgeRunOptions) => context.run(() => runBridge(context, options)))
 }

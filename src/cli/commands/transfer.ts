@@ -1,6 +1,6 @@
 /** Streams large content between a node and a local file. */
 import { createWriteStream } from 'node:fs'
-import { rename, rm, stat } from 'node:fs/promises'
+import { rm, stat } from 'node:fs/promises'
 import path from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { sizeText } from '../../features/servers/volumes/core/image.ts'
@@ -8,6 +8,7 @@ import { OperatingError } from '../../model/operating-error.ts'
 import type { NodeOptions } from '../command.ts'
 import { withProgressLine } from '../printers/progress-line.ts'
 import type { Terminal } from '../printers/terminal.ts'
+import { replaceFile } from '../../std/platform.ts'
 
 /** A node may have to fetch the content from others first, and to replicate an upload afterwards. */
 export const transfer = { waitMs: 0, silenceMs: 60_000 }
@@ -37,7 +38,7 @@ export async function saveDownload(
     await withProgressLine(terminal, (show) =>
       pipeline(counted(parts, show), createWriteStream(temporary, { flags: 'wx', mode: 0o600, flush: true })),
     )
-    await rename(temporary, file)
+    replaceFile(temporary, file)
   } catch (cause) {
     await rm(temporary, { force: true }).catch(() => undefined)
     if (cause instanceof OperatingError) throw cause

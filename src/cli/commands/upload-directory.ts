@@ -14,6 +14,7 @@ import { isObject } from '../../std/is-object.ts'
 import { withProgressLine } from '../printers/progress-line.ts'
 import { say, shellWord, warn, type Terminal } from '../printers/terminal.ts'
 import { percentages } from './transfer.ts'
+import { hasExecuteBits } from '../../std/platform.ts'
 
 type Entry = Readonly<Record<string, unknown>>
 type Source = { readonly directory: string; readonly include: readonly string[]; readonly entry: Entry }
@@ -38,11 +39,42 @@ export async function packForUpload(terminal: Terminal, source: Source, file: st
       `a link that leaves ${directory} would not work on the nodes: ${namesOf(outside)}; replace it with a copy ("npm install --install-links" does that for local dependencies), or list it in .gitignore`,
     )
   checkNamedFiles(terminal, source, tree, rules.ignored)
+  if (!hasExecuteBits()) markPrograms(terminal, source, tree)
   if (rules.ignored.length > 0) say(terminal, `left out by .gitignore: ${namesOf(rules.ignored.map(quotedPath))}`)
   await withProgressLine(terminal, (show) => {
     const onProgress = percentages('packing', tree.bytes, show)
     return pipeline(packTree(directory, tree, { ...options, onProgress }), fs.createWriteStream(file, { mode: 0o600 }))
   })
+}
+
+/** Without execute bits, a program is the entry's command, or a file that starts like a script or like a Linux binary. */
+function markPrograms(terminal: Terminal, { directory, entry }: Source, tree: PackageTree): void {
+  const cwd = typeof entry['cwd'] === 'string' ? entry['cwd'] : '.'
+  const given = String(entry['command'])
+  if (given.includes('\\'))
+    throw new OperatingError('bad-request', `the nodes do not run Windows; write ${given.replaceAll('\\', '/')}`)
+  const command = given.includes('/') ? pathIn(directory, `${cwd}/${given}`) : null
+  const named = programsOf(entry).map((word) => pathIn(directory, word))
+  for (const [name, found] of tree.entries) {
+    if (found.kind === 'directory') tree.entries.set(name, { ...found, mode: 0o755 })
+    if (found.kind !== 'file') continue
+    const head = headOf(path.join(directory, name))
+    const isProgram = name === command || head.startsWith('#!') || head.startsWith('\x7FELF')
+    tree.entries.set(name, { ...found, mode: isProgram ? 0o755 : 0o644 })
+    if (!/^#![^\n]*\r\n/.test(head)) continue
+    const text = `${quotedPath(name)} has the line ends of Windows (CRLF), with which the nodes cannot run it; save it with LF`
+    if (name === command) throw new OperatingError('bad-request', text)
+    if (named.includes(name) && name.endsWith('.sh')) warn(terminal, text)
+  }
+}
+
+function headOf(file: string): string {
+  const [descriptor, head] = [fs.openSync(file, 'r'), Buffer.alloc(256)]
+  try {
+    return head.toString('latin1', 0, fs.readSync(descriptor, head))
+  } finally {
+    fs.closeSync(descriptor)
+  }
 }
 
 /** Null if the path leaves the directory. */

@@ -2,9 +2,10 @@
 import { Argument, type Command, type Option } from 'commander'
 import type { CommandContext } from '../command.ts'
 import { exitCodes } from '../exit-codes.ts'
-import { oneLine, shellWord, type Terminal } from '../printers/terminal.ts'
+import { oneLine, type Terminal } from '../printers/terminal.ts'
 import { clusterNames, kindOf } from './cluster-names.ts'
 import { withExamples } from './examples.ts'
+import { shellWord } from '../../std/shell-word.ts'
 
 /** Each falls back to file names if there is no candidate. */
 const scripts = {

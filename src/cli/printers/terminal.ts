@@ -1,6 +1,7 @@
 import { deferred } from '../../std/deferred.ts'
 import { escapeControls } from '../../std/escape-controls.ts'
 import { OperatingError } from '../../model/operating-error.ts'
+import { userShell } from '../../std/platform.ts'
 
 /**
  * A command's access to the outside: streams, environment and program name. The process supplies the real one, and
@@ -89,7 +90,10 @@ export function warn(terminal: Terminal, text: string): void {
   say(terminal, `warning: ${text}`)
 }
 
-export { shellWord } from '../../std/shell-word.ts'
+/** Quotes an argument for a command that the user can paste into their shell. */
+export function shellWord(text: string): string {
+  return userShell().word(text)
+}
 
 /** Colour is used only on a terminal, and only if the user has not turned it off. */
 export function hasColour(terminal: Terminal, output: Output): boolean {

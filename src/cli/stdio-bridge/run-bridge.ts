@@ -15,10 +15,15 @@ import { mcpUrls } from '../mcp-urls.ts'
 import { harmless, say, warn, type Terminal } from '../printers/terminal.ts'
 import { silenceDefaults } from './silence-watch.ts'
 import { StdioBridge } from './stdio-bridge.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import { problemOfServers, queryOf } from '../../model/tool-choice.ts'
+import { itemsOf } from '../lists.ts'
 
 export type BridgeRunOptions = {
   readonly url?: string | undefined
   readonly path: string
+  readonly servers?: string | undefined
+  readonly search?: boolean | undefined
   readonly onFirstAnswer?: () => void
 }
 
@@ -34,6 +39,7 @@ export async function runBridge(
   options: BridgeRunOptions,
 ): Promise<ExitCode> {
   const urls = mcpUrls(withoutUnsaved(terminal, urlsOf(terminal, options.url)), options.path)
+  for (const url of urls) addChoice(url, options)
   const apiKey = terminal.env['QUORATE_API_KEY']?.trim() ?? ''
   const ca = trustedCa(terminal.env, urls.map(String))
   let isFirst = true
@@ -62,6 +68,14 @@ export async function runBridge(
   const code = bridge.isRefused ? exitCodes.unavailable : exitCodes.done
   await bridge.stop()
   return code
+}
+
+function addChoice(url: URL, { servers: list, search = false }: BridgeRunOptions): void {
+  const servers = list === undefined ? null : itemsOf(list)
+  const problem = servers && problemOfServers(servers)
+  if (problem) throw new OperatingError('bad-request', `--servers: ${problem}`)
+  const query = queryOf({ servers, search })
+  if (query !== '') url.search = url.search === '' ? query : `${url.search}&${query.slice(1)}`
 }
 
 async function* linesOf(terminal: Terminal, bridge: StdioBridge): AsyncGenerator<RawMessage, void, void> {

@@ -1,4 +1,5 @@
 import { setMaxListeners } from 'node:events'
+import type { IncomingHttpHeaders } from 'node:http'
 import { isObject } from '../../std/is-object.ts'
 import { jsonLine, toJsonText, type JsonText } from '../../std/json-text.ts'
 import { outlineOf, wholeText, type RawMessage } from '../../std/large-json.ts'
@@ -21,11 +22,12 @@ import {
 import { BridgedNodes, type BridgedNodesOptions, type NodeExchange } from './stdio-nodes.ts'
 import type { Silence } from './silence-watch.ts'
 import { ModernRequests } from './stdio-modern.ts'
+import { SessionState } from './session-state.ts'
 
 /**
  * Bridges one MCP session between a stdio client and a cluster. Messages pass unchanged in both directions. If a node
  * fails, the session continues on another. If the cluster has lost the session, the client's handshake is replayed to
- * open a new one. Requests run concurrently, but no message overtakes an earlier notification.
+ * open a new one, in which the cluster reports any state that was lost with the old one. Requests run concurrently, but no message overtakes an earlier notification.
  */
 export type BridgeOptions = {
   readonly urls: readonly URL[]
@@ -90,6 +92,7 @@ export class StdioBridge {
   readonly #requests = new Map<PendingRequest, Promise<void>>()
   /** Requests to replay in a new session, keyed by the setting that they change. */
   readonly #settings = new Map<string, string>()
+  readonly #state = new SessionState()
   #initialize: string | null = null
   #capabilities: Readonly<Record<string, unknown>> = {}
   #session: Session | null = null
@@ -160,6 +163,7 @@ export class StdioBridge {
   async #open({ id, text }: ClientRequest): Promise<void> {
     await this.#close()
     this.#settings.clear()
+    this.#state.reset()
     this.#initialize = text
     const delivered = await this.#handshake(text, (heard) => this.#write(heard))
     if (delivered.kind === 'failed') this.#answer(id, delivered.error)
@@ -230,6 +234,7 @@ export class StdioBridge {
 
   async #relay(request: PendingRequest, line: ClientRequest, before: Promise<void>): Promise<void> {
     await before
+    let head: IncomingHttpHeaders = {}
     const delivered = await this.#deliver({
       text: line.large ?? line.text,
       isRepeatable: repeatable.includes(line.method),
@@ -237,7 +242,10 @@ export class StdioBridge {
       isRequest: true,
       isWanted: () => !request.isCancelled,
       tries: (exchange) => (request.exchange = exchange),
+      // The head of a resumed stream does not name the servers again.
+      accepted: (headers) => (head = { ...head, ...headers }),
       hear: (heard, answer) => {
+        if (answer.kind === 'answer') this.#state.answered(head, answer)
         this.#remember(line, answer)
         if (answer.kind === 'answer') request.reply(heard)
         else this.#write(heard)
@@ -249,7 +257,7 @@ export class StdioBridge {
   /** Delivers in the current session, and once more in a new one if that session is lost. */
   async #deliver(parcel: Omit<OutgoingMessage, 'headers'>): Promise<Delivered> {
     const session = this.#session
-    const delivered = await this.#deliveries.deliver({ ...parcel, headers: headersOf(session) })
+    const delivered = await this.#deliveries.deliver({ ...parcel, headers: this.#headersIn(session) })
     if (delivered.kind === 'delivered' && session !== null && this.#awaitsCredential === session) {
       this.#awaitsCredential = this.#listensTo = null
       void this.#listen(session)
@@ -257,7 +265,7 @@ export class StdioBridge {
     if (delivered.kind !== 'session-lost' || session === null) return delivered
     const error = await this.#renew(session)
     if (error !== null) return { kind: 'failed', error }
-    const again = await this.#deliveries.deliver({ ...parcel, headers: headersOf(this.#session) })
+    const again = await this.#deliveries.deliver({ ...parcel, headers: this.#headersIn(this.#session) })
     return again.kind === 'session-lost'
       ? { kind: 'failed', error: sessionError('the cluster lost two sessions in a row') }
       : again
@@ -347,6 +355,7 @@ export class StdioBridge {
 
   async #openAgain(lost: Session): Promise<JsonText | null> {
     const own = (): string => `quorate-stdio-${(this.#renewals += 1)}`
+    this.#state.sessionEnded()
     const delivered = await this.#handshake(withId(this.#initialize ?? '', own()), () => undefined)
     if (delivered.kind === 'failed') return delivered.error
     const session = this.#session
@@ -358,7 +367,7 @@ export class StdioBridge {
       let isDone = !isRequest
       const { kind } = await this.#deliveries.deliver({
         text,
-        headers: headersOf(session),
+        headers: this.#headersIn(session),
         isRepeatable: true,
         isRequest,
         isWanted: () => true,
@@ -377,6 +386,10 @@ export class StdioBridge {
       if (isObject(this.#capabilities[list]) && this.#capabilities[list]['listChanged'] === true)
         this.#write(notificationText(`notifications/${list}/list_changed`))
     return null
+  }
+
+  #headersIn(session: Session | null): Readonly<Record<string, string>> {
+    return { ...headersOf(session), ...this.#state.headers }
   }
 
   #remember({ method, uri, text }: ClientRequest, answer: NodeLine): void {

@@ -11,6 +11,7 @@ import { loginAdvice } from '../login-advice.ts'
 import { isReadOnlyTool } from './read-only-tools.ts'
 import { errorIn, readNodeLine, type NodeLine } from './stdio-lines.ts'
 import type { BridgedNodes, NodeAnswer, NodeExchange } from './stdio-nodes.ts'
+import { localNetworkHint } from '../../std/platform.ts'
 
 /**
  * Delivers one message and receives its response. It tries other nodes while the message was provably not accepted, and
@@ -44,7 +45,9 @@ export type Delivered =
   | { readonly kind: 'failed'; readonly error: JsonText; readonly isFinal?: true }
 
 /** The decision after one attempt. `again` retries, or fails with its error once the timeout has passed. */
-type Judgement = Delivered | { readonly kind: 'again'; readonly error: JsonText; readonly turns: boolean }
+type Judgement = Delivered | Again
+/** `afterMs`: no earlier attempt can succeed. */
+type Again = { readonly kind: 'again'; readonly error: JsonText; readonly turns: boolean; readonly afterMs?: number }
 
 const retryMinMs = 50
 const retryMaxMs = 2000
@@ -128,8 +131,10 @@ export class Deliveries {
       if (judgement.kind !== 'again') return judgement
       if (judgement.turns) this.turn(answer)
       failingSince ??= performance.now()
-      if (performance.now() - failingSince > this.#options.deliveryTimeoutMs)
+      const { afterMs = 0 } = judgement
+      if (performance.now() + afterMs - failingSince > this.#options.deliveryTimeoutMs)
         return { kind: 'failed', error: judgement.error }
+      if (afterMs > 0) await pause(afterMs, { signal: this.#options.stop })
       await this.wait(answer, backoff)
       if (isOver()) return { kind: 'given-up' }
     }
@@ -193,14 +198,18 @@ export class Deliveries {
   }
 
   #judgeRefusal(
-    { status, body }: Extract<ExchangeEnd, { kind: 'refused' }>,
+    { status, body, retryAfter }: Extract<ExchangeEnd, { kind: 'refused' }>,
     at: { readonly mayBeRepeated: boolean; readonly isResumption: boolean; readonly parcel: OutgoingMessage },
   ): Judgement {
     const theirs = errorIn(body)
     // A node sends these only if it has not started the request.
     if (status === 503 || status === 429) {
       const error = theirs ?? unavailable(`the node returned HTTP status ${status}`)
-      return { kind: 'again', error: at.isResumption ? unknown('no node can resume the call') : error, turns: true }
+      if (at.isResumption) return { kind: 'again', error: unknown('no node can resume the call'), turns: true }
+      const afterMs = askedWaitMs(theirs, retryAfter)
+      // A rate limit holds on every node. Any other refusal is that node's own, so another may serve at once.
+      if (jsonScalarAt(error, 'data', 'code') === 'rate-limited') return { kind: 'again', error, turns: false, afterMs }
+      return { kind: 'again', error, turns: true, afterMs: this.#nodes.names.length === 1 ? afterMs : 0 }
     }
     // The error concerns the resumption, and says nothing about what the original request did.
     if (at.isResumption && status < 500) return { kind: 'failed', error: unknown('the call can no longer be resumed') }
@@ -252,8 +261,15 @@ export function listening(
   return { ...headers, accept: 'text/event-stream', ...resumption }
 }
 
+/** The error of a node is more exact than the header, which a proxy may also send, in seconds or as a date. */
+function askedWaitMs(error: JsonText | undefined, retryAfter = ''): number {
+  const exact = error && jsonScalarAt(error, 'data', 'retryAfterMs')
+  if (typeof exact === 'number') return exact
+  return Math.max(0, /^\d+$/.test(retryAfter) ? 1000 * Number(retryAfter) : Date.parse(retryAfter) - Date.now() || 0)
+}
+
 function hintFor(reason: string, ca: string | undefined): string {
-  const hint = tlsHint({ code: reason }, { ca })
+  const hint = tlsHint({ code: reason }, { ca }) ?? localNetworkHint(reason)
   return hint === undefined ? '' : `; ${hint}`
 }
 

@@ -12,6 +12,7 @@ import { trusting } from '../../net/http-client/trust.ts'
 import type { RawMessage } from '../../std/large-json.ts'
 import { sharedLookup } from '../../std/shared-lookup.ts'
 import { SilenceWatch, type Silence } from './silence-watch.ts'
+import { choiceHeader, choiceIn } from '../../model/tool-choice.ts'
 
 /**
  * The nodes that `quorate stdio` can use. This module performs single HTTP exchanges, and can abort all of them at once.
@@ -75,6 +76,8 @@ type Node = {
   readonly pool: Sender
   readonly tokens: TokenSource | undefined
   heardAtMs: number
+  /** Whether its URL has a choice of servers that it has not been seen to ignore. */
+  expectsChoice: boolean
 }
 
 type InFlight = { readonly node: number; giveUp(reason: string): void }
@@ -92,7 +95,14 @@ export class BridgedNodes {
     this.#options = options
     this.#nodes = urls.map((url) => {
       const { ca, tokens } = accessTo?.(url) ?? {}
-      return { url, ca, tokens, pool: poolFor(url, ca), heardAtMs: -Infinity }
+      return {
+        url,
+        ca,
+        tokens,
+        pool: poolFor(url, ca),
+        heardAtMs: -Infinity,
+        expectsChoice: choiceIn(url.search) !== undefined,
+      }
     })
   }
 
@@ -152,7 +162,10 @@ export class BridgedNodes {
         tokens: isProbe ? undefined : tokens,
       },
       {
-        accepted: (responseHeaders) => request.accepted?.(responseHeaders),
+        accepted: (responseHeaders) => {
+          if (method === 'POST' && !(choiceHeader in responseHeaders)) this.#choiceIgnored(target)
+          request.accepted?.(responseHeaders)
+        },
         message: (message) => request.message(message),
         ended: settle,
       },
@@ -176,6 +189,12 @@ export class BridgedNodes {
       abort: () => giveUp('cancelled'),
       ended: ended.promise,
     }
+  }
+
+  #choiceIgnored(node: Node): void {
+    if (!node.expectsChoice) return
+    node.expectsChoice = false
+    this.#options.say(`warning: ${node.url.origin} ignores your choice of tools, and serves all; it needs an upgrade`)
   }
 
   /** Asks the other nodes whether they are ready, and takes the first that is, unless this one speaks meanwhile. */

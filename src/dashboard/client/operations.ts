@@ -23,6 +23,7 @@ import type { Result } from '../../operations/operation.ts'
 import type * as logins from '../../features/security/credentials/operations.ts'
 import type * as grants from '../../features/security/authorization-server/operations.ts'
 import type * as people from '../../features/security/people/operations.ts'
+import type * as offer from '../../features/clients/offer/operations.ts'
 import type * as personal from '../../features/security/credentials/personal/operations.ts'
 import type * as placement from '../../features/servers/placement/operations.ts'
 import type * as policies from '../../features/security/policies/operations.ts'
@@ -70,6 +71,7 @@ export const operations = {
   'auth.whoami': route<typeof access.authWhoami>('GET', '/v1/whoami'),
   'call.list': route<typeof calls.callList>('GET', '/v1/calls'),
   'call.show': route<typeof calls.callShow>('GET', '/v1/calls/{id}'),
+  'offer.show': route<typeof offer.offerShow>('GET', '/v1/offer'),
   'client.setup': route<typeof invitations.clientSetup>('GET', '/v1/client-setup'),
   'cluster.events': route<typeof monitoring.clusterEvents>('GET', '/v1/events'),
   'cluster.status': route<typeof monitoring.clusterStatus>('GET', '/v1/status'),

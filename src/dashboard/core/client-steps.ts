@@ -8,6 +8,32 @@ export type ClientSteps = {
   readonly caVariable?: string
 }
 
+export type Choice = {
+  readonly servers: readonly string[]
+  readonly groups: readonly string[]
+  readonly search: boolean
+}
+
+/** For `quorate connect`. */
+export function choiceFlags({ servers, groups, search }: Choice): string {
+  const flag = (name: string, values: readonly string[]): string =>
+    values.length > 0 ? ` ${name} ${values.join()}` : ''
+  return flag('--servers', servers) + flag('--group', groups) + (search ? ' --search' : '')
+}
+
+/** The parts of a choice that each need an entry of their own. */
+export function choiceEntries(choice: Choice): Choice[] {
+  const ofGroups = choice.groups.map((group) => ({ ...choice, servers: [], groups: [group] }))
+  return choice.servers.length > 0 || ofGroups.length === 0 ? [{ ...choice, groups: [] }, ...ofGroups] : ofGroups
+}
+
+export function choiceUrl(base: string, { servers, groups: [group], search }: Choice): string {
+  const query = [servers.length > 0 && `servers=${servers.join()}`, search && 'discovery=search']
+    .filter(Boolean)
+    .join('&')
+  return `${base}/mcp${group ? `/group/${group}` : ''}${query && `?${query}`}`
+}
+
 const json = (section: string, entry: (url: string) => object) => (url: string) =>
   JSON.stringify({ [section]: { quorate: entry(url) } }, null, 2)
 const fromList = 'Sign in from its list of MCP servers.'
@@ -16,7 +42,7 @@ const inTerminal = 'Run this in a terminal'
 export const clientSteps: Readonly<Record<string, ClientSteps>> = {
   'Claude Code': {
     where: inTerminal,
-    entry: (url) => `claude mcp add --scope user --transport http quorate ${url}`,
+    entry: (url) => `claude mcp add --scope user --transport http quorate ${url.includes('?') ? `"${url}"` : url}`,
     signIn: 'Type /mcp and choose quorate.',
     caVariable: 'NODE_EXTRA_CA_CERTS',
   },
@@ -34,9 +60,19 @@ export const clientSteps: Readonly<Record<string, ClientSteps>> = {
   },
   Cursor: { where: 'Add this to ~/.cursor/mcp.json', entry: json('mcpServers', (url) => ({ url })), signIn: fromList },
   'VS Code': {
-    where: 'Run "MCP: Open User Configuration", and add this',
-    entry: json('servers', (url) => ({ type: 'http', url })),
+    where: 'Add this to ~/.copilot/mcp-config.json',
+    entry: json('mcpServers', (url) => ({ type: 'http', url })),
     signIn: 'Start quorate with the command "MCP: List Servers".',
+  },
+  Antigravity: {
+    where: 'Add this to ~/.gemini/config/mcp_config.json',
+    entry: json('mcpServers', (serverUrl) => ({ serverUrl })),
+    signIn: fromList,
+  },
+  'Devin Desktop': {
+    where: 'Add this to ~/.config/devin/mcp_config.json',
+    entry: json('mcpServers', (url) => ({ url })),
+    signIn: fromList,
   },
   opencode: {
     where: 'Add this to ~/.config/opencode/opencode.json',

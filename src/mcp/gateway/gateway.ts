@@ -10,7 +10,7 @@ import { defaultLimits } from './shared/limits.ts'
 import type { GatewayLimits } from './shared/limits.ts'
 import { answerOf, drainingRefusal, refuse, stoppedRefusal } from './shared/refusal.ts'
 import type { Refusal } from './shared/refusal.ts'
-import { scopeOfPath } from './shared/scope.ts'
+import { allServers, scopeOfPath } from './shared/scope.ts'
 import { refusalOfEra } from './shared/served-eras.ts'
 import { SseTransport } from './legacy/sse-transport.ts'
 import { ListChanges } from './shared/list-changes.ts'
@@ -19,6 +19,8 @@ import { anonymousContext, type RequestContext } from '../../model/principal.ts'
 import { openAccess } from './shared/access-port.ts'
 import type { SessionId } from '../../model/ids.ts'
 import { ModernEra } from './modern/modern-era.ts'
+import { choiceHeader, choiceIn } from '../../model/tool-choice.ts'
+import { withChoice, withChoices } from './shared/choosing.ts'
 
 /**
  * The client-facing MCP endpoints: `/mcp` (all servers), `/mcp/{server}` (one server, original names), and `/sse` and
@@ -57,8 +59,8 @@ export type GatewayCounters = Readonly<EraCounters & CallCounters> & {
 export function makeGateway(options: GatewayOptions, limits: Partial<GatewayLimits> = {}): Gateway {
   const cors = new Cors(options.allowedOrigins, options.forwardedHeaderNames)
   const eraOptions = {
-    access: openAccess(() => options.catalog()),
     ...options,
+    access: withChoices(options.access ?? openAccess(() => options.catalog())),
     limits: { ...defaultLimits, ...limits },
   }
   const era = new LegacyEra(eraOptions)
@@ -98,7 +100,16 @@ export function makeGateway(options: GatewayOptions, limits: Partial<GatewayLimi
     if (!era.isStopped && !isDrained) {
       if (scope !== undefined) {
         const entered = scope.group === null ? context : eraOptions.access.enter(context, scope.group)
-        return streamable.serve({ scope, context: entered }, req, res)
+        const query = req.url?.slice(path.length) ?? ''
+        const choice = query === '' ? undefined : choiceIn(query)
+        if (choice === undefined) return streamable.serve({ scope, context: entered }, req, res)
+        if (typeof choice === 'string' || (scope !== allServers && scope.group === null)) {
+          const message = typeof choice === 'string' ? choice : 'servers and discovery apply only to /mcp and to groups'
+          era.refuse(res, { status: 400, message })
+          return undefined
+        }
+        res.setHeader(choiceHeader, 'applied')
+        return streamable.serve({ scope, context: withChoice(entered, choice) }, req, res)
       }
       if (sse.serves(path)) {
         if (!sseRefusal) return sse.serve(path, req, res, context)

@@ -27,6 +27,8 @@ import type { ModernEra } from './modern/modern-era.ts'
 import { claimsModern, isModern } from './modern/request.ts'
 import { holderOf } from '../../model/caller.ts'
 import { Budget } from '../../std/budget.ts'
+import { choiceOf } from './shared/choosing.ts'
+import { withEarlierSessions } from './legacy/earlier-sessions.ts'
 
 /**
  * The Streamable HTTP transport. Each message is a POST. A GET opens the session's notification stream or resumes a
@@ -84,8 +86,9 @@ export class StreamableHttp {
    */
   async #take(client: Client, bytes: Buffer, res: ServerResponse): Promise<void> {
     if (this.#era.isStopped) return this.#era.refuse(res, stoppedRefusal)
-    // A group may rewrite the arguments.
-    const body = client.scope.group === null ? readLargeBody(bytes) : readBody(bytes)
+    // A group may rewrite the arguments, and tool search unwraps them.
+    const mayRewrite = client.scope.group !== null || choiceOf(client.context)?.search === true
+    const body = mayRewrite ? readBody(bytes) : readLargeBody(bytes)
     if (body.kind === 'bad')
       return this.#era.refuse(res, { status: 400, message: body.message, code: body.code, id: body.id })
     const era = isModern(body, res.req.headers) ? 'modern' : 'legacy'
@@ -99,7 +102,7 @@ export class StreamableHttp {
     const record = await this.#recordOf(client, res.req, res)
     if (record === undefined) return
     const session = this.#era.use(record)
-    const { context } = client
+    const context = withEarlierSessions(client.context, res)
     if (body.kind === 'batch') return this.#takeBatch({ record, session, context }, body.messages, res)
     this.#era.counters.messages += 1
     if (body.kind === 'request')

@@ -19,6 +19,7 @@ import { listingContents } from './listing-contents.ts'
 import type { ListingContents, ListingFault } from './listing-contents.ts'
 import type { Collision, PublicLists, ListingSource } from './public-lists.ts'
 import type { ReservedNames } from './reserved-names.ts'
+import type { ToolChoice } from '../../model/tool-choice.ts'
 
 /**
  * What the cluster serves at `/mcp`, `/mcp/group/{group}` and `/mcp/{server}`. The catalog depends only on the set of
@@ -56,6 +57,8 @@ export type CatalogScope = PublicLists & {
   readonly naming: Naming
   /** Set for a group that has a definition. */
   readonly curation?: Curation
+  /** Set if the client has narrowed the endpoint. `whole` is the endpoint without that. */
+  readonly choice?: ToolChoice & { readonly whole: CatalogScope }
   /**
    * What a view of an MCP App can mean by the original name of a tool: the public name of each such tool among the servers
    * with views, or null for one that the endpoint does not serve. Filters by role leave it whole.

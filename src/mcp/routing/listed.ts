@@ -7,7 +7,12 @@ import type { CatalogScope } from './catalog.ts'
 import { Listing, type ListKind } from './listing.ts'
 
 export function listed(scope: CatalogScope, list: ListKind): Listing {
-  return list === 'tools' && scope.curation?.discovery === 'search' ? searchTools : scope[list]
+  return list === 'tools' && isSearched(scope) ? searchTools : scope[list]
+}
+
+/** Whether the endpoint lists only the tools that search for the others and call them. */
+export function isSearched({ curation, choice }: CatalogScope): boolean {
+  return curation?.discovery === 'search' || choice?.search === true
 }
 
 const forModels = new WeakMap<Listing, Listing>()

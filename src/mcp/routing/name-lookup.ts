@@ -59,6 +59,12 @@ export function possibleOwners({ servers }: Pick<Catalog, 'servers'>, unknown: U
   return ownersAmong([...unknown.scope.servers], unknown).flatMap((server) => servers.get(server) ?? [])
 }
 
+/** A suffix for an error about something that the client may have left out of its choice, or ''. */
+export function choiceHint({ choice }: CatalogScope): string {
+  if (!choice?.servers) return ''
+  return ` (this client has chosen only the servers ${choice.servers.join(', ')}; "quorate connect --servers" changes that)`
+}
+
 const stateTexts = {
   starting: 'is still starting',
   failed: 'has failed',
@@ -68,6 +74,8 @@ const stateTexts = {
 
 /** A suffix for the "unknown tool" error that names a possible owner that is not ready, or ''. */
 export function unavailableOwnerHint(catalog: Pick<Catalog, 'servers' | 'findAbsent'>, unknown: UnknownName): string {
+  const chosen = unknown.scope.choice?.servers
+  if (chosen && !chosen.some((server) => unknown.name.startsWith(`${server}__`))) return choiceHint(unknown.scope)
   const owner =
     catalog.findAbsent?.((server) => unknown.name.startsWith(`${server}__`)) ??
     possibleOwners(catalog, unknown).find(({ status }) => status !== 'ready')

@@ -128,10 +128,17 @@ it("a colleague's client calls a tool after one command, and after a rotation an
   })
   expect(await calls()).toBe(true)
   expect((await as('ada', `whoami --url ${urls}`, { QUORATE_API_KEY: old })).code).toBe(6)
-  await kill('n1')
-  await until('a call without n1', calls)
+  const first = ids[urls.split(',').indexOf(entry.args.at(-1).split('/mcp')[0])]
+  await kill(first)
+  await until('a call without her first node', calls)
   expect((await as('ada', 'whoami')).stdout).toContain('key:ada')
-  expect(fs.readdirSync(at('ada/.config/quorate')).sort()).toEqual([expect.stringMatching(/^ca-/), 'logins.json'])
+  const files = fs.readdirSync(at('ada/.config/quorate')).filter((name) => name !== 'launch.sh')
+  expect(files.sort()).toEqual([expect.stringMatching(/^ca-/), 'logins.json'])
+  start(first)
+  await until(
+    'its return',
+    async () => (await operator(`kv put up true --url ${entry.args.at(-1).split('/mcp')[0]}`)).code === 0,
+  )
 }, 240_000)
 
 it('a node that has lost its disk returns with a token, and a restore needs nothing but the files that it keeps', async () => {

@@ -8,13 +8,18 @@ import { Field } from '../../components/forms.tsx'
 import { Card, Code, Page } from '../../components/layout.tsx'
 import { NewSecret } from '../../components/secret.tsx'
 import { Loaded } from '../../components/status.tsx'
-import { clientSteps } from '../../core/client-steps.ts'
+import { choiceEntries, choiceFlags, choiceUrl, clientSteps, type Choice } from '../../core/client-steps.ts'
 import { Connections } from './connections.tsx'
 import { Remedy, RotateKey } from './keys.tsx'
+import { Offer } from './offer.tsx'
+
+type Steps = Output<'client.setup'> & { choice: Choice }
 
 export function SetupPage(): VNode {
   const { authentication } = identity.value ?? {}
   const setup = useQuery('client.setup', {})
+  const offer = useQuery('offer.show', {})
+  const [choice, setChoice] = useState<Choice>({ servers: [], groups: [], search: false })
   const connections = useQuery('connection.list', authentication ? {} : null).data?.connections ?? []
   const [own, key] = [ownKeyName(), issuedKey.value]
   const [rotated, setRotated] = useState<Output<'key.rotate'> | null>(null)
@@ -30,11 +35,12 @@ export function SetupPage(): VNode {
     >
       {key && <NewSecret title="Your key" secret={key} onDismiss={() => (issuedKey.value = null)} />}
       {rotated && <Remedy rotated={rotated} />}
+      <Loaded query={offer}>{(found) => <Offer {...found} choice={choice} onChange={setChoice} />}</Loaded>
       <Loaded query={setup}>
         {(found) => (
           <>
-            <WithCommand {...found} />
-            <ByHand {...found} />
+            <WithCommand {...found} choice={choice} />
+            <ByHand {...found} choice={choice} />
           </>
         )}
       </Loaded>
@@ -48,15 +54,22 @@ export function SetupPage(): VNode {
   )
 }
 
-function WithCommand({ link, urls }: Output<'client.setup'>): VNode {
+function WithCommand({ link, urls: listed, ca, choice }: Steps): VNode {
   const { authentication } = identity.value ?? {}
+  // Clients start at the first node, which should not be the same for everybody.
+  const [first] = useState(() => Math.floor(Math.random() * listed.length))
+  const urls = [...listed.slice(first), ...listed.slice(0, first)].join()
+  const install = (part: Choice): string => `quorate client install claude-code --url ${urls}${choiceFlags(part)}`
   const commands = !authentication
-    ? `quorate client install claude-code --url ${urls.join()}`
-    : `${ownKeyName() === undefined ? `quorate login --url ${urls.join()}\n` : ''}quorate connect ${link}`
+    ? choiceEntries(choice).map(install).join('\n')
+    : `${ownKeyName() === undefined ? `quorate login --url ${urls}\n` : ''}quorate connect ${link}${choiceFlags(choice)}`
   return (
     <Card title="With the quorate command">
       <div class="stack padded">
         <Code value={commands} />
+        {ca !== null && (!authentication || ownKeyName() === undefined) && (
+          <p>First download quorate-ca.pem below, and put its path into the variable QUORATE_CA_FILE.</p>
+        )}
         {authentication && (
           <p>It signs you in and sets up every client on your machine, so that each survives the loss of a node.</p>
         )}
@@ -65,11 +78,14 @@ function WithCommand({ link, urls }: Output<'client.setup'>): VNode {
   )
 }
 
-function ByHand({ urls: [base], ca, offersOAuth }: Output<'client.setup'>): VNode {
+function ByHand({ urls: [base = ''], ca, offersOAuth, choice }: Steps): VNode {
   const [name, setName] = useState('Claude Code')
   const { where = '', entry, signIn, caVariable } = clientSteps[name] ?? {}
   const { authentication, tools = [], groups = [] } = identity.value ?? {}
-  const url = `${base}/mcp${tools.length === 0 && groups.length > 0 ? `/group/${groups[0]}` : ''}`
+  const isHeld = tools.length === 0 && choice.servers.length + choice.groups.length === 0
+  const [url = '', ...others] = choiceEntries(isHeld ? { ...choice, groups: groups.slice(0, 1) } : choice).map((part) =>
+    choiceUrl(base, part),
+  )
   return (
     <Card title="By hand">
       <div class="stack padded">
@@ -91,6 +107,9 @@ function ByHand({ urls: [base], ca, offersOAuth }: Output<'client.setup'>): VNod
           </p>
         )}
         <Code label={where} value={entry?.(url)} />
+        {others.length > 0 && (
+          <Code label="Add an entry with another name for each of these" value={others.join('\n')} />
+        )}
         {authentication && (
           <p>{offersOAuth ? signIn : 'Have it send your key in the header "Authorization: Bearer KEY".'}</p>
         )}

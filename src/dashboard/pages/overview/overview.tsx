@@ -34,8 +34,7 @@ export function OverviewPage(): VNode {
       title="Overview"
       summary={
         <>
-          MCP clients connect to <code>{mcpUrl}</code>. To set one up, run{' '}
-          <code>quorate client install claude-code --url {mcpUrl}</code>
+          MCP clients connect to <code>{mcpUrl}</code>. <a href={link('setup')}>Set one up</a>
         </>
       }
       badge={isQuiet && <Badge tone="good" state="No alerts firing" />}

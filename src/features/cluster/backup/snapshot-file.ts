@@ -1,5 +1,5 @@
 import type { Stats } from 'node:fs'
-import { open, rename, rm, stat } from 'node:fs/promises'
+import { open, rm, stat } from 'node:fs/promises'
 import type { FileHandle } from 'node:fs/promises'
 import path from 'node:path'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -17,6 +17,7 @@ import { encodedSize, readBlobs } from '../../../blobs/backup.ts'
 import { readRange, realFiles, syncFolder } from '../../../std/files.ts'
 import { blobsIn } from './backed-up-blobs.ts'
 import { contentsOf, type BackupContents } from './core/contents.ts'
+import { replaceFile } from '../../../std/platform.ts'
 
 /**
  * A snapshot saved as a backup file. It is written atomically, and is trusted only after every byte has been read back.
@@ -122,7 +123,7 @@ export async function writeSnapshotFile(options: {
     }
     const { facts } = await readSnapshotFile(temporary)
     await refuseTarget(file, replace)
-    await rename(temporary, file)
+    replaceFile(temporary, file)
     await syncFolder(realFiles, path.dirname(path.resolve(file)))
     return facts
   } catch (error) {

@@ -14,7 +14,7 @@ import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import { ClientCalls } from './client-calls.ts'
 import type { CallServer, ServerCall, ClientCall, ClientRequest } from './client-calls.ts'
 import { findTarget } from '../shared/call-targets.ts'
-import { findGroupTarget, isToolSearch } from '../shared/group-calls.ts'
+import { findGroupTarget, isRewritten, isToolSearch } from '../shared/group-calls.ts'
 import { supportsApps } from '../../protocol/apps.ts'
 import { listed, withoutAppOnly } from '../../routing/listed.ts'
 import type { Target, TargetCall, TargetContext } from '../shared/call-targets.ts'
@@ -85,7 +85,7 @@ export class LegacyRequests {
       subscriptions: () => this.#options.sessions.find(session.id)?.subscriptions ?? [],
     }
     const { group } = session.scope
-    if (group !== null && shown.curation !== undefined && method === 'tools/call') {
+    if (isRewritten(method, shown)) {
       if (!isCaughtUp && isToolSearch(params, shown)) return this.#answerAfterCatchUp(asked)
       const found = findGroupTarget(params, { ...endpoint, group, services: this.#options.groups, context })
       return this.#routeWhenFound(asked, at, found, isCaughtUp)

@@ -30,7 +30,7 @@ import { findTarget, type Target, type TargetContext } from '../shared/call-targ
 import { outcomeError } from '../shared/errors.ts'
 import type { EraOptions } from '../shared/gateway-options.ts'
 import { searchResource, type Candidate } from '../shared/resource-search.ts'
-import { findGroupTarget, isToolSearch } from '../shared/group-calls.ts'
+import { findGroupTarget, isRewritten, isToolSearch } from '../shared/group-calls.ts'
 import { listOf } from '../shared/list-requests.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import { withLinks, withQualifiedContents } from '../shared/result-links.ts'
@@ -73,7 +73,7 @@ export class ModernCalls {
         ),
       )
     const { group } = scope
-    const isCurated = group !== null && lists?.curation !== undefined && request.method === 'tools/call'
+    const isCurated = lists !== undefined && isRewritten(request.method, lists)
     if (isCurated && !isCaughtUp && isToolSearch(request.params, lists)) return this.#callAfterCatchUp(exchange)
     const target = isCurated
       ? await findGroupTarget(request.params, {

@@ -19,7 +19,7 @@ import { isServerName } from '../../../model/ids.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import type { Request } from '../../protocol/client-messages.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
-import { findEntry, unavailableOwnerHint, type UnknownName } from '../../routing/name-lookup.ts'
+import { choiceHint, findEntry, unavailableOwnerHint, type UnknownName } from '../../routing/name-lookup.ts'
 import { nextSkillsPage, serversWithSkills } from './skills.ts'
 import { paramsToServer, splitTaskId } from './translation.ts'
 import type { ResultKind } from './translation.ts'
@@ -180,7 +180,7 @@ function ambiguous(name: string, candidates: readonly ListingEntry[]): Target {
 function linked({ lists }: TargetContext, { method, params }: RoutedRequest, uri: string): Target | undefined {
   const link = splitQualifiedUri(uri)
   if (link === undefined) return undefined
-  if (!lists.servers.has(link.server)) return { kind: 'unknown', error: notFoundError(uri), uri: link.own }
+  if (!lists.servers.has(link.server)) return { kind: 'unknown', error: notFoundError(uri, lists), uri: link.own }
   const own = paramsToServer(link.server, renamed(params, ['uri'], { from: uri, to: link.own }), { method })
   return call(link.server, own, method === 'resources/read' ? 'linked' : 'plain')
 }
@@ -193,12 +193,19 @@ function resource(context: TargetContext, { method, params }: RoutedRequest): Ta
   if (link !== undefined) return link
   const subscribes = method === 'resources/subscribe'
   const owner = findResource(lists, uri) ?? (subscribes ? subscribedAt(context, uri) : undefined)
+  if (owner === undefined && isOutsideChoice(context, uri)) return { kind: 'unknown', error: notFoundError(uri, lists) }
   const servers = owner === undefined ? serversWithResources(catalog, lists, { subscribes }) : [owner]
   const [first, ...others] = servers.slice(0, searchServersMax).map((server) => resourceCall(server, method, params))
-  if (first === undefined) return { kind: 'unknown', error: notFoundError(uri), uri }
+  if (first === undefined) return { kind: 'unknown', error: notFoundError(uri, lists), uri }
   // With only one candidate, its response is final.
   if (others.length === 0) return { kind: 'call', ...first }
-  return { kind: 'search', calls: [first, ...others], notFound: notFoundError(uri) }
+  return { kind: 'search', calls: [first, ...others], notFound: notFoundError(uri, lists) }
+}
+
+/** Whether only servers that the client has left out list the URI. */
+function isOutsideChoice({ catalog, lists }: TargetContext, uri: string): boolean {
+  if (lists.choice === undefined || findResource(lists.choice.whole, uri) === undefined) return false
+  return [...catalog.servers.values()].every((own) => findResource(own, uri) === undefined)
 }
 
 /** Prefers the server on which the session subscribed, even if the lists have changed since. */
@@ -211,7 +218,7 @@ function unsubscribed(context: TargetContext, { method, params }: RoutedRequest)
   // The session may also have subscribed to the same URI of another server, through a link.
   const isAtOwner = context.subscriptions().some((each) => each.uri === uri && each.server === owner)
   const server = isAtOwner ? owner : (subscribedAt(context, uri) ?? owner)
-  if (server === undefined) return { kind: 'unknown', error: notFoundError(uri) }
+  if (server === undefined) return { kind: 'unknown', error: notFoundError(uri, context.lists) }
   return { kind: 'call', ...resourceCall(server, method, params) }
 }
 
@@ -223,8 +230,8 @@ function resourceCall(server: ServerName, method: string, params: JsonText): Tar
   return { server, params: paramsToServer(server, params, { method }), result: resultKindOf(params) }
 }
 
-function notFoundError(uri: string): JsonText {
-  return rpcError(rpcCodes.resourceNotFound, 'Resource not found', { uri: quoted(uri) })
+function notFoundError(uri: string, lists: CatalogScope): JsonText {
+  return rpcError(rpcCodes.resourceNotFound, `Resource not found${choiceHint(lists)}`, { uri: quoted(uri) })
 }
 
 /** Finds a prompt by name, and a template or resource by URI. */

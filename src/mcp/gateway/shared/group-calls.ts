@@ -1,5 +1,5 @@
 /**
- * Turns a `tools/call` on a curated group into a call of the real tool with its final arguments, before the call enters
+ * Turns a `tools/call` on a curated group, or on an endpoint with tool search, into a call of the real tool with its final arguments, before the call enters
  * the pipeline. The params are rebuilt, so no repeated or differently spelled member reaches the server.
  */
 import { callToolName, searchToolName, type FixedArguments } from '../../../model/group.ts'
@@ -9,7 +9,7 @@ import { asJsonText, jsonKind, jsonMembers, jsonScalarAt, toJsonText, type JsonT
 import { isAppOnly } from '../../protocol/apps.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import { emptyObject, membersOf, objectAt, objectText, patched, textAt } from '../../protocol/modern.ts'
-import { searchResultsDefault, searchResultsMax } from '../../routing/listed.ts'
+import { isSearched, searchResultsDefault, searchResultsMax } from '../../routing/listed.ts'
 import type { Listing, ListingEntry } from '../../routing/listing.ts'
 import { findNamed, type Target, type TargetContext } from './call-targets.ts'
 
@@ -22,18 +22,23 @@ export type GroupServices = {
 }
 
 export type GroupCall = TargetContext & {
-  readonly group: string
+  readonly group: string | null
   readonly services: GroupServices
   readonly context: RequestContext
 }
 
+/** Whether the request is for `findGroupTarget`. */
+export function isRewritten(method: string, lists: TargetContext['lists']): boolean {
+  return method === 'tools/call' && (lists.curation !== undefined || isSearched(lists))
+}
+
 /** A search answers from the lists, so the node first brings them up to date, as for a list request. */
-export function isToolSearch(params: JsonText, { curation }: TargetContext['lists']): boolean {
-  return curation?.discovery === 'search' && jsonScalarAt(params, 'name') === searchToolName
+export function isToolSearch(params: JsonText, lists: TargetContext['lists']): boolean {
+  return isSearched(lists) && jsonScalarAt(params, 'name') === searchToolName
 }
 
 export async function findGroupTarget(params: JsonText, at: GroupCall): Promise<Target> {
-  const name = at.lists.curation?.discovery === 'search' ? jsonScalarAt(params, 'name') : undefined
+  const name = isSearched(at.lists) ? jsonScalarAt(params, 'name') : undefined
   const given = objectAt(params, 'arguments') ?? emptyObject
   if (name === searchToolName) return search(given, at)
   if (name !== callToolName) return realCall(params, at)

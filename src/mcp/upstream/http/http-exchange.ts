@@ -48,6 +48,8 @@ export type HttpRefusal = {
   readonly isJson: boolean
   /** The `WWW-Authenticate` header of a 401 or 403. */
   readonly challenge?: string
+  /** The `Retry-After` header. */
+  readonly retryAfter?: string
 }
 
 export type ExchangeEvents = {
@@ -81,6 +83,7 @@ export class HttpExchange {
   #status: number | null = null
   #token: string | null = null
   #hasReplacedToken = false
+  #retryAfter: string | undefined
   #challenge: string | undefined
   #isHeld = false
   #arrival: Arrival | null = null
@@ -173,6 +176,7 @@ export class HttpExchange {
         onResponseStart: (controller, status, responseHeaders) => {
           const setCookie = responseHeaders['set-cookie']
           if (setCookie !== undefined) cookies?.store(urlOf(target), setCookie)
+          this.#retryAfter = responseHeaders['retry-after']?.toString()
           this.#challenge =
             status === 401 || status === 403 ? responseHeaders['www-authenticate']?.toString() : undefined
           if (this.#challenge !== undefined) this.#request.tokens?.challenged?.(this.#challenge)
@@ -339,8 +343,9 @@ export class HttpExchange {
     this.#hasEnded = true
     this.#arrival?.end()
     this.#decompressor?.destroy()
-    const challenge = this.#challenge
-    this.#events.ended(end.kind === 'refused' && challenge !== undefined ? { ...end, challenge } : end)
+    const [challenge, retryAfter] = [this.#challenge, this.#retryAfter]
+    if (end.kind !== 'refused') return this.#events.ended(end)
+    this.#events.ended({ ...end, ...(challenge !== undefined && { challenge }), ...(retryAfter && { retryAfter }) })
   }
 }
 

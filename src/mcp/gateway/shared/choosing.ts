@@ -1,0 +1,47 @@
+/**
+ * Applies a client's choice of servers. The choice rides on the request's context under a symbol, so it never leaves this node, and it
+ * narrows the caller's catalog. Lists, calls, instructions and change notifications all derive from that catalog.
+ */
+import type { RequestContext } from '../../../model/principal.ts'
+import type { ToolChoice } from '../../../model/tool-choice.ts'
+import { jsonScalarAt } from '../../../std/json-text.ts'
+import type { QueuedNotification } from '../../calls/call.ts'
+import { chosenCatalog } from '../../routing/catalog-subset.ts'
+import type { GatewayAccess } from './access-port.ts'
+
+const choiceKey = Symbol('choice')
+type Choosing = RequestContext & { readonly [choiceKey]?: ToolChoice }
+
+export function withChoice(context: RequestContext, choice: ToolChoice): Choosing {
+  return { ...context, [choiceKey]: choice }
+}
+
+export function choiceOf(context: Choosing): ToolChoice | undefined {
+  return context[choiceKey]
+}
+
+/** Denials are still judged by the caller's rights alone, so a name outside the choice is not recorded as one. */
+export function withChoices(access: GatewayAccess): GatewayAccess {
+  return {
+    catalog(context) {
+      const [catalog, choice] = [access.catalog(context), choiceOf(context)]
+      return choice === undefined ? catalog : chosenCatalog(catalog, choice)
+    },
+    mayReceive: (context, notification) =>
+      !isUnchosen(context, notification) && access.mayReceive(context, notification),
+    enter: (context, group) => access.enter(context, group),
+    seesWholeList: (context, server, list) => access.seesWholeList(context, server, list),
+    rolesRevision: () => access.rolesRevision(),
+    reportUnknown: (context, missing) => access.reportUnknown(context, missing),
+    reportUnknownUri: (context, method, uri) => access.reportUnknownUri(context, method, uri),
+    newSessionId: (context) => access.newSessionId(context),
+    ownsSession: (context, id) => access.ownsSession(context, id),
+  }
+}
+
+/** The node's own requests also name a server, and must pass. */
+function isUnchosen(context: RequestContext, { server, message }: QueuedNotification): boolean {
+  if (choiceOf(context)?.servers?.includes(server) !== false) return false
+  const method = jsonScalarAt(message, 'method')
+  return method === 'notifications/message' || method === 'notifications/resources/updated'
+}
