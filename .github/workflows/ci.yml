@@ -38,3 +38,39 @@ jobs:
       - if: matrix.part == 'browser' || matrix.part == 'deploy'
         uses: mamba-org/setup-micromamba@v2
       - run: bash .ci/run ${{ matrix.part }}
+
+  macos:
+    name: npm test (macOS)
+    runs-on: macos-15
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
+          cache: npm
+      - run: npm ci
+      - run: npm test
+
+  windows:
+    name: CLI (Windows)
+    runs-on: windows-2025
+    timeout-minutes: 30
+    steps:
+      # Tests compare files byte for byte.
+      - run: git config --global core.autocrlf false
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
+          cache: npm
+      - run: npm ci
+      - run: node dist/cli/main.js version
+      # The CLI's other tests start a node, or assert on POSIX permissions, links or shells.
+      - run: >-
+          npx vitest run test/cli/connect.test.ts test/cli/platforms.test.ts test/cli/stdio-bridge.test.ts
+          test/cli/saved-keys.test.ts test/cli/session.test.ts test/cli/server-printers.test.ts
