@@ -12,13 +12,14 @@ let home: string
 const at = (name: string) => path.join(home, name)
 const read = (name: string) => fs.readFileSync(at(name), 'utf8')
 const answer = (route: string, given) => nodes.forEach((node) => node.answers.set(route, given))
-const connect = (line = '', env = {}) =>
-  runAgainst('', ['connect', ...line.split(' ').filter(Boolean)], {
+const run = (line: string, env = {}) =>
+  runAgainst('', line.split(' ').filter(Boolean), {
     env: { QUORATE_URL: undefined, HOME: home, USERPROFILE: home, ...env },
     stdin: (async function* () {
       yield 'key'
     })(),
   })
+const connect = (line = '', env = {}) => run(`connect ${line}`, env)
 const join = (flags = '', env = {}) => connect(`${urls[0]} --key-file - ${flags}`, env)
 const cursor = '.cursor/mcp.json'
 const entries = (file = cursor) => JSON.parse(read(file)).mcpServers
@@ -78,6 +79,16 @@ describe('a choice', () => {
     await again('--all')
     expect([flags(), inCodex()]).toEqual([{ quorate: '' }, ['quorate-mine', 'quorate']])
     expect(read('.codex/config.toml')).toContain(mine)
+  })
+
+  it('reaches a client later, also after a new sign-in', async () => {
+    await join()
+    await connect('--group team --no-clients')
+    answer('GET /v1/login', { body: {} })
+    answer('GET /v1/status', refuse(403, 'denied'))
+    expect(await run('login --key-file -')).toMatchObject({ code: 0 })
+    await connect()
+    expect(flags()).toEqual({ 'quorate-team': '' })
   })
 
   it.each(['--servers a b', '--servers a b c', '--servers a --servers b'])('can be written as %s', async (line) => {

@@ -89,8 +89,11 @@ function* stepsAt(
   const saved = choices.clients[place.name] ?? choices.all
   const own = ownEntriesAt(place, cluster)
   const wanted = endpointsOf(saved ?? everything, cluster)
+  // A choice may not have reached this client yet, after a failure or with --no-clients.
+  const isPending = saved !== undefined && saved.groups.some((group) => !own.has(group))
+  const prunes = hasChosen || isPending
   // Entries that an earlier login or "client install" has left are repaired too.
-  for (const group of new Set([...wanted, ...(hasChosen ? [] : own.keys())])) {
+  for (const group of new Set([...wanted, ...(prunes ? [] : own.keys())])) {
     const old = own.get(group)
     const { servers, search } = (wanted.includes(group) ? saved : undefined) ?? old ?? everything
     const choice = { servers: group === undefined ? servers : null, search }
@@ -100,7 +103,7 @@ function* stepsAt(
     const options = { file: place.file, url, group, ...choice, bridge: true, force: force || old !== undefined }
     yield () => installClient(terminal, place.name, options, { isChecked: false })
   }
-  if (hasChosen)
+  if (prunes)
     for (const group of own.keys()) if (!wanted.includes(group)) yield () => remove(terminal, place, entryName(group))
 }
 

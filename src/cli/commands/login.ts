@@ -122,7 +122,7 @@ async function save(
       warn(terminal, `the login is not saved for ${unknown.join(', ')}, which ${at} does not list`)
     const urls = wanted.filter((each) => kept.has(each))
     const free = members.filter((each) => [undefined, old?.urls[0]].includes(store.find(each)?.urls[0]))
-    return { urls, members: free, ...store.saveCa(ca), isDefault: old?.isDefault, ...credential }
+    return { urls, members: free, ...store.saveCa(ca), isDefault: old?.isDefault, choices: old?.choices, ...credential }
   })
   if (terminal.env['QUORATE_API_KEY']?.trim()) warn(terminal, 'QUORATE_API_KEY is set, and commands use it instead')
 }
