@@ -556,7 +556,7 @@ auth:
   # The client with which the dashboard and "quorate login" sign in at that issuer: {clientId, clientSecret}
   login: null # default: none
   # Issue tokens to MCP clients, whose users sign in with a key or at that issuer: true, or
-  # {accessTokenMs, refreshTokenMs, refreshGraceMs, allowRedirects, clientDocuments}
+  # {accessTokenMs, refreshTokenMs, refreshGraceMs, allowRedirects, clientDocuments, assertions: {clients: [{id, secret}], roles}}
   authorizationServer: null # default: none
   # Roles besides admin, operator, viewer and client: {NAME: {tools, resources, prompts, groups, operations, rateLimit}}
   roles: {} # default: {}
@@ -568,10 +568,12 @@ auth:
 policies: null # default: none
 
 audit:
-  # true or false. If unset, the log is written whenever authentication is on.
+  # true or false. If unset, the log is written whenever authentication or stdout is on.
   enabled: null # default: none
   # Record the arguments of calls, with known secrets masked.
   arguments: false # default: false
+  # Also write each record to stdout, as a line of JSON.
+  stdout: false # default: false
   # continue, or block: refuse calls and changes while the log cannot be written.
   onFailure: continue # default: continue
   # Rotation of the files in the audit folder of the data directory.

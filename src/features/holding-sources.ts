@@ -85,6 +85,7 @@ export const impersonalTables: readonly string[] = [
   'placement.placements',
   'processes.servers',
   'audit.chains',
+  'audit.closed',
   'usage.disks',
   'packages.resolutions',
   'packages.packages',
@@ -112,4 +113,6 @@ export const impersonalTables: readonly string[] = [
   // They expire, and serve only a caller who has a valid credential.
   'call-keys.keys',
   'affinity.pins',
+  // They only refuse.
+  'authorization.assertions',
 ]

@@ -127,6 +127,10 @@ export const levelOf = {
   usage: 6,
   /** `${QUORATE_PACKAGE}` in a server's entry. */
   packageVariable: 6,
+  /** The cluster closes the audit checkpoints of a node that it removes. */
+  closedAuditChains: 6,
+  /** The authorization server accepts identity assertions. */
+  assertions: 6,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

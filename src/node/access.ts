@@ -99,7 +99,10 @@ export function startAccess(
   stops.add('open-responses', () => responses.stop())
   const { publicUrl } = parts.config.http
   const verify = (token: string): Promise<Principal> => authenticator.verifyToken(token)
-  const { holders: issued, oauth } = wireAuthorizationServer(parts, audit, verify)
+  const { holders: issued, oauth } = wireAuthorizationServer(parts, audit, {
+    verify,
+    verifyAssertion: (text) => authenticator.verifyAssertion(text),
+  })
   const authenticator = new Authenticator({ policies, publicUrl, issued, hook, clock, log })
   const { sealer } = parts.consensus
   handleSignIn(operations, policies, { sealer, clock, verify })

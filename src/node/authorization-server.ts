@@ -3,12 +3,12 @@ import type { AuthenticationOptions } from '../api/http/authentication.ts'
 import type { ServeOAuth } from '../api/oauth/endpoints.ts'
 import { confirmOnAllNodes } from '../features/security/access/handlers.ts'
 import type { AuditRecorder } from '../features/security/audit/recorder.ts'
+import type { AuthorizationServerPorts } from '../features/security/authorization-server/authorization-server.ts'
 import type { DocumentGuard } from '../features/security/authorization-server/client-documents.ts'
 import { GrantHolders } from '../features/security/authorization-server/grant-holders.ts'
 import { GrantLog } from '../features/security/authorization-server/grant-log.ts'
 import { handleGrants, removeEndedGrants } from '../features/security/authorization-server/handlers.ts'
 import { authorizationState } from '../features/security/authorization-server/state.ts'
-import type { SignInPorts } from '../features/security/sign-in/sign-in.ts'
 import { isLoopbackHost, parseAddress } from '../model/addresses.ts'
 import { hostAndPortOf, namesLoopback } from '../model/hosts.ts'
 import type { NodeId } from '../model/ids.ts'
@@ -21,7 +21,7 @@ type ServerParts = Parts<
 export function wireAuthorizationServer(
   parts: ServerParts,
   audit: AuditRecorder,
-  verify: SignInPorts['verify'],
+  verifiers: Pick<AuthorizationServerPorts, 'verify' | 'verifyAssertion'>,
 ): { holders: GrantHolders; oauth: AuthenticationOptions['oauth'] } {
   const { access, cluster, operations, events, clock, random } = parts
   const state = cluster.module(authorizationState)
@@ -31,7 +31,7 @@ export function wireAuthorizationServer(
     ...base,
     holders: new GrantHolders(base),
     log: new GrantLog(base),
-    verify,
+    ...verifiers,
     confirmEverywhere: () => confirmOnAllNodes(parts.peers.rpc, members()),
     documentGuard: () => documentGuard(parts),
   }

@@ -58,6 +58,7 @@ type PipelineParts = Parts<
   | 'listingLoader'
   | 'ownListings'
   | 'metrics'
+  | 'nextCallId'
   | 'operations'
   | 'peers'
   | 'people'
@@ -80,7 +81,7 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     parts
   const { audit, limiter, keyed, serveBuiltinTools, storeVolumeChanges, noteAuthors } = providers
   const countCall = addCallMetrics(metrics)
-  const recentCalls = startRecentCalls(parts)
+  const { recentCalls, deniedCalls } = startRecentCalls(parts)
   const recordMetrics = (end: CallEnd): void => {
     countCall(end)
     parts.history.recorder.callEnded(end)
@@ -166,6 +167,7 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     traceOperations(parts),
     // Before authorization, to record denials.
     audit.recordOperations,
+    deniedCalls.recordOperations,
     authorizeOperations(access, limiter),
     // A request that was admitted before the node had caught up must also pass the current rules.
     recheckAfterCatchUp(access, () => catchUp.isDone),

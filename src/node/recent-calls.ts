@@ -1,8 +1,10 @@
 /** Wires the record of recent calls and the reading of a node's log. */
 import { handleCalls } from '../features/observability/calls/handlers.ts'
+import { DeniedCalls } from '../features/observability/calls/denied-calls.ts'
 import { PayloadCapture } from '../features/observability/calls/payloads.ts'
 import { RecentCalls } from '../features/observability/calls/recent-calls.ts'
 import { handleNodeLogs } from '../features/observability/logs/handlers.ts'
+import { isConcealedDenial } from '../features/security/access/enforcement.ts'
 import { workflowState } from '../features/workflows/state/module.ts'
 import type { Call } from '../mcp/calls/call.ts'
 import type { CallEnd } from '../mcp/calls/stages.ts'
@@ -16,9 +18,17 @@ import type { Parts } from './parts.ts'
 
 export function startRecentCalls(
   parts: Parts<
-    'access' | 'storedCredentials' | 'cluster' | 'consensus' | 'operations' | 'peers' | 'reloader' | 'servers'
+    | 'access'
+    | 'storedCredentials'
+    | 'cluster'
+    | 'consensus'
+    | 'nextCallId'
+    | 'operations'
+    | 'peers'
+    | 'reloader'
+    | 'servers'
   >,
-): RecentCalls {
+): { recentCalls: RecentCalls; deniedCalls: DeniedCalls } {
   const { node, generation, config, access, cluster, operations, peers, reloader, servers, clock, log } = parts
   const { listings } = parts.storedCredentials
   const workflows = cluster.module(workflowState)
@@ -57,5 +67,7 @@ export function startRecentCalls(
   const reachable = (other: NodeId): boolean => other === node || peers.reachable(other)
   handleCalls(operations, { ...common, node, recent, reachable, clock })
   handleNodeLogs(operations, { ...common, lines: log.recent })
-  return recent
+  const deniedCalls = new DeniedCalls({ recent, nextCallId: parts.nextCallId, isConcealed: isConcealedDenial })
+  access.onDenied((context, method, target) => deniedCalls.record(context, method, target))
+  return { recentCalls: recent, deniedCalls }
 }

@@ -5,6 +5,7 @@ import {
   type OAuthError,
 } from '@modelcontextprotocol/sdk/server/auth/errors.js'
 import type { OAuthMetadata } from '@modelcontextprotocol/sdk/shared/auth.js'
+import { assertionGrantType, assertionProfile } from '../../features/security/authorization-server/assertions.ts'
 import { errorFields, parameter } from '../../features/security/authorization-server/authorization-request.ts'
 import {
   AuthorizationServer,
@@ -95,7 +96,8 @@ function metadataOf({ issuer, settings }: Exchange): OAuthMetadata {
     scopes_supported: [...scopes],
     response_types_supported: ['code'],
     response_modes_supported: ['query'],
-    grant_types_supported: grantTypes,
+    grant_types_supported: settings.assertions ? [...grantTypes, assertionGrantType] : grantTypes,
+    ...(settings.assertions && { authorization_grant_profiles_supported: [assertionProfile] }),
     code_challenge_methods_supported: ['S256'],
     token_endpoint_auth_methods_supported: authMethods,
     revocation_endpoint_auth_methods_supported: authMethods,
@@ -119,8 +121,9 @@ function credentialsOf(form: URLSearchParams, authorization = ''): ClientCredent
   const inBody = { id: parameter(form, 'client_id'), secret: parameter(form, 'client_secret') }
   const basic = /^basic +(\S+)$/i.exec(authorization)?.[1]
   if (basic === undefined) return inBody
-  const [, encodedId = '', encodedSecret = ''] = /^(.*):([^:]*)$/.exec(Buffer.from(basic, 'base64').toString()) ?? []
+  const decoded = Buffer.from(basic, 'base64').toString()
+  const [, encodedId = '', encodedSecret = ''] = /^(.*):([^:]*)$/.exec(decoded) ?? []
   const [id, secret] = [encodedId, encodedSecret].map((text) => new URLSearchParams(`v=${text}`).get('v') || undefined)
   if ((inBody.id ?? id) !== id) throw new InvalidRequestError('client_id differs from that in the Authorization header')
-  return { id, secret }
+  return { id, secret, basic: decoded }
 }

@@ -73,12 +73,19 @@ async function verify(context: CommandContext, options: VerifyOptions): Promise<
     const result = await client.call(auditVerify, { node: options.node }, { waitMs: 0 })
     if (!result.ok) code = result.nodes.some(({ seq }) => seq !== undefined) ? exitCodes.failed : exitCodes.unavailable
     if (options.json === true) return printJson(terminal, result)
-    printRows(terminal, result.nodes, [
-      { title: 'NODE', text: ({ node }) => node },
-      { title: 'STATUS', text: ({ status }) => status },
-      { title: 'VERIFIED', text: ({ records }) => String(records) },
-      { title: 'PROBLEM', text: ({ message }) => message ?? '-' },
-    ])
+    // An older node does not send the field.
+    const { lostLogs = [] } = result as Partial<typeof result>
+    const lost = lostLogs.map(({ node, message }) => ({ node, status: 'lost', records: 0, message }))
+    printRows<{ node: string; status: string; records: number; message?: string | undefined }>(
+      terminal,
+      [...result.nodes, ...lost],
+      [
+        { title: 'NODE', text: ({ node }) => node },
+        { title: 'STATUS', text: ({ status }) => status },
+        { title: 'VERIFIED', text: ({ records }) => String(records) },
+        { title: 'PROBLEM', text: ({ message }) => message ?? '-', max: 200 },
+      ],
+    )
   })
   return code
 }

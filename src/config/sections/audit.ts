@@ -3,8 +3,9 @@ import { z } from 'zod'
 import { flag, oneOf, optionalFlag, text, wholeNumber } from '../keys.ts'
 
 export const auditSection = z.strictObject({
-  enabled: optionalFlag('write an audit log; by default, whenever authentication is on'),
+  enabled: optionalFlag('write an audit log; by default, whenever authentication or stdout is on'),
   arguments: flag({ default: false, about: 'record the arguments of calls, with known secrets masked' }),
+  stdout: flag({ default: false, about: 'also write each record to stdout, as a line of JSON' }),
   onFailure: text<'continue' | 'block'>({
     ...oneOf(['continue', 'block']),
     default: 'continue',

@@ -165,6 +165,7 @@ export function checkAuth(auth: AuthConfig, source: Findings): void {
     checkRoles(roles, [...path, 'roles'])
   }
   for (const { path, roles } of rolesGivenBy(auth.jwt)) checkRoles(roles, ['auth', 'jwt', ...path])
+  checkRoles(auth.authorizationServer?.assertions?.roles ?? [], ['auth', 'authorizationServer', 'assertions', 'roles'])
   if (auth.login !== null && auth.jwt === null)
     source.reject(['auth', 'login'], 'needs auth.jwt in the same file, which names the issuer')
   checkIssuer(auth, source)

@@ -18,12 +18,12 @@ export function AuditPage(): VNode {
   const { kind, outcome, after } = route.value.parameters as Input<'audit.list'>
   const patterns = { principal: useContains('principal'), action: useContains('action'), target: useContains('target') }
   const query = useQuery('audit.list', { ...patterns, kind, outcome, after, limit: pageSize }, { everyMs: 10_000 })
-  const [verdicts, setVerdicts] = useState<Output<'audit.verify'>['nodes']>([])
+  const [verdicts, setVerdicts] = useState<Output<'audit.verify'> | null>(null)
   const [selected, setSelected] = useState<AuditRecord | null>(null)
   const action = useAction()
   const verify = async (): Promise<void> => {
-    setVerdicts([])
-    setVerdicts((await call('audit.verify', {})).nodes)
+    setVerdicts(null)
+    setVerdicts(await call('audit.verify', {}))
   }
   const filters = (
     <>
@@ -46,12 +46,17 @@ export function AuditPage(): VNode {
       actions={may('audit.verify') && verifyButton}
     >
       <ErrorNotice error={action.error} />
-      {verdicts.map(({ node, status, records, message }) => (
+      {verdicts?.nodes.map(({ node, status, records, message }) => (
         <Notice key={node} tone={toneOf(status)}>
           <strong>
             {node}: {status}.
           </strong>{' '}
           {plural(records, 'record')} verified. {message}
+        </Notice>
+      ))}
+      {verdicts?.lostLogs.map(({ node, message, removedAt }) => (
+        <Notice key={`${node} ${removedAt}`} tone="warn">
+          <strong>{node}:</strong> {message}.
         </Notice>
       ))}
       {query.data?.enabled === false && (

@@ -23,7 +23,7 @@ const callSchema = z.object({
   time: timestamp.describe('When the call ended.'),
   node: z.string().describe('The node that received the call.'),
   principal: z.string().nullable(),
-  server: z.string(),
+  server: z.string().describe('Empty for a denied call whose name has no prefix.'),
   answeredBy: z.string().optional().describe('The fallback that answered in place of `server`.'),
   method: z.string(),
   tool: z.string().nullable().describe("The server's own name of the tool; null for other methods."),

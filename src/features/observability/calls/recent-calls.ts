@@ -4,6 +4,7 @@ import { outcomeNameOf, type OutcomeName } from '../../../mcp/calls/outcome-name
 import type { CallEnd } from '../../../mcp/calls/stages.ts'
 import { isWork } from '../../../mcp/routing/demand.ts'
 import { callerKeys } from '../../../model/caller.ts'
+import type { OperatingError } from '../../../model/operating-error.ts'
 import { isGuardCall } from '../../../model/principal.ts'
 import { traceIdOf } from '../../../model/trace.ts'
 import type { Clock } from '../../../std/clock.ts'
@@ -65,6 +66,7 @@ export class RecentCalls {
   #config: CallsConfig
   #rings: Readonly<Record<Group, Ring<CallRecord>>>
   #seq = 0
+  readonly #refusals = new WeakSet<OperatingError>()
 
   constructor(config: CallsConfig, options: RecentCallsOptions) {
     this.#config = config
@@ -91,7 +93,7 @@ export class RecentCalls {
   }
 
   /** Runs for every call. A success costs one object, and its result is not parsed. */
-  callEnded(end: CallEnd): void {
+  callEnded(end: CallEnd, options?: { readonly hasPayloads: false }): void {
     const { call, tool, node, attempts } = end
     // The call to a fallback is part of the record of the call that caused it.
     if (!this.#config.enabled || !isWork(call.method) || call.fallbackFor !== undefined) return
@@ -122,7 +124,13 @@ export class RecentCalls {
       payloads: null,
     }
     this.#rings[groupOf[outcome]].push(record)
-    if (this.#config.payloads) this.#capture(end, record)
+    if (end.outcome.kind === 'rejected') this.#refusals.add(end.outcome.error)
+    if (this.#config.payloads && options?.hasPayloads !== false) this.#capture(end, record)
+  }
+
+  /** Whether a call that was refused with this error has its record. */
+  hasRecorded(error: OperatingError): boolean {
+    return this.#refusals.has(error)
   }
 
   /** The records that may have one of the outcomes, and the highest `seq` that is no longer among them. */

@@ -94,7 +94,7 @@ function matches(record: CallRecord, { id, server, tool, principal, run, traceId
 }
 
 function targetOf({ server, method, name }: CallRecord): string | null {
-  return name === null || method === 'resources/read' ? name : publicName(server as ServerName, name)
+  return name === null || server === '' || method === 'resources/read' ? name : publicName(server as ServerName, name)
 }
 
 function viewOf(record: CallRecord, node: NodeId, query: ShareQuery): CallView | CallDetail {

@@ -38,6 +38,11 @@ export class Authenticator {
     )
   }
 
+  async verifyAssertion(text: string): ReturnType<JwtVerifier['verifyAssertion']> {
+    if (this.#verifier === null) throw new OperatingError('not-configured', 'auth.jwt is not set')
+    return this.#admit(await this.#verifier.verifyAssertion(text))
+  }
+
   /** Throws unless the token is valid for every URL. */
   async verifyToken(text: string): Promise<Principal> {
     const verifier = this.#verifier

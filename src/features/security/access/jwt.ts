@@ -29,7 +29,7 @@ export class JwtVerifier {
   }
 
   async verify(text: string, hash: string): Promise<VerifiedToken> {
-    const claims = await this.#claimsOf(text)
+    const claims = await this.#claimsOf(text, 'access token')
     const now = this.#ports.clock.now()
     const expiresAt = (claims.exp ?? 0) * 1000
     if (expiresAt <= now) throw invalid('it has expired')
@@ -46,6 +46,13 @@ export class JwtVerifier {
     return token
   }
 
+  /** Checks what an identity assertion has in common with an access token. Its audience is the caller's to check. */
+  async verifyAssertion(text: string): Promise<Pick<VerifiedToken, 'principal'> & { claims: JWTPayload }> {
+    const claims = await this.#claimsOf(text, 'assertion')
+    if ((claims.exp ?? 0) * 1000 <= this.#ports.clock.now()) throw invalid('it has expired', 'assertion')
+    return { claims, principal: principalOfClaims(claims, this.config) }
+  }
+
   /** The refusal of a token that is valid, but not for this request. */
   wrongAudience({ otherAudiences = [] }: VerifiedToken): OperatingError {
     const { audience, audienceClaim } = this.config
@@ -56,23 +63,33 @@ export class JwtVerifier {
     )
   }
 
-  async #claimsOf(text: string): Promise<JWTPayload> {
+  async #claimsOf(text: string, kind: Kind): Promise<JWTPayload> {
     const { jwtVerify, errors } = await import('jose')
     const { issuer } = this.config
+    const refusal = (reason: string): OperatingError => invalid(reason, kind)
+    const requiredClaims = kind === 'assertion' ? ['exp', 'iat'] : ['exp']
     const currentDate = new Date(this.#ports.clock.now())
     try {
-      const options = { issuer, algorithms, currentDate, requiredClaims: ['exp'], clockTolerance: 30 }
-      return (await jwtVerify(text, this.#keyFor.bind(this), options)).payload
+      const options = { issuer, algorithms, currentDate, requiredClaims, clockTolerance: 30 }
+      const { payload, protectedHeader } = await jwtVerify(text, this.#keyFor.bind(this), options)
+      const isAssertion = /^(?:application\/)?oauth-id-jag\+jwt$/i.test(String(protectedHeader.typ))
+      if (isAssertion === (kind === 'assertion')) return payload
+      throw refusal(
+        isAssertion
+          ? 'it is an identity assertion; trade it at /oauth/token'
+          : 'its typ header must be oauth-id-jag+jwt',
+      )
     } catch (error) {
       if (error instanceof OperatingError) throw error
-      if (error instanceof errors.JWTExpired) throw invalid('it has expired')
+      if (error instanceof errors.JWTExpired) throw refusal('it has expired')
       // Claims are checked after the signature, so the quoted value is the issuer's own.
       if (error instanceof errors.JWTClaimValidationFailed) {
         const expected = error.claim === 'iss' ? `; auth.jwt.issuer is "${issuer}"` : ''
-        throw invalid(notAccepted(error.claim, error.payload[error.claim]) + expected)
+        throw refusal(notAccepted(error.claim, error.payload[error.claim]) + expected)
       }
-      if (error instanceof errors.JWSInvalid || error instanceof errors.JWTInvalid) throw invalid(notJwt)
-      throw invalid('it is not signed by the issuer')
+      if (error instanceof errors.JWSInvalid || error instanceof errors.JWTInvalid)
+        throw refusal(kind === 'assertion' ? 'it is not a signed JWT' : notJwt)
+      throw refusal('it is not signed by the issuer')
     }
   }
 
@@ -115,6 +132,7 @@ export type VerifiedToken = {
 
 export const notJwt = 'it is not a signed JWT; have the issuer sign tokens for auth.jwt.audience'
 
+type Kind = 'access token' | 'assertion'
 type Ports = { readonly clock: Clock; readonly log: Log }
 
 const algorithms = ['RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512', 'ES256', 'ES384', 'ES512', 'EdDSA', 'Ed25519']
@@ -135,8 +153,8 @@ function notAccepted(claim: string, value: unknown): string {
   return `its "${claim}" claim ${JSON.stringify(value).slice(0, 300)} is not accepted`
 }
 
-function invalid(reason: string): OperatingError {
-  return new OperatingError('unauthenticated', `invalid access token: ${reason}`)
+function invalid(reason: string, kind: Kind = 'access token'): OperatingError {
+  return new OperatingError('unauthenticated', `invalid ${kind}: ${reason}`)
 }
 
 function issuerUnavailable(): OperatingError {

@@ -20,6 +20,7 @@ export class PolicyStore extends FileSection<Policy> {
   readonly #options: PolicyStoreOptions
   #own: OwnDeclaration
   #login: LoginConfig | null
+  #clientProofs: readonly string[]
 
   constructor(options: PolicyStoreOptions) {
     super()
@@ -28,6 +29,7 @@ export class PolicyStore extends FileSection<Policy> {
     this.state = state
     this.isHeld = options.isHeld === true
     this.#login = auth.login
+    this.#clientProofs = clientProofsOf(auth)
     const declaration = declarationOf(auth, hasHook)
     // A start without the section, as after a restore, must not lock everybody out.
     const isEmpty =
@@ -127,6 +129,7 @@ export class PolicyStore extends FileSection<Policy> {
     declaration.enablesAuthentication ||= this.current.isEnabled && !this.state.tables.flags.has('enabled')
     this.#own = { ...this.#own, declaration }
     this.#login = auth.login
+    this.#clientProofs = clientProofsOf(auth)
     this.changed()
   }
 
@@ -160,6 +163,7 @@ export class PolicyStore extends FileSection<Policy> {
     const { state } = this
     if (!state.isEnabled || this.isHeld) return
     await this.#sealLogin()
+    await this.#sealClients()
     const { node, declaration: own } = this.#ownInForce()
     if (own === null) return
     const declaration =
@@ -180,6 +184,19 @@ export class PolicyStore extends FileSection<Policy> {
     this.changed()
   }
 
+  async #sealClients(): Promise<void> {
+    const { sealer } = this.#options
+    const { node, declaration } = this.#own
+    const server = declaration?.authorizationServer
+    if (!declaration || server?.assertions === undefined || server.assertions.sealed !== undefined) return
+    if (this.state.featureLevel < levelOf.assertions || sealer.isLocked) return
+    const sealed = await sealer.seal(JSON.stringify(this.#clientProofs), clientProofsContext)
+    if (declaration !== this.#own.declaration) return this.#sealClients()
+    const authorizationServer = { ...server, assertions: { ...server.assertions, sealed } }
+    this.#own = { node, declaration: { ...declaration, authorizationServer } }
+    this.changed()
+  }
+
   /** Drops the declarations of former members, provided that this node's file has credentials to take their place. */
   async forgetDeparted(members: readonly string[]): Promise<void> {
     const { node, declaration } = this.#own
@@ -189,7 +206,12 @@ export class PolicyStore extends FileSection<Policy> {
   }
 
   warnings(): string[] {
-    const { jwt } = this.current
+    const { jwt, authorizationServer } = this.current
+    if (jwt === null && authorizationServer?.assertions !== undefined)
+      return [
+        ...this.#fileWarnings(),
+        'auth.authorizationServer.assertions accepts nothing until auth.jwt names the issuer',
+      ]
     if (jwt?.rolesClaim !== 'groups' || jwt.roleMap !== undefined) return this.#fileWarnings()
     return [
       ...this.#fileWarnings(),
@@ -236,6 +258,14 @@ export type LoginSettings = {
 }
 
 export const loginContext = 'auth.login'
+export const clientProofsContext = 'auth.authorizationServer.assertions'
+
+/** The hash of what a Basic header holds. */
+export const clientProof = (id: string, secret: string): string => sha256Hex(`${id}:${secret}`)
+
+function clientProofsOf({ authorizationServer }: AuthConfig): string[] {
+  return authorizationServer?.assertions?.clients.map(({ id, secret }) => clientProof(id, secret)) ?? []
+}
 
 export function withoutAudienceClaim(jwt: JwtConfig): JwtConfig {
   const { audienceClaim: _, ...rest } = jwt

@@ -5,7 +5,7 @@ import { ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
 import { ChainVerifier, chained, dropAction, genesis, readLink, type Link } from './core/chain.ts'
 import type { AuditFiles } from './files.ts'
 import type { AuditEvent, Verdict } from './operations.ts'
-import type { auditState } from './state.ts'
+import type { auditState, Chain } from './state.ts'
 
 /** One node's audit log. Events are queued, then chained and written in batches, so a call never waits for the disk. */
 export class AuditLog {
@@ -14,6 +14,8 @@ export class AuditLog {
   readonly #writes: ReconcileLoop
   readonly #checkpoints: ReconcileLoop
   readonly #queue: AuditEvent[] = []
+  /** The closed chains of this node's id that its files do not continue. */
+  readonly #foreignChains = new Set<string>()
   #droppedUnreported = 0
   #writing = Promise.resolve()
   #isFailing = false
@@ -45,7 +47,7 @@ export class AuditLog {
 
   /** The last record that was rotated out. The log may have been opened before the latest rotation was replayed. */
   get start(): Link {
-    const committed = this.#options.state.tables.chains.get(this.#options.node)?.start ?? genesis
+    const committed = this.#chain()?.start ?? genesis
     return committed.seq > this.#start.seq ? committed : this.#start
   }
 
@@ -81,15 +83,19 @@ export class AuditLog {
     }
     // A long loss of quorum must not fill the disk.
     if (all.length > 2 * filesMax) await rotateOut()
+    await this.#reopenChain()
     if (state.isEnabled) await state.propose('checkpoint', { node, start, head: this.#head }, { timeoutMs })
     await rotateOut()
   }
 
   async verify(): Promise<Verdict> {
+    if (this.#options.isNewDisk?.())
+      throw new OperatingError('no-leader', 'it has not caught up with its checkpoints yet')
     this.#verifications += 1
     try {
       await this.flush()
       if (this.#isFailing) throw new OperatingError('storage-failed', 'cannot write the audit log')
+      await this.#reopenChain().catch(() => undefined)
       return await this.#verify(this.start, this.#head)
     } finally {
       this.#verifications -= 1
@@ -150,7 +156,24 @@ export class AuditLog {
   }
 
   #committed(): readonly Link[] {
-    return this.#options.state.tables.chains.get(this.#options.node)?.checkpoints ?? []
+    return this.#chain()?.checkpoints ?? []
+  }
+
+  /** While a node on an empty disk replays the log, the chain under its id may still be that of its earlier disk. */
+  #chain(): Chain | undefined {
+    const { state, node, isNewDisk } = this.#options
+    return isNewDisk?.() ? undefined : state.tables.chains.get(node)
+  }
+
+  /** A node that was removed may return with its files. Their records are then not lost, and their checkpoints apply again. */
+  async #reopenChain(): Promise<void> {
+    const { node, files, state } = this.#options
+    for (const [key, { checkpoints }] of state.tables.closed.entries({ prefix: `${node}/` })) {
+      const last = checkpoints.at(-1)
+      if (last === undefined || this.#foreignChains.has(key)) continue
+      if ((await this.#lastLink(await files.list(), last.seq)).hash === last.hash) await state.propose('reopen', key)
+      else this.#foreignChains.add(key)
+    }
   }
 
   async #verify(start: Link, head: Link): Promise<Verdict> {
@@ -195,6 +218,7 @@ export class AuditLog {
       this.#current.bytes = await files.append(this.#current.file, text)
       const { length } = this.#queue.splice(0, head.seq - this.#head.seq)
       this.#head = head
+      this.#options.onWritten?.(text)
       this.#checkedAt = clock.monotonic()
       this.counters.written += length
       left -= length
@@ -216,7 +240,7 @@ export class AuditLog {
 
   /** If the files contradict the last checkpoint, the chain continues from the checkpoint, so the break stays visible. */
   async #open(): Promise<{ file: Link; bytes: number }> {
-    const { node, files, state, config } = this.#options
+    const { files, config } = this.#options
     const all = await files.list()
     const newest = all.at(-1)
     const bytes = newest === undefined ? 0 : await files.trimPartialLine(newest)
@@ -226,7 +250,7 @@ export class AuditLog {
     const isIntact = isRotatedOut || (await this.#lastLink(all, checkpoint.seq)).hash === checkpoint.hash
     // A rotation without a quorum commits no boundary. It passes the last checkpoint and leaves a full set of files.
     const hasUncommittedRotation = isRotatedOut && all.length >= config().filesMax
-    const committedStart = hasUncommittedRotation ? undefined : state.tables.chains.get(node)?.start
+    const committedStart = hasUncommittedRotation ? undefined : this.#chain()?.start
     this.#start = committedStart ?? all[0] ?? genesis
     this.#head = isIntact ? last : { seq: Math.max(last.seq, checkpoint.seq), hash: checkpoint.hash }
     if (this.#head.seq > (checkpoint?.seq ?? 0)) this.#checkpoints.trigger()
@@ -249,6 +273,10 @@ export type AuditLogOptions = LoopPorts & {
   readonly files: AuditFiles
   /** Called when writing starts to fail, and when it recovers. */
   readonly onFailing?: (isFailing: boolean) => void
+  /** Called with the lines that have reached the disk. */
+  readonly onWritten?: (text: string) => void
+  /** Whether the node has started on an empty disk, and has not caught up yet. */
+  readonly isNewDisk?: () => boolean
   readonly state: ModuleHandle<typeof auditState>
   readonly config: () => Pick<AuditConfig, 'fileBytesMax' | 'filesMax' | 'checkpointIntervalMs'>
 }

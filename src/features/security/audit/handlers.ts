@@ -5,8 +5,9 @@ import { describeError, OperatingError } from '../../../model/operating-error.ts
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import type { AuditLog } from './audit-log.ts'
+import { lossText } from './departures.ts'
 import type { AuditFiles } from './files.ts'
-import { auditList, auditVerify, type AuditRecord, type Verdict } from './operations.ts'
+import { auditList, auditVerify, type AuditRecord, type LostLog, type Verdict } from './operations.ts'
 import { search, type Search } from './search.ts'
 
 export type AuditParts = {
@@ -14,6 +15,8 @@ export type AuditParts = {
   readonly files: AuditFiles
   readonly isEnabled: () => boolean
   readonly members: () => readonly NodeId[]
+  readonly lostLogs: () => readonly LostLog[]
+  readonly catchUp: () => Promise<void>
   /** Resolves when this node has loaded its checkpoints. */
   readonly ready: Promise<void>
   readonly rpc: Rpc
@@ -59,15 +62,20 @@ export function handleAudit(operations: OperationRegistry, parts: AuditParts): v
   })
 
   operations.register(auditVerify, async ({ node: only }, { signal }) => {
+    const lost = (): readonly LostLog[] => parts.lostLogs().filter(({ node }) => node === (only ?? node))
+    const isGone = only !== undefined && !members().includes(only) && lost().length > 0
     const nodes = await Promise.all(
-      selected(only).map(async (node) => {
+      (isGone ? [] : selected(only)).map(async (node) => {
         const verdict = await rpc
           .request(node, verifyLog, null, { timeoutMs: verifyMs, signal })
           .catch((error: unknown): Verdict => ({ status: 'unreachable', records: 0, message: describeError(error) }))
         return { node, ...verdict }
       }),
     )
-    return { ok: nodes.every(({ status }) => status === 'ok'), nodes }
+    // A node that has returned with its files may have said so just now.
+    if (lost().some(({ node }) => members().includes(node as NodeId))) await parts.catchUp().catch(() => undefined)
+    const lostLogs = lost().map((each) => ({ ...each, message: lossText(each) }))
+    return { ok: nodes.every(({ status }) => status === 'ok'), nodes, lostLogs }
   })
 }
 

@@ -74,13 +74,26 @@ const verdict = z.object({
   message: z.string().optional(),
 })
 
+const lostLog = z.object({
+  node: z.string(),
+  firstSeq: z.number(),
+  lastSeq: z.number().describe('The last checkpoint. Later records may have existed.'),
+  removedAt: timestamp.nullable(),
+})
+
 export const auditVerify = defineOperation({
   name: 'audit.verify',
   summary: "Check each node's hash chain against its checkpoints in Raft",
   method: 'GET',
   path: '/v1/audit/verify',
   input: z.strictObject({ node: nodeId.optional() }),
-  output: z.object({ ok: z.boolean(), nodes: z.array(verdict) }),
+  output: z.object({
+    ok: z.boolean(),
+    nodes: z.array(verdict),
+    lostLogs: z
+      .array(lostLog.extend({ message: z.string() }))
+      .describe('Records that left with a removed or replaced node. They do not affect `ok`.'),
+  }),
   permission: 'admin',
   mutates: false,
 })
@@ -88,4 +101,5 @@ export const auditVerify = defineOperation({
 export type AuditRecord = View<typeof record>
 export type AuditEvent = Omit<AuditRecord, 'seq' | 'node' | 'hash'>
 export type AuditFilter = Omit<View<typeof auditList.input>, 'node' | 'limit' | 'after'>
+export type LostLog = View<typeof lostLog>
 export type Verdict = Omit<View<typeof verdict>, 'node'>

@@ -1,16 +1,27 @@
 /** Checkpoints of each node's audit log, so that whoever controls one disk cannot rewrite or truncate it unnoticed. */
+import { levelOf } from '../../../model/feature-level.ts'
 import { defineModule, table } from '../../../state/machine/module.ts'
 import type { Link } from './core/chain.ts'
 
+/** Records up to `start` have been rotated out. */
+export type Chain = { readonly start: Link; readonly checkpoints: readonly Link[] }
+type ClosedChain = Chain & { readonly node: string; readonly closedAt: number }
+
 const checkpointsMax = 64
+const closedKeptMs = 400 * 86_400_000
+
+export const lastSeqOf = ({ start, checkpoints }: Chain): number => (checkpoints.at(-1) ?? start).seq
 
 export const auditState = defineModule({
   name: 'audit',
   level: 2,
   tables: {
-    /** By node. Records up to `start` have been rotated out. */
-    chains: table<{ readonly start: Link; readonly checkpoints: readonly Link[] }>(),
+    /** By node. */
+    chains: table<Chain>(),
+    /** The chains of nodes that were removed, by `NODE/INDEX`. */
+    closed: table<ClosedChain>({ expiresAt: ({ closedAt }) => closedAt + closedKeptMs }),
   },
+  commandLevels: { close: levelOf.closedAuditChains, reopen: levelOf.closedAuditChains },
   commands: {
     checkpoint({ tables }, { node, start, head }: { node: string; start: Link; head: Link }) {
       const chain = tables.chains.get(node) ?? { start, checkpoints: [] }
@@ -20,6 +31,27 @@ export const auditState = defineModule({
         start: start.seq > chain.start.seq ? start : chain.start,
         checkpoints: thinned(checkpoints),
       })
+      return null
+    },
+    /** `hash` is that of the last checkpoint, so that a late proposal cannot close the chain of the node's next disk. */
+    close({ tables, index, time }, { node, hash }: { node: string; hash: string | null }) {
+      const chain = tables.chains.get(node)
+      if (chain === undefined || (chain.checkpoints.at(-1)?.hash ?? null) !== hash) return null
+      tables.closed.set(`${node}/${index}`, { ...chain, node, closedAt: time })
+      tables.chains.delete(node)
+      return null
+    },
+    /** The node has returned with its log. */
+    reopen({ tables }, key: string) {
+      const closed = tables.closed.get(key)
+      if (closed === undefined) return null
+      const { node, start, checkpoints } = closed
+      const later = tables.chains.get(node)?.checkpoints.filter(({ seq }) => seq > lastSeqOf(closed)) ?? []
+      const laterStart = tables.chains.get(node)?.start ?? start
+      const newest = laterStart.seq > start.seq ? laterStart : start
+      const kept = [...checkpoints, ...later].filter(({ seq }) => seq > newest.seq)
+      tables.chains.set(node, { start: newest, checkpoints: kept.slice(-checkpointsMax) })
+      tables.closed.delete(key)
       return null
     },
   },

@@ -4,6 +4,7 @@
  * A client registers (clients.ts) and sends its user to the consent page (api/oauth/). The user proves who they are with an API
  * key or at the issuer of `auth.login`. Only then is anything stored: a grant (state.ts), for which the client gets a code and
  * then tokens (token-requests.ts). Nodes check access tokens against their own copy of the state (grant-holders.ts).
+ * An identity assertion of the issuer can take the place of the consent page (assertions.ts).
  *
  * No node keeps anything between two steps. What the state does not hold is signed or sealed and carried by the client or the
  * browser, so each step may reach another node. A token has no rights of its own: it is the principal behind its grant, at one
@@ -21,6 +22,7 @@ import { createdKeyPrefix } from '../access/authenticator.ts'
 import type { AuditRecorder } from '../audit/recorder.ts'
 import { signInRunner, type SignInRunner } from '../sign-in/handlers.ts'
 import type { SignInPorts } from '../sign-in/sign-in.ts'
+import { Assertions, type AssertionPorts } from './assertions.ts'
 import type { AuthorizationRequest } from './authorization-request.ts'
 import { ClientDocuments, type DocumentGuard } from './client-documents.ts'
 import { Clients } from './clients.ts'
@@ -43,7 +45,7 @@ export class AuthorizationServer {
     this.#signIn = signInRunner(ports.policies, { ...ports, sealer: lastingSealer(ports.sealer) })
     this.clients = new Clients({ ...ports, documents: new ClientDocuments(ports.documentGuard, ports.clock) })
     const logins = new IssuerLogins({ ...ports, signIn: this.#signIn })
-    this.tokens = new TokenRequests({ ...ports, clients: this.clients, logins })
+    this.tokens = new TokenRequests({ ...ports, clients: this.clients, logins, assertions: new Assertions(ports) })
   }
 
   /** Null if users can sign in only with a key. */
@@ -140,7 +142,8 @@ export class AuthorizationServer {
 }
 
 export type AuthorizationServerPorts = GrantPorts &
-  Pick<SignInPorts, 'verify'> & {
+  Pick<SignInPorts, 'verify'> &
+  Pick<AssertionPorts, 'verifyAssertion'> & {
     readonly holders: GrantHolders
     readonly log: GrantLog
     readonly audit: Pick<AuditRecorder, 'record' | 'denied' | 'blockage'>

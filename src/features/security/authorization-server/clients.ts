@@ -17,7 +17,12 @@ import type { GrantClient } from './state.ts'
 
 export type Client = GrantClient & { readonly redirectUris: readonly string[] }
 export type DocumentSetting = { readonly clientDocuments?: boolean | undefined }
-export type ClientCredentials = { readonly id: string | undefined; readonly secret: string | undefined }
+export type ClientCredentials = {
+  readonly id: string | undefined
+  readonly secret: string | undefined
+  /** The Basic header, before it is split and URL-decoded. */
+  readonly basic?: string
+}
 
 export const authMethods = ['none', 'client_secret_basic', 'client_secret_post']
 export const grantTypes = ['authorization_code', 'refresh_token']

@@ -46,7 +46,7 @@ export class GrantHolders implements IssuedTokens {
     }
     if (policy.hasCredentialEnded(owner)) return null
     const users = this.#users.get(policy) ?? new WeakMap<object, Identity | null>()
-    if (!users.has(login)) this.#users.set(policy, users.set(login, this.#userOf(id, login.sealed, policy)))
+    if (!users.has(login)) this.#users.set(policy, users.set(login, this.#identityOf(id, login.sealed, policy)))
     return users.get(login) ?? null
   }
 
@@ -59,6 +59,17 @@ export class GrantHolders implements IssuedTokens {
   hasEnded(id: string, grant: StoredGrant): boolean {
     this.#signer ||= signerOf(this.#ports.sealer)
     return grant.signer !== this.#signer || this.holderOf(id, grant) === null
+  }
+
+  /** An assertion is no token of the user's, so the identity has neither an `issuer` nor a `subjectToken` to exchange. */
+  #identityOf(id: string, sealed: string, policy: Policy): Identity | null {
+    const [user, { assertion }] = [this.#userOf(id, sealed, policy), this.openLogin(id, sealed)]
+    if (assertion === undefined || !user?.principal) return user
+    const settings = policy.authorizationServer?.assertions
+    if (!settings?.clients.includes(assertion.client)) return null
+    const roles = [...new Set([...user.principal.roles, ...settings.roles])]
+    const { issuer: _issuer, subjectToken: _token, ...identity } = user
+    return { ...identity, principal: { ...user.principal, roles, expiresAt: assertion.expiresAt } }
   }
 
   sealLogin(id: string, login: IssuerLogin): string {
@@ -140,7 +151,13 @@ export type GrantPorts = {
 }
 
 /** `token` is the user's JWT. `session` renews it, if the issuer sent a refresh token. */
-export type IssuerLogin = { readonly issuer: string; readonly token: string; readonly session: string | null }
+export type IssuerLogin = {
+  readonly issuer: string
+  readonly token: string
+  readonly session: string | null
+  /** Set if `token` is an identity assertion. `expiresAt` is the end of the grant. */
+  readonly assertion?: { readonly client: string; readonly expiresAt: number }
+}
 
 type KnownToken = Token & { readonly id: string; readonly status: NonNullable<Identity['issued']> }
 

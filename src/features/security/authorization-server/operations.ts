@@ -9,7 +9,7 @@ const grant = z.object({
   principal: z.string(),
   client: z.string().describe('The name that the client gave itself.'),
   clientUrl: z.string().nullable().describe("The client's metadata document. Null if it registered."),
-  redirectsTo: z.string().describe('The host or application that received the code.'),
+  redirectsTo: z.string().describe('The host or application that received the code, or `(assertion)`.'),
   endpoint: z.string().describe('The path at which its tokens are valid.'),
   createdAt: timestamp,
   refreshedAt: timestamp,

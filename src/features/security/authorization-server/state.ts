@@ -22,6 +22,7 @@ export type NewGrant = {
   /** Identifies the data key that signs the tokens. */
   readonly signer: string
   readonly client: GrantClient
+  /** Empty for a grant from an assertion, like `challenge`. */
   readonly redirectUri: string
   /** The URL that was asked for, and its path on a node. */
   readonly resource: string
@@ -55,23 +56,34 @@ export type Verdict = { readonly serial: number } | 'unknown' | 'reused'
 /** `version` is that of the login being renewed. */
 export type Claim = { readonly id: string; readonly version: number; readonly holder: string }
 
+type Asserted = {
+  readonly id: string
+  readonly grant: NewGrant
+  readonly login: string
+  readonly expiresAt: number
+  readonly assertion: { readonly key: string; readonly expiresAt: number }
+}
+
 export const codeLifeMs = 300_000
 export const promptRepeatMs = 60_000
 export const grantsPerOwnerMax = 200
 export const grantsMax = 20_000
+export const assertionsMax = 200_000
 const spentMax = 32
 
 const specs = {
   grants: table<StoredGrant>({ expiresAt: ({ expiresAt }) => expiresAt }),
   /** An issuer may end a login whose refresh token is used twice, so one request at a time renews it. */
   leases: leaseTable(),
+  /** When each spent assertion expires, by a hash of its issuer and id. */
+  assertions: table<number>({ expiresAt: (expiresAt) => expiresAt }),
 }
 
 export const authorizationState = defineModule({
   name: 'authorization',
   level: 4,
   tables: specs,
-  commandLevels: { useWithGrace: levelOf.refreshGrace },
+  commandLevels: { useWithGrace: levelOf.refreshGrace, createAsserted: levelOf.assertions },
   commands: {
     /** At its owner's limit, the grant replaces the one that was refreshed longest ago. */
     create({ tables, index, time }, input: { id: string; grant: NewGrant; login?: string | undefined }) {
@@ -89,6 +101,22 @@ export const authorizationState = defineModule({
         ...(login && { login: { sealed: login, version: index } }),
       })
       return { evicted }
+    },
+    /** At its owner's limit, it replaces a grant of its own kind if it can, because a client gets those back without its user. */
+    createAsserted({ tables, index, time }, { id, grant, login, expiresAt, assertion }: Asserted) {
+      if (tables.assertions.has(assertion.key) || assertion.expiresAt <= time) return 'spent'
+      const owned = tables.grants.entries().filter(([, { owner }]) => owner === grant.owner)
+      const [oldest] = owned
+        .sort(([, a], [, b]) => Number(a.redirectUri !== '') - Number(b.redirectUri !== '') || a.index - b.index)
+        .filter(() => owned.length >= grantsPerOwnerMax)
+      if (tables.assertions.size >= assertionsMax || (oldest === undefined && tables.grants.size >= grantsMax))
+        return 'full'
+      if (oldest !== undefined) tables.grants.delete(oldest[0])
+      tables.assertions.set(assertion.key, Math.ceil(assertion.expiresAt))
+      const times = { createdAt: time, refreshedAt: time, expiresAt }
+      const serials = { serial: 1, parent: 0, validFrom: 1, index }
+      tables.grants.set(id, { ...grant, ...times, ...serials, login: { sealed: login, version: index } })
+      return { evicted: oldest === undefined ? null : oldest[0] }
     },
     use,
     useWithGrace(context, input: Use & { readonly graceMs: number }): Verdict {

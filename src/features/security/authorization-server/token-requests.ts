@@ -7,6 +7,7 @@ import {
 import type { OAuthTokens } from '@modelcontextprotocol/sdk/shared/auth.js'
 import { refreshGraceDefaultMs, type AuthorizationServerConfig } from '../../../config/sections/authorization-server.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { assertionClientKey, assertionGrantType, type Assertions } from './assertions.ts'
 import { parameter, required } from './authorization-request.ts'
 import { grantTypes, scopes, type ClientCredentials, type Clients } from './clients.ts'
 import { endpointOfResource } from './core/endpoints.ts'
@@ -29,6 +30,10 @@ export class TokenRequests {
     const { clients, holders, log, sealer, state } = this.#ports
     const { form, credentials, settings, address } = request
     const type = required(form, 'grant_type')
+    if (type === assertionGrantType) {
+      if (settings.assertions !== undefined) return this.#ports.assertions.exchange(request, settings.assertions)
+      throw new UnsupportedGrantTypeError('auth.authorizationServer.assertions is not in force; see quorate status')
+    }
     if (!grantTypes.includes(type)) throw new UnsupportedGrantTypeError(`grant_type must be ${grantTypes.join(' or ')}`)
     const isCode = type === 'authorization_code'
     const name = isCode ? 'code' : 'refresh token'
@@ -64,10 +69,12 @@ export class TokenRequests {
   }
 
   /** Either token ends the whole grant. An unknown token is no error (RFC 7009). */
-  async revoke({ form, credentials, address }: TokenRequest): Promise<void> {
-    const { clients, log, sealer, state } = this.#ports
+  async revoke({ form, credentials, settings, address }: TokenRequest): Promise<void> {
+    const { assertions, clients, log, sealer, state } = this.#ports
     const text = required(form, 'token')
-    const client = await clients.authenticate(credentials)
+    const listed =
+      settings.assertions?.sealed === undefined ? undefined : assertions.clientOf(credentials, settings.assertions)
+    const client = listed === undefined ? await clients.authenticate(credentials) : assertionClientKey(listed)
     await log.catchUp()
     const id = grantIdOf((readToken(sealer, 'refresh', text) ?? readToken(sealer, 'access', text))?.handle ?? '')
     const grant = state.tables.grants.get(id)
@@ -132,6 +139,7 @@ export type TokenRequest = {
 }
 
 type Ports = GrantPorts & {
+  readonly assertions: Assertions
   readonly clients: Clients
   readonly holders: GrantHolders
   readonly log: GrantLog

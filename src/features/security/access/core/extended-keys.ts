@@ -18,12 +18,14 @@ export function extendedKeysIn({ roles, jwt, authorizationServer: server }: Decl
     ...used(server, 'authorizationServer', extendedAuth, 'the cluster issues no tokens'),
     ...used(server?.clientDocuments, 'authorizationServer.clientDocuments', refreshGrace, 'documents are offered'),
     ...used(server?.refreshGraceMs, 'authorizationServer.refreshGraceMs', refreshGrace, 'there is no grace period'),
+    ...used(server?.assertions, 'authorizationServer.assertions', levelOf.assertions, 'assertions are refused'),
   ]
 }
 
 /** Never grants more than the original. An older node would take a held role's patterns for rights at every endpoint. */
 export function declarationAt(level: number, given: Declaration): Declaration {
-  const whole = level < levelOf.roleMap ? withoutRoleMap(given) : given
+  const mapped = level < levelOf.roleMap ? withoutRoleMap(given) : given
+  const whole = level < levelOf.assertions ? withoutAssertions(mapped) : mapped
   if (extendedKeysIn(whole).every((key) => key.level <= level)) return whole
   const { authorizationServer: server, ...declaration } = whole
   if (level >= levelOf.extendedAuth && server !== undefined) {
@@ -44,6 +46,12 @@ function withoutRoleMap(declaration: Declaration): Declaration {
   const { roleMap, nameClaim, ...jwt } = declaration.jwt
   if (roleMap === undefined && nameClaim === undefined) return declaration
   return { ...declaration, jwt: roleMap === undefined ? jwt : { ...jwt, rolesClaim: '(withheld for roleMap)' } }
+}
+
+function withoutAssertions(declaration: Declaration): Declaration {
+  if (declaration.authorizationServer?.assertions === undefined) return declaration
+  const { assertions: _, ...authorizationServer } = declaration.authorizationServer
+  return { ...declaration, authorizationServer }
 }
 
 /** The command of the lowest level that may carry the declaration. */
