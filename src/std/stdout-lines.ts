@@ -1,3 +1,4 @@
+/** Output for a log collector, which may stall or exit. */
 import { writeSync } from 'node:fs'
 import type { Clock, Timer } from './clock.ts'
 

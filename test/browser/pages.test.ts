@@ -249,7 +249,7 @@ describe('every page', () => {
     ['runs', 'Recent runs'],
     ['alerts', 'Recent alerts'],
     ['history?by=server', /Memory.*sql.*MiB/],
-    ['usage?by=tool', /Calls per day.*By tool.*sql__/],
+    ['usage?by=tool', /Calls per day.*By tool/],
     ['usage?by=unused', 'Unused since'],
     ['capacity', /sql would have 0 replicas.*512 MiB \/ 2 GiB/],
     ['audit?kind=change', 'workflow.apply'],
@@ -301,6 +301,21 @@ describe('every page', () => {
     await page.keyboard.press('Escape')
     await button(page, 'Verify logs').click()
     await expectText(page.locator('main'), 'n1: ok')
+  })
+
+  it("shows a user's usage with a chart, and saves it as CSV", async () => {
+    await fetch(`${url}/v1/tools/sql__query/call`, {
+      method: 'POST',
+      headers: { authorization: `Bearer ${keyOf('client')}`, 'content-type': 'application/json' },
+      body: '{}',
+    })
+    const page = await visit('usage', 'client')
+    await card(page, 'Calls per day').getByRole('img').waitFor()
+    expect(await card(page, 'By principal').getByRole('link').allInnerTexts()).toEqual(['key:client'])
+    await card(page, 'By principal').getByRole('link').click()
+    await expectText(card(page, 'By tool'), 'sql__query')
+    const [download] = await Promise.all([page.waitForEvent('download'), button(page, 'Download CSV').click()])
+    expect(String(await (await download.createReadStream()).toArray())).toMatch(/^tool,calls,.*\nsql__query,\d+,/s)
   })
 
   it('shows a chart as a table, and remembers the range and the theme', async () => {

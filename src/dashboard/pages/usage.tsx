@@ -8,6 +8,7 @@ import { link, route, setFilter } from '../client/router.ts'
 import { Chart } from '../components/chart.tsx'
 import { Segments } from '../components/forms.tsx'
 import { Card, Page } from '../components/layout.tsx'
+import { Principal } from '../components/principal.tsx'
 import { Empty, Loaded, Notice } from '../components/status.tsx'
 import { matchesSearch, PagedTable, SearchFilter } from '../components/table.tsx'
 import { formatBytes, formatDuration, formatNumber } from '../core/format.ts'
@@ -101,9 +102,9 @@ function Sums({ usage, by, since }: { usage: Usage; by: string; since: string })
               by === 'tool' ? (
                 <code>{key}</code>
               ) : (
-                <>
-                  <a href={details(key)}>{key}</a> <span class="muted">{usage.names?.[key]}</span>
-                </>
+                <a href={details(key)}>
+                  <Principal id={key} names={usage.names} />
+                </a>
               ),
             Calls: ({ calls }) => formatNumber(calls),
             Failures: ({ failures }) => formatNumber(failures),

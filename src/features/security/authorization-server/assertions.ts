@@ -135,9 +135,13 @@ export class Assertions {
 
   #checkRights(principal: Principal, { group }: Endpoint, base: string): void {
     const rights = this.#ports.policies.current.grantsOf(principal)
+    const cause =
+      principal.omittedClaim === undefined
+        ? ''
+        : `, because the issuer has left out the ${principal.omittedClaim} claim`
     if (rights.isEmpty)
       throw new InvalidGrantError(
-        `${principal.id} has no role in this cluster; see auth.authorizationServer.assertions.roles`,
+        `${principal.id} has no role in this cluster${cause}; see auth.authorizationServer.assertions.roles`,
       )
     const elsewhere = endpointsInstead({ ...rights.role, groups: rights.groups }, group).map((path) => base + path)
     if (elsewhere.length > 0)
