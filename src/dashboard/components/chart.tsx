@@ -24,7 +24,7 @@ const timeSteps = [
   [1, 2, 5, 10, 15, 20, 30].map((seconds) => seconds * 1000),
   [1, 2, 3, 5, 10, 15, 20, 30].map((minutes) => minutes * 60_000),
   [1, 2, 3, 4, 6, 8, 12].map((hours) => hours * 3_600_000),
-  [1, 2, 3, 5, 7, 10].map((days) => days * 86_400_000),
+  [1, 2, 3, 5, 7, 10, 15, 30, 60, 120].map((days) => days * 86_400_000),
 ].flat()
 const binarySteps = Array.from({ length: 50 }, (_, power) => 2 ** power)
 
