@@ -69,6 +69,14 @@ describe('an edited entry', () => {
     expect(patchOf(before, edit(before, typed))).toEqual(patch)
   })
 
+  it("names a URL's certificates, and removes them whole", () => {
+    const context = { isCommand: false, featureLevel: 6 }
+    const plain = { url: 'https://a.test' }
+    const secured = entryOf(plain, { ...fieldsOf(plain), 'tls.ca': 'corp' }, context)
+    expect(secured).toEqual({ ...plain, tls: { ca: 'corp' } })
+    expect(entryOf(secured, fieldsOf(plain), context)).toEqual(plain)
+  })
+
   it('leaves a volume where it is, and removes it whole', () => {
     const stored = { command: 'c', volume: { exclude: ['cache'] } }
     expect(edit(stored, { args: 'a' }).volume).toEqual(stored.volume)

@@ -95,6 +95,23 @@ it('does not resolve an exact version again', () =>
     expect([npm.resolved.length, versions()]).toEqual([1, ['1.0.0']])
   }))
 
+it.each([1, null])(
+  'raises no alert if a node is away for a moment of a long first install (replicas: %s)',
+  (replicas) =>
+    withPackage(1, { placement: { replicas } }, async ({ cluster, npm }) => {
+      npm.installMs = 90_000
+      const view = await cluster.serverWhen('s', (each) => each.replicas.length > 0)
+      const away = view.replicas.at(-1).node
+      const others = cluster.machines.map(({ id }) => id).filter((id) => id !== away)
+      const heal = cluster.network.cut([away], others)
+      await cluster.time.sleep(8000)
+      heal()
+      await cluster.time.sleep(30_000)
+      expect((await cluster.admin('GET /servers/s')).status).toBe('starting')
+      expect(cluster.lines.filter(({ fields }) => fields?.rule === 'server_down')).toEqual([])
+    }),
+)
+
 it('starts once the registry is back, and keeps only the packages of the kept versions', () =>
   withPackage(6, { placement: { replicas: 1 } }, async ({ cluster, npm, tables, settle, update }) => {
     npm.isUp = false
