@@ -47,6 +47,7 @@ export type PolicyEngineParts = Parts<
   | 'nextCallId'
   | 'operations'
   | 'peers'
+  | 'people'
   | 'servers'
   | 'sessions'
   | 'traffic'
@@ -93,11 +94,13 @@ export function startPolicyEngine(parts: PolicyEngineParts, ports: PolicyEngineP
     },
     test({ principal, ...input }, request) {
       const { keys } = access.policies.current
+      const rolesOfUser = (id: string): readonly string[] =>
+        access.policies.current.isBarred(id) ? [] : (parts.people.find(id)?.roles ?? [])
       return explain(
         policies(),
         { catalog: catalog(request), workflows: workflows.keys(), routes: openRoutesOf(parts.operations.list()) },
         input,
-        principal ? testedPrincipal(principal, keys) : request.principal,
+        principal ? testedPrincipal(principal, keys, rolesOfUser) : request.principal,
       )
     },
     warnings: (subject) => policyWarnings(policies(), subject),

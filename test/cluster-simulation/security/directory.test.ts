@@ -72,6 +72,8 @@ describe('the list', () => {
       expect((await cluster.admin('GET /people/key:bob')).id).toMatch(/^key:bob#/)
       expect((await cluster.admin('GET /audit?principal=ada')).records).toMatchObject([{ principal: 'key:ada' }])
       expect((await cluster.admin('GET /audit')).names).toEqual({ 'jwt:7f3c': 'Cy@example.org' })
+      const tested = await cluster.admin('POST /policies/test', { tool: 'desk__pay', principal: 'cy@example.org' })
+      expect(tested.principal).toEqual({ id: 'jwt:7f3c', roles: ['client'] })
       expect(await cluster.must(viewer, 'GET /calls')).not.toHaveProperty('names')
 
       await call(cluster, tokenFor('9a1e', ['staff'], { name: 'Ada' }))

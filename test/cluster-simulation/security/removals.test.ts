@@ -1,5 +1,6 @@
 /** The removal of a person leaves nothing that acts for them. */
 import { expect, it, vi } from 'vitest'
+import { apply } from '../apply/applying.ts'
 import { tokenOf } from '../people.ts'
 import { adminKey, isolate, leaderOf, onEveryRun } from '../world/cluster.ts'
 import { note, play, tokenFor } from './company.ts'
@@ -162,6 +163,17 @@ it('reaches a node that has missed both the removal and the readmission', () =>
     await cluster.waitFor('her new account', async () =>
       (await mail(cluster, ada, away)).text.includes('her-new-token'),
     )
+  }))
+
+it('lets apply give an unchanged schedule a new principal', () =>
+  play({}, async (cluster, calls) => {
+    const file = { name: 'tick', ...ticking }
+    await apply(cluster, file, { key: tokenFor('ada', ['platform']) })
+    expect((await apply(cluster, file)).changes).toEqual([])
+    await cluster.admin('DELETE /people/ada')
+    expect(await apply(cluster, file)).toMatchObject({ changes: ['change workflow tick'], warnings: [] })
+    await cluster.waitFor('a firing', () => calls.includes('tick'))
+    expect((await apply(cluster, file)).changes).toEqual([])
   }))
 
 it('refuses a user who has never called, and does not echo a secret', () =>

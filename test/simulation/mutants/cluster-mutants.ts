@@ -119,6 +119,14 @@ export const clusterMutants: readonly Mutant[] = [
     within: inSoak('revoke'),
   },
   {
+    name: 'readmission-revives-schedules',
+    what: 'what was stored before a removal regains its rights with a readmission or a new key',
+    file: 'src/features/security/access/core/policy.ts',
+    search: '(principal.removals ?? 0) < removal.count &&',
+    replace: 'removal.count < 0 &&',
+    within: 'test/cluster-simulation/security/removal-seeds.test.ts',
+  },
+  {
     name: 'approved-call-runs-again',
     what: 'an approved call that may have run is sent again',
     file: 'src/features/security/approvals/runner.ts',

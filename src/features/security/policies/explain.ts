@@ -30,8 +30,12 @@ export function toolCounts(policies: PolicySet, catalog: Catalog, workflows: rea
   return counts
 }
 
-/** A key's roles are looked up unless they are given. */
-export function testedPrincipal(given: NonNullable<TestInput['principal']>, keys: readonly KnownKey[]): Principal {
+/** Roles are looked up unless they are given: those of a key, or of a user's newest token. */
+export function testedPrincipal(
+  given: NonNullable<TestInput['principal']>,
+  keys: readonly KnownKey[],
+  rolesOfUser: (id: string) => readonly string[],
+): Principal {
   const { id, roles, claims = {}, data = {} } = typeof given === 'string' ? { id: given, roles: undefined } : given
   if (roles !== undefined) return { id, roles, claims, data }
   const key = keys.find(
@@ -39,7 +43,7 @@ export function testedPrincipal(given: NonNullable<TestInput['principal']>, keys
   )
   if (key !== undefined) return { id: principalOf(key).id, roles: key.roles, data }
   if (id.startsWith('key:')) throw new OperatingError('not-found', `no active key is ${quoted(id)}; see "key list"`)
-  return { id, roles: [], claims, data }
+  return { id, roles: rolesOfUser(id), claims, data }
 }
 
 export function explain(

@@ -39,6 +39,8 @@ export class Policy {
   /** The roles of active keys, by principal id. */
   readonly #keyRoles = new Map<string, readonly string[]>()
   #activeKeys: Map<string, Principal> | undefined
+  /** The requests of one token share a principal, so that what is cached for it is found again. */
+  readonly #admitted = new WeakMap<Principal, Principal>()
   readonly #grantsByRoles = new Map<string, Grants>()
   #grantsByPrincipal = new WeakMap<Principal, Grants>()
 
@@ -152,7 +154,11 @@ export class Policy {
   /** The principal of a credential that has just been checked, with the number of its id's removals. See `isRemoved`. */
   admit(principal: Principal): Principal {
     const removals = this.#tables.removals.get(principal.id)?.count
-    return removals === undefined ? principal : { ...principal, removals }
+    if (removals === undefined) return principal
+    const known = this.#admitted.get(principal)
+    const admitted = known?.removals === removals ? known : { ...principal, removals }
+    this.#admitted.set(principal, admitted)
+    return admitted
   }
 
   /** Whether the tokens of this user are refused. */
