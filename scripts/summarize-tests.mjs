@@ -1,11 +1,12 @@
 /** Prints the slowest files and the failures of the Vitest JSON reports in a folder, then "N passed, M failed". Plain JavaScript, because the install may have failed. */
 import { readFileSync, readdirSync } from 'node:fs'
 import path from 'node:path'
+import { stripVTControlCharacters } from 'node:util'
 
 const [folder, status] = process.argv.slice(2)
-const files = readdirSync(folder).flatMap(
-  (name) => JSON.parse(readFileSync(path.join(folder, name), 'utf8')).testResults,
-)
+const textsOf = (extension) =>
+  readdirSync(folder).flatMap((name) => (name.endsWith(extension) ? readFileSync(path.join(folder, name), 'utf8') : []))
+const files = textsOf('.json').flatMap((text) => JSON.parse(text).testResults)
 const slowest = files
   .map(({ name, startTime, endTime }) => ({ name: path.relative('.', name), seconds: (endTime - startTime) / 1000 }))
   .sort((a, b) => b.seconds - a.seconds)
@@ -18,6 +19,11 @@ for (const { name, message, assertionResults } of files.filter((file) => file.st
   console.log(`Failed: ${path.relative('.', name)}\n${message.slice(0, 1000)}`)
   for (const { fullName, failureMessages } of assertionResults.filter((test) => test.status === 'failed'))
     console.log(`  ${fullName}\n${failureMessages.join('\n').slice(0, 1000)}`)
+}
+// An error outside any test fails a run too, and only the log has it.
+for (const log of textsOf('.log').map(stripVTControlCharacters)) {
+  const start = log.search(/⎯ Unhandled Errors? ⎯/)
+  if (start !== -1) console.log(log.slice(start, start + 4000))
 }
 
 const count = (result) => files.flatMap((file) => file.assertionResults).filter((test) => test.status === result).length
