@@ -1,7 +1,7 @@
 import { availableParallelism } from 'node:os'
 import { defineConfig } from 'vitest/config'
 import { bundledCluster } from './scripts/lib/bundle-simulator.ts'
-import { filesOf, isOnNodes, sourceOf, tags } from './test/tiers.ts'
+import { filesOf, isAt, isOnNodes, sourceOf, suiteOf, tags } from './test/tiers.ts'
 
 /** `--mode` selects a suite of `test/tiers.ts`. Without it, any file can be named on the command line. */
 function filesIn(mode: string): string[] {
@@ -22,10 +22,14 @@ function filesIn(mode: string): string[] {
   }
 }
 
-/** Tests share their worker's modules, which saves most of a run's imports. A file that replaces modules or measures its process gets its own. */
+/**
+ * Tests share their worker's modules, which saves most of a run's imports. A file gets its own worker if it replaces modules, measures
+ * its process, or is an integration test outside the simulator: its sockets, threads and large buffers must not meet later files.
+ */
 function needsOwnWorker(file: string): boolean {
   return (
     file.endsWith('.isolated.test.ts') ||
+    (suiteOf(file) === 'integration' && !isAt(file, 'cluster-simulation')) ||
     /\bvi\.(?:mock|doMock|resetModules)\(|collectGarbage|--expose-gc|memoryUsage|getActiveResourcesInfo/.test(
       sourceOf(file),
     )

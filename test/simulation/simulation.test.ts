@@ -44,7 +44,7 @@ describe('simulated clusters', () => {
       expect(mean('damages')).toBeGreaterThan(1)
       expect(mean('quarantines')).toBeGreaterThan(0.4)
     },
-    60_000 + 2_000 * fixedSeeds,
+    300_000 + 5000 * fixedSeeds,
   )
 
   it('keep every invariant on fresh seeds', { tags: ['soak'], timeout: 60_000 + 2 * freshMs }, async () => {

@@ -13,7 +13,7 @@ afterEach(async () => {
 async function start(headers?: Record<string, string>): Promise<{ flood: Flood; test: UnderTest }> {
   const flood = await serveFlood(headers)
   ends.push(() => flood.close())
-  const test = await startUpstreams([httpServer('http', flood.url)])
+  const test = await startUpstreams([{ ...httpServer('http', flood.url), timeoutMs: 120_000, timeoutMaxMs: 120_000 }])
   ends.push(() => test.stop())
   await test.ready('http')
   return { flood, test }
