@@ -115,6 +115,8 @@ export const levelOf = {
   holdings: 6,
   /** Roles, the issuer, the sign-in client, policies, alerts and the model can be stored in the cluster. */
   storedSettings: 6,
+  /** Time in which the cluster could not listen does not count towards a session's idle timeout. */
+  sessionsOutlastOutages: 6,
   /** The cluster records which set of files manages an object. */
   managedObjects: 6,
   /** `auth.jwt.roleMap` and `nameClaim`. */

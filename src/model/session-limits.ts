@@ -17,3 +17,7 @@ export const subscriptionUriLengthMax = 4096
 export const pinsMax = 256
 /** Maximum sessions that one command marks as active. */
 export const touchesMax = 1000
+/** While sessions exist, the leader leaves no longer gap between two log entries, and none after a session's end. */
+export const sessionHeartbeatMs = 60_000
+/** An entry that is this much later than that shows an outage. It allows for an election. */
+export const outageMinMs = 15_000

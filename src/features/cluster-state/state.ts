@@ -1,3 +1,4 @@
+import { levelOf } from '../../model/feature-level.ts'
 import type { SessionRecord } from '../../model/client-session.ts'
 import type { NodeId, ServerName, SessionId } from '../../model/ids.ts'
 import type { Drain, Member } from '../../model/member.ts'
@@ -136,8 +137,9 @@ export class ClusterState extends StateMachine<FeatureCommand, FeatureLists> imp
     return this.#replicas.apply(command, position, (node) => this.#members.find(node))
   }
 
-  protected advance(time: number): void {
+  protected advance(time: number, before: number): void {
     this.#tokens.advance(time)
+    if (this.featureLevel >= levelOf.sessionsOutlastOutages) this.#sessions.skipOutage(before, time)
     this.#sessions.advance(time)
   }
 

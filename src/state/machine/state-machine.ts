@@ -92,9 +92,10 @@ export abstract class StateMachine<Own extends Tagged, Lists extends RecordLists
     const { index, command } = entry
     assert(index === this.#appliedIndex + 1, () => `state: entry ${index} does not follow ${this.#appliedIndex}`)
     this.#appliedIndex = index
-    this.#time = Math.max(this.#time, entry.time)
+    const before = this.#time
+    this.#time = Math.max(before, entry.time)
     this.#idempotencyCache.advance(this.#time)
-    this.advance(this.#time)
+    this.advance(this.#time, before)
     this.modules.advance(this.#time)
     const result = this.#applyEnvelope(command, index)
     if (isCheckIndex(index)) this.#recordOwnDigest()
@@ -172,8 +173,8 @@ export abstract class StateMachine<Own extends Tagged, Lists extends RecordLists
   /** Statistics of an image, for the log. */
   abstract describe(lists: Lists): Readonly<Record<string, number>>
   protected abstract applyOwn(command: Own, position: Position): CommandResult
-  /** Expires records. Called before every entry. */
-  protected abstract advance(time: number): void
+  /** Expires records. Called before every entry, with the time of the one before it. */
+  protected abstract advance(time: number, before: number): void
   protected abstract captureLists(): Lists
   /** Must change nothing before its last step. */
   protected abstract restoringLists(lists: Lists): Generator<void, void, void>

@@ -1,4 +1,6 @@
 import type { Clock, Timer } from '../../../std/clock.ts'
+import { levelOf } from '../../../model/feature-level.ts'
+import { sessionHeartbeatMs } from '../../../model/session-limits.ts'
 import type { Command } from '../../cluster-state/command.ts'
 import type { CommandResult } from '../../../state/machine/result.ts'
 import type { StateReader } from '../../cluster-state/reader.ts'
@@ -7,7 +9,8 @@ import type { LogTime } from '../../../state/log-time.ts'
 
 /**
  * Sessions expire in log time, which advances only with new entries. When a session is due to expire, the leader
- * therefore proposes a no-op command. It does so even if log time is ahead of its clock.
+ * therefore proposes a no-op command. It does so even if log time is ahead of its clock. It also proposes one each minute, so that a
+ * longer gap in the log shows an outage, which `SessionStore` does not count against any session.
  */
 export class SessionExpiry {
   readonly #options: SessionExpiryOptions
@@ -32,7 +35,9 @@ export class SessionExpiry {
     const endsAt = state.nextSessionEnd
     // Log time advances more slowly while it is ahead of the clock, so expiry can then take several entries.
     const now = Math.max(clock.now(), logTime.now())
-    if (endsAt !== null && endsAt <= now && isLeader()) {
+    const hasHeartbeat = state.featureLevel >= levelOf.sessionsOutlastOutages
+    const dueAt = endsAt !== null && hasHeartbeat ? Math.min(endsAt, state.logTime + sessionHeartbeatMs) : endsAt
+    if (dueAt !== null && dueAt <= now && isLeader()) {
       await propose({ kind: 'session-touch', ids: [] }, proposeTimeoutMs).catch((error: unknown) =>
         log.debug('session-expiry-deferred', { error }),
       )

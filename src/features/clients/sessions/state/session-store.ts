@@ -3,7 +3,8 @@ import type { SessionOpening, SessionRecord, Subscription } from '../../../../mo
 import type { NodeId, ServerName, SessionId } from '../../../../model/ids.ts'
 import type { LogLevel } from '../../../../model/log-level.ts'
 import type { Revision } from '../../../../model/revision.ts'
-import { clientSessionsMax, pinsMax, sessionsLengthMax, subscriptionsMax } from '../../../../model/session-limits.ts'
+import { clientSessionsMax, outageMinMs, pinsMax, sessionHeartbeatMs } from '../../../../model/session-limits.ts'
+import { sessionsLengthMax, subscriptionsMax } from '../../../../model/session-limits.ts'
 import { byName } from '../../../../state/machine/by-name.ts'
 import type { Position } from '../../../../state/machine/module-store.ts'
 import type { RecordObserver } from '../../../../state/machine/records.ts'
@@ -52,6 +53,17 @@ export class SessionStore {
   /** Least recently used first. */
   all(): SessionRecord[] {
     return [...this.#sessions.values()]
+  }
+
+  /** If an entry was overdue between these two, the cluster could not listen, so that time is no client's silence. */
+  skipOutage(from: number, to: number): void {
+    if (to - from <= outageMinMs || to - Math.min(from + sessionHeartbeatMs, this.nextEnd ?? Infinity) <= outageMinMs)
+      return
+    for (const [id, session] of this.#sessions) {
+      const after = { ...session, usedAt: session.usedAt + to - from }
+      this.#changing(id, { before: session, after })
+      this.#sessions.set(id, after)
+    }
   }
 
   /** Advances log time, which never decreases, and ends the sessions that have been idle too long. */
