@@ -168,7 +168,7 @@ export const serverSchema = z.strictObject({
     unit: 'connections',
     min: 1,
     max: 100_000,
-    about: 'limit on per-session connections per node',
+    about: 'limit per node on the connections of single sessions, principals and accounts',
   }),
   allow: nameFilter('may use; empty allows all'),
   deny: nameFilter('may not use; overrides allow'),

@@ -1,4 +1,4 @@
-import { spreadsUsers, type ConfiguredServer } from '../model/configured-server.ts'
+import { isolatedProcesses, spreadsUsers, type ConfiguredServer } from '../model/configured-server.ts'
 import { withCredentialUse } from '../model/credential-references.ts'
 import { compareIds, isServerName } from '../model/ids.ts'
 import { assert } from '../std/assert.ts'
@@ -14,7 +14,7 @@ import { writesTimeoutMax, type ServerConfig, type ServerType } from './server-s
 /** The default of a server's `isolatedMax`, the limit on per-session connections. Spread users are limited by memory instead. */
 function defaultIsolatedMax(server: ServerConfig, link: ConfiguredServer['link']): number {
   if (link.kind !== 'stdio') return 1024
-  return spreadsUsers(server) ? 100_000 : 64
+  return spreadsUsers(server) ? 100_000 : isolatedProcesses
 }
 
 /** Enabled servers whose `placement.where` the labels match; the caller adds the label `node`, the node's id. */
@@ -72,6 +72,7 @@ export function resolveServer(name: string, server: ServerConfig, defaults: Orch
     ...(asksForProgress && { asksForProgress }),
     startTimeoutMs: server.startTimeoutMs ?? Math.max(60_000, server.timeoutMs),
     isolatedMax: server.isolatedMax ?? defaultIsolatedMax(server, link),
+    ...(server.isolatedMax !== null && { hasOwnIsolatedMax: true }),
     groups: [...new Set(server.groups)].sort(compareIds),
     domains: [...new Set(server.domains)],
     loadBalancing: { ...defaults.loadBalancing, ...server.loadBalancing },

@@ -10,7 +10,7 @@ import { invitationHoldings, keyHoldingSource } from './security/access/holdings
 import { approvalHoldings, heldCallHoldings } from './security/approvals/holdings.ts'
 import { grantHoldings } from './security/authorization-server/holdings.ts'
 import { accountHoldings, credentialHoldings } from './security/credentials/holdings.ts'
-import { processHoldings } from './servers/processes/holdings.ts'
+import { processHoldings } from './servers/bindings/holdings.ts'
 import { serverHoldings, uploadHoldings } from './servers/registry/holdings.ts'
 import { settingHoldings } from './settings/holdings.ts'
 import {

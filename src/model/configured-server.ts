@@ -32,6 +32,8 @@ export type ConfiguredServer = {
   readonly hasOwnBalancing?: true
   /** Maximum number of per-session and per-principal connections. */
   readonly isolatedMax: number
+  /** The entry sets `isolatedMax` itself. Otherwise a program may have further processes while the memory budget has room. */
+  readonly hasOwnIsolatedMax?: true
   /** Filters what clients see, by name or `*` pattern. An empty `allow` list allows everything; `deny` wins. */
   readonly allow: OfferedNames
   readonly deny: OfferedNames
@@ -123,6 +125,8 @@ export type ConfiguredServer = {
 }
 
 export const timeoutMaxDefaultMs = 1_800_000
+/** The default of a program's `isolatedMax`. */
+export const isolatedProcesses = 64
 
 export const affinities = ['auto', 'principal', 'none'] as const
 export type Affinity = (typeof affinities)[number]

@@ -135,6 +135,7 @@ const derivedFields = {
   declaredPriority: tuning,
   hasOwnBalancing: tuning,
   asksForProgress: tuning,
+  hasOwnIsolatedMax: tuning,
 } as const satisfies Readonly<Record<Exclude<keyof ConfiguredServer, ServerKey>, KeyRule>>
 
 type Rules = typeof serverKeys & typeof derivedFields

@@ -4,7 +4,10 @@ import { withoutUnsetNewKeys } from './key-levels.ts'
 import { isSecretName, redacted, redactText } from './secrets.ts'
 
 /** A server's definition without its command, URLs and credentials. It is plain JSON that every node may know. */
-export type ServerPolicy = Omit<ConfiguredServer, 'link' | 'endpoints' | 'secrets' | 'asksForProgress'> & {
+export type ServerPolicy = Omit<
+  ConfiguredServer,
+  'link' | 'endpoints' | 'secrets' | 'asksForProgress' | 'hasOwnIsolatedMax'
+> & {
   readonly transport: ConfiguredServer['link']['kind']
   readonly endpoints: readonly Pick<ServerEndpoint, 'weight' | 'tier'>[]
 }
@@ -17,7 +20,14 @@ export type PolicyLookup = (server: ServerName) => ServerPolicy | undefined
 
 export function toPolicy(server: ConfiguredServer): ServerPolicy {
   // Older nodes derive no `asksForProgress`, and their policy for the same entry must be equal.
-  const { link, endpoints, secrets: _secrets, asksForProgress: _asks, ...settings } = server
+  const {
+    link,
+    endpoints,
+    secrets: _secrets,
+    asksForProgress: _asks,
+    hasOwnIsolatedMax: _isolated,
+    ...settings
+  } = server
   return {
     ...withoutUnsetNewKeys(settings),
     transport: link.kind,

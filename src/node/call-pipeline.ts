@@ -5,8 +5,6 @@
  * routes each attempt to this node or to one other node, where the attempt passes `executing`. A request is authenticated
  * before it gets here (api/http/authentication.ts).
  */
-import { processesState } from '../features/servers/processes/state.ts'
-import { keepUsersWithFiles } from '../features/servers/routing/users-with-files.ts'
 import { countCalls, drainOperations } from '../features/cluster/drain/stages.ts'
 import type { KeyedCalls } from '../features/clients/idempotency/keyed-calls.ts'
 import { traceAttempts, traceCalls, traceOperations } from '../features/observability/tracing/call-spans.ts'
@@ -40,6 +38,7 @@ type StageProviders = {
   readonly limiter: RateLimiter
   readonly keyed: KeyedCalls
   readonly countUsage: Stage<Receive>
+  readonly sendReceipts: Stage<Receive>
   readonly serveBuiltinTools: Stage<Receive>
   readonly storeVolumeChanges: Stage<Execute>
   readonly noteAuthors: Stage<Invoke>
@@ -93,6 +92,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     traceCalls(parts),
     // Before everything that can wait, because it adds to the head of the response.
     continueEarlierSessions(servers.policyOf),
+    // Before every stage that may replace an outcome, or outlive the client.
+    providers.sendReceipts,
     // Before everything that reads roles.
     refreshRoles(access.policies),
     // Before every record, so that it shows a refusal even if the client gets a URL elicitation.
@@ -157,7 +158,7 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     traceAttempts(parts),
     // A server cannot tell principals apart, so the node hides each principal's tasks from the others.
     checkTaskOwnership(),
-    keepUsersWithFiles(parts.node, servers.policyOf, parts.cluster.module(processesState)),
+    servers.bindings.keepNearFiles,
   ]
   // The connection to the server follows.
   servers.executeAfter(executing)

@@ -1,4 +1,3 @@
-import { processesState } from '../features/servers/processes/state.ts'
 import type { HttpListener } from '../api/http/http-listener.ts'
 import { CopiesMissing } from '../blobs/copies.ts'
 import { stateValueBytesMax } from '../cluster/gossip/limits.ts'
@@ -18,9 +17,7 @@ import { dataWarningParts, observedNodes } from './servers.ts'
 /** Connects the drain lifecycle to the parts that it stops. `parts` is called only after the node has started. */
 export function wireDraining(
   base: Parts<'consensus' | 'cluster' | 'traffic' | 'drainingMembers' | 'catchUp' | 'events'>,
-  parts: () => Parts<
-    'gateway' | 'servers' | 'selfReport' | 'toolCalls' | 'peers' | 'nodeCommands' | 'drains' | 'userMoves'
-  >,
+  parts: () => Parts<'gateway' | 'servers' | 'selfReport' | 'toolCalls' | 'peers' | 'nodeCommands' | 'drains'>,
   { left, http }: { readonly left: () => void; readonly http: Pick<HttpListener, 'mcpConnections'> },
 ): Draining {
   const { node, config, traffic, cluster, catchUp, drainingMembers, events, clock, log } = base
@@ -41,7 +38,7 @@ export function wireDraining(
       known = {
         index,
         untilMs: nowMs + holdCacheMs,
-        isHeld: parts().userMoves.handOverAll() || parts().drains.holds(node).length > 0,
+        isHeld: parts().servers.upstreams.handOverAll() || parts().drains.holds(node).length > 0,
       }
     return known.isHeld
   }
@@ -104,7 +101,7 @@ export function wireDrainRequests(
   parts: Parts<'cluster' | 'drainingMembers' | 'draining' | 'servers' | 'peers' | 'nodeCommands'>,
 ): DrainRequests {
   const { cluster, nodeCommands } = parts
-  const { registry, replicas, placement } = parts.servers
+  const { registry, replicas, placement, bindings } = parts.servers
   return new DrainRequests({
     nodeCommands,
     requested: () => cluster.state.drains(),
@@ -115,11 +112,7 @@ export function wireDrainRequests(
       placement,
       clock: parts.clock,
       nodes: () => observedNodes(parts),
-      usersWithState: (server, node) =>
-        cluster
-          .module(processesState)
-          .tables.records.entries({ prefix: `${server}/` })
-          .filter(([, record]) => record.node === node).length,
+      usersWithState: (server, node) => bindings.processes.countOn(server, node),
       dataWarning: (server, node) => dataWarning(dataWarningParts(parts), server, node),
     }),
   })

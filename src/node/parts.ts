@@ -38,7 +38,6 @@ import type { ToolCalls } from '../features/clients/tools/tool-calls.ts'
 import type { Traffic } from '../features/cluster/drain/traffic.ts'
 import type { ConsensusHandle } from './consensus.ts'
 import type { PeerNetwork } from './peer-network.ts'
-import type { UserMoves } from '../features/servers/routing/user-moves.ts'
 import type { LocalServers } from '../features/servers/local-servers.ts'
 import type { Cluster } from '../features/cluster-state/cluster.ts'
 import type { CatalogSource } from '../features/servers/registry/catalog-source.ts'
@@ -122,7 +121,6 @@ export type NodeParts = NodeNetwork &
     readonly toolCalls: ToolCalls
     readonly listingLoader: ListingLoader
     readonly ownListings: OwnListings
-    readonly userMoves: UserMoves
     readonly policies: Policies
     readonly trust: TrustChecks
     readonly settings: Settings

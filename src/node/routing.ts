@@ -7,15 +7,19 @@ import { routingPolicies } from '../model/routing-policy.ts'
 import { gossipedAmounts } from '../features/cluster/membership/capacity.ts'
 import { drainingKey } from '../features/cluster/drain/draining-members.ts'
 import { View } from '../mcp/routing/view.ts'
-import { SubscriptionPins } from '../features/clients/sessions/subscription-pins.ts'
 import { ToolCalls } from '../features/clients/tools/tool-calls.ts'
+import { breakerPublisher } from '../features/servers/routing/breaker-gossip.ts'
 import { handleRouting } from '../features/servers/routing/handlers.ts'
 import { healthEvents, type ServerReplicaState } from '../features/servers/routing/health-events.ts'
 import { registerRoutingMetrics } from '../features/servers/routing/metrics.ts'
 import { OwnListings } from '../features/security/identity/own-listings.ts'
-import { PrincipalPins } from '../features/servers/routing/principal-pins.ts'
-import { UserMoves } from '../features/servers/routing/user-moves.ts'
-import { affinityState } from '../features/servers/routing/state.ts'
+import { reachOtherNodes } from '../features/servers/bindings/other-nodes.ts'
+import { sendReceipts } from '../features/servers/bindings/receipts.ts'
+import { SubscriptionFailover } from '../features/servers/bindings/subscription-failover.ts'
+import { awaitsTurn } from '../features/servers/registry/during-update.ts'
+import type { Receive } from '../mcp/calls/stages.ts'
+import type { OtherNodes } from '../replica/mover.ts'
+import type { Stage } from '../std/stage.ts'
 import { wireKeyedCalls } from './keyed-calls.ts'
 import { missingNameLookup } from './missing-names.ts'
 import type { NodeParts, Parts } from './parts.ts'
@@ -44,8 +48,13 @@ export function wireRouting(
     | 'servers'
     | 'peers'
   >,
-): Pick<NodeParts, 'calls' | 'toolCalls' | 'ownListings' | 'userMoves'> & { keyed: KeyedCalls } {
-  const { node, cluster, catalog, peers, servers, draining, drainingMembers, sessions } = parts
+): Pick<NodeParts, 'calls' | 'toolCalls' | 'ownListings'> & {
+  keyed: KeyedCalls
+  otherNodes: OtherNodes
+  sendReceipts: Stage<Receive>
+} {
+  const { node, cluster, catalog, peers, servers, draining, drainingMembers } = parts
+  const { sessions, principals, processes } = servers.bindings
   const { config, events, random, isLeader, nextCallId, stops, clock, log } = parts
   const view = new View({
     self: node,
@@ -58,12 +67,14 @@ export function wireRouting(
       drainingMembers.servesSessions(other) &&
       (other !== node || draining.acceptsCalls),
     leaving: servers.isLeaving,
+    outdated: (server, other) => awaitsTurn(servers.registry.entries.get(server), other),
     liveness(other) {
       const found = peers.gossip.members().find((known) => known.node === other)?.status
       return found === 'alive' || found === 'suspect' ? found : null
     },
   })
-  const router = new Router({
+  const publishBreaker = breakerPublisher(peers.gossip, () => clock.now())
+  const router: Router = new Router({
     view,
     policyOf: routingPolicies((server) => servers.policyOf(server), config.orchestration),
     capacityOf: (other) => gossipedAmounts(peers.gossip.published(other).state),
@@ -71,12 +82,13 @@ export function wireRouting(
     breakerChanged(server, replica, breaker) {
       log[breaker === 'open' ? 'warn' : 'info']('breaker-changed', { server, replica, breaker })
       events.publish('server-breaker', { server, node: replica, breaker })
+      const { recoveryTimeoutMs } = router.of(server).policy.circuitBreaker
+      publishBreaker(server, replica, breaker === 'open' ? clock.now() + recoveryTimeoutMs : 0)
       healthChanged([server])
     },
     random,
   })
   const keyed = wireKeyedCalls(parts, router)
-  const principals = new PrincipalPins({ state: cluster.module(affinityState), clock, log })
   const calls = new Dispatch({
     waiting: parts.waiting,
     view,
@@ -92,25 +104,11 @@ export function wireRouting(
   })
   const healthChanged = wireReporting(parts, calls, keyed.counters)
 
-  const userMoves = new UserMoves({
-    view,
-    pins: principals,
-    replicas: servers.upstreams,
-    rpc: peers.rpc,
-    featureLevel: () => cluster.state.featureLevel,
-    onDone() {
-      servers.runner.reconcile()
-      draining.reconcile()
-    },
-    clock,
-    log,
-  })
-  stops.add('user-moves', () => userMoves.stop())
-  parts.consensus.onNews(() => userMoves.forgetEnded())
-
-  const subscriptionPins = new SubscriptionPins({ state: cluster.state, view, sessions, isLeader, clock })
-  stops.add('subscription-pins', () => subscriptionPins.stop())
-  subscriptionPins.start()
+  const { registry, upstreams: replicas } = servers
+  const otherNodes = reachOtherNodes({ view, pins: principals, registry, replicas, rpc: peers.rpc, log })
+  const failover = new SubscriptionFailover({ state: cluster.state, view, sessions, isLeader, clock })
+  stops.add('subscription-failover', () => failover.stop())
+  failover.start()
 
   const ownListings = new OwnListings({
     catalog: () => catalog.current(),
@@ -132,11 +130,18 @@ export function wireRouting(
     catalog: (context) => parts.storedCredentials.listings.catalogOf(context),
     async catchUp(name, limits, context) {
       await lookUp({ scope: catalog.current().all, list: 'tools', name }, limits)
-      await Promise.all([sessions.catchUp(), ownListings.load(context, { list: 'tools' })])
+      await Promise.all([parts.sessions.catchUp(), ownListings.load(context, { list: 'tools' })])
     },
     nextCallId,
   })
-  return { calls, toolCalls, keyed, ownListings, userMoves }
+  return {
+    calls,
+    toolCalls,
+    keyed,
+    ownListings,
+    otherNodes,
+    sendReceipts: sendReceipts({ processes, view, rpc: peers.rpc }),
+  }
 }
 
 /** Wires operations, metrics and events. Returns the function to call when a replica's health may have changed. */

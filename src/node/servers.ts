@@ -1,3 +1,4 @@
+import { openBreakers } from '../features/servers/routing/breaker-gossip.ts'
 import { sharingWarnings } from '../config/check-server.ts'
 import { allServersOf } from '../config/servers.ts'
 import { drainingKey } from '../features/cluster/drain/draining-members.ts'
@@ -155,6 +156,11 @@ export function serverViewParts(
     replicas,
     nodes: () => observedNodes(parts),
     reachable,
+    openBreakers: (server, replica) => openBreakers(peers.gossip, { self: node, server, replica, nowMs: clock.now() }),
+    absenceOf(other) {
+      if (reachable(other)) return isClosed(parts, other) ? 'drained' : null
+      return peers.gossip.members().some((each) => each.node === other && each.status === 'left') ? 'stopped' : null
+    },
     placementOf: (server) => placements.get(server),
     routingOf: (server) => calls.router.of(server).states(clock.monotonic()),
     catalog: () => catalog.current(),
@@ -191,7 +197,7 @@ function serveOperations(
     volumes: parts.cluster.module(volumesState).tables.volumes,
     dataWarning: (server, node) => dataWarning(dataWarningParts(parts), server, node),
     progressOf: (node, job) => peers.rpc.request(node, readProgress, { job }, { timeoutMs: 1000 }).catch(() => null),
-    isShared: (server) => parts.servers.processes.isShared(server),
+    isShared: (server) => parts.servers.bindings.processes.isShared(server),
     hasAuthentication: () => parts.access.isEnabled,
     catchUp: () => ignoreRefusal(sessions.catchUp()),
     refusals: new Refusals({ node: parts.node, rpc: peers.rpc, reachable, registry, upstreams, clock }),

@@ -195,7 +195,6 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     transit,
     acceptsCalls: () => draining.acceptsCalls,
     awaitsSessions: () => draining.acceptsCalls && !draining.isStopping,
-    movesUsers: (server): boolean => userMoves.handOver(server),
     publishEvent: (kind, data) => events.publish(kind, data),
     programs: base.programs,
     sealer: consensus.sealer,
@@ -229,7 +228,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
 
   const storedLimits = wireStoredLimits(base, peers.gossip)
   const network: NodeNetwork = { ...base, draining, servers, peers, storedLimits, ...startBlobs(base, peers) }
-  const { calls, toolCalls, keyed, ownListings, userMoves } = wireRouting(network)
+  const { calls, toolCalls, keyed, ownListings, otherNodes, sendReceipts } = wireRouting(network)
   const audit = startAudit(network)
   const countUsage = startUsage(network)
   const processes = new ProcessUsage(base.programs, clock, base.load)
@@ -263,7 +262,6 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     toolCalls,
     listingLoader,
     ownListings,
-    userMoves,
     model,
     gateway,
     sessionSettings,
@@ -280,6 +278,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     limiter,
     keyed,
     countUsage,
+    sendReceipts,
     serveBuiltinTools,
     storeVolumeChanges,
     noteAuthors,
@@ -287,6 +286,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   })
   const features: ServerFeatures = {
     volumes,
+    otherNodes,
     packages: wirePackages(parts),
     rootsOf: attach?.(parts, http)?.rootsOf,
     ...wireCredentials(parts),

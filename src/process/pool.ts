@@ -17,6 +17,8 @@ import { stakes, type Seat } from './seats.ts'
 export type Quota = {
   readonly server: string
   readonly max: number
+  /** Further processes start while the memory budget has room for them. */
+  readonly mayGrow: boolean
   /** Its members are processes on this machine, and not connections to another. */
   readonly isProgram: boolean
   /** The memory budget binds it even if `node.processMemory` is not written. */
@@ -115,14 +117,15 @@ export class Pool {
     // Processes exit slowly. Limit them, so that rapid opening and closing cannot pile them up.
     if (isNew && own.filter(({ phase }) => phase !== 'seated').length > quota.max)
       return this.#refusal(quota, 'isolatedMax')
-    const isFull = (): boolean => isNew && weightOf(own) >= quota.max
+    if (quota.isProgram) this.#measure()
+    const hasRoom = (): boolean => quota.mayGrow && this.#victims(this.#typicalOf(quota.server), () => false).isEnough
+    const isFull = (): boolean => isNew && weightOf(own) >= quota.max && !hasRoom()
     while (isFull()) {
       const [seat] = inEvictionOrder(own.filter((each) => each.member.weight > 0 && mayGo(each)))
       if (seat === undefined) return this.#refusal(quota, 'isolatedMax')
       this.#evict(seat, 'isolatedMax')
     }
     if (!quota.isProgram) return null
-    this.#measure()
     const neededBytes = this.#typicalOf(quota.server)
     if (claim === 'any' && !this.#isBound(quota)) return null
     // To take the state of a user who is at work would only pass the shortage on, and cost each of them their state in turn.

@@ -38,6 +38,8 @@ export class Lifecycle {
   published: ReplicaStatus | null = null
   /** Consecutive failed starts of the current instance: 0 once it has started, and null before its first result. */
   startFailures: number | null = null
+  /** A replacement in place that waits until the queue has been served. */
+  postponed: { readonly spec: ReplicaSpec; readonly gate: Gate } | null = null
   idleMs: number | null = null
   wakeAt = Infinity
   readonly #options: LifecycleOptions
@@ -46,6 +48,7 @@ export class Lifecycle {
   /** Until then, the record of the replaced instance stands while the current one starts. */
   #handoverEndsAt = -Infinity
   #isShutDown = false
+  #versions = 0
   #now = 0
   #effects: Effect[] = []
 
@@ -68,6 +71,7 @@ export class Lifecycle {
     this.#effects = []
     this.wakeAt = Infinity
     if (!this.#isShutDown || event.kind === 'stopped') this.#apply(event)
+    if (this.postponed !== null) this.#run(this.postponed.spec, this.postponed.gate)
     this.#advanceTrial()
     for (const instance of this.instances) this.#advanceRetirement(instance)
     for (const instance of this.instances) this.#advance(instance)
@@ -77,6 +81,7 @@ export class Lifecycle {
 
   #apply(event: Command | Observation): void {
     const { current, trial } = this
+    if (event.kind !== 'tick' && !('instance' in event)) this.postponed = null
     switch (event.kind) {
       case 'run':
         if (current?.phase === 'serving' && event.idleMs !== this.idleMs)
@@ -125,6 +130,7 @@ export class Lifecycle {
   #run(spec: ReplicaSpec, gate: Gate | null): void {
     const { current, trial } = this
     if (current !== null) current.retirement = null
+    this.postponed = null
     // A failure stands for the rollout, or the reload, that saw it.
     const isSameGate = trial?.failure === null || trial?.gate.rollout === (gate?.rollout ?? null)
     if (trial !== null && isSameGate && satisfies(trial.spec, spec) && startsAlike(trial.spec.server, spec.server))
@@ -134,11 +140,21 @@ export class Lifecycle {
       this.trial = { ...trial, spec, gate: gate?.rollout ? { ...trial.gate, rollout: gate.rollout } : trial.gate }
       return void this.#reconfigure(trial.instance, spec)
     }
+    if (gate !== null && this.#mustServeQueue(spec)) return void (this.postponed = { spec, gate })
     this.#cancelTrial()
     if (current !== null && this.#keeps(current, spec)) this.#applySettings(current, spec, gate)
     else if (gate === null || (gate.rollout === null && current && confinesMore(current.spec.server, spec.server)))
       this.#set(spec)
     else if (!this.#reinstate(spec)) this.#startTrial(spec, gate)
+  }
+
+  /** Otherwise a call could wait through every one of several updates in a row. */
+  #mustServeQueue(spec: ReplicaSpec): boolean {
+    const { current } = this
+    if (current?.spec.epoch !== spec.epoch || !isExclusive(current.spec, spec) || satisfies(current.spec, spec))
+      return false
+    if (!this.#options.hasQueue()) return false
+    return isStarting(current) ? !this.#isDue(this.#handoverEndsAt) : ['serving', 'trial'].includes(current.phase)
   }
 
   /** An instance that has failed, and holds nobody's state, starts over with new settings instead of waiting for its backoff. */
@@ -212,8 +228,8 @@ export class Lifecycle {
     const old = previous.spec.server
     const keepsSessions = !hasOneProcessPerUser(old) && grantsAlike(old, server)
     const movesUsers = isReady(previous) && keepsUsers(old, server)
-    this.#retire(previous, keepsSessions ? rolloutSettingsOf(server).drainMs : 0, movesUsers)
-    if (movesUsers) return void this.#effects.push({ kind: 'move-users', instance: previous, withSessions: false })
+    this.#retire(previous, keepsSessions ? rolloutSettingsOf(server).drainMs : 0)
+    if (movesUsers) return void this.#effects.push({ kind: 'move-users', instance: previous })
     for (const older of this.draining)
       if (this.#options.usageOf(older).hasUsers) this.#stop(older, older.spec.server.timeoutMaxMs)
   }
@@ -249,7 +265,13 @@ export class Lifecycle {
     if (instance.reason !== '') {
       this.#failTrial(instance.reason + this.#adviceFor(instance))
       trial.checkAt = null
-    } else if (this.#isDue((trial.checkAt ??= this.#now + gate.healthyMs))) {
+      return
+    }
+    trial.checkAt ??= this.#now + gate.healthyMs
+    // A version that starts is better than one whose credential no longer works.
+    const isUrgent =
+      !trial.isInPlace && trial.failure === null && trial.checkAt < Infinity && this.#isLockedOut(this.current)
+    if (isUrgent || this.#isDue(trial.checkAt)) {
       trial.checkAt = Infinity
       this.#effects.push({ kind: 'check', instance })
     }
@@ -299,14 +321,16 @@ export class Lifecycle {
     else if (instance.phase === 'trial') instance.phase = 'serving'
   }
 
-  #retire(instance: Instance, limitMs: number, movesSessions = false): void {
+  #retire(instance: Instance, limitMs: number): void {
     const { endsAt = Infinity, lastSessionAt = this.#now } = instance.retirement ?? {}
-    instance.retirement = { endsAt: Math.min(endsAt, this.#now + limitMs), lastSessionAt, movesSessions }
+    instance.retirement = { endsAt: Math.min(endsAt, this.#now + limitMs), lastSessionAt }
   }
 
   #advanceRetirement(instance: Instance): void {
     const { retirement } = instance
     if (retirement === null) return
+    if (instance !== this.current && this.#isLockedOut(instance))
+      retirement.endsAt = Math.min(retirement.endsAt, this.#now)
     const isMoving = this.#effects.some((effect) => effect.kind === 'move-users' && effect.instance === instance)
     if (isMoving || (isReady(instance) && this.#options.usageOf(instance).hasUsers))
       return void this.#isDue(this.#now + (isMoving ? 1 : sessionCheckMs))
@@ -315,13 +339,12 @@ export class Lifecycle {
     const isOver = hasSessions === null || this.#now - retirement.lastSessionAt >= pinDelayMs
     if (!isOver && !this.#isDue(retirement.endsAt)) return void this.#isDue(this.#now + sessionCheckMs)
     if (instance === this.current) return this.#remove(null)
-    if (hasSessions === true && retirement.movesSessions) {
-      retirement.movesSessions = false
-      this.#effects.push({ kind: 'move-users', instance, withSessions: true })
-      return void this.#isDue(this.#now + 1)
-    }
     this.#effects.push({ kind: 'hand-over', instance })
     this.#stop(instance, instance.spec.server.timeoutMaxMs)
+  }
+
+  #isLockedOut(instance: Instance | null): boolean {
+    return instance !== null && this.#options.usageOf(instance).isLockedOut
   }
 
   #hasSessions(instance: Instance): boolean | null {
@@ -332,6 +355,7 @@ export class Lifecycle {
   #add(spec: ReplicaSpec): Instance {
     const { limits, random } = this.#options
     const instance: Instance = {
+      version: (this.#versions += 1),
       launched: spec,
       spec,
       phase: 'starting',

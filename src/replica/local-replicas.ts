@@ -190,6 +190,11 @@ export class LocalReplicas {
     return replica === undefined ? notHere(name).error : replica.startFor(user)
   }
 
+  /** Moves the users of every replica that is leaving to other nodes. Returns whether any still waits for that. */
+  handOverAll(): boolean {
+    return this.all().filter(({ mover }) => mover.handOver()).length > 0
+  }
+
   get pool(): Pool {
     return this.#options.upstreams.pool
   }

@@ -8,6 +8,8 @@ import type { ReplicaSpec } from './spec.ts'
 
 /** One definition of the server on this node, from its first start until it has stopped. It outlives crashes and sleep. */
 export type Instance = Pick<ConnectionStatus, 'offer' | 'isolation' | 'cause'> & {
+  /** Numbers the instances of this replica. */
+  readonly version: number
   /** As it was started. */
   readonly launched: ReplicaSpec
   readonly backoff: Backoff
@@ -29,7 +31,7 @@ export type Instance = Pick<ConnectionStatus, 'offer' | 'isolation' | 'cause'> &
   /** The times of its recent restarts. */
   restarts: number[]
   /** Set while it runs only for the sessions that are pinned to it, and for users who have not been switched yet. */
-  retirement: { readonly endsAt: number; lastSessionAt: number; movesSessions: boolean } | null
+  retirement: { endsAt: number; lastSessionAt: number } | null
 }
 
 /** A replacement that must prove itself. A failed one stays on record for as long as its spec is wanted. */
@@ -77,7 +79,7 @@ export type Command =
 /** Calls in flight have `leftMs` to finish, and the processes are killed `killAfterMs` later. */
 export type Lease = { readonly leftMs: number; readonly killAfterMs: number }
 
-/** What happens to the replica. `tick`: `wakeAt` has come, or the last call of a stopping instance has ended. */
+/** What happens to the replica. `tick`: `wakeAt` has come, the queue is empty, or a stopping instance's last call has ended. */
 export type Observation =
   | { readonly kind: 'tick' }
   | ({ readonly instance: Instance } & (
@@ -94,8 +96,8 @@ export type Effect =
   | { readonly kind: 'reconfigure'; readonly instance: Instance }
   /** The sessions that are still pinned to the instance move to the current one. */
   | { readonly kind: 'hand-over'; readonly instance: Instance }
-  /** The instance has been replaced, and its users move to the current one. Pinned sessions do so when their time is up. */
-  | { readonly kind: 'move-users'; readonly instance: Instance; readonly withSessions: boolean }
+  /** The instance has been replaced, and its users move on. Pinned sessions do so when their time is up. */
+  | { readonly kind: 'move-users'; readonly instance: Instance }
   /** A replacement outside a rollout has failed, and the old definition keeps serving. */
   | { readonly kind: 'replacement-failed'; readonly reason: string }
   | {
@@ -114,12 +116,16 @@ export type Usage = {
   readonly hasUsers: boolean
   /** Whether a user or a session has a process or a connection of its own in it. */
   readonly hasOwnConnections: boolean
+  /** Whether the server has refused its credential, and has given no result since. */
+  readonly isLockedOut: boolean
   /** When it will have been unused for that long. */
   idleAt(idleMs: number): number
 }
 
 export type LifecycleOptions = {
   readonly usageOf: (instance: Instance) => Usage
+  /** Whether calls wait for the current instance to start. */
+  readonly hasQueue: () => boolean
   readonly limits: UpstreamLimits
   readonly random: Random
 }

@@ -6,13 +6,14 @@ import type { Call, CallListener, Outcome } from '../mcp/calls/call.ts'
 import { toolNameOf } from '../mcp/routing/demand.ts'
 import { isSubscribed } from '../mcp/upstream/connection/clients.ts'
 import type { EndpointState } from '../mcp/upstream/server/endpoint-set.ts'
-import type { ActiveUser, Users } from '../mcp/upstream/server/connections.ts'
+import type { ActiveUser, ConnectionStatus, Users } from '../mcp/upstream/server/connections.ts'
 import { hasOneProcessPerUser } from '../mcp/upstream/server/owners.ts'
 import { timeOf } from '../mcp/upstream/server/call-time.ts'
 import { StderrTail } from '../process/child/stderr-tail.ts'
 import { describeStartFailure } from '../process/child/spawn-failure.ts'
 import type { ConnectionOwner, ConnectionProviders, Launch, Upstreams } from '../mcp/upstream/upstreams.ts'
 import type { ConfiguredServer } from '../model/configured-server.ts'
+import { isPersonal } from '../model/credential-references.ts'
 import type { NodeId, ServerName, SessionId } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { acceptsCalls, reasonFor, reasonForCallers, refusalOf } from '../model/replica.ts'
@@ -25,13 +26,14 @@ import type { Random } from '../std/random.ts'
 import { sameValue } from '../std/same-value.ts'
 import { LightSignal, type Signal } from '../std/signal.ts'
 import { within } from '../std/within.ts'
-import { Handover, tryAccounts } from './handover.ts'
+import { accountsTriedMax, tryAccounts } from './account-trial.ts'
 import { Lifecycle } from './lifecycle.ts'
 import { isReady, type Command, type Effect, type Instance, type Observation, type ReplicaStatus } from './model.ts'
+import { Mover, type OtherNodes } from './mover.ts'
 import { prepareLaunch, type StartProviders } from './start-steps.ts'
 import { Traffic } from './traffic.ts'
 
-export type Providers = StartProviders & ConnectionProviders
+export type Providers = StartProviders & ConnectionProviders & { readonly otherNodes?: OtherNodes }
 
 export type ReplicaOptions = {
   readonly node: NodeId
@@ -54,9 +56,9 @@ export type ReplicaOptions = {
 export class Replica {
   readonly name: ServerName
   readonly stderr = new StderrTail()
+  readonly mover: Mover
   readonly #options: ReplicaOptions
   readonly #lifecycle: Lifecycle
-  readonly #handover: Handover
   readonly #traffic = new WeakMap<Instance, Traffic>()
   readonly #stopSignals = new WeakMap<Instance, LightSignal>()
   /** Effects can cause events, whose own effects queue up behind them. */
@@ -67,20 +69,33 @@ export class Replica {
   #announced: { readonly instance: Instance | null; readonly status: ReplicaStatus } | null = null
   #timer: { readonly at: number; readonly timer: Timer } | null = null
   #nextEvent: Deferred<void> | null = null
+  #queued = 0
+  /** The last users of an instance that has stopped or fallen asleep. Their accounts can still prove a new version. */
+  #lastUsers: readonly ActiveUser[] = []
 
   constructor(name: ServerName, options: ReplicaOptions) {
     this.name = name
     this.#options = options
     const { upstreams, random } = options
-    this.#lifecycle = new Lifecycle({ usageOf: (each) => this.trafficOf(each), limits: upstreams.limits, random })
-    this.#handover = new Handover({
-      current: () => this.state.current,
-      replaced: () => this.state.draining,
+    this.#lifecycle = new Lifecycle({
+      usageOf: (each) => this.trafficOf(each),
+      hasQueue: () => this.#queued > 0,
+      limits: upstreams.limits,
+      random,
+    })
+    this.mover = new Mover({
+      node: options.node,
+      server: name,
+      replica: this.#lifecycle,
       usersOf: (instance) => this.#usersOf(instance),
-      moved: (from, sessions) => {
+      isSharedInUse: () => this.#instancesInUse.some((each) => this.trafficOf(each).connections?.main?.isUsed),
+      isPinnedHere: (session) => this.#isPinnedHere(session),
+      onSwitched: (from, sessions) => {
         for (const session of sessions) this.trafficOf(from).sessions.delete(session)
         for (const session of sessions) if (this.#isPinnedHere(session)) this.adopt(session)
       },
+      otherNodes: () => options.providers?.().otherNodes,
+      onHandedOver: () => options.onChange(name),
       clock: options.clock,
       log: options.log.child({ server: name }),
     })
@@ -120,17 +135,18 @@ export class Replica {
 
   /** The users who have a process here and a recent call. */
   activeUsers(): ActiveUser[] {
-    const { current, draining } = this.state
-    const instances = current === null ? [] : [current, ...draining]
-    const users = instances.flatMap((instance) => this.#usersOf(instance)?.active() ?? [])
-    const isBesideShared = instances.some((instance) => this.trafficOf(instance).connections?.main?.isUsed === true)
-    // A user who has not been switched yet is at work on the old process.
-    return [...new Map(users.map((user) => [user.key, { ...user, isBesideShared }])).values()]
+    const users = this.#instancesInUse.flatMap((instance) => this.#usersOf(instance)?.active() ?? [])
+    return [...new Map(users.map((user) => [user.key, user])).values()]
   }
 
   /** Starts a user's process in advance, if there is free room. Resolves with null once it is ready. */
   async startFor(user: ActiveUser): Promise<OperatingError | null> {
     for (let instance = this.state.current; instance !== null; instance = this.state.current) {
+      // The user would otherwise move to a version that is about to be replaced.
+      if (this.state.trial?.failure === null) {
+        await this.#afterNextEvent()
+        continue
+      }
       if (instance.phase === 'sleeping') {
         if (instance.isOpen) await this.#afterNextEvent()
         else this.#observe({ kind: 'needed', instance })
@@ -168,7 +184,7 @@ export class Replica {
     traffic = new Traffic(instance, {
       clock: this.#options.clock,
       isPinnedHere: (session) => this.#isPinnedHere(session),
-      hasUsers: () => this.#handover.hasUsers(instance),
+      hasUsers: () => this.mover.hasUsers(instance),
       maySleep: () => this.#lifecycle.idleMs !== null,
       onDrained: () => this.#observe({ kind: 'tick' }),
     })
@@ -195,13 +211,24 @@ export class Replica {
     const { clock } = this.#options
     const timeoutMs = this.state.current === null ? 0 : timeOf(call, this.state.current.spec.server)
     const endsAt = clock.monotonic() + timeoutMs
-    for (;;) {
-      await within(this.#afterNextEvent(), { clock, ms: endsAt - clock.monotonic(), cancelled })
-      if (cancelled.aborted) return { kind: 'cancelled' }
-      const leftMs = Math.floor(endsAt - clock.monotonic())
-      if (leftMs <= 0) return unavailable(`server ${this.name} did not start within ${timeoutMs} ms`)
-      const outcome = this.#admit(call.timeoutMs === null ? call : { ...call, timeoutMs: leftMs }, listener, cancelled)
-      if (outcome !== null) return outcome
+    this.#queued += 1
+    try {
+      for (;;) {
+        await within(this.#afterNextEvent(), { clock, ms: endsAt - clock.monotonic(), cancelled })
+        if (cancelled.aborted) return { kind: 'cancelled' }
+        const leftMs = Math.floor(endsAt - clock.monotonic())
+        if (leftMs <= 0) return unavailable(`server ${this.name} did not start within ${timeoutMs} ms`)
+        const outcome = this.#admit(
+          call.timeoutMs === null ? call : { ...call, timeoutMs: leftMs },
+          listener,
+          cancelled,
+        )
+        // oxlint-disable-next-line typescript/return-await -- The call leaves the queue when it is admitted.
+        if (outcome !== null) return outcome
+      }
+    } finally {
+      this.#queued -= 1
+      if (this.#queued === 0 && this.state.postponed !== null) this.#observe({ kind: 'tick' })
     }
   }
 
@@ -211,9 +238,9 @@ export class Replica {
       const tool = toolNameOf(call)
       return tool !== null && !lists(old, tool) && lists(current, tool)
     }
-    const old = this.#handover.holderOf(call)
+    const old = this.mover.holderOf(call)
     if (old !== undefined && isConnected(old) && !isOnlyNew(old)) return old
-    if (old !== undefined) this.#handover.switchNow(call)
+    if (old !== undefined) this.mover.switchNow(call)
     if (call.origin === null) return current
     const holder = this.holderOf(call.origin.session) ?? current
     if (holder === current) return current
@@ -235,7 +262,6 @@ export class Replica {
   #handle(event: Command | Observation): boolean {
     const effects = this.#lifecycle.handle(event, this.#options.clock.monotonic())
     this.#effects.push(...effects)
-    this.#handover.prune()
     const { current, published, instances } = this.state
     const isDirect = current !== null && published !== null && acceptsCalls(published, 'serving')
     this.#direct = isDirect && instances.size === 1 && isConnected(current) ? this.trafficOf(current) : null
@@ -246,6 +272,7 @@ export class Replica {
     } finally {
       this.#isPerforming = false
     }
+    this.mover.reconcile()
     this.#armTimer()
     this.#nextEvent?.resolve()
     this.#nextEvent = null
@@ -268,9 +295,11 @@ export class Replica {
       case 'reconfigure':
         return this.#reconfigure(instance)
       case 'sleep':
+        this.#rememberUsers(instance)
         if (instance.phase === 'serving' && connections?.closeIfUnused()) this.#observe({ kind: 'slept', instance })
         return
       case 'stop':
+        this.#rememberUsers(instance)
         if (connections === null) return this.#onStopped(instance)
         return void connections.stop().finally(() => this.#onStopped(instance))
       case 'kill':
@@ -278,7 +307,7 @@ export class Replica {
       case 'move-users':
         if (connections?.main?.isUsed && this.state.current)
           this.trafficOf(this.state.current).connections?.main?.keep()
-        return this.#handover.begin(instance, (key) => !effect.withSessions && this.#isPinnedHere(key as SessionId))
+        return this.mover.replaced(instance)
       case 'hand-over':
         for (const session of sessions) if (this.#isPinnedHere(session)) this.adopt(session, this.state.current)
         return
@@ -297,11 +326,34 @@ export class Replica {
   }
 
   async #check(instance: Instance): Promise<void> {
-    const { current } = this.state
-    let problem = (await this.trafficOf(instance).connections?.checkHealth()) ?? null
-    if (problem === null && instance.isUnverified && current !== null && current !== instance)
-      problem = await tryAccounts(this.name, this.#usersOf(current), this.#usersOf(instance))
+    const problem = (await this.trafficOf(instance).connections?.checkHealth()) ?? null
     this.#observe({ kind: 'checked', instance, problem })
+  }
+
+  /** A version of a personal server that is on trial has started only once an account has. */
+  async #onStatus(instance: Instance, status: ConnectionStatus): Promise<void> {
+    const isUntried = (): boolean => instance === this.state.trial?.instance && !isReady(instance)
+    const next = status.status === 'ready' && status.isUnverified && isUntried() && this.#usersOf(instance)
+    const active = next ? this.activeUsers() : []
+    const users = active.length > 0 ? active.slice(0, accountsTriedMax) : this.#lastUsers
+    if (!next || users.length === 0) return this.#observe({ kind: 'status', instance, status })
+    const reason = await tryAccounts(this.name, users, next)
+    if (isReady(instance)) return
+    this.#observe({
+      kind: 'status',
+      instance,
+      status: reason === null ? status : { ...status, status: 'failed', reason },
+    })
+  }
+
+  #rememberUsers(instance: Instance): void {
+    const active = isPersonal(instance.spec.server) ? (this.#usersOf(instance)?.active() ?? []) : []
+    if (active.length > 0) this.#lastUsers = active.slice(0, accountsTriedMax)
+  }
+
+  get #instancesInUse(): Instance[] {
+    const { current, draining } = this.state
+    return current === null ? [] : [current, ...draining]
   }
 
   #usersOf(instance: Instance): Users | undefined {
@@ -362,7 +414,12 @@ export class Replica {
       latest: () => instance.spec.server,
       stderr: traffic.stderr === null ? [this.stderr] : [this.stderr, traffic.stderr],
       refusals: { record: traffic.refusals, server: { name, isRegistered: instance.spec.source === 'api' } },
-      onStatus: (status) => this.#observe({ kind: 'status', instance, status }),
+      onStatus: (status) => void this.#onStatus(instance, status),
+      onUnauthenticated: () => {
+        // A credential that comes from the caller says nothing about the instance.
+        traffic.isLockedOut = !isPersonal(instance.spec.server) && !instance.spec.server.forwardHeaders
+        if (state.instances.size > 1) this.#observe({ kind: 'tick' })
+      },
       onEndpoint: (endpoint) => instance === state.current && this.#options.onEndpoint(name, endpoint),
       notifySession: (session, message) =>
         isAudible(session) && this.#options.notifySession(session, { server: name, message }),

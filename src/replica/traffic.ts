@@ -31,6 +31,7 @@ export class Traffic implements Usage {
   readonly refusals = new RefusalRecord()
   /** The live sessions that have used the instance. */
   readonly sessions = new Set<SessionId>()
+  isLockedOut = false
   readonly #instance: Instance
   readonly #options: TrafficOptions
   #inFlight = 0
@@ -105,10 +106,11 @@ export class Traffic implements Usage {
   #used(call: Call, outcome: Outcome): void {
     if (!isPassive(call)) this.#usedAt = this.#options.clock.monotonic()
     if (isUnfinished(call, outcome)) this.#unfinishedUntil = this.#usedAt + this.#instance.spec.server.timeoutMaxMs
-    this.#ended()
+    this.#ended(outcome)
   }
 
-  readonly #ended = (): void => {
+  readonly #ended = (outcome: Outcome | undefined): void => {
+    if (outcome?.kind === 'result') this.isLockedOut = false
     this.#inFlight -= 1
     if (this.#inFlight === 0 && this.#instance.phase === 'stopping') this.#options.onDrained()
   }

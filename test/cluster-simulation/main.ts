@@ -8,11 +8,13 @@ import { lineText } from './world/cluster.ts'
 
 export async function main(options): Promise<boolean> {
   const planOf = (seed): Plan =>
-    options.plan ? JSON.parse(readFileSync(options.plan, 'utf8')) : drawPlan(Number(seed))
+    options.plan ? JSON.parse(readFileSync(options.plan, 'utf8')) : planFor(Number(seed), options)
   if (options.shrink !== undefined) return printShrunk(planOf(options.shrink))
   if (options.seed !== undefined || options.plan !== undefined) return replay(planOf(options.seed), options)
   return playMany(options)
 }
+
+const planFor = (seed: number, { calm }): Plan => ({ ...drawPlan(seed), ...(calm && { mixed: [] }) })
 
 const failuresOf = (seed: number, { violations }) =>
   violations
@@ -45,10 +47,9 @@ async function playMany(options): Promise<boolean> {
   const [failed, hashes] = [[], []]
   for (const seed of seeds) {
     if (failed.length > 0 && !options['keep-going']) break
-    const outcome = await play(drawPlan(seed))
+    const outcome = await play(planFor(seed, options))
     hashes.push(outcome.hash)
     for (const [name, value] of Object.entries(outcome.counts)) add(totals, name, value)
-    for (const what of outcome.knownFaults) console.log(`seed ${seed}: known: ${what}`)
     for (const pair of outcome.pairs) add(seedsByPair, pair, 1)
     for (const failure of failuresOf(seed, outcome)) console.log(describe((failed[failed.length] = failure)))
   }

@@ -71,7 +71,6 @@ export async function play(plan: Plan) {
     violations: cluster.violations,
     lines: cluster.lines,
     pairs: [...stage.pairs],
-    knownFaults: [...stage.knownFaults],
     counts,
     hash: hash.digest('hex').slice(0, 16),
   }

@@ -34,7 +34,6 @@ export class Stage {
   readonly versions = new Map<string, string | null>()
   /** What was shown to whom. */
   readonly sights: { mark: string; text: string }[] = []
-  readonly knownFaults = new Set<string>()
   readonly bookings = new Set<string>()
   /** The run that each time of the schedule has started. */
   readonly ticks = new Map<string, string>()

@@ -170,7 +170,7 @@ async function reach(
 const noClients = {
   node: 'validate' as NodeId,
   generation: 0,
-  sessions: { find: () => undefined, seek: () => Promise.resolve(undefined), all: () => [], logTime: () => 0 },
+  sessions: { find: () => undefined, seek: () => Promise.resolve(undefined), all: () => [] },
   notifySession: () => undefined,
 }
 

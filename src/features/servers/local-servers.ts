@@ -42,8 +42,7 @@ import type { Execute } from '../../mcp/calls/stages.ts'
 import { InvariantError } from '../../std/assert.ts'
 import { compose, type Stage } from '../../std/stage.ts'
 import type { Revocations } from '../../model/caller.ts'
-import { ProcessLedger } from './processes/process-ledger.ts'
-import { processesState } from './processes/state.ts'
+import { makeBindings, type Bindings } from './bindings/bindings.ts'
 import { NodeSandboxHost } from './registry/sandbox-host.ts'
 import type { SessionServers } from '../../mcp/calls/session-servers.ts'
 import type { Transit } from '../../std/transit.ts'
@@ -55,7 +54,7 @@ import type { Transit } from '../../std/transit.ts'
 export type LocalServers = {
   readonly upstreams: LocalReplicas
   readonly registry: Registry
-  readonly processes: ProcessLedger
+  readonly bindings: Bindings
   readonly placement: ModuleHandle<typeof placementState>
   readonly runner: Runner
   readonly replicas: ReplicaIndex
@@ -109,8 +108,6 @@ export type LocalServersOptions = {
   /** Whether this node still accepts forwarded calls. */
   readonly acceptsCalls: () => boolean
   readonly awaitsSessions: RunnerOptions['awaitsSessions']
-  /** Called only after the node has started. */
-  readonly movesUsers: NonNullable<RunnerOptions['movesUsers']>
   readonly publishEvent: (kind: string, data: Readonly<Record<string, unknown>>) => void
   /** Called only once the runner has started. */
   readonly features: () => ServerFeatures
@@ -181,7 +178,9 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     clock,
     random,
   })
-  const processes = new ProcessLedger({ ...options, node, registry, state: cluster.module(processesState) })
+  const policyOf: PolicyLookup = (name) => registry.entries.get(name)?.policy
+  const bindings = makeBindings({ ...options, node, registry, policyOf })
+  const { processes } = bindings
   const unitNames = declaredUnits(config.node.capacity)
   const units: NamedUnits | undefined =
     unitNames &&
@@ -203,7 +202,6 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     guardedLookup: guardedLookup(sharedLookup),
     isMember: () => cluster.state.members().some((member) => member.node === node),
     awaitsSessions: options.awaitsSessions,
-    movesUsers: options.movesUsers,
     changed() {
       publisher().trigger()
       admission.policiesChanged()
@@ -238,20 +236,17 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
   }
   sessions.onEnded(releaseSessions)
   cluster.watch(({ sessionsPinned }) => {
-    for (const pin of sessionsPinned) {
-      upstreams.pinned(pin)
-      if (processes.hasMisled(pin)) sessions.pin(pin.session, pin.server, node)
-    }
+    for (const pin of sessionsPinned) upstreams.pinned(pin)
   })
   const serve = new Serve({ here: resumableCalls, runs: (server) => upstreams.has(server), takes: acceptsCalls })
   return {
     upstreams,
     registry,
-    processes,
+    bindings,
     placement,
     runner,
     replicas,
-    policyOf: (name) => registry.entries.get(name)?.policy,
+    policyOf,
     missingSandboxPaths: () => sandboxHost.missingPaths,
     sandboxHost,
     connections,

@@ -60,7 +60,7 @@ export class DirectCalls {
     const ports = { node: localNode, log, clock: realClock, random: new Random(Date.now()) }
     const find = (id: SessionId): ClientSession | undefined => this.#sessions.get(id)?.record
     const all = (): Joined['record'][] => Array.from(this.#sessions.values(), ({ record }) => record)
-    const sessions = { find, all, seek: async (id: SessionId) => find(id), logTime: Date.now }
+    const sessions = { find, all, seek: async (id: SessionId) => find(id) }
     this.#upstreams = new Upstreams({
       ...ports,
       generation: 0,
@@ -166,10 +166,6 @@ export class DirectCalls {
       idleMs: dayMs,
       level: null,
       pins,
-      // The session lasts until `leave`.
-      get usedAt() {
-        return Date.now()
-      },
       get subscriptions() {
         return peer.subscriptions?.() ?? []
       },

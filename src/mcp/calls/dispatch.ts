@@ -18,7 +18,7 @@ import {
   pinAwayError,
   unroutedOutcome,
   updatePins,
-  withContinuation,
+  withAffinity,
   type PinOptions,
 } from './session-pins.ts'
 import { verdictOf } from './verdict.ts'
@@ -200,7 +200,7 @@ export class Dispatch implements Calls {
         if (!attempts.mayRepeat || leftMs < delayMs + attemptLeastMs || !this.#withdraw(attempts, nowMs)) return failure
       } else {
         const { node, replica } = target
-        const whole = withContinuation(call, affinity)
+        const whole = withAffinity(call, affinity)
         let sent = isFirst || leftMs === Infinity ? whole : { ...whole, timeoutMs: Math.max(1, Math.ceil(leftMs)) }
         if (attempts.skipsQueueOn(node)) sent = { ...sent, skipsQueue: true }
         if (attempts.skipsEvictionOn(node)) sent = { ...sent, skipsEviction: true }

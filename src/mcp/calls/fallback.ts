@@ -47,7 +47,8 @@ export function isListed({ servers }: Catalog, { server, method, params }: Call)
 export function fallBack({ policyOf, offers, receive, clock }: FallbackOptions): Stage<Receive> {
   async function callInTurn(next: Receive, call: Call, caller: Caller, delivery: Delivery): Promise<Outcome> {
     const first = await next(call, caller, delivery)
-    if (!isFailure(first) || callersOwn.has(first.error.code)) return first
+    if (!isFailure(first) || callersOwn.has(first.error.code) || first.error.details?.['stateLost'] === true)
+      return first
     const policy = policyOf(call.server)
     const mayRepeat = isRepeatable(toolPolicyOf(policy, delivery.tool))
     let failure: Failure = first

@@ -76,10 +76,11 @@ export function passPinOn({ principals, view }: PinOptions, call: Call, node: No
   if (next !== undefined) principals.pin(principal, call.server, next)
 }
 
-/** Marks a call of a pinned session. Only the executing node knows whether the server still has the session's state. */
-export function withContinuation(call: Call, affinity: CallAffinity | null): Call {
-  if (call.origin === null || affinity?.session?.pin === undefined) return call
-  return { ...call, origin: { ...call.origin, isContinued: true } }
+/** Marks a call that may meet a loss of state. Only the executing node knows whether the server still has that state. */
+export function withAffinity(call: Call, affinity: CallAffinity | null): Call {
+  if (affinity === null) return call
+  const isContinued = call.origin !== null && affinity.session?.pin !== undefined
+  return { ...call, origin: isContinued ? { ...call.origin, isContinued } : call.origin, awaitsReceipt: true }
 }
 
 /** The fate of a task on a lost node is unknown, even though the request about it was never sent. */

@@ -171,6 +171,7 @@ export class ServerRoute {
       (causeOf(replica) !== null && node !== affinity?.pin ? 4 : 0) +
       (failed.includes(node) && !(request.returnsToPin === true && node === affinity?.pin) ? 8 : 0) +
       (view.avoids(this.#server, node, affinity?.pin) ? 2 : 0) +
+      (view.isStepBack(this.#server, node, affinity?.pin) ? 0.5 : 0) +
       (full.includes(node) ? 1 : 0) -
       (node === hints?.prefer ? 1 : 0)
     if (affinity !== null) {

@@ -24,6 +24,8 @@ export type ViewOptions = {
   readonly servesSessions?: (node: NodeId) => boolean
   /** Whether the replica is being moved or removed, and only finishes its sessions. */
   readonly leaving?: (server: ServerName, node: NodeId) => boolean
+  /** Whether a running update has yet to reach the replica. */
+  readonly outdated?: (server: ServerName, node: NodeId) => boolean
   /** The peer's gossip state. Null if it is dead, has left or is unknown. */
   liveness(node: NodeId): Liveness | null
 }
@@ -39,6 +41,7 @@ export class View {
   readonly #servesSessions: ViewOptions['servesSessions']
   readonly #closed: ViewOptions['closed']
   readonly #leaving: ViewOptions['leaving']
+  readonly #outdated: ViewOptions['outdated']
   readonly #present = new WeakMap<object, { readonly version: number; readonly replicas: readonly Replica[] }>()
 
   constructor(options: ViewOptions) {
@@ -47,6 +50,7 @@ export class View {
     this.#servesSessions = options.servesSessions
     this.#closed = options.closed
     this.#leaving = options.leaving
+    this.#outdated = options.outdated
     this.#reachable = (node) => options.reachable(node)
     this.#draining = (node) => options.draining(node)
     this.#liveness = (node) => options.liveness(node)
@@ -96,6 +100,11 @@ export class View {
   avoids(server: ServerName, node: NodeId, pin: NodeId | undefined): boolean {
     if (this.#draining(node)) return node !== pin || this.#servesSessions?.(node) !== true
     return node !== pin && this.#leaving?.(server, node) === true
+  }
+
+  /** Whether an owner who has to leave `pin` should prefer another replica, so as not to step back a version. */
+  isStepBack(server: ServerName, node: NodeId, pin: NodeId | undefined): boolean {
+    return pin !== undefined && node !== pin && this.#outdated?.(server, node) === true
   }
 
   isDraining(node: NodeId): boolean {

@@ -63,7 +63,10 @@ export type ConnectionProviders = Pick<ServerOptions, 'pins' | 'notifyStream' | 
 }
 
 /** Where the connections get their settings, and report to. */
-export type ConnectionOwner = Pick<ServerOptions, 'latest' | 'onStatus' | 'onEndpoint' | 'notifySession' | 'refusals'> &
+export type ConnectionOwner = Pick<
+  ServerOptions,
+  'latest' | 'onStatus' | 'onEndpoint' | 'notifySession' | 'refusals' | 'onUnauthenticated'
+> &
   Pick<ConnectionHost, 'stderr'>
 
 /** A program that adds a tool expects to call it at once. */

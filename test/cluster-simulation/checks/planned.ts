@@ -1,5 +1,4 @@
 /** A planned change makes no call wait for a start, and fails none but for one notice of lost state. */
-import { isKnown, knownInPlannedChanges } from '../known.ts'
 import { lacksUserProcesses } from '../plan.ts'
 import { slowStartMs } from '../scripts.ts'
 import type { Stage } from '../stage.ts'
@@ -18,7 +17,7 @@ export function checkPlanned(stage: Stage): void {
     const calls = client.calls.filter(({ ended }) => ended < (client.person.revokedAt ?? Infinity))
     for (const [index, call] of calls.entries()) {
       const problem = failureOf(stage, call, calls[index - 1]) ?? waitOf(stage, call, calls[index - 1])
-      if (problem === null || isKnown(knownInPlannedChanges, stage, call)) continue
+      if (problem === null) continue
       const who = `a ${client.kind} client with ${client.state} state`
       stage.cluster.violate(
         'planned',

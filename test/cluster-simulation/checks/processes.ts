@@ -2,7 +2,7 @@
 import { isRun } from '../plan.ts'
 import { versionOf } from '../scripts.ts'
 import { tightRoom, type Stage } from '../stage.ts'
-import { changes, moves } from '../troubles.ts'
+import { changes } from '../troubles.ts'
 import type { ScriptedProcess } from '../world/scripted-server.ts'
 import { isLossNotice } from './promises.ts'
 
@@ -47,9 +47,6 @@ export function splitUsers(stage: Stage): string[] {
     if (previous?.ended > call.began) return []
     last.set(`${server} ${person.mark}`, { before: previous?.process === call.process ? before : previous, call })
     if (before?.process !== call.process || !troubles.wasCalm(before.began, call.ended)) return []
-    // The manual warns that a call may return to the old version if a drain overlaps an update.
-    const isMet = (kinds: string[], name?: string) => troubles.between(before.began - 10_000, call.ended, kinds, name)
-    if (isMet(moves) && isMet(changes, server)) return []
     return `at ${call.began / 1000} s, ${person.name} returned to ${describe(call.process)}`
   })
 }

@@ -1,5 +1,4 @@
 /** A server that claims to serve answers, and one that does not says why. No warning or alert is false. */
-import { isKnown, knownInStatus } from '../known.ts'
 import type { Stage } from '../stage.ts'
 import { outages } from '../troubles.ts'
 import { adminKey } from '../world/cluster.ts'
@@ -38,7 +37,9 @@ const isServerFailure = (stage: Stage, call): boolean =>
 /** Whether a server's view explains failing calls. A personal server takes calls while the accounts may be at fault, and says so. */
 export function givesReason({ isServing, problem, replicas }): boolean {
   if (!isServing) return Boolean(problem)
-  return replicas.every((each) => !each.isServing || each.reason.startsWith('no account is connected'))
+  return replicas.every(
+    (each) => !each.isServing || /^no account is connected|circuit breaker is open/.test(each.reason),
+  )
 }
 
 function checkServer(stage: Stage, view, lastExcuses: Map<string, number>): void {
@@ -54,7 +55,6 @@ function checkServer(stage: Stage, view, lastExcuses: Map<string, number>): void
         began > (lastExcuses.get(name) ?? 0) && !troubles.between(began, now, [...outages, 'clock', 'idle']),
     )
     if (counted.length < 3 || counted.at(-1).began - counted[0].began < lagMs) continue
-    if (isKnown(knownInStatus, stage, counted.at(-1))) continue
     const claim = isServing ? 'claims to serve' : 'gives no reason'
     cluster.violate(
       'status',

@@ -10,7 +10,13 @@ async function counter(process) {
   let [owner, count] = [null, 0]
   return {
     tools: {
-      count: ({ user }) => JSON.stringify({ owner: (owner ??= user), count: (count += 1), node: process.machine.id }),
+      count: ({ user }) =>
+        JSON.stringify({
+          owner: (owner ??= user),
+          count: (count += 1),
+          node: process.machine.id,
+          tag: process.link.env.TAG ?? '1',
+        }),
     },
   }
 }
@@ -108,6 +114,74 @@ it.each([
     expect(nodesOf(await callAll())).not.toContain(node)
   }),
 )
+
+const tagsOf = (calls, name) => calls.flatMap(({ user, tag }) => (user === name ? tag : [])).join('')
+const stepOf = (cluster, node) =>
+  cluster
+    .machine('n2')
+    .parts.servers.registry.entries.get('s')
+    .rollout?.steps.find((step) => step.node === node)?.state
+
+it.each([
+  ['before its turn', 'n3', (cluster) => stepOf(cluster, 'n1') === 'starting'],
+  ['during its trial', 'n1', (cluster) => stepOf(cluster, 'n1') === 'starting'],
+  ['while it moves its users', 'n1', (cluster) => stepOf(cluster, 'n1') === 'draining'],
+  ['after its turn', 'n1', (cluster) => stepOf(cluster, 'n1') === 'done'],
+])('holds no call and takes nobody back a version if a node is drained %s in an update', (_, node, isDue) =>
+  withUsers({ users: 9 }, async (cluster, { names, callAll, callDuring }) => {
+    await callAll()
+    const calls = await callDuring(node, async () => {
+      await cluster.admin('PATCH /servers/s', { env: { TAG: '2' }, rollout: { healthyMs: 15_000 } })
+      await cluster.waitFor('the moment', () => isDue(cluster))
+      await drain(cluster, node)
+      await cluster.serverWhen('s', ({ rollout }) => rollout.status === 'complete')
+    })
+    expect(hindered(calls)).toEqual([])
+    for (const name of names) expect(tagsOf(calls, name)).toMatch(/^1+2+$/)
+  }),
+)
+
+it('takes the users of a node that stops during an update to a node that has the new version', () =>
+  withUsers({ users: 12 }, async (cluster, { names, callAll, callDuring }) => {
+    await callAll()
+    const calls = await callDuring('n1', async () => {
+      await cluster.admin('PATCH /servers/s', { env: { TAG: '2' }, rollout: { healthyMs: 15_000 } })
+      await cluster.waitFor('two nodes', () => stepOf(cluster, 'n3') === 'starting')
+      await cluster.machine('n1').terminate()
+      await cluster.serverWhen('s', ({ rollout }) => rollout.status === 'complete')
+    })
+    expect(calls.filter(({ error }) => error)).toEqual([])
+    for (const name of names) expect(tagsOf(calls, name)).toMatch(/^1+2+$/)
+  }))
+
+it('counts the users whom an update has moved', () =>
+  withUsers({ users: 12 }, async (cluster, { callAll }) => {
+    await callAll()
+    await cluster.admin('PATCH /servers/s', { env: { TAG: '2' } })
+    const counts = []
+    await cluster.serverWhen('s', ({ rollout }) => {
+      counts.push(...(/; (\d+) of 12 users moved$/.exec(rollout.reason)?.slice(1).map(Number) ?? []))
+      return rollout.status === 'complete'
+    })
+    expect([counts[0], counts.at(-1) >= 8, counts]).toEqual([0, true, counts.toSorted((a, b) => a - b)])
+  }))
+
+it('shows the replica of a node that was drained, stopped or killed as that', () =>
+  withUsers({ users: 0 }, async (cluster) => {
+    const states = async () => {
+      await cluster.time.sleep(3000)
+      const { replicas } = await cluster.admin('GET /servers/s', undefined, { machine: cluster.machine('n1') })
+      return replicas.map(({ status }) => status)
+    }
+    await drain(cluster, 'n3')
+    expect(await states()).toEqual(['ready', 'ready', 'drained'])
+    await cluster.machine('n3').terminate()
+    expect(await states()).toEqual(['ready', 'ready', 'stopped'])
+    await cluster.machine('n3').start()
+    await cluster.time.sleep(10_000)
+    cluster.machine('n2').kill()
+    expect(await states()).toEqual(['ready', 'failed', 'drained'])
+  }))
 
 it('hands users over when an update takes a node away from the server', () =>
   withUsers({ users: 12 }, async (cluster, { callAll, callDuring }) => {

@@ -1,6 +1,7 @@
 /** An MCP server as a script. It speaks JSON-RPC through a link, so the node's handshake, listings and health checks all run. */
 import type { Link, LinkEvents } from '../../../src/mcp/upstream/connection/link.ts'
 import { notSent, unknownOutcome } from '../../../src/mcp/upstream/connection/unanswered.ts'
+import { OperatingError } from '../../../src/model/operating-error.ts'
 import type { Machine } from './machine.ts'
 import type { NodeProcess } from './node-process.ts'
 import { wholeText } from '../../../src/std/large-json.ts'
@@ -32,8 +33,8 @@ export type Received = {
   readonly call
   /** The node has given it up. */
   isCancelled: boolean
-  /** Fails it as a broken connection does, before the server has got it or after. The returned promise never settles. */
-  fail(kind: 'not-sent' | 'unknown'): Promise<never>
+  /** Fails it as a broken connection does, before the server has got it or after, or with status 401. It never settles. */
+  fail(kind: 'not-sent' | 'unknown' | 401): Promise<never>
 }
 
 export class ScriptedProcess implements Link {
@@ -152,8 +153,11 @@ export class ScriptedProcess implements Link {
     }
   }
 
-  #fail(id: number, kind: 'not-sent' | 'unknown'): Promise<never> {
-    const failure = (kind === 'unknown' ? unknownOutcome : notSent)(this.server, 'lost its connection')
+  #fail(id: number, kind: 'not-sent' | 'unknown' | 401): Promise<never> {
+    const failure =
+      kind === 401
+        ? { kind: 'rejected', error: new OperatingError('server-failed', 'HTTP status 401'), status: 401 }
+        : (kind === 'unknown' ? unknownOutcome : notSent)(this.server, 'lost its connection')
     this.node.later(1, () => this.#hasEnded || !this.#received.delete(id) || this.#events.failed(id, failure))
     return new Promise(() => undefined)
   }

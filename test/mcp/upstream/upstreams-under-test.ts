@@ -28,8 +28,6 @@ export type UnderTest = {
   readonly log: RecordedLog
   /** Stands in for the replicated session records. */
   readonly sessions: Map<SessionId, ClientSession>
-  /** Offset of the leader's clock from this node's. */
-  readonly leader: { aheadMs: number }
   /** Messages that servers sent to sessions outside a call. */
   readonly notified: readonly { session: SessionId; server: ServerName; message: JsonText }[]
   readonly statuses: readonly (ReplicaStatus & { server: string })[]
@@ -106,7 +104,6 @@ export async function startUpstreams(
   const log = recordedLog()
   const timers = new Set<object>()
   const sessions: UnderTest['sessions'] = new Map()
-  const leader = { aheadMs: 0 }
   const notified: { session: SessionId; server: ServerName; message: JsonText }[] = []
   const statuses: (ReplicaStatus & { server: string })[] = []
   const ports = { node: testNode, log, clock: countingClock(timers), random: new Random(1) }
@@ -117,7 +114,6 @@ export async function startUpstreams(
       find: (id) => sessions.get(id),
       seek: (id) => Promise.resolve(sessions.get(id)),
       all: () => [...sessions].map(([id, session]) => ({ id, ...session })),
-      logTime: () => Date.now() + leader.aheadMs,
     },
     programs: realPrograms(dataDir),
     version: '1.2.3',
@@ -144,7 +140,6 @@ export async function startUpstreams(
     dataDir,
     log,
     sessions,
-    leader,
     notified,
     statuses,
     liveTimers: () => timers.size,
@@ -209,7 +204,6 @@ export function addSession(
     protocolVersion: '2025-06-18',
     clientInfo: asJsonText(`{"name":"client ${id}","version":"1.0"}`),
     idleMs: 60_000,
-    usedAt: 0,
     level: null,
     subscriptions: [],
     pins: new Map(),

@@ -34,7 +34,7 @@ export const clusterMutants: readonly Mutant[] = [
     name: 'state-is-lost-silently',
     what: 'a user gets a new process without a notice',
     file: 'src/mcp/upstream/server/connection-loop.ts',
-    search: 'if (!owesNotice) return outcome',
+    search: 'if (!owesNotice || bound.notifies !== true) return outcome',
     replace: 'if (outcome) return outcome',
     within: inCi('isolation=principal'),
   },
@@ -73,7 +73,7 @@ export const clusterMutants: readonly Mutant[] = [
   {
     name: 'only-the-first-client-is-told',
     what: "a user's other clients get no notice of lost state",
-    file: 'src/features/servers/processes/process-ledger.ts',
+    file: 'src/features/servers/bindings/process-records.ts',
     search: '    if (record.behind.includes(client)) return true\n',
     replace: '',
     within: inCi('isolation=principal'),

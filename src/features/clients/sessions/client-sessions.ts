@@ -9,7 +9,6 @@ import type { LogLevel } from '../../../model/log-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ErrorCode } from '../../../model/operating-error.ts'
 import { sessionTextBytesMax, subscriptionUriLengthMax } from '../../../model/session-limits.ts'
-import type { CallSessions } from '../../../mcp/calls/affinity.ts'
 import type { ClusterSessions } from '../../../mcp/gateway/shared/sessions-port.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { Command } from '../../cluster-state/command.ts'
@@ -29,15 +28,12 @@ import type { SessionShares } from './session-shares.ts'
  * The replicated records of client sessions. Reads use this node's state, and changes are proposed as commands. Every
  * command is idempotent, so it is retried for a while if there is no leader or the leader changes.
  */
-export class ClientSessions implements ClusterSessions, CallSessions {
+export class ClientSessions implements ClusterSessions {
   readonly #options: ClientSessionsOptions
-  readonly #logTime: LogTime
   readonly #touches: SessionTouches
   readonly #expiry: SessionExpiry
   readonly #openListeners: OpenListener[] = []
   readonly #listeners = new Set<(ids: readonly SessionId[]) => void>()
-  /** Proposed pins by session and server, which already apply on this node. At most `pinsUnderWayMax`. */
-  readonly #pins = new Map<string, NodeId>()
   /** Attempts that are waiting to be retried. */
   readonly #pauses = new Map<Deferred<void>, Timer>()
   /** Changes and lookups in progress; at most `attemptsMax`. */
@@ -55,7 +51,6 @@ export class ClientSessions implements ClusterSessions, CallSessions {
     const propose: Propose = (...proposal) => cluster.propose(...proposal)
     const { state } = cluster
     const logTime = new LogTime({ state, clock })
-    this.#logTime = logTime
     this.#touches = new SessionTouches({ state, logTime, propose, clock, log })
     this.#expiry = new SessionExpiry({ state, logTime, isLeader, propose, clock, log })
     this.#expiry.start()
@@ -164,10 +159,6 @@ export class ClientSessions implements ClusterSessions, CallSessions {
     return this.#options.cluster.state.clientSessions()
   }
 
-  logTime(): number {
-    return this.#logTime.now()
-  }
-
   onEnded(listener: (ids: readonly SessionId[]) => void): () => void {
     this.#listeners.add(listener)
     return () => this.#listeners.delete(listener)
@@ -179,28 +170,19 @@ export class ClientSessions implements ClusterSessions, CallSessions {
     return capabilities !== undefined && acceptsServerRequests(Object.fromEntries(jsonMembers(capabilities)))
   }
 
-  pinOf(session: SessionId, server: ServerName): NodeId | undefined {
-    return this.#pins.get(`${session} ${server}`) ?? this.find(session)?.pins.get(server)
-  }
-
-  pin(session: SessionId, server: ServerName, node: NodeId): void {
-    if (this.pinOf(session, server) === node || this.#pins.size >= pinsUnderWayMax) return
-    const name = `${session} ${server}`
+  /** Gives up once `isSuperseded`. Routing pins a session through `Bindings`, which applies the pin before it is committed. */
+  proposePin(pin: { id: SessionId; server: ServerName; node: NodeId }, isSuperseded: () => boolean): Promise<void> {
     const { cluster, clock } = this.#options
     // A move outlasts an outage and keeps its time, so that the old node can tell whether it has served the session since.
-    const isMove = this.find(session)?.pins.has(server) === true && cluster.state.featureLevel >= levelOf.userProcesses
+    const isMove =
+      this.find(pin.id)?.pins.has(pin.server) === true && cluster.state.featureLevel >= levelOf.userProcesses
     const since = clock.now()
-    this.#pins.set(name, node)
-    // Drop a pin that cannot be committed, so that the next call chooses again. Also drop one that was superseded.
-    void this.#retry(isMove ? moveMs : changeMs, async (timeoutMs) => {
+    let attempts = 0
+    return this.#retry(isMove ? moveMs : changeMs, async (timeoutMs) => {
+      if ((attempts += 1) > 1 && isSuperseded()) return
       const isLate = isMove && clock.now() - since > lateMs
-      const command = { kind: 'session-pin', id: session, server, node, ...(isLate && { since }) } as const
-      if (this.#pins.get(name) === node) await cluster.propose(command, Math.min(timeoutMs, changeMs))
+      await cluster.propose({ kind: 'session-pin', ...pin, ...(isLate && { since }) }, Math.min(timeoutMs, changeMs))
     })
-      .catch((error: unknown) => this.#options.log.debug('session-pin-lost', { server, node, error }))
-      .finally(() => {
-        if (this.#pins.get(name) === node) this.#pins.delete(name)
-      })
   }
 
   stop(): void {
@@ -289,8 +271,6 @@ const lateMs = 1000
 const seekMs = 2500
 const againMs = 100
 const attemptsMax = 4096
-/** Less than `attemptsMax`, so that sessions can still open while many pins are pending. */
-const pinsUnderWayMax = 1024
 const soon = { retry: 'after', retryAfterMs: 1000 } as const
 /** Errors that a new leader resolves. */
 const passing: readonly ErrorCode[] = ['no-leader', 'outcome-unknown']

@@ -132,7 +132,10 @@ export class Diagnostics {
     const settled = draining.length > 0 ? 'draining' : 'none'
     // Read late, because a process's last lines may arrive after its exit.
     const lines = (failure && replica.trafficOf(failure.instance).stderr?.after(0)) ?? []
+    const active = replica.activeUsers().length
+    const isAllDue = trial?.failure === null && trial.keepsProcess !== true
     return {
+      users: { active, due: isAllDue ? active : replica.mover.waiting },
       state: trial === null ? settled : trial.failure === null ? 'starting' : 'failed',
       failure: failure && {
         reason: failure.reason,

@@ -20,8 +20,12 @@ const jsonMap = z.record(z.string(), z.unknown())
 const replica = z.object({
   node: z.string(),
   transport: z.enum(['stdio', 'http']),
-  status: z.enum(replicaStates).describe('A replica on an unreachable node counts as failed.'),
-  phase: z.enum(phases).describe('Where the replica is in its life. A list of servers shows no trial.'),
+  status: z
+    .enum([...replicaStates, 'drained', 'stopped'])
+    .describe(
+      '`drained` and `stopped` are the states of its node. On a node that is unreachable otherwise, it counts as failed.',
+    ),
+  phase: z.enum([...phases, 'stopped']).describe('Where the replica is in its life. A list of servers shows no trial.'),
   cause: z
     .enum([...causes, 'unreachable'])
     .nullable()

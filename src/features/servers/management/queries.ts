@@ -120,7 +120,9 @@ export class ServerQueries {
         return isOnTrial ? { ...replica, phase: 'trial' } : replica
       }),
       rollout,
-      replacements: [...replacements].flatMap(([node, each]) => (each.state === 'none' ? [] : [{ node, ...each }])),
+      replacements: [...replacements].flatMap(([node, { state, failure }]) =>
+        state === 'none' ? [] : [{ node, state, failure }],
+      ),
       volume: record || settings ? volumeView(record, settings) : null,
       package: packaged.package,
       install: packaged.install,

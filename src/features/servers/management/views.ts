@@ -46,13 +46,16 @@ export function serverView(name: ServerName, parts: ServerViewParts): ServerView
   const replicas = [...(published?.values() ?? [])].map((replica): ReplicaView => {
     const { health = 'unknown', breaker = 'closed', isServing = false, reason = '' } = routing.get(replica.node) ?? {}
     const reported = replicaStatus(replica, parts)
+    const openOn = isServing ? parts.openBreakers(name, replica.node) : []
+    const elsewhere = openOn.length === 0 ? '' : `its circuit breaker is open on ${openOn.join(', ')}`
+    const absent = reported.status === 'stopped' ? 'stopped' : 'failed'
     return {
       ...reported,
       isServing,
-      reason: isServing || reported.status === 'starting' ? reported.reason : reported.reason || reason,
-      phase: parts.reachable(replica.node) ? shownPhase(replica, placement, movedFrom) : 'failed',
+      reason: isServing || reported.status === 'starting' ? reported.reason || elsewhere : reported.reason || reason,
+      phase: parts.reachable(replica.node) ? shownPhase(replica, placement, movedFrom) : absent,
       cause: parts.reachable(replica.node) ? shownCause(replica) : 'unreachable',
-      health,
+      health: health === 'healthy' && elsewhere !== '' ? 'unhealthy' : health,
       breaker,
       placement: placementReason(replica.node, placement, entry),
     }
@@ -100,6 +103,10 @@ export type ServerViewParts = {
   ) => readonly Pick<ReplicaView, 'node' | 'health' | 'breaker' | 'isServing' | 'reason'>[]
   readonly nodes: () => readonly PlanNode[]
   readonly catalog: () => Catalog
+  /** The other nodes whose circuit breaker for the replica is open. */
+  readonly openBreakers: (server: ServerName, node: NodeId) => readonly NodeId[]
+  /** Set if the node has ended its calls on purpose. */
+  readonly absenceOf: (node: NodeId) => 'drained' | 'stopped' | null
   /** True for this node too. */
   readonly reachable: (node: NodeId) => boolean
 }
@@ -130,6 +137,9 @@ function replicaStatus(
   { node, transport, status, reason, priority }: Replica,
   parts: ServerViewParts,
 ): Omit<ReplicaView, 'isServing' | 'phase' | 'cause' | 'health' | 'breaker' | 'placement'> {
+  const absence = parts.absenceOf(node)
+  if (absence === 'stopped' || (absence === 'drained' && status === 'ready'))
+    return { node, transport, status: absence, reason: `its node is ${absence}`, priority }
   if (!parts.reachable(node))
     return {
       node,

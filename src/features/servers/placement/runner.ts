@@ -190,7 +190,7 @@ export class Runner {
     // A failed trial would otherwise stand, and leave the old process running.
     if (gate === null && this.#isOutOfBounds(spec) && replica.state.trial !== null) replica.command({ kind: 'hold' })
     replica.command({ kind: 'run', spec, gate, idleMs })
-    if (!hasTurn) return
+    if (!hasTurn || replica.state.postponed !== null) return
     const { trial, current, draining } = replica.state
     // A node that is shutting down starts nothing, and so has proved nothing.
     if (trial === null && current === null) return
@@ -256,7 +256,7 @@ export class Runner {
   #withdraw(entry: RegistryEntry): void {
     const replica = this.#options.upstreams.get(entry.name)
     const limitMs = replica?.state.current ? this.#sessionsMs(entry, replica.state.current.spec) : 0
-    if (limitMs > 0 && this.#options.movesUsers?.(entry.name) === true) return
+    if (limitMs > 0 && replica?.mover.handOver() === true) return
     if (limitMs > 0) replica?.command({ kind: 'retire', limitMs })
     if (limitMs === 0 || !replica?.state.current) this.#remove(entry.name, entry, null)
   }
@@ -327,8 +327,6 @@ export type RunnerOptions = LoopPorts & {
   readonly isMember: () => boolean
   /** False once this node is stopping, or its drain has run out of time. */
   readonly awaitsSessions: () => boolean
-  /** Hands the active users of a replica that is no longer wanted to other nodes. True until that is over. */
-  readonly movesUsers?: (server: ServerName) => boolean
   /** Servers may have been replaced or withdrawn. */
   readonly changed: () => void
 }

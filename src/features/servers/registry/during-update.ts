@@ -24,6 +24,13 @@ export function turnOn(entry: RegistryEntry, node: string): Turn | null {
   return turnOf(rollout, node, { stopsFirst: stopsFirst(entry) })
 }
 
+/** Whether a running rollout has begun, and has yet to prove its version on this target. */
+export function awaitsTurn(entry: RegistryEntry | undefined, node: string): boolean {
+  const rollout = entry?.rollout
+  if (rollout?.status !== 'running' || !rollout.targets.includes(node)) return false
+  return (rollout.steps.find((step) => step.node === node)?.state ?? 'starting') === 'starting'
+}
+
 /** Whether the node runs the next version for the rollout, with or without an assignment. */
 export function isRolloutHost(entry: RegistryEntry, node: string): boolean {
   if (entry.update === undefined || stopsFirst(entry) || entry.rollout?.targets.includes(node) !== true) return false

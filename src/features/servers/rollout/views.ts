@@ -1,4 +1,5 @@
 import { rolloutSettingsOf } from '../../../model/rollout-settings.ts'
+import { awaitsTurn } from '../registry/during-update.ts'
 import type { RegistryEntry } from '../registry/registry.ts'
 import { isVerified, type Rollout, type RolloutFailure } from '../registry/core/rollout.ts'
 import type { RolloutView } from './operations.ts'
@@ -22,6 +23,8 @@ export function rolloutViewOf(entry: RegistryEntry | undefined): RolloutView {
 /** What a node says about the replacement of its own process. */
 export type Replacement = {
   readonly state: 'none' | 'starting' | 'draining' | 'failed'
+  /** Its active users, and how many of them are about to get a new process. Older nodes do not say. */
+  readonly users?: { readonly active: number; readonly due: number }
   /** The latest failure, even if the replacement has since been given up. */
   readonly failure: { readonly reason: string; readonly stderr: readonly string[] } | null
 }
@@ -51,9 +54,14 @@ export function withReplacements(
       return { ...noRollout, status: 'failed', reason: text, ...stderrOn(failed) }
     }
     if (starting.length + draining.length > 0)
-      return { ...noRollout, status: 'running', reason: progressText(starting, draining, entry) }
+      return {
+        ...noRollout,
+        status: 'running',
+        reason: progressText(starting, draining, entry) + usersText(entry, replacements),
+      }
   }
-  return { ...view, ...stderrOn(entry?.rollout?.failure?.node) }
+  const reason = view.status === 'running' ? view.reason + usersText(entry, replacements) : view.reason
+  return { ...view, reason, ...stderrOn(entry?.rollout?.failure?.node) }
 }
 
 /** The replicas that still run another definition, because the current one does not start on their node. */
@@ -88,6 +96,17 @@ function progressText(starting: readonly string[], draining: readonly string[], 
   if (draining.length > 0 && policy.isolation === 'principal')
     return `starting the users' new processes on ${listed(draining)}`
   return draining.length === 0 ? '' : `waiting up to ${seconds} s for sessions on ${listed(draining)} to end`
+}
+
+/** Empty while no user waits for a new process. */
+function usersText(entry: RegistryEntry | undefined, replacements: ReadonlyMap<string, Replacement>): string {
+  let [moved, total, isAnyDue] = [0, 0, false]
+  for (const [node, { users: { active, due } = { active: 0, due: 0 } }] of replacements) {
+    if (!awaitsTurn(entry, node)) moved += active - due
+    total += active
+    isAnyDue ||= due > 0
+  }
+  return isAnyDue ? `; ${moved} of ${total} ${total === 1 ? 'user' : 'users'} moved` : ''
 }
 
 function listed(nodes: readonly string[]): string {

@@ -22,7 +22,6 @@ export class Clients {
       all: () => sessions.all().filter(({ id }) => isOwn(id)),
       find: (id) => sessions.find(id),
       seek: (id) => sessions.seek(id),
-      logTime: () => sessions.logTime(),
     })
   }
 
@@ -32,12 +31,6 @@ export class Clients {
 
   seek(id: SessionId): Promise<ClientSession | undefined> {
     return this.#sessions.seek(id)
-  }
-
-  /** Time until the session expires if it stays idle. Returns -Infinity if it no longer exists. */
-  leftMs(id: SessionId): number {
-    const session = this.#sessions.find(id)
-    return session === undefined ? -Infinity : session.usedAt + session.idleMs - this.#sessions.logTime()
   }
 
   /** Sessions that have subscriptions on the server and are pinned to the node. */

@@ -1,34 +1,36 @@
 /**
  * Tells a client that its own process was replaced, whatever replaced it.
  *
- * Every connection that a loop opens has a process id. A client's continuity remembers the id that the client last used. A call that
- * may depend on state, and finds another id, is not sent; it fails with the notice, and the next call runs. With
- * `lostState: notify` it runs instead, and its result carries the notice. A session's continuity is kept beside its connection, and starts as broken if the session has been on another. A caller has no record of its own, so
- * `ProcessRecords` keeps its continuity in the cluster.
+ * Every connection that a loop opens has a process id, and a client's binding has the id that the client used last. A call that may
+ * depend on state, and finds another id, is not sent; it fails with the notice. With `lostState: notify` it runs instead, and its
+ * result carries the notice. The notice is repeated until the client is known to have read it. A session's binding is kept beside
+ * its connection, and `ProcessRecords` keeps those of callers in the cluster.
  */
-import type { Revocations } from '../../../model/caller.ts'
+import { callerKeys, type Revocations } from '../../../model/caller.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
-import type { CallId } from '../../../model/ids.ts'
 import { isGuardCall } from '../../../model/principal.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
 import { isOfTask } from '../../calls/affinity.ts'
-import type { Call, CallListener, Outcome } from '../../calls/call.ts'
+import type { Call, Outcome } from '../../calls/call.ts'
+import { resultOutline } from '../../protocol/results.ts'
 import { errorCodeOf } from '../../protocol/server-messages.ts'
 import type { McpConnection } from './mcp-connection.ts'
 import { withNote } from './result-note.ts'
 import type { TaskOwners } from './task-owners.ts'
 import { unknownOutcome } from './unanswered.ts'
 
-export type Continuity = {
+/** One client's side of a binding. */
+export type ClientBinding = {
   /** The call runs after a loss, and its result says so. */
   readonly notifies?: boolean
   /** Whether the connection may hold state that a new one lacks. */
   appliesTo(connection: McpConnection): boolean
-  /** Whether the client used another process last. */
+  /** Whether the client is owed a notice before it relies on this process. */
   isBroken(process: string): boolean
-  /** Records that the client now uses this process. Returns what `isBroken` did before. */
+  /** Records that the client now uses this process. Returns whether it is owed a notice, which stays so until `told`. */
   follow(process: string): boolean
+  told(process: string): void
 }
 
 /** One client's use of the process that belongs to `owner`. */
@@ -45,6 +47,9 @@ export type ProcessRecords = Pick<Revocations, 'onRevoked'> & {
   has(server: string, owner: string): boolean
   isBroken(use: ProcessUse): boolean
   follow(use: ProcessUse): boolean
+  told(use: ProcessUse): void
+  /** Calls the listener when the client with this `receiptKeyOf` has read a notice. It replaces an earlier one. */
+  onReceipt(key: string, listener: () => void): void
   /** The owner whose process the client has used, if any. */
   ownerOf(server: string, client: string): string | undefined
   /** Calls the listener when an owner's process is replaced by one on another node. Returns a function that unsubscribes. */
@@ -55,49 +60,53 @@ export type ProcessRecords = Pick<Revocations, 'onRevoked'> & {
   shared(server: string): void
 }
 
-export function sessionContinuity(isContinued: boolean, appliesTo: Continuity['appliesTo']): Continuity {
-  let last = isContinued ? 'earlier' : null
-  const isBroken = (process: string): boolean => last !== null && last !== process
-  const follow = (process: string): boolean => {
-    const wasBroken = isBroken(process)
-    last = process
-    return wasBroken
+/** `isContinued`: the session has used the server on an earlier connection. */
+export function sessionBinding(isContinued: boolean, appliesTo: ClientBinding['appliesTo']): ClientBinding {
+  let last: string | null = null
+  let isOwed = isContinued
+  const isBroken = (process: string): boolean => isOwed || (last !== null && last !== process)
+  return {
+    appliesTo,
+    isBroken,
+    follow(process) {
+      isOwed = isBroken(process)
+      last = process
+      return isOwed
+    },
+    told(process) {
+      if (process === last) isOwed = false
+    },
   }
-  return { appliesTo, isBroken, follow }
 }
 
 /** A caller that has only read has nothing to lose, so it gets no record until a call `mayWrite`. */
-export function callerContinuity(
+export function callerBinding(
   records: ProcessRecords,
   use: Omit<ProcessUse, 'process'>,
-  { appliesTo, mayWrite }: Pick<Continuity, 'appliesTo'> & { readonly mayWrite: () => boolean },
-): Continuity | undefined {
+  { appliesTo, mayWrite }: Pick<ClientBinding, 'appliesTo'> & { readonly mayWrite: () => boolean },
+): ClientBinding | undefined {
   if (!records.has(use.server, use.owner) && !mayWrite()) return undefined
   return {
     appliesTo,
     isBroken: (process) => records.isBroken({ ...use, process }),
     follow: (process) => records.follow({ ...use, process }),
+    told: (process) => records.told({ ...use, process }),
   }
 }
 
-/** The latest calls that were given the notice. If an answer is lost between nodes, the call may come again under its id. */
-export class NoticeCarriers {
-  #calls: readonly CallId[] = []
-
-  has({ id }: Call): boolean {
-    return this.#calls.includes(id)
-  }
-
-  /** As `Continuity.follow`. */
-  follow(continuity: Continuity, process: string, { id }: Call): boolean {
-    const wasBroken = continuity.follow(process)
-    if (wasBroken) this.#calls = [...this.#calls.slice(1 - carriersMax), id]
-    return wasBroken
-  }
+/** The same on the receiving and on the executing node, and for all requests of one exchange. */
+export function receiptKeyOf(call: Call): string {
+  return `${call.server} ${callerKeys.process(call.context)} ${clientKeyOf(call)}`
 }
 
-/** One for each client and each run that a caller's record can name. */
-const carriersMax = 128
+export function carriesNotice(outcome: Outcome): boolean {
+  if (outcome.kind === 'unknown') return outcome.error.details?.['stateLost'] === true
+  if (outcome.kind !== 'result') return false
+  const outline = resultOutline(outcome)
+  return outline.includes(noticeMember) && jsonScalarAt(outline, '_meta', noticeMember) === true
+}
+
+const noticeMember = 'quorate/stateLost'
 
 /** Tells the clients of one caller apart, so that each is told. */
 export function clientKeyOf({ client, context, origin }: Pick<Call, 'client' | 'context' | 'origin'>): string {
@@ -136,23 +145,19 @@ export function trustsReadOnlyHints({ lostState: policy }: ConfiguredServer, cal
   return !policy || (policy === 'notify' && !hasReader(call))
 }
 
-/** Whether somebody waits for the call's outcome now. */
-export function isAttended({ isUnattended }: Call, { hasCaller }: CallListener): boolean {
-  return hasCaller && isUnattended !== true
-}
-
 export function forCall(
-  continuity: Continuity | undefined,
+  binding: ClientBinding | undefined,
   server: ConfiguredServer,
   call: Call,
-): Continuity | undefined {
-  if (continuity === undefined || server.lostState !== 'notify') return continuity
-  return hasReader(call) ? { ...continuity, notifies: true } : continuity
+): ClientBinding | undefined {
+  return binding !== undefined && server.lostState === 'notify' && hasReader(call)
+    ? { ...binding, notifies: true }
+    : binding
 }
 
 export function withNotice(result: JsonText, call: Call): { result: JsonText; isTold: boolean } {
   const text = `Note: server ${call.server} was restarted before this call. The call ran, but what the server remembered from your earlier calls may be gone.`
-  return withNote(result, call, { member: 'quorate/stateLost', text })
+  return withNote(result, call, { member: noticeMember, text })
 }
 
 /** The notice for a call that was in flight when the process ended. */

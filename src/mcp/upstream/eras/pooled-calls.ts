@@ -180,7 +180,6 @@ export class PooledCalls {
       clientInfo: clientInfo ?? nodeIdentity(version).clientInfo,
       level: logLevel ?? null,
       idleMs,
-      usedAt: -Infinity,
       pins: new Map([[server.name, node]]),
       get subscriptions() {
         return subscriptions.uris.map((uri) => ({ server: server.name, uri }))

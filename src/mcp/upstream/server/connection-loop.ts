@@ -18,15 +18,8 @@ import { pause } from '../../../std/pause.ts'
 import { within } from '../../../std/within.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
 import type { LinkEnd, LinkSource } from '../connection/link.ts'
-import {
-  clientKeyOf,
-  isAttended,
-  lostDuring,
-  lostState,
-  NoticeCarriers,
-  withNotice,
-  type Continuity,
-} from '../connection/lost-state.ts'
+import { clientKeyOf, lostDuring, lostState, receiptKeyOf, withNotice } from '../connection/lost-state.ts'
+import type { ClientBinding, ProcessRecords } from '../connection/lost-state.ts'
 import { McpConnection, type ConnectionOptions } from '../connection/mcp-connection.ts'
 import { notSent } from '../connection/unanswered.ts'
 import { callTime, timeOf } from './call-time.ts'
@@ -44,6 +37,10 @@ export type LoopSettings = Pick<
     /** The definition in force, for the settings that may change under a running process. It holds no credential's value. */
     readonly latest: () => ConfiguredServer
     readonly links: LinkSource
+    /** The server has answered a call with HTTP status 401. */
+    readonly onUnauthenticated?: (() => void) | undefined
+    /** Without it, only sessions are told of lost state. */
+    readonly processes?: ProcessRecords | undefined
   }
 
 export type LoopOptions = LoopSettings &
@@ -76,7 +73,7 @@ export type Sending = {
   readonly listener: CallListener
   readonly cancelled: Signal
   /** Set if the caller must learn when its state in the server is gone. */
-  readonly continuity?: Continuity | undefined
+  readonly binding?: ClientBinding | undefined
 }
 
 type Attempt = {
@@ -100,7 +97,6 @@ export class ConnectionLoop {
   /** Connections that accept no calls and have not closed yet. */
   readonly #closing = new Set<McpConnection>()
   /** Set exactly while the lifecycle is active. */
-  readonly #carriers = new NoticeCarriers()
   #attempt: Attempt | null = null
   #process: string | null = null
   /** The server's own error for the last attempt, which calls get during the backoff. */
@@ -159,7 +155,7 @@ export class ConnectionLoop {
     await Promise.all([...this.#closing].map((connection) => connection.close()))
   }
 
-  async call(call: Call, { listener, cancelled, continuity }: Sending): Promise<Outcome> {
+  async call(call: Call, { listener, cancelled, binding }: Sending): Promise<Outcome> {
     const { clock, server, latest } = this.#options
     const settings = latest()
     const deadline = clock.monotonic() + timeOf(call, settings)
@@ -167,21 +163,18 @@ export class ConnectionLoop {
     try {
       for (let tries = 1; tries <= 2; tries += 1) {
         // Calls that wait for the same new process were all made before the client could know of it.
-        const wasBroken =
-          (this.connection === null && continuity?.isBroken(this.process) === true) || this.#carriers.has(call)
+        const wasBroken = this.connection === null && binding?.isBroken(this.process) === true
         const failure = this.connection === null ? await this.#openFor(deadline, cancelled) : null
         if (cancelled.aborted) return { kind: 'cancelled' }
         const [attempt, connection] = [this.#attempt, this.connection]
         if (attempt === null || connection === null)
           return failure ?? notSent(server.name, `lost its ${this.#options.title}`)
-        const followed = continuity?.appliesTo(connection) === true ? continuity : undefined
-        // A notice in a result is owed until one has carried it, so the client follows only then.
-        const owesNotice = followed?.notifies === true && (wasBroken || followed.isBroken(this.process))
-        if (followed !== undefined && !owesNotice) {
-          // A caller that has gone may never read its notice, so its next call gets one too.
-          const mayMiss = !isAttended(call, listener) && followed.isBroken(this.process)
-          if ((mayMiss ? isRefused(call, attempt) : this.#carriers.follow(followed, this.process, call)) || wasBroken)
-            return lostState(server.name)
+        const { process } = this
+        const bound = binding?.appliesTo(connection) === true ? binding : undefined
+        const owesNotice = bound !== undefined && (bound.follow(process) || wasBroken)
+        if (owesNotice && bound.notifies !== true && (isRefused(call, attempt) || wasBroken)) {
+          this.#whenRead(call, listener, () => bound.told(process))
+          return lostState(server.name)
         }
         const time = callTime(call, settings, deadline - clock.monotonic())
         const party = { origin: call.origin, method: call.method, params: call.params, listener }
@@ -189,23 +182,36 @@ export class ConnectionLoop {
         if (outcome.kind === 'session-lost') continue
         if (outcome.kind === 'result') {
           attempt.hasAnswered = true
-          if (!owesNotice) return outcome
+          if (!owesNotice || bound.notifies !== true) return outcome
           const { result, isTold } = withNotice(outcome.result, call)
-          if (isTold && listener.hasCaller && attempt === this.#attempt)
-            this.#carriers.follow(followed, this.process, call)
+          if (isTold) this.#whenRead(call, listener, () => bound.told(process))
           return { kind: 'result', result }
         }
         if (outcome.kind === 'error') this.#options.audience.refused?.(call, outcome.error)
+        if (outcome.kind === 'rejected' && connection.refusal === 'unauthenticated') this.#options.onUnauthenticated?.()
         if (outcome.kind !== 'unknown') return outcome
         attempt.monitor?.suspect()
-        if (followed === undefined || attempt === this.#attempt || this.#lifecycle.phase === 'stopped') return outcome
-        if (isAttended(call, listener)) this.#carriers.follow(followed, this.process, call)
-        return attempt.hasAnswered || owesNotice ? lostDuring(outcome.error) : outcome
+        if (bound === undefined || attempt === this.#attempt || this.#lifecycle.phase === 'stopped') return outcome
+        const next = this.process
+        bound.follow(next)
+        if (!attempt.hasAnswered && !owesNotice) {
+          bound.told(next)
+          return outcome
+        }
+        this.#whenRead(call, listener, () => bound.told(next))
+        return lostDuring(outcome.error)
       }
       return { ...notSent(server.name, 'lost two sessions in a row'), kind: 'rejected' }
     } finally {
       this.callers -= 1
     }
+  }
+
+  /** A call that names its node, or comes from an older one, gets no receipt. */
+  #whenRead(call: Call, { hasCaller }: CallListener, told: () => void): void {
+    const { processes } = this.#options
+    if (call.awaitsReceipt && processes) processes.onReceipt(receiptKeyOf(call), told)
+    else if (hasCaller && call.isUnattended !== true) told()
   }
 
   async #openFor(deadline: number, cancelled: Signal): Promise<Outcome | null> {

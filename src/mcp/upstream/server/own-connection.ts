@@ -5,9 +5,8 @@ import type { Member, Stake } from '../../../process/seats.ts'
 import type { JsonText } from '../../../std/json-text.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
 import { notificationText } from '../../protocol/json-rpc.ts'
-import { isSubscribed } from '../connection/clients.ts'
 import type { LinkSource } from '../connection/link.ts'
-import { dependsOnState, forCall, sessionContinuity, type Continuity } from '../connection/lost-state.ts'
+import { dependsOnState, forCall, sessionBinding, type ClientBinding } from '../connection/lost-state.ts'
 import type { ListKind } from '../listings/listings.ts'
 import type { Listed } from '../listings/session-listings.ts'
 import { ConnectionLoop, type LoopOptions, type LoopSettings, type Loss, type Sending } from './connection-loop.ts'
@@ -18,13 +17,13 @@ import { SharedSessions } from './shared-sessions.ts'
 import { SingleSession } from './single-session.ts'
 
 export type OwnOptions = LoopSettings &
-  Pick<ServerOptions, 'node' | 'clients' | 'serverRequests' | 'notifySession' | 'processes'> & {
+  Pick<ServerOptions, 'node' | 'clients' | 'serverRequests' | 'notifySession'> & {
     /** The links of processes that have this sandbox home. */
     linksWith(home: string): LinkSource
-    readonly keepsState: Continuity['appliesTo']
+    readonly keepsState: ClientBinding['appliesTo']
     readonly mayWrite: (call: Call) => boolean
     /** Undefined if nobody has to be told when this owner's process is replaced. */
-    continuityOf(owner: string, call: Call): Continuity | undefined
+    bindingOf(owner: string, call: Call): ClientBinding | undefined
   }
 
 export type OwnEvents = Pick<LoopOptions, 'clearance' | 'hasSiblings'> & {
@@ -49,7 +48,7 @@ export class OwnConnection implements Member {
   readonly sessions = new Set<SessionId>()
   readonly #options: OwnOptions
   readonly #audience: SharedSessions | SingleSession
-  readonly #continuity: Continuity | undefined
+  readonly #binding: ClientBinding | undefined
   #initialize: JsonText | null = null
   #isWritten = false
 
@@ -69,7 +68,7 @@ export class OwnConnection implements Member {
           )
         : new SingleSession(ports, session, isContinued)
     this.shared = this.#audience instanceof SharedSessions ? this.#audience : null
-    if (session !== null) this.#continuity = sessionContinuity(isContinued, options.keepsState)
+    if (session !== null) this.#binding = sessionBinding(isContinued, options.keepsState)
     this.loop = new ConnectionLoop({
       ...options,
       ...events,
@@ -130,13 +129,10 @@ export class OwnConnection implements Member {
   }
 
   keptMs(unusedMs: number): number {
-    const { clients, server } = this.#options
     const { idleMs, kind, key } = this.owner
-    const client = kind === 'session' ? clients.find(key as SessionId) : undefined
-    if (this.hasSubscribers || (client !== undefined && isSubscribed(client, server.name))) return idleMs
-    if (!this.wasCalled && kind === 'caller') return activeMs - unusedMs
-    // An open client stream also counts as use, even without calls on this node. The session record reflects it.
-    return Math.min(idleMs, Math.max(idleMs - unusedMs, client === undefined ? 0 : clients.leftMs(key as SessionId)))
+    // Only the cluster knows when a session ends: an open stream on any node counts as use, and an outage does not count as idle.
+    if (this.hasSubscribers || (kind === 'session' && this.#options.clients.find(key as SessionId))) return idleMs
+    return (!this.wasCalled && kind === 'caller' ? activeMs : idleMs) - unusedMs
   }
 
   /** Takes over the session's recorded subscriptions. */
@@ -154,12 +150,10 @@ export class OwnConnection implements Member {
     if (this.owner.kind === 'session' && dependsOnState(call))
       this.#options.processes?.usedBySession(call.server, this.key)
     // The record also says which process a subscriber needs after a restart. Subscribing must not use up its notice.
-    const ofSubscriber = call.method === 'resources/subscribe' ? this.#continuityOf(call) : undefined
+    const ofSubscriber = call.method === 'resources/subscribe' ? this.#bindingOf(call) : undefined
     if (ofSubscriber?.isBroken(this.loop.process) === false && this.shared) ofSubscriber.follow(this.loop.process)
-    const continuity = dependsOnState(call)
-      ? forCall(this.#continuityOf(call), this.#options.latest(), call)
-      : undefined
-    return this.#audience.call(call, { listener, cancelled, continuity })
+    const binding = dependsOnState(call) ? forCall(this.#bindingOf(call), this.#options.latest(), call) : undefined
+    return this.#audience.call(call, { listener, cancelled, binding })
   }
 
   /** Forwards a client notification if the connection is open or opening. */
@@ -174,8 +168,8 @@ export class OwnConnection implements Member {
     return this.loop.stop()
   }
 
-  #continuityOf(call: Call): Continuity | undefined {
-    return this.owner.kind === 'caller' ? this.#options.continuityOf(this.key, call) : this.#continuity
+  #bindingOf(call: Call): ClientBinding | undefined {
+    return this.owner.kind === 'caller' ? this.#options.bindingOf(this.key, call) : this.#binding
   }
 
   /** Names the principal whose roots the server gets. A connection that a subscription opened has none yet. */

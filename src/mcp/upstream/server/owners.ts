@@ -10,7 +10,7 @@
  * Without authentication, `session` leaves the API and workflows on the main connection, since they are all one caller.
  */
 import { callerKeys } from '../../../model/caller.ts'
-import { spreadsUsers, type ConfiguredServer } from '../../../model/configured-server.ts'
+import { isolatedProcesses, spreadsUsers, type ConfiguredServer } from '../../../model/configured-server.ts'
 import { isPersonal } from '../../../model/credential-references.ts'
 import type { SessionId } from '../../../model/ids.ts'
 import type { Principal, RequestContext } from '../../../model/principal.ts'
@@ -76,6 +76,9 @@ export function quotaOf(latest: () => ConfiguredServer): Quota {
     isProgram: link.kind === 'stdio',
     get max() {
       return latest().isolatedMax
+    },
+    get mayGrow() {
+      return link.kind === 'stdio' && !latest().hasOwnIsolatedMax && latest().isolatedMax === isolatedProcesses
     },
     get isSpread() {
       return spreadsUsers(latest())

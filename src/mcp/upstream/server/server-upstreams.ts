@@ -24,13 +24,12 @@ import { writingTools } from '../../routing/writing-tools.ts'
 import { isSubscribed, type Clients } from '../connection/clients.ts'
 import type { LinkSource } from '../connection/link.ts'
 import {
-  callerContinuity,
+  callerBinding,
   clientKeyOf,
   dependsOnState,
   forCall,
   sessionKeyOf,
-  type Continuity,
-  type ProcessRecords,
+  type ClientBinding,
   trustsReadOnlyHints,
 } from '../connection/lost-state.ts'
 import type { McpConnection } from '../connection/mcp-connection.ts'
@@ -59,8 +58,6 @@ export type ServerOptions = Omit<LoopSettings, 'ping'> & {
   readonly programs: Programs
   readonly clients: Clients
   readonly serverRequests: ServerRequests
-  /** Without it, only sessions are told of lost state. */
-  readonly processes?: ProcessRecords | undefined
   readonly pins?: ToolPins | undefined
   /** The links of processes that have this sandbox home. */
   linksWith(home: string): LinkSource
@@ -124,7 +121,7 @@ export class ServerUpstreams implements Connections {
       keepsState: this.#keepsState,
       keyOf: (call) => this.#keyOf(call),
       mayWrite: (call) => this.mayWrite(call),
-      continuityOf: (owner, call) => this.#continuityOf(owner, call),
+      bindingOf: (owner, call) => this.#bindingOf(owner, call),
       offered: () => this.#main.settled().then(() => this.#offer),
       allowed: (kind, list) => this.#filters.listing.listed(kind, list),
     })
@@ -301,10 +298,10 @@ export class ServerUpstreams implements Connections {
   #callMain(call: Call, sending: Sending): Promise<Outcome> {
     const { owner, latest } = this.#options
     if (this.#soleUser !== null) this.#noteUser(call)
-    const continuity = owner !== undefined && dependsOnState(call) ? this.#continuityOf(owner, call) : undefined
+    const binding = owner !== undefined && dependsOnState(call) ? this.#bindingOf(owner, call) : undefined
     return this.#main.sessions.call(
       call,
-      continuity === undefined ? sending : { ...sending, continuity: forCall(continuity, latest(), call) },
+      binding === undefined ? sending : { ...sending, binding: forCall(binding, latest(), call) },
     )
   }
 
@@ -367,14 +364,14 @@ export class ServerUpstreams implements Connections {
     return (this.#writing ??= new Set(writingTools([{ offer: this.#offer }], policyOf)))
   }
 
-  #continuityOf(owner: string, call: Call): Continuity | undefined {
+  #bindingOf(owner: string, call: Call): ClientBinding | undefined {
     const { processes, server, latest } = this.#options
     // Where calls without a session are balanced, every call may find another process.
     if (processes === undefined || (server.isolation !== 'session' && effectiveAffinity(latest()) === 'none'))
       return undefined
     const use = { server: server.name, owner, client: clientKeyOf(call) }
     const trustsHints = trustsReadOnlyHints(latest(), call)
-    return callerContinuity(processes, use, {
+    return callerBinding(processes, use, {
       appliesTo: (connection) => this.#keepsState(connection, trustsHints),
       mayWrite: () => this.mayWrite(call) || (!trustsHints && this.#isUnmarkedTool(call)),
     })

@@ -11,8 +11,6 @@ export type ClientSession = {
   readonly clientInfo: JsonText
   readonly capabilities: JsonText
   readonly idleMs: number
-  /** Log time, in ms, of the last known request, call or open stream on any node. */
-  readonly usedAt: number
   /** The log level that the client set, or null. */
   readonly level: LogLevel | null
   readonly subscriptions: readonly { readonly server: ServerName; readonly uri: string }[]
@@ -27,6 +25,4 @@ export type ClientSessions = {
   find(id: SessionId): ClientSession | undefined
   /** Like `find`, but on a miss it catches up with the leader once and looks again. */
   seek(id: SessionId): Promise<ClientSession | undefined>
-  /** The current log time in ms. Records use the leader's clock, which may differ from this node's. */
-  logTime(): number
 }

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { silentLog } from '../../../../src/std/log/log.ts'
 import { ClientSessions } from '../../../../src/features/clients/sessions/client-sessions.ts'
+import { sessionPins } from '../../../../src/features/servers/bindings/pins.ts'
 import { Cluster } from '../../../../src/features/cluster-state/cluster.ts'
 import type { Entry } from '../../../../src/cluster/raft/entry.ts'
 import type { ProposalContent, RefusalReason } from '../../../../src/cluster/raft/messages.ts'
@@ -23,6 +24,7 @@ class World {
   isLeader = false
   readonly cluster: Cluster
   readonly sessions: ClientSessions
+  readonly pins: ReturnType<typeof sessionPins>
   readonly ended: SessionId[] = []
   #proposals = 0
   #index = 0
@@ -43,6 +45,7 @@ class World {
     })
     const isLeader = (): boolean => this.isLeader
     this.sessions = new ClientSessions({ cluster: this.cluster, isLeader, sessionsMax, clock, log: silentLog })
+    this.pins = sessionPins(this.sessions, silentLog)
     this.sessions.onEnded((ids) => this.ended.push(...ids))
   }
 
@@ -417,42 +420,41 @@ describe('a pin', () => {
   it('applies locally at once and everywhere once committed, and is proposed once', async () => {
     const world = await new World().with(s1)
     const { sessions } = world
-    expect(sessions.pinOf(s1, files)).toBeUndefined()
-    sessions.pin(s1, files, n1)
-    sessions.pin(s1, files, n1)
-    expect([sessions.pinOf(s1, files), world.submitted.length]).toEqual([n1, 1])
+    expect(world.pins.pinOf(s1, files)).toBeUndefined()
+    world.pins.pin(s1, files, n1)
+    world.pins.pin(s1, files, n1)
+    expect([world.pins.pinOf(s1, files), world.submitted.length]).toEqual([n1, 1])
     await world.commit()
-    sessions.pin(s1, files, n1)
+    world.pins.pin(s1, files, n1)
     expect([sessions.find(s1)?.pins.get(files), world.submitted.length]).toEqual([n1, 0])
-    sessions.pin(s1, files, n2)
-    expect(sessions.pinOf(s1, files)).toBe(n2)
+    world.pins.pin(s1, files, n2)
+    expect(world.pins.pinOf(s1, files)).toBe(n2)
     await world.commit()
-    expect(sessions.pinOf(s1, files)).toBe(n2)
+    expect(world.pins.pinOf(s1, files)).toBe(n2)
   })
 
   it('is not committed after a later pin that superseded it', async () => {
     const world = await new World().with(s1)
-    const { sessions } = world
-    sessions.pin(s1, files, n1)
+    world.pins.pin(s1, files, n1)
     await world.refuse('no-leader')
     await world.pass(50)
-    sessions.pin(s1, files, n2)
+    world.pins.pin(s1, files, n2)
     await world.commit()
     await world.pass(50)
     await world.commit()
-    expect(sessions.pinOf(s1, files)).toBe(n2)
+    expect(world.pins.pinOf(s1, files)).toBe(n2)
   })
 
   it('is dropped if it cannot be committed', async () => {
     const world = await new World().with(s1)
-    world.sessions.pin(s1, files, n1)
+    world.pins.pin(s1, files, n1)
     await world.refuse('disk-full')
-    expect(world.sessions.pinOf(s1, files)).toBeUndefined()
+    expect(world.pins.pinOf(s1, files)).toBeUndefined()
   })
 
   it('counts toward a limit of pending pins that still lets sessions open', async () => {
     const world = await new World().with(s1)
-    for (let n = 0; n < 5000; n += 1) world.sessions.pin(s1, `files-${n}` as ServerName, n1)
+    for (let n = 0; n < 5000; n += 1) world.pins.pin(s1, `files-${n}` as ServerName, n1)
     expect(world.submitted.length).toBe(1024)
     const opened = codeOf(world.sessions.open(opening(s2)))
     await world.commit()

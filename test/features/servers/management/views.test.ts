@@ -14,6 +14,8 @@ const partsOf = (state) => ({
   replicas: () => state.replicasByServer(),
   placementOf: () => undefined,
   routingOf: () => [],
+  absenceOf: () => null,
+  openBreakers: () => [],
 })
 
 describe('the view of a server', () => {

@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { asJsonText } from '../../../../src/std/json-text.ts'
-import { ProcessLedger } from '../../../../src/features/servers/processes/process-ledger.ts'
-import { processesState } from '../../../../src/features/servers/processes/state.ts'
+import { StoredProcessRecords } from '../../../../src/features/servers/bindings/process-records.ts'
+import { processesState } from '../../../../src/features/servers/bindings/state.ts'
 import { Random } from '../../../../src/std/random.ts'
 import { countingClock } from '../../../counting-clock.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
@@ -333,22 +333,13 @@ describe('a per-session process', () => {
     ])
   })
 
-  it.each([
-    ['shows the same', 0],
-    ['is behind', -3_600_000],
-    ['is ahead', 3_600_000],
-  ])("stays without calls while its session is active, when the leader's clock %s", async (_, aheadMs) => {
+  it("stays without calls for as long as its session's record does", async () => {
     const test = await start({ isolation: 'session' })
-    test.leader.aheadMs = aheadMs
-    const usedAt = Date.now() + aheadMs
-    // Ten minutes ahead, to allow for slow process starts.
-    const a = addSession(test, 'a', { idleMs: 150, usedAt: usedAt + 600_000 })
-    const b = addSession(test, 'b', { idleMs: 150 })
-    const [used, unused] = [await who(test, a), await who(test, b)]
-    await waitFor('the unused one to end', () => !isAlive(unused.pid))
-    expect(isAlive(used.pid)).toBe(true)
-    addSession(test, 'a', { idleMs: 150, usedAt })
-    await waitFor('the other to end', () => !isAlive(used.pid))
+    const [a, b] = ['a', 'b'].map((name) => addSession(test, name, { idleMs: 150 }))
+    const [kept, forgotten] = [await who(test, a), await who(test, b)]
+    test.sessions.delete(b)
+    await waitFor('the one without a record to end', () => !isAlive(forgotten.pid))
+    expect(isAlive(kept.pid)).toBe(true)
   })
 
   it('is not started for a notification before the first call, and does not receive it later', async () => {
@@ -415,7 +406,7 @@ it("restores a session's subscription in its principal's process after an update
   const server = { ...stdioServer(name, { SESSIONS_RECORD: record }), isolation: 'principal' as const }
   const test = await startUpstreams([], { exitGraceMs: 200 })
   running.push(test)
-  const processes = new ProcessLedger({
+  const processes = new StoredProcessRecords({
     node: testNode,
     state: memoryState(processesState, { now: Date.now }).handle,
     revocations: { onRevoked: () => () => undefined },

@@ -1,6 +1,6 @@
 import { expect, it, onTestFinished } from 'vitest'
-import { ProcessLedger } from '../../../../src/features/servers/processes/process-ledger.ts'
-import { processesState } from '../../../../src/features/servers/processes/state.ts'
+import { StoredProcessRecords } from '../../../../src/features/servers/bindings/process-records.ts'
+import { processesState } from '../../../../src/features/servers/bindings/state.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
 import { Random } from '../../../../src/std/random.ts'
 import { countingClock } from '../../../counting-clock.ts'
@@ -8,7 +8,7 @@ import { memoryState } from '../../../doubles/memory-state.ts'
 import { recordedLog } from '../../../mcp/upstream/upstreams-under-test.ts'
 import { waitFor } from '../../../wait.ts'
 
-/** Ledgers on one state. Each node can be cut off from the quorum, or kept below the feature level. */
+/** The records of several nodes on one state. Each node can be cut off from the quorum, or kept below the feature level. */
 function cluster(now = Date.now) {
   const { handle } = memoryState(processesState, { now })
   const entries = new Map([['notes', {}]])
@@ -24,12 +24,17 @@ function cluster(now = Date.now) {
     })
     const registry = { entries, onChange: (listener) => listeners.push(listener) }
     const ports = { clock: { ...countingClock(new Set()), now }, random: new Random(1), log: recordedLog() }
-    const ledger = new ProcessLedger({ ...ports, node: name, state, registry, revocations: undefined })
+    const records = new StoredProcessRecords({ ...ports, node: name, state, registry, revocations: undefined })
     const moved = []
-    ledger.onMoved((_, owner) => moved.push(owner))
-    onTestFinished(() => ledger.stop())
-    const call = (client, process) => ledger.follow({ server: 'notes', owner: 'ada', client, process })
-    return { ledger, link, moved, call }
+    records.onMoved((_, owner) => moved.push(owner))
+    onTestFinished(() => records.stop())
+    const call = (client, process, { isRead = true } = {}) => {
+      const use = { server: 'notes', owner: 'ada', client, process }
+      const isOwed = records.follow(use)
+      if (isRead) records.told(use)
+      return isOwed
+    }
+    return { records, link, moved, call }
   }
   const stored = (process) => waitFor('the record', () => handle.tables.records.get('notes/ada')?.process === process)
   const remove = () => {
@@ -46,6 +51,14 @@ it('tells each earlier client once, also after several replacements, and no clie
   expect([call('new', 'p3'), call('editor', 'p3'), call('editor', 'p3')]).toEqual([true, true, false])
 })
 
+it('repeats a notice until it was read, also if the client returns to the process before', () => {
+  const { call } = cluster().node('a')
+  call('api', 'p1')
+  const unread = { isRead: false }
+  expect([call('api', 'p2', unread), call('api', 'p2', unread), call('api', 'p1')]).toEqual([true, true, true])
+  expect(call('api', 'p1')).toBe(false)
+})
+
 it('tells a client on another node, and has the first node end its process', async () => {
   const { node, stored } = cluster()
   const [a, b] = [node('a'), node('b')]
@@ -54,7 +67,7 @@ it('tells a client on another node, and has the first node end its process', asy
   b.moved.length = 0
   expect(b.call('api', 'p2')).toBe(true)
   await stored('p2')
-  expect([a.moved, b.moved]).toEqual([['ada'], []])
+  expect([new Set(a.moved), b.moved]).toEqual([new Set(['ada']), []])
 })
 
 it('tells a client that went back to the old process before the new one could be committed', async () => {
@@ -99,12 +112,12 @@ it('forgets a server that was removed', async () => {
   const { node, stored, remove, handle } = cluster()
   const a = node('a')
   a.call('api', 'p1')
-  a.ledger.shared('notes')
+  a.records.shared('notes')
   await stored('p1')
   await waitFor('the mark', () => handle.tables.servers.get('notes')?.isShared)
   remove()
   await stored(undefined)
-  expect([a.ledger.isShared('notes'), a.call('api', 'p2')]).toEqual([false, false])
+  expect([a.records.isShared('notes'), a.call('api', 'p2')]).toEqual([false, false])
 })
 
 it('tells only the runs that used the replaced process, and lets no number of runs displace a client', () => {

@@ -10,13 +10,13 @@ import type { ServerName, SessionId } from '../../../model/ids.ts'
  * leader pins the session to another node, which subscribes again. A broken link alone does not move a pin. A call of
  * the session may move it sooner.
  */
-export class SubscriptionPins {
-  readonly #options: SubscriptionPinsOptions
+export class SubscriptionFailover {
+  readonly #options: FailoverOptions
   #timer: Timer | null = null
   /** Pins whose node was unusable at the last check. Bounded by the sessions that have subscriptions. */
   #suspect: ReadonlySet<string> = new Set()
 
-  constructor(options: SubscriptionPinsOptions) {
+  constructor(options: FailoverOptions) {
     this.#options = options
   }
 
@@ -54,7 +54,7 @@ export class SubscriptionPins {
   }
 }
 
-export type SubscriptionPinsOptions = {
+export type FailoverOptions = {
   readonly state: Pick<StateReader, 'clientSessions'>
   readonly view: View
   readonly sessions: Pick<CallSessions, 'pinOf' | 'pin'>

@@ -1,13 +1,13 @@
 import { expect, it } from 'vitest'
-import { PrincipalPins } from '../../../../src/features/servers/routing/principal-pins.ts'
-import { affinityState, principalPinTtlMs } from '../../../../src/features/servers/routing/state.ts'
+import { principalPins } from '../../../../src/features/servers/bindings/pins.ts'
+import { affinityState, principalPinTtlMs } from '../../../../src/features/servers/bindings/state.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
 
 function twoNodes() {
   const clock = { time: 0, now: () => clock.time }
   const state = memoryState(affinityState, clock)
-  const [a, b] = [0, 1].map(() => new PrincipalPins({ state: state.handle, clock, log: silentLog }))
+  const [a, b] = [0, 1].map(() => principalPins(state.handle, { clock, log: silentLog }))
   return { clock, state, a, b }
 }
 const committed = () => new Promise((resolve) => setImmediate(resolve))

@@ -1,8 +1,6 @@
 /**
- * Remembers which process each caller last used, so that its clients are told when that process is gone, even if its node is too.
- *
- * No call waits for the cluster. A change takes effect on this node at once and is replicated in the background, so it survives
- * the node only if it was committed. Until then, and below feature level 4, the node's own copy stands in for the record.
+ * The process of a caller's binding, and the clients that have not been told of it. The record survives its node only if it was
+ * committed. Until then, and below feature level 4, the node's own copy stands in for it.
  *
  * A node that was frozen or cut off may serve a client from a process that another node has replaced meanwhile. When it learns of
  * that, it marks the client as behind, so that the client's next call gets the notice. A session with a process of its own has
@@ -18,7 +16,7 @@ import type { Log } from '../../../std/log/log.ts'
 import type { Random } from '../../../std/random.ts'
 import { processRecordsMax, processRecordTtlMs, type processesState, type ProcessRecord } from './state.ts'
 
-export type LedgerOptions = {
+export type RecordsOptions = {
   readonly node: NodeId
   readonly state: ModuleHandle<typeof processesState>
   readonly revocations: Revocations
@@ -30,8 +28,8 @@ export type LedgerOptions = {
 
 type Local = { readonly server: string; readonly owner: string; readonly record: ProcessRecord; from: string | null }
 
-export class ProcessLedger implements ProcessRecords {
-  readonly #options: LedgerOptions
+export class StoredProcessRecords implements ProcessRecords {
+  readonly #options: RecordsOptions
   /** Records that the cluster lacks, oldest first. */
   readonly #local = new Map<string, Local>()
   /** When each client last used its caller's process on this node. */
@@ -39,20 +37,22 @@ export class ProcessLedger implements ProcessRecords {
   /** When each session last used a process of its own on this node. */
   readonly #sessionUses = new Map<string, number>()
   /** By record, the clients that have used a replaced process. */
-  readonly #misled = new Map<string, readonly string[]>()
+  readonly #servedLate = new Map<string, readonly string[]>()
+  /** What to do when a client has read its notice. */
+  readonly #receipts = new Map<string, () => void>()
   readonly #unsent = new Set<string>()
   readonly #shared = new Set<string>()
   readonly #listeners = new Set<Parameters<ProcessRecords['onMoved']>[0]>()
   readonly #replication: ReconcileLoop
 
-  constructor(options: LedgerOptions) {
+  constructor(options: RecordsOptions) {
     const { state, registry } = options
     this.#options = options
     this.#replication = new ReconcileLoop(() => this.#replicate(), options)
     registry.onChange(() => this.#forgetRemoved())
     state.watch(({ keys }) => {
       for (const key of keys.records) this.#announce(key)
-      if (this.#unsent.size + this.#shared.size + this.#misled.size > 0) this.#replication.trigger()
+      if (this.#unsent.size + this.#shared.size + this.#servedLate.size > 0) this.#replication.trigger()
     })
   }
 
@@ -68,21 +68,40 @@ export class ProcessLedger implements ProcessRecords {
   }
 
   follow(use: ProcessUse): boolean {
-    const { state, clock, node } = this.#options
-    const { server, owner, client, process } = use
-    const key = `${server}/${owner}`
-    const [local, stored] = [this.#local.get(key), state.tables.records.get(key)]
-    const record = local?.record ?? stored
-    this.#noteUse(key, client)
-    const isFresh = local !== undefined || (stored?.until ?? 0) - clock.now() > processRecordTtlMs - renewAfterMs
-    if (isFresh && record?.process === process && record.current.includes(client)) return false
-    const wasBroken = this.isBroken(use)
-    const from = local === undefined ? (stored?.process ?? null) : local.from
-    this.#local.set(key, { server, owner, record: withClient(record, { node, process, client }, clock.now()), from })
-    dropOldest(this.#local, processRecordsMax)
-    this.#unsent.add(key)
-    this.#replication.runNow()
-    return wasBroken
+    const { state, clock } = this.#options
+    const key = `${use.server}/${use.owner}`
+    const record = this.#recordOf(key)
+    this.#noteUse(key, use.client)
+    const isOwed = this.isBroken(use)
+    const until = state.tables.records.get(key)?.until ?? 0
+    const isFresh = this.#local.has(key) || until - clock.now() > processRecordTtlMs - renewAfterMs
+    const isListed = record?.process === use.process && (isOwed || record.current.includes(use.client))
+    if (!isFresh || !isListed) this.#put(use, isOwed ? 'behind' : 'current')
+    return isOwed
+  }
+
+  told(use: ProcessUse): void {
+    const record = this.#recordOf(`${use.server}/${use.owner}`)
+    if (record?.process === use.process && record.behind.includes(use.client)) this.#put(use, 'current')
+  }
+
+  onReceipt(key: string, listener: () => void): void {
+    dropOldest(this.#receipts.set(key, listener), receiptsMax)
+  }
+
+  takeReceipt(key: string): void {
+    this.#receipts.get(key)?.()
+    this.#receipts.delete(key)
+  }
+
+  nodeOf(server: string, owner: string): string | undefined {
+    return this.#recordOf(`${server}/${owner}`)?.node
+  }
+
+  /** How many callers have written to a process of the server on that node. */
+  countOn(server: string, node: string): number {
+    const records = this.#options.state.tables.records.entries({ prefix: `${server}/` })
+    return records.filter(([, record]) => record.node === node).length
   }
 
   usedBySession(server: string, session: string): void {
@@ -90,7 +109,7 @@ export class ProcessLedger implements ProcessRecords {
   }
 
   /** Whether this node has served the session after it had moved to another. Call it once for each pin. */
-  hasMisled(pin: { server: string; session: string; node: string; movedAt?: number }): boolean {
+  hasServedSince(pin: { server: string; session: string; node: string; movedAt?: number }): boolean {
     const key = `${pin.server}/${pin.session}`
     const usedAt = this.#sessionUses.get(key) ?? -Infinity
     return pin.node !== this.#options.node && this.#sessionUses.delete(key) && usedAt > (pin.movedAt ?? Infinity)
@@ -133,6 +152,18 @@ export class ProcessLedger implements ProcessRecords {
     return this.#local.get(key)?.record ?? this.#options.state.tables.records.get(key)
   }
 
+  #put({ server, owner, client, process }: ProcessUse, list: 'current' | 'behind'): void {
+    const { state, clock, node } = this.#options
+    const key = `${server}/${owner}`
+    const [local, stored] = [this.#local.get(key), state.tables.records.get(key)]
+    const from = local === undefined ? (stored?.process ?? null) : local.from
+    const record = withProcess(local?.record ?? stored, { node, process, client }, clock.now())
+    this.#local.set(key, { server, owner, record: { ...record, [list]: [...record[list], client] }, from })
+    dropOldest(this.#local, processRecordsMax)
+    this.#unsent.add(key)
+    this.#replication.runNow()
+  }
+
   #noteUse(key: string, client: string): void {
     let uses = this.#uses.get(key)
     if (uses === undefined) dropOldest(this.#uses.set(key, (uses = new Map())), processRecordsMax)
@@ -146,8 +177,8 @@ export class ProcessLedger implements ProcessRecords {
     this.#uses.delete(key)
     if (record === undefined) return
     const replacedAt = replacementTimeOf(this.#options.state.tables.records.get(key))
-    const misled = uses.flatMap(([client, usedAt]) => (usedAt > replacedAt ? [client] : []))
-    if (misled.length > 0) this.#misled.set(key, misled)
+    const late = uses.flatMap(([client, usedAt]) => (usedAt > replacedAt ? [client] : []))
+    if (late.length > 0) this.#servedLate.set(key, late)
     const at = key.indexOf('/')
     for (const listener of this.#listeners) listener(key.slice(0, at), key.slice(at + 1))
   }
@@ -172,9 +203,9 @@ export class ProcessLedger implements ProcessRecords {
       ...this.#removed().map((server) => state.propose('forget', server)),
       ...[...this.#shared].map((server) => state.propose('share', server).then(() => this.#shared.delete(server))),
       ...[...this.#unsent].slice(0, batchMax).map((key) => this.#send(key)),
-      ...[...this.#misled].slice(0, batchMax).map(([key, clients]) => this.#markBehind(key, clients)),
+      ...[...this.#servedLate].slice(0, batchMax).map(([key, clients]) => this.#markBehind(key, clients)),
     ])
-    if (this.#unsent.size + this.#misled.size > 0) this.#replication.trigger()
+    if (this.#unsent.size + this.#servedLate.size > 0) this.#replication.trigger()
   }
 
   async #markBehind(key: string, clients: readonly string[]): Promise<void> {
@@ -188,7 +219,7 @@ export class ProcessLedger implements ProcessRecords {
       const at = key.indexOf('/')
       await state.propose('put', { server: key.slice(0, at), owner: key.slice(at + 1), record, from: process })
     }
-    this.#misled.delete(key)
+    this.#servedLate.delete(key)
   }
 
   async #send(key: string): Promise<void> {
@@ -216,8 +247,8 @@ function replacementTimeOf(stored: (ProcessRecord & { readonly until: number }) 
   return committedAt - since > lateCommitMs ? since : committedAt
 }
 
-/** If the process is new, everybody else who used the previous one is behind. */
-function withClient(
+/** The record without this client. If the process is new, everybody else who used the previous one is behind. */
+function withProcess(
   before: ProcessRecord | undefined,
   { node, process, client }: { readonly node: string; readonly process: string; readonly client: string },
   now: number,
@@ -234,13 +265,15 @@ function withClient(
     node,
     process,
     ...(since !== undefined && { since }),
-    current: [...others(isSame ? current : []), client],
+    current: others(isSame ? current : []),
     behind: others(isSame ? behind : [...behind, ...current]),
   }
 }
 
 /** Beyond it, the oldest client or run of a caller is forgotten. A client is then told only if it is the first to find the new process. */
 const clientsMax = 64
+/** Beyond it, the oldest notice is given again. */
+const receiptsMax = 10_000
 const renewAfterMs = 86_400_000
 const lateCommitMs = 1000
 const batchMax = 64

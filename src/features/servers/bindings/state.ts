@@ -1,4 +1,4 @@
-/** Which process holds each caller's state at a server, and which servers several principals share by default. */
+/** The tables of bindings: the node that serves each principal, and the process that holds each caller's state. Sessions' pins are in their records. */
 import { defineModule, table } from '../../../state/machine/module.ts'
 
 export type ProcessRecord = {
@@ -52,4 +52,26 @@ export const processesState = defineModule({
       return null
     },
   },
+})
+
+export const principalPinsMax = 100_000
+export const principalPinTtlMs = 30 * 86_400_000
+
+/** `from` is the pin that the proposer knew. If another node has moved it meanwhile, that move stands. */
+type Move = { readonly key: string; readonly node: string; readonly from: string | null }
+
+export const affinityState = defineModule({
+  name: 'affinity',
+  level: 3,
+  tables: { pins: table<{ node: string; until: number }>({ expiresAt: ({ until }) => until }) },
+  commands: {
+    pin({ tables: { pins }, time }, { key, node, from }: Move): boolean {
+      const current = pins.get(key)?.node
+      if (current === undefined ? pins.size >= principalPinsMax : current !== from && current !== node) return false
+      pins.set(key, { node, until: time + principalPinTtlMs })
+      return true
+    },
+  },
+  // The nodes of the restored cluster may be others.
+  onRestore: ({ tables }) => tables.pins.clear(),
 })

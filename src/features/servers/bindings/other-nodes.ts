@@ -1,0 +1,88 @@
+/**
+ * Gives the mover of a replica that is leaving, in a drain or a move, its access to the other nodes.
+ *
+ * A user's calls follow the user's pin, also to a replica that is leaving. So another node is asked to start the user's process, and
+ * the pin moves only when that process is ready. A user whom no node takes stays until the replica ends, and is then routed anew.
+ */
+import pLimit from 'p-limit'
+import type { View } from '../../../mcp/routing/view.ts'
+import type { ActiveUser } from '../../../mcp/upstream/server/connections.ts'
+import { callerKeys } from '../../../model/caller.ts'
+import { levelOf } from '../../../model/feature-level.ts'
+import type { NodeId, ServerName } from '../../../model/ids.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { effectiveAffinity } from '../../../model/routing-policy.ts'
+import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
+import type { LocalReplicas } from '../../../replica/local-replicas.ts'
+import type { OtherNodes } from '../../../replica/mover.ts'
+import type { Log } from '../../../std/log/log.ts'
+import type { Signal } from '../../../std/signal.ts'
+import { awaitsTurn } from '../registry/during-update.ts'
+import type { Registry } from '../registry/registry.ts'
+import type { PinTable } from './pins.ts'
+
+export type OtherNodesOptions = {
+  readonly view: View
+  readonly pins: PinTable<string>
+  readonly registry: Pick<Registry, 'entries' | 'state'>
+  readonly replicas: Pick<LocalReplicas, 'definition' | 'startFor'>
+  readonly rpc: Rpc
+  readonly log: Log
+}
+
+export function reachOtherNodes({ view, pins, registry, replicas, rpc, log }: OtherNodesOptions): OtherNodes {
+  const limit = pLimit(startsMax)
+  rpc.handle(startProcess, async ({ server, user }) => {
+    const failure = await replicas.startFor(server, user)
+    if (failure !== null) throw failure
+    return null
+  })
+
+  async function start(node: NodeId, server: ServerName, user: ActiveUser, cancelled: Signal): Promise<boolean> {
+    if (cancelled.aborted) return false
+    const timeoutMs = (replicas.definition(server)?.startTimeoutMs ?? 0) + answerMs
+    try {
+      await rpc.request(node, startProcess, { server, user }, { timeoutMs, signal: cancelled })
+      return true
+    } catch (error) {
+      log[error instanceof OperatingError ? 'debug' : 'error']('user-not-taken', { server, node, error })
+      return false
+    }
+  }
+
+  return {
+    targetsOf(server) {
+      const isLeaving = (node: NodeId): boolean => view.avoids(server, node, undefined)
+      const isAble = registry.state.featureLevel >= levelOf.userProcesses && view.conditionOf(view.self) !== 'closed'
+      if (!isAble || !isLeaving(view.self)) return null
+      const entry = registry.entries.get(server)
+      const ready = view
+        .replicasOf(server)
+        .flatMap((each) => (view.accepts(each) && !isLeaving(each.node) ? each.node : []))
+      // A user who moved to a node that an update has not reached would step back a version, or lose a process twice.
+      const isDue = (node: NodeId): boolean => awaitsTurn(entry, node)
+      const expectsMore = ((entry?.rollout?.targets ?? []) as NodeId[]).some(
+        (node) => isDue(node) && view.conditionOf(node) === 'serving' && node !== view.self,
+      )
+      return { others: expectsMore ? ready.filter((node) => !isDue(node)) : ready, expectsMore }
+    },
+    routeOf(server, { key, context, owner }) {
+      const definition = replicas.definition(server)
+      const followsPrincipal = definition !== undefined && effectiveAffinity(definition) === 'principal'
+      // A session keeps its replica for as long as it lasts, but a drain does not wait for ever.
+      const isMovable =
+        owner?.kind === 'session' ? view.isDraining(view.self) : followsPrincipal || owner?.kind === 'caller'
+      if (!isMovable) return null
+      if (owner?.kind === 'session' && !followsPrincipal) return key
+      const principal = callerKeys.affinity(context) ?? ''
+      return (pins.pinOf(principal, server) ?? view.self) === view.self ? principal : null
+    },
+    start: (...request) => limit(() => start(...request)),
+    pin: async (node, server, route) => pins.move(route, server, node),
+  }
+}
+
+/** For all servers of this node together. */
+const startsMax = 4
+const answerMs = 5000
+const startProcess: RpcMethod<{ server: ServerName; user: ActiveUser }, null> = { name: 'servers.start-process' }

@@ -1,0 +1,117 @@
+/**
+ * Decides every move of an owner from one process to the next. An update, a rollback, a reload, a drain and a new member only change
+ * which places are proven, so changes that overlap need no code of their own. `replica/mover.ts` performs the moves.
+ *
+ * An owner's calls stay on the old process until the next one is ready, and are switched between two calls. Another node is
+ * preferred while this one is leaving, so that an owner whom an update and a drain both concern moves once.
+ */
+import type { NodeId } from '../model/ids.ts'
+
+/** `version` numbers the instances of the replica on this node. It is null for another node, which chooses its own. */
+export type Place = { readonly node: NodeId; readonly version: number | null }
+
+export type Binding = {
+  readonly owner: string
+  readonly at: Place
+  readonly next: NextProcess | null
+  /** `recent`: it has called within ten minutes, or has a subscription. */
+  readonly activity: 'busy' | 'recent' | 'none'
+  /** A session may end by itself and then loses nothing, so it is never switched to another node. */
+  readonly isSession: boolean
+  /** It keeps the process of a replaced version until then. */
+  readonly keptUntil: number
+  /** The key by which routing could follow it to another node, or null. Bindings with one key move together. */
+  readonly route: string | null
+  readonly refusedBy: readonly NodeId[]
+}
+
+export type NextProcess = {
+  readonly place: Place
+  /** `switched`: routing now leads to that other node. */
+  readonly state: 'starting' | 'no-room' | 'failed' | 'ready' | 'switched'
+  /** When the old process is left even if it is busy. */
+  readonly dueAt: number
+}
+
+/** The places that may take owners. */
+export type Proven = {
+  /** The current version on this node. */
+  readonly here: Place
+  /** Empty unless this node's replica is leaving. */
+  readonly others: readonly NodeId[]
+  /** An update is about to prove a further node. */
+  readonly expectsMore: boolean
+  /** The node that routing would choose for the key. */
+  readonly prefer: (route: string, nodes: readonly NodeId[]) => NodeId | undefined
+}
+
+export type Move = { readonly owner: string } & (
+  | { readonly kind: 'start'; readonly to: Place; readonly mayWaitForRoom: boolean }
+  /** `switch` leads the owner's calls to the next process, `cancel` gives that process up, and `end` ends the old one. */
+  | { readonly kind: 'switch' | 'cancel' | 'end' }
+)
+
+export function nextMoves(bindings: readonly Binding[], proven: Proven, nowMs: number): Move[] {
+  const companions = new Map<string, Binding[]>()
+  for (const binding of bindings)
+    if (canLeave(binding)) companions.set(binding.route, [...(companions.get(binding.route) ?? []), binding])
+  // Owners who have found no room follow one by one, in the room that the others' old processes leave.
+  let isRoomChanging = bindings.some(({ next }) => isAt(next, proven.here) && next.state !== 'no-room')
+
+  const moveOf = (binding: Binding): Move | null => {
+    const { owner, at, next, activity, isSession, keptUntil, route } = binding
+    const group = canLeave(binding) ? (companions.get(binding.route) ?? []) : []
+    const isOutdated = !isSamePlace(at, proven.here) && nowMs >= keptUntil
+    const to = isOutdated && isSession ? proven.here : targetOf(group, proven, isOutdated)
+    if (isOutdated && activity === 'none') return { kind: 'end', owner }
+    if (next?.state === 'switched' && !(isOutdated && isSession) && (route === null || (to && isAt(next, to))))
+      return isOutdated && nowMs >= next.dueAt ? { kind: 'end', owner } : null
+    if (to === null) return next === null || isAt(next, at) ? null : { kind: 'cancel', owner }
+    if (!isAt(next, to)) return { kind: 'start', owner, to, mayWaitForRoom: true }
+    if (next.state === 'starting') return null
+    if (to !== proven.here)
+      return group.every(({ next: its }) => isAt(its, to) && its.state !== 'starting')
+        ? { kind: 'switch', owner }
+        : null
+    if (next.state !== 'no-room') return activity !== 'busy' || nowMs >= next.dueAt ? { kind: 'switch', owner } : null
+    if (isRoomChanging) return null
+    isRoomChanging = true
+    return { kind: 'start', owner, to, mayWaitForRoom: false }
+  }
+  return bindings.flatMap((binding) => moveOf(binding) ?? [])
+}
+
+/** Whether the replica must stay because an owner is on its way to another node, or waits for one. */
+export function isHandingOver(bindings: readonly Binding[], { expectsMore }: Proven): boolean {
+  return bindings.some((binding) => {
+    const { next } = binding
+    if (next?.place.version !== null) return expectsMore && canLeave(binding)
+    return next.state !== 'switched' || next.dueAt === Infinity
+  })
+}
+
+/** Null if the owner stays where it is for now. */
+function targetOf(group: readonly Binding[], proven: Proven, isOutdated: boolean): Place | null {
+  const route = group[0]?.route ?? null
+  if (route !== null) {
+    const willing = proven.others.filter((node) => !group.some(({ refusedBy }) => refusedBy.includes(node)))
+    // An update proves one node after another, which is no reason to give up a start on an earlier one.
+    const chosen = group.find(({ next, isSession }) => !isSession && next && willing.includes(next.place.node))
+    const node = chosen?.next?.place.node ?? proven.prefer(route, willing)
+    if (node !== undefined) return { node, version: null }
+    if (proven.expectsMore) return null
+  }
+  return isOutdated ? proven.here : null
+}
+
+function canLeave(binding: Binding): binding is Binding & { readonly route: string } {
+  return binding.route !== null && binding.activity !== 'none'
+}
+
+function isAt(next: NextProcess | null, place: Place): next is NextProcess {
+  return next !== null && isSamePlace(next.place, place)
+}
+
+function isSamePlace(a: Place, b: Place): boolean {
+  return a.node === b.node && a.version === b.version
+}

@@ -1,0 +1,321 @@
+/**
+ * The driver of `process/moves.ts` for one replica. It describes the owners who are not where they belong, asks for the next moves
+ * after every change, and performs them. It decides nothing itself.
+ */
+import type { Call } from '../mcp/calls/call.ts'
+import { preferredNode } from '../mcp/routing/choose.ts'
+import type { ActiveUser, Users } from '../mcp/upstream/server/connections.ts'
+import type { NodeId, ServerName, SessionId } from '../model/ids.ts'
+import { isHandingOver, nextMoves } from '../process/moves.ts'
+import type { Binding, Move, NextProcess, Place, Proven } from '../process/moves.ts'
+import type { Clock, Timer } from '../std/clock.ts'
+import type { Log } from '../std/log/log.ts'
+import { LightSignal, type Signal } from '../std/signal.ts'
+import type { Instance } from './model.ts'
+
+/** How a replica that is leaving its node reaches the others. */
+export type OtherNodes = {
+  /** Null unless the replica is leaving. */
+  targetsOf(server: ServerName): Pick<Proven, 'others' | 'expectsMore'> | null
+  /** The key by which routing could follow the user to another node, or null. */
+  routeOf(server: ServerName, user: ActiveUser): string | null
+  /** Resolves with whether the user's process is ready there. Never rejects. */
+  start(node: NodeId, server: ServerName, user: ActiveUser, cancelled: Signal): Promise<boolean>
+  /** Resolves once the pin is committed or given up. */
+  pin(node: NodeId, server: ServerName, route: string): Promise<unknown>
+}
+
+export type MoverOptions = {
+  readonly node: NodeId
+  readonly server: ServerName
+  readonly replica: { readonly current: Instance | null; readonly draining: readonly Instance[] }
+  readonly usersOf: (instance: Instance) => Users | undefined
+  readonly isSharedInUse: () => boolean
+  readonly isPinnedHere: (session: SessionId) => boolean
+  /** These sessions have left the instance with their user. */
+  readonly onSwitched: (from: Instance, sessions: readonly SessionId[]) => void
+  readonly otherNodes: () => OtherNodes | undefined
+  /** `handOver` would now return false. */
+  readonly onHandedOver: () => void
+  readonly clock: Clock
+  readonly log: Log
+}
+
+type Tracked = {
+  instance: Instance
+  user: ActiveUser | undefined
+  route: string | null
+  next: (NextProcess & { readonly cancelled: LightSignal }) | null
+  readonly refusedBy: NodeId[]
+}
+
+/** `failures` counts each node's refusals in a row. */
+type Departure = { readonly endsAt: number; readonly failures: Map<NodeId, number>; moved: number; isUnderWay: boolean }
+
+export class Mover {
+  readonly #options: MoverOptions
+  readonly #owners = new Map<string, Tracked>()
+  #departure: Departure | null = null
+  #timer: { readonly at: number; readonly timer: Timer } | null = null
+  #isReconciling = false
+
+  constructor(options: MoverOptions) {
+    this.#options = options
+  }
+
+  /** How many active users are still on a replaced instance. */
+  get waiting(): number {
+    return [...this.#owners.values()].filter(({ instance, user }) => user && instance !== this.#options.replica.current)
+      .length
+  }
+
+  /** The replaced instance that still takes the calls of this call's owner. */
+  holderOf(call: Call): Instance | undefined {
+    return this.#owners.get(this.#ownerOf(call) ?? '')?.instance
+  }
+
+  /** Whether the instance still takes the calls of an owner other than a session whose time is not up. */
+  hasUsers(instance: Instance): boolean {
+    if (instance === this.#options.replica.current) return false
+    return [...this.#owners].some(([owner, each]) => each.instance === instance && !this.#isKept(owner, instance))
+  }
+
+  /** The instance has been replaced, and takes its owners' calls until they are switched. */
+  replaced(instance: Instance): void {
+    const users = this.#options.usersOf(instance)
+    for (const owner of users?.keys() ?? []) {
+      // An owner who is still on another instance has at most a process here that was started in advance.
+      if (this.#track(owner, instance).instance !== instance)
+        this.#options.onSwitched(instance, users?.end(owner) ?? [])
+    }
+  }
+
+  /** The owner's call needs the current instance, so it cannot wait for the move. */
+  switchNow(call: Call): void {
+    const owner = this.#ownerOf(call)
+    if (owner !== undefined) this.#end(owner)
+  }
+
+  /** Begins or continues to move users to other nodes, if the replica is leaving. Returns whether any still waits for that. */
+  handOver(): boolean {
+    const { server, otherNodes, clock } = this.#options
+    if (otherNodes()?.targetsOf(server))
+      this.#departure ??= {
+        endsAt: clock.monotonic() + departureMsMax,
+        failures: new Map(),
+        moved: 0,
+        isUnderWay: false,
+      }
+    this.reconcile()
+    return this.#departure?.isUnderWay === true
+  }
+
+  reconcile(): void {
+    if (this.#isReconciling || (this.#owners.size === 0 && this.#departure === null)) return
+    this.#isReconciling = true
+    try {
+      this.#reconcile()
+    } finally {
+      this.#isReconciling = false
+    }
+  }
+
+  #reconcile(): void {
+    const { replica, clock } = this.#options
+    const wasUnderWay = this.#departure?.isUnderWay === true
+    const proven = replica.current && this.#proven(replica.current)
+    this.#observe()
+    if (proven) for (const move of nextMoves(this.#bindings(), proven, clock.monotonic())) this.#perform(move)
+    const bindings = this.#bindings()
+    if (this.#departure !== null) this.#departure.isUnderWay = proven !== null && isHandingOver(bindings, proven)
+    if (wasUnderWay && this.#departure?.isUnderWay !== true) this.#handedOver(bindings)
+    if (this.#owners.size === 0) this.#departure = null
+    this.#timer?.timer.cancel()
+    this.#timer = null
+    const awaitsGap = bindings.some(({ next }) => next?.state === 'ready' || next?.state === 'failed')
+    if (bindings.length > 0) this.#reconcileWithin(awaitsGap ? soonMs : pollMs)
+  }
+
+  #proven(current: Instance): Proven {
+    const { server, otherNodes, clock } = this.#options
+    const targets = this.#departure && otherNodes()?.targetsOf(server)
+    if (!targets) this.#departure = null
+    const { endsAt = 0, failures } = this.#departure ?? {}
+    const { others = [], expectsMore = false } = targets && clock.monotonic() < endsAt ? targets : {}
+    const willing = others.filter((node) => (failures?.get(node) ?? 0) < failuresMax)
+    return { here: this.#placeOf(current), others: willing, expectsMore, prefer }
+  }
+
+  /** Brings the tracked owners up to date: all those of replaced instances, and while the replica leaves the active ones of the current. */
+  #observe(): void {
+    const { server, replica, usersOf, otherNodes } = this.#options
+    const { current, draining } = replica
+    const isLeaving = this.#departure !== null
+    const nodes = isLeaving ? otherNodes() : undefined
+    const known = new Map<Instance, { keys: Set<string>; active: Map<string, ActiveUser> }>()
+    for (const instance of current === null ? [] : [current, ...draining]) {
+      const users = usersOf(instance)
+      const active = new Map(users?.active().map((user) => [user.key, user]))
+      known.set(instance, { keys: new Set(users?.keys()), active })
+      if (isLeaving && instance === current) for (const owner of active.keys()) this.#track(owner, instance)
+    }
+    for (const [owner, tracked] of this.#owners) {
+      const { instance, next } = tracked
+      const user = (tracked.user = known.get(instance)?.active.get(owner))
+      tracked.route = (user && nodes?.routeOf(server, user)) ?? null
+      const isSettled = instance === current && !(isLeaving && user)
+      const isRestarting = instance === current && next?.place.version === instance.version
+      if (!isRestarting && (isSettled || known.get(instance)?.keys.has(owner) !== true)) this.#forget(owner)
+    }
+  }
+
+  #bindings(): Binding[] {
+    return Array.from(this.#owners, ([owner, { instance, user, route, next, refusedBy }]): Binding => ({
+      owner,
+      at: this.#placeOf(instance),
+      next,
+      activity: user === undefined ? 'none' : user.isBusy ? 'busy' : 'recent',
+      isSession: user?.owner?.kind === 'session',
+      keptUntil: this.#keptUntil(owner, instance),
+      route,
+      refusedBy,
+    }))
+  }
+
+  #perform(move: Move): void {
+    const tracked = this.#owners.get(move.owner)
+    if (tracked === undefined) return
+    const { user, next, route } = tracked
+    if (move.kind === 'end') return this.#end(move.owner)
+    if (move.kind === 'cancel') return void this.#setNext(tracked, null)
+    if (user === undefined) return
+    if (move.kind === 'start') return void this.#start(tracked, user, move)
+    if (next?.place.version === null && route !== null) return void this.#switchAway(tracked, next.place, route)
+    this.#end(move.owner)
+    const { current } = this.#options.replica
+    if (next?.state !== 'failed' || current === null) return
+    // The old process may have held the room or a lock that the new one needs.
+    this.#options.log.info('process-not-started-in-advance')
+    void this.#start(this.#track(move.owner, current), user, { to: next.place, mayWaitForRoom: false })
+  }
+
+  async #start(tracked: Tracked, user: ActiveUser, move: { to: Place; mayWaitForRoom: boolean }): Promise<void> {
+    const { server, replica, usersOf, otherNodes, isSharedInUse, clock } = this.#options
+    const { to: place, mayWaitForRoom } = move
+    const cancelled = this.#setNext(tracked, { place, state: 'starting', dueAt: Infinity })
+    let state: NextProcess['state'] | null = 'ready'
+    if (place.version === null) {
+      const failures = this.#departure?.failures
+      const sent = { ...user, isBesideShared: isSharedInUse() }
+      const isReady = await otherNodes()?.start(place.node, server, sent, cancelled)
+      if (cancelled.aborted) return
+      failures?.set(place.node, isReady ? 0 : (failures.get(place.node) ?? 0) + 1)
+      if (!isReady) tracked.refusedBy.push(place.node)
+      if (!isReady) state = null
+    } else {
+      const problem = replica.current && (await usersOf(replica.current)?.start(user, cancelled))
+      if (cancelled.aborted) return
+      if (problem) state = problem.code === 'overloaded' && mayWaitForRoom ? 'no-room' : 'failed'
+      if (tracked.instance.version === place.version) state = null
+    }
+    // An owner whose calls always overlap is switched in the end, and those in flight finish on the old process.
+    const dueAt = clock.monotonic() + tracked.instance.spec.server.timeoutMaxMs
+    this.#setNext(tracked, state && { place, state, dueAt })
+    this.#reconcileWithin(soonMs)
+  }
+
+  async #switchAway(tracked: Tracked, place: Place, route: string): Promise<void> {
+    const { server, otherNodes, clock } = this.#options
+    const cancelled = this.#setNext(tracked, { place, state: 'switched', dueAt: Infinity })
+    if (this.#departure !== null) this.#departure.moved += 1
+    // No pin leads a session that follows no principal. Routing takes it there once its replica has ended.
+    if (route !== tracked.user?.key) await otherNodes()?.pin(place.node, server, route)
+    if (cancelled.aborted) return
+    this.#setNext(tracked, { place, state: 'switched', dueAt: clock.monotonic() + pinSpreadMs })
+    this.#reconcileWithin(soonMs)
+  }
+
+  #end(owner: string): void {
+    const instance = this.#owners.get(owner)?.instance
+    this.#forget(owner)
+    if (instance !== undefined) this.#options.onSwitched(instance, this.#options.usersOf(instance)?.end(owner) ?? [])
+  }
+
+  #handedOver(bindings: readonly Binding[]): void {
+    const left = bindings.filter(({ route, next }) => route !== null && next?.state !== 'switched').length
+    this.#options.log.info('users-handed-over', { moved: this.#departure?.moved ?? 0, left })
+    if (this.#departure !== null) this.#departure.moved = 0
+    // The listener may command the replica, whose own change may have caused this pass.
+    queueMicrotask(this.#options.onHandedOver)
+  }
+
+  #track(owner: string, instance: Instance): Tracked {
+    const tracked = this.#owners.get(owner) ?? { instance, user: undefined, route: null, next: null, refusedBy: [] }
+    this.#owners.set(owner, tracked)
+    return tracked
+  }
+
+  #forget(owner: string): void {
+    this.#owners.get(owner)?.next?.cancelled.abort()
+    this.#owners.delete(owner)
+  }
+
+  /** Returns a signal that aborts when the next process changes again. */
+  #setNext(tracked: Tracked, next: NextProcess | null): Signal {
+    const cancelled = new LightSignal()
+    tracked.next?.cancelled.abort()
+    tracked.next = next && { ...next, cancelled }
+    return cancelled
+  }
+
+  /** The tracked owner of the call, if a replaced instance takes its calls. */
+  #ownerOf(call: Call): string | undefined {
+    const { replica, usersOf } = this.#options
+    for (const instance of this.#owners.size === 0 ? [] : replica.draining) {
+      const owner = usersOf(instance)?.keyOf(call) ?? ''
+      if (this.#owners.get(owner)?.instance === instance && !this.#isKept(owner, instance)) return owner
+    }
+    return undefined
+  }
+
+  #keptUntil(owner: string, { retirement }: Instance): number {
+    return retirement !== null && this.#options.isPinnedHere(owner as SessionId) ? retirement.endsAt : -Infinity
+  }
+
+  #isKept(owner: string, instance: Instance): boolean {
+    return this.#options.clock.monotonic() < this.#keptUntil(owner, instance)
+  }
+
+  #placeOf({ version }: Instance): Place {
+    return { node: this.#options.node, version }
+  }
+
+  #reconcileWithin(delayMs: number): void {
+    const { clock } = this.#options
+    const at = clock.monotonic() + delayMs
+    if (at >= (this.#timer?.at ?? Infinity)) return
+    this.#timer?.timer.cancel()
+    const timer = clock.after(delayMs, () => {
+      this.#timer = null
+      this.reconcile()
+    })
+    this.#timer = { at, timer }
+  }
+}
+
+function prefer(key: string, nodes: readonly NodeId[]): NodeId | undefined {
+  return preferredNode(
+    nodes.map((node) => ({ node })),
+    { key, pin: undefined },
+    () => 0,
+  )?.node
+}
+
+/** A pass looks at every owner, so the ends of many starts share one. It is also how often a busy owner is checked for a gap. */
+const soonMs = 20
+const pollMs = 250
+/** How long other nodes may still send a user's calls here after the pin has moved. */
+const pinSpreadMs = 1000
+const departureMsMax = 600_000
+/** That node is then taken to be unable to run the server. */
+const failuresMax = 8

@@ -1,0 +1,177 @@
+/** A binding outlives its process, and its owner's clients learn when the process is another. */
+import { describe, expect, it } from 'vitest'
+import { simulate } from '../world/cluster.ts'
+
+const tokens = { valid: 'token-1' }
+const scripts = {
+  async counter(process) {
+    await process.sleep(Number(process.link.env.START_MS ?? 0))
+    if (process.link.env.BAD) throw new Error('no such module')
+    let count = 0
+    const hang = () => new Promise(() => undefined)
+    return { tools: { count: async ({ ms = 0 }) => (await process.sleep(ms), String((count += 1))), hang } }
+  },
+  'api.test': ({ link }) => ({
+    tools: { count: (_input, _params, request) => (link.headers['x-key'] === tokens.valid ? 'ok' : request.fail(401)) },
+    capabilities: { tools: {}, tasks: {} },
+  }),
+}
+
+function scenario({ entry, nodes = 1, config = {}, before = async (_cluster) => undefined }, play) {
+  return simulate({ nodes, config, scripts }, async (cluster) => {
+    await before(cluster)
+    await cluster.admin('POST /servers', { name: 's', ...(!entry.url && { command: 'counter' }), ...entry })
+    await cluster.serverWhen('s', ({ isServing }) => isServing)
+    const { key } = await cluster.admin('POST /keys', { name: 'ada', roles: ['client'] })
+    await cluster.time.sleep(500)
+    const call = async (body = {}, options?) => {
+      const { result, error } = (await cluster.send(key, 'POST /tools/s__count/call', body, options)).body
+      return error?.details?.stateLost || result?._meta?.['quorate/stateLost']
+        ? 'told'
+        : (error?.code ?? result.content[0].text)
+    }
+    /** Opens the session of an editor, and returns the function that calls in it. */
+    async function open() {
+      let [session, id] = [undefined, 0]
+      async function post(method, params) {
+        const headers = {
+          authorization: `Bearer ${key}`,
+          'content-type': 'application/json',
+          accept: 'application/json, text/event-stream',
+          ...(session && { 'mcp-session-id': session }),
+        }
+        const body = JSON.stringify({ jsonrpc: '2.0', id: (id += 1), method, params })
+        const response = await cluster.fetch('/mcp', { method: 'POST', headers, body, timeoutMs: 60_000 })
+        session ??= response.headers['mcp-session-id']
+        return response.status === 200 ? (/"text":"(\w+)"/.exec(response.text)?.[1] ?? response.text) : response.status
+      }
+      await post('initialize', {
+        protocolVersion: '2025-11-25',
+        capabilities: { roots: {} },
+        clientInfo: { name: 't', version: '1' },
+      })
+      return () => post('tools/call', { name: 's__count' })
+    }
+    await play({ cluster, key, call, open })
+  })
+}
+
+describe('a session', () => {
+  const config = { mcp: { sessionIdleMs: 120_000 } }
+  const entry = { isolation: 'session' }
+
+  it('keeps its process through a sleep of the machine, and still ends when its client is silent', () =>
+    scenario({ entry, config }, async ({ cluster, open }) => {
+      const count = await open()
+      expect(await count()).toBe('1')
+      await cluster.time.sleep(1000)
+      const thaw = cluster.machines[0].freeze()
+      await cluster.time.sleep(3_600_000)
+      thaw()
+      await cluster.time.sleep(60_000)
+      expect(await count()).toBe('2')
+      await cluster.time.sleep(155_000)
+      expect(await count()).toBe(404)
+    }))
+
+  it('outlasts a lost quorum, which a key does not', () =>
+    scenario(
+      { entry: { ...entry, placement: { where: { node: 'n1' } } }, config, nodes: 3 },
+      async ({ cluster, open }) => {
+        const count = await open()
+        await count()
+        const { key } = await cluster.admin('POST /keys', { name: 'brief', roles: ['client'], expiresInMs: 100_000 })
+        for (const machine of cluster.machines.slice(1)) machine.kill()
+        await cluster.time.sleep(150_000)
+        await cluster.start()
+        await cluster.time.sleep(5000)
+        expect([await count(), (await cluster.send(key, 'GET /whoami')).status]).toEqual(['2', 401])
+      },
+    ))
+
+  it('moves to a new credential as soon as that works, if the old one is refused', () => {
+    const before = (cluster) => cluster.admin('PUT /credentials/key', { value: (tokens.valid = 'token-1') })
+    const remote = { url: 'http://api.test/', headers: { 'x-key': '${credential:key}' } }
+    return scenario({ entry: remote, before }, async ({ cluster, open }) => {
+      const count = await open()
+      expect(await count()).toBe('ok')
+      tokens.valid = 'token-2'
+      expect(await count()).toContain('401')
+      await cluster.admin('PUT /credentials/key', { value: 'token-2' })
+      await cluster.time.sleep(1000)
+      expect(await count()).toBe('ok')
+    })
+  })
+})
+
+it.each([
+  ['is not written', {}, {}, 100],
+  ['is not written, and memory is short', {}, { processMemory: '2100MiB' }, 70],
+  ['is written', { isolatedMax: 64 }, {}, 64],
+])('gives editors processes beyond the first 64 while there is room, if isolatedMax %s', (_, entry, node, running) =>
+  scenario({ entry, config: { node } }, async ({ cluster, open }) => {
+    for (let editor = 0; editor < 100; editor += 1) expect(await (await open())()).toBe('1')
+    await cluster.time.sleep(1000)
+    expect(cluster.processesOf('s')).toHaveLength(running)
+  }),
+)
+
+it('does not let a keyed call whose client has left take the notice', () => {
+  const entry = { isolation: 'principal', lostState: 'notify', placement: { where: { node: 'n1' } } }
+  return scenario({ entry, nodes: 3 }, async ({ cluster, call }) => {
+    await call()
+    for (const process of cluster.processesOf('s')) process.exit(1)
+    await cluster.time.sleep(2000)
+    const options = { machine: cluster.machine('n2'), timeoutMs: 500, headers: { 'idempotency-key': 'k' } }
+    await call({ arguments: { ms: 2000 } }, options)
+    await cluster.time.sleep(3000)
+    expect([await call(), await call()]).toEqual(['told', '3'])
+  })
+})
+
+it.each([
+  ['sleeps', { idleMs: 1000 }],
+  ['holds a device', { resources: { gpu: 1 } }],
+])("proves the update of a personal server that %s with its last user's account", (_, placement) => {
+  const entry = { env: { T: '${personal:token}' }, placement }
+  return scenario({ entry, config: { node: { capacity: { gpu: ['gpu0'] } } } }, async ({ cluster, key, call }) => {
+    await cluster.must(key, 'PUT /credentials/token?personal=true', { value: 'token-1' })
+    await call()
+    await cluster.time.sleep(3000)
+    await cluster.admin('PATCH /servers/s', { env: { BAD: '1' } })
+    const { rollout } = await cluster.serverWhen('s', (view) => !['running', 'none'].includes(view.rollout.status))
+    expect([rollout.status, await call()]).toEqual(['rolled-back', 'told'])
+  })
+})
+
+it('serves a waiting call between updates of a slow server that holds a device', () => {
+  const entry = { env: { START_MS: '3000' }, placement: { resources: { gpu: 1 } } }
+  return scenario({ entry, config: { node: { capacity: { gpu: ['gpu0'] } } } }, async ({ cluster, call }) => {
+    const updates = (async () => {
+      for (let tag = 0; tag < 10; tag += 1) {
+        await cluster.admin('PATCH /servers/s', { env: { TAG: String(tag) } })
+        await cluster.time.sleep(2000)
+      }
+    })()
+    await cluster.time.sleep(1000)
+    expect(await call({}, { timeoutMs: 8000 })).toBe('1')
+    await updates
+    await cluster.serverWhen('s', ({ rollout }) => rollout.status === 'complete')
+    expect(cluster.processesOf('s').map(({ link }) => link.env.TAG)).toEqual(['9'])
+  })
+})
+
+it("shows another node's open circuit breaker for as long as it refuses calls", () => {
+  const entry = { timeoutMs: 200, affinity: 'none', placement: { where: { node: 'n1' } } }
+  return scenario({ entry, nodes: 3 }, async ({ cluster, key }) => {
+    const [n1, n2] = cluster.machines
+    for (let count = 0; count < 5; count += 1) await cluster.send(key, 'POST /tools/s__hang/call', {}, { machine: n2 })
+    const shown = async (afterMs) => {
+      await cluster.time.sleep(afterMs)
+      const [{ health, reason }] = (await cluster.admin('GET /servers/s', undefined, { machine: n1 })).replicas
+      return [health, reason]
+    }
+    expect(await shown(3000)).toEqual(['unhealthy', 'its circuit breaker is open on n2'])
+    expect(await shown(30_000)).toEqual(['healthy', ''])
+  })
+})
