@@ -130,9 +130,10 @@ export class Survey {
     for (const { name } of this.#removed.filter(({ kind }) => kind === 'server')) {
       // Disabling a server ends the same processes as removing it.
       const stopped = await this.#client.call(serverUpdate, { name, disabled: true, dryRun: true }).catch(() => null)
-      const users = stopped?.plan?.users ?? 0
+      const users = stopped === null ? {} : { users: stopped.plan?.users ?? 0 }
       const notes = stopped?.definition?.['volume'] ? ['its files stay'] : []
-      this.changes.push({ kind: 'server', name, action: 'remove', keys: [], affects: null, notes, users })
+      if (stopped === null) notes.push('could not count the users whose processes end')
+      this.changes.push({ kind: 'server', name, action: 'remove', keys: [], affects: null, notes, ...users })
       this.inner.push({ kind: 'server', name, action: 'remove', changesAccess: true })
     }
   }
