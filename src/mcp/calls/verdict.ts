@@ -15,7 +15,8 @@ export function verdictOf(call: Call, outcome: Outcome, durationMs: number, conf
     case 'error':
       return jsonScalarAt(outcome.error, 'code') === internalError ? 'provokable' : 'success'
     case 'unknown': {
-      if (isCausedByCaller(outcome) || isLossNotice(outcome)) return 'neutral'
+      if (isCausedByCaller(outcome) || isLossNotice(outcome) || outcome.error.details?.['wasStopped'] === true)
+        return 'neutral'
       return outcome.error.details?.['limit'] === 'queue-wait' || isShortenedTimeout(call, durationMs, configuredMs)
         ? 'provokable'
         : 'failure'

@@ -175,3 +175,12 @@ it("shows another node's open circuit breaker for as long as it refuses calls", 
     expect(await shown(30_000)).toEqual(['healthy', ''])
   })
 })
+
+it('opens no circuit breaker for the calls that an update has ended', () =>
+  scenario({ entry: { placement: { exclusive: true }, rollout: { drainMs: 500 } } }, async ({ cluster, key, call }) => {
+    const hanging = Array.from({ length: 6 }, () => cluster.send(key, 'POST /tools/s__hang/call', {}))
+    await cluster.time.sleep(100)
+    await cluster.admin('PATCH /servers/s', { env: { TAG: '2' } })
+    expect((await Promise.all(hanging)).map(({ body }) => body.error.code)).toEqual(Array(6).fill('outcome-unknown'))
+    expect(await call()).toBe('1')
+  }))

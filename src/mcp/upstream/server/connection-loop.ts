@@ -191,7 +191,8 @@ export class ConnectionLoop {
         if (outcome.kind === 'rejected' && connection.refusal === 'unauthenticated') this.#options.onUnauthenticated?.()
         if (outcome.kind !== 'unknown') return outcome
         attempt.monitor?.suspect()
-        if (bound === undefined || attempt === this.#attempt || this.#lifecycle.phase === 'stopped') return outcome
+        if (this.#lifecycle.phase === 'stopped') return endedByStop(outcome.error)
+        if (bound === undefined || attempt === this.#attempt) return outcome
         const next = this.process
         bound.follow(next)
         if (!attempt.hasAnswered && !owesNotice) {
@@ -332,6 +333,11 @@ export class ConnectionLoop {
     if (isReady && kind !== 'dead') void connection.drained().then(() => connection.close())
     else void connection.close()
   }
+}
+
+/** The node has ended the call, as in an update, so it says nothing about the replica. */
+function endedByStop({ code, message, details }: OperatingError): Outcome {
+  return { kind: 'unknown', error: new OperatingError(code, message, { details: { ...details, wasStopped: true } }) }
 }
 
 /** Only a client's first unattended call is refused. Otherwise a client that never waits for its approvals could run none. */
