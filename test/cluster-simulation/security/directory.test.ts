@@ -194,6 +194,14 @@ describe('roleMap', () => {
       expect((await store(boss, { ...jwt, roleMap: { platform: ['admin'] } })).status).toBe(200)
     }))
 
+  it('keeps the last admin key if no group gives that role', () =>
+    play({ auth: { jwt: { ...jwt, roleMap: { staff: ['client'] } } } }, async (cluster) => {
+      const ann = await keyFor(cluster, 'ann', 'admin')
+      await cluster.must(ann, 'DELETE /keys/admin')
+      expect((await cluster.send(ann, 'PATCH /keys/ann', { roles: ['client'] })).text).toContain('last admin')
+      expect((await cluster.send(ann, 'DELETE /keys/ann')).text).toContain('last admin')
+    }))
+
   it('gives only the default roles below its level, in a form that an older node obeys', () =>
     play(
       { auth: { apiKeys, jwt: { ...jwt, defaultRoles: ['viewer'] } }, config: { cluster: { featureLevelMax: 5 } } },

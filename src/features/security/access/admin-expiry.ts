@@ -1,16 +1,16 @@
 /** Warns before the cluster is left without an admin. */
 import { dayOf } from '../tls/expiry.ts'
-import { principalOf, type Policy } from './core/policy.ts'
+import { issuerMakesAdmins, principalOf, type Policy } from './core/policy.ts'
 
 const aheadMs = 30 * 86_400_000
 
-/** With an issuer or a hook, an admin needs no key. Other roles can read the warning, so it names no key. */
+/** An issuer or a hook may admit an admin without a key. Other roles can read the warning, so it names no key. */
 export function adminExpiryWarnings(
   policies: { readonly current: Policy; readonly hasHook: boolean },
   now: number,
 ): string[] {
   const policy = policies.current
-  if (!policy.isEnabled || policy.jwt !== null || policies.hasHook) return []
+  if (!policy.isEnabled || issuerMakesAdmins(policy) || policies.hasHook) return []
   let last: number | null = null
   for (const key of policy.keys) {
     if (key.status !== 'active' || !policy.grantsOf(principalOf(key)).has('admin')) continue

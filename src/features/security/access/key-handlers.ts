@@ -12,7 +12,7 @@ import type { Random } from '../../../std/random.ts'
 import { endsOnLeak, viewsOf, type Holding, type Holdings, type HoldingViews } from '../holdings/holdings.ts'
 import { createdKeyPrefix } from './authenticator.ts'
 import type { Authorizer } from './authorizer.ts'
-import { principalOf, type KnownKey, type Policy } from './core/policy.ts'
+import { issuerMakesAdmins, principalOf, type KnownKey, type Policy } from './core/policy.ts'
 import { denial } from './enforcement.ts'
 import { keyCreate, keyHoldings, keyList, keyRevoke, keyRotate, keyUpdate } from './operations.ts'
 import { createdKeysMax, type Admin, type CreatedKey } from './state.ts'
@@ -225,7 +225,7 @@ export function adminKeysOf(policy: Policy): Admin[] {
 /** The other admin keys. Null if the loss of this one cannot lock anybody out. */
 function adminsBesides({ policies }: Authorizer, name: string): Admin[] | null {
   const policy = policies.current
-  if (policy.jwt !== null || policies.hasHook) return null
+  if (issuerMakesAdmins(policy) || policies.hasHook) return null
   const admins = adminKeysOf(policy)
   const others = admins.filter(({ id }) => keyNameOf(id) !== name)
   return others.length < admins.length ? others : null

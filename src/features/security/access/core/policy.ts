@@ -229,6 +229,14 @@ export type KnownKey = FileKey &
   Partial<CreatedKey> & { readonly source: 'file' | 'api'; readonly status: 'active' | 'expired' | 'revoked' }
 
 /** `at` is the log time of the rotation, and `count` its number. Below feature level 6, a later rotation loses the number. */
+/** Whether some token of the issuer would make its user an admin. With `roleMap`, only the roles that it names can be had. */
+export function issuerMakesAdmins(policy: Policy): boolean {
+  const { jwt } = policy
+  if (jwt?.roleMap === undefined) return jwt !== null
+  const roles = [...jwt.defaultRoles, ...Object.values(jwt.roleMap).flat()]
+  return policy.grantsOf({ id: '', roles }).has('admin')
+}
+
 export type Leak = { readonly principal: Principal; readonly at: number; readonly count: number | undefined }
 
 function leakOf(key: KnownKey, tables: Tables): Leak | null {
