@@ -116,7 +116,11 @@ function sayPlan(terminal: Terminal, plan: Shown['removal'], heading: string): v
 
 function sayRunsToUndo(terminal: Terminal, { runsToUndo }: Shown['removal']): void {
   const lines = runsToUndo.map((run) => ({ kind: 'runs' as const, text: undoText(run) }))
-  sayHoldings(terminal, 'nothing can undo or clean up these steps without their rights, so do it by hand', lines)
+  sayHoldings(
+    terminal,
+    'these steps need their rights, so undo them by hand, and then use "quorate run resolve"',
+    lines,
+  )
 }
 
 async function readmit(terminal: Terminal, client: ApiClient, id: string, { json }: NodeOptions): Promise<void> {

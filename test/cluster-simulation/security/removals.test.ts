@@ -110,7 +110,10 @@ it.each(['jwt:ada', 'key:ada'])(
       expect((await cluster.send(adminKey, `POST /people/${id}/readmit`, {})).status).toBe(isKey ? 409 : 200)
       const next = isKey ? await newKey() : key
       expect((await mail(cluster, next)).body.error.code).toBe('credential-required')
-      await cluster.send(adminKey, `POST /runs/${run.id}/retry`, {})
+      expect((await cluster.send(adminKey, `POST /runs/${run.id}/retry`, {})).body.error.message).toContain(
+        `quorate run resolve ${run.id} book --outcome succeeded`,
+      )
+      await cluster.admin(`POST /runs/${run.id}/resolve`, { step: 'book', outcome: 'succeeded' })
       await cluster.time.sleep(100_000)
       expect([calls, await acting()]).toEqual([[], []])
       await keyed(next)

@@ -71,6 +71,7 @@ export class RunControls {
     this.#refuseChild(id, 'retry')
     const found = this.#runs.find(id)
     if (!canRetry(found.run)) throw conflict(`cannot retry run ${id}: its status is ${found.run.progress.status}`)
+    if (options.bounds.isRemoved(found.spec.context.principal)) throw this.#starterRemoved(id)
     if (version !== undefined) this.#runs.authorizeRedefinition(found.spec, context.request)
     const latest = version === undefined ? null : { inputs: parseExact(await blobs.text(id, found.spec.inputs)) }
     const { rerun, inputs, plan: planWith } = prepareRetry(this.#runtime, found, { keep, latest })
@@ -182,6 +183,16 @@ export class RunControls {
         : status === 'unknown',
     )
     return matches.map(([key]) => key)
+  }
+
+  /** A retry would act as the person who started the run, so each of its calls would be refused. */
+  #starterRemoved(id: string): OperatingError {
+    const [compensation] = this.#unresolved(id)
+    const advice =
+      compensation === undefined
+        ? 'start a new run instead'
+        : `undo the step by hand, and run "quorate run resolve ${id} ${parseTaskKey(compensation).step} --outcome succeeded"`
+    return conflict(`cannot retry run ${id}: the person who started it has been removed; ${advice}`)
   }
 
   #refuseChild(id: string, verb: string): void {
