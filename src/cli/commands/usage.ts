@@ -1,7 +1,14 @@
 /** `quorate usage`: who has called what, and what nobody has. */
 import { Option, type Command } from 'commander'
 import { usageShow, type UsageInput, type UsageView } from '../../features/observability/usage/operations.ts'
-import { csv, dateText, firstDate, usageCsv, usageWarnings } from '../../features/observability/usage/report.ts'
+import {
+  csv,
+  dateText,
+  firstDate,
+  unusedBy,
+  usageCsv,
+  usageWarnings,
+} from '../../features/observability/usage/report.ts'
 import { talksToNode, wholeNumberOption, withClient, type CommandContext, type NodeOptions } from '../command.ts'
 import type { ExitCode } from '../exit-codes.ts'
 import { printJson, printRows } from '../printers/printers.ts'
@@ -43,7 +50,8 @@ function show(context: CommandContext, options: Options): Promise<ExitCode> {
     for (const warning of usageWarnings(view)) warn(terminal, warning)
     if (options.json === true) return printJson(terminal, view)
     const period = `from ${firstDate(view)} to ${dateText(view.to - 1)} (UTC)`
-    if (view.unused !== undefined) return printUnused(terminal, view.unused, options, period)
+    if (view.unused !== undefined)
+      return printUnused(terminal, view.unused, options, `${unusedBy(view.isOwn, principal)} ${period}`)
     const { calls } = view.total
     say(terminal, `${calls} ${calls === 1 ? 'call' : 'calls'} ${view.isOwn ? 'of your own ' : ''}${period}`)
     if (options.csv === true) terminal.stdout.write(usageCsv(by ?? 'principal', view.rows, view.names))
@@ -70,11 +78,11 @@ function printUnused(
   terminal: Terminal,
   unused: NonNullable<UsageView['unused']>,
   options: Options,
-  period: string,
+  scope: string,
 ): void {
   const lists = options.by === undefined ? Object.values(unusedLists) : [unusedLists[options.by]]
   const rows = lists.flatMap((list) => unused[list].map((name) => [list.slice(0, -1), name] as const))
-  say(terminal, `${rows.length === 0 ? 'nothing was unused' : 'unused'} ${period}`)
+  say(terminal, `${rows.length === 0 ? 'nothing was unused' : 'unused'}${scope}`)
   if (options.csv === true) terminal.stdout.write(csv([['kind', 'name'], ...rows]))
   else if (rows.length > 0)
     printRows(terminal, rows, [

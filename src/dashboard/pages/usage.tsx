@@ -1,6 +1,6 @@
 /** Who has called what, and what nobody has. */
 import type { VNode } from 'preact'
-import { dateText, firstDate, usageCsv, usageWarnings } from '../../features/observability/usage/report.ts'
+import { dateText, firstDate, unusedBy, usageCsv, usageWarnings } from '../../features/observability/usage/report.ts'
 import { saveFile } from '../client/api.ts'
 import type { Input, Output } from '../client/operations.ts'
 import { useQuery } from '../client/query.ts'
@@ -51,7 +51,11 @@ export function UsagePage(): VNode {
                 This view is incomplete: {warning}.
               </Notice>
             ))}
-            {usage.unused ? <Unused usage={usage} /> : <Sums usage={usage} by={by} since={since} />}
+            {usage.unused ? (
+              <Unused usage={usage} principal={principal} />
+            ) : (
+              <Sums usage={usage} by={by} since={since} />
+            )}
           </>
         )}
       </Loaded>
@@ -118,13 +122,16 @@ function Sums({ usage, by, since }: { usage: Usage; by: string; since: string })
   )
 }
 
-function Unused({ usage }: { usage: Usage }): VNode {
+function Unused({ usage, principal }: { usage: Usage; principal: string | undefined }): VNode {
   const { servers = [], keys = [], tools = [] } = usage.unused ?? {}
   const rows = Object.entries({ server: servers, key: keys, tool: tools })
     .flatMap(([kind, names]) => names.map((name) => ({ kind, name })))
     .filter(({ name }) => matchesSearch(name))
   return (
-    <Card title={`Unused since ${firstDate(usage)}`} actions={<SearchFilter label="Search" />}>
+    <Card
+      title={`Unused${unusedBy(usage.isOwn, principal)} since ${firstDate(usage)}`}
+      actions={<SearchFilter label="Search" />}
+    >
       <PagedTable
         rows={rows}
         keyOf={({ kind, name }) => `${kind} ${name}`}

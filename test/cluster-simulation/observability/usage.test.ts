@@ -151,15 +151,21 @@ it('lists what is unused, keeps users apart, and names a node that is away or wa
       ['bob', 'bad', n2],
     ])
       await call(keys[name], tool, machine)
+    await cluster.admin('POST /servers', { name: 'mail', command: 'a', env: { TOKEN: '${personal:token}' } })
+    await cluster.serverWhen('mail', ({ isServing }) => isServing)
     const all = await usage(cluster, 'unused=true&by=tool&sort=failures&limit=1')
     expect(all).toMatchObject({
       rows: [{ key: 'a__bad', resultBytes: Buffer.byteLength(JSON.stringify(failure)) }],
       total: { calls: 3, failures: 1 },
       days: [{ calls: 3 }],
-      unused: { servers: ['spare'], keys: ['key:idle'] },
+      unused: { servers: ['mail', 'spare'], keys: ['key:idle'] },
       missingNodes: [],
     })
     expect(all.unused.tools.filter((tool) => tool.startsWith('a__'))).toEqual(['a__flaky', 'a__held', 'a__idle'])
+    expect(all.unused.tools).not.toContain('mail__connect_account')
+    expect((await cluster.send(adminKey, 'GET /usage?principal=anne')).status).toBe(404)
+    for (const principal of ['key:anne', 'anonymous'])
+      expect((await usage(cluster, `principal=${principal}`)).rows).toEqual([])
     expect(callsOf(await usage(cluster, `by=tool&sort=failures&after=${encodeURIComponent(all.next)}`))).toEqual({
       a__echo: 2,
     })

@@ -1,11 +1,12 @@
 /** Serves usage by asking each member for its share. It needs no leader. */
+import { isPlaceholder } from '../../../mcp/routing/personal-servers.ts'
 import { publicName } from '../../../mcp/routing/public-name.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import { builtinServerName } from '../../../model/builtin-server.ts'
 import { callerKeys, holderOf, nameOf } from '../../../model/caller.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import { systemContext, type RequestContext } from '../../../model/principal.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import { pageOf } from '../../../operations/paging.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
@@ -14,7 +15,7 @@ import type { Clock } from '../../../std/clock.ts'
 import { parseTime } from '../history/times.ts'
 import { coverageOf } from './core/coverage.ts'
 import { anonymous, sumsIn, type Query, type Share } from './core/share.ts'
-import { addSums, dayMs, dayOf, keptDays, noSums, type Sums } from './core/sums.ts'
+import { addSums, dayMs, dayOf, keptDays, noSums, other, type Sums } from './core/sums.ts'
 import { usageShow, type UsageInput, type UsageView } from './operations.ts'
 import type { UsageDisk } from './state.ts'
 import type { UsageStore } from './store.ts'
@@ -37,6 +38,8 @@ export type UsagePorts = {
 }
 
 const readShare: RpcMethod<Query, Share> = { name: 'usage.share' }
+/** The keys of rows that stand for no person. */
+const impersonal = new Set([anonymous, other, nameOf(systemContext)])
 const timeoutMs = 8000
 const readsMax = 64
 const queriesPerPrincipalMax = 8
@@ -89,6 +92,12 @@ function queryOf({ isAdmin, clock }: UsagePorts, input: UsageInput, request: Req
   const owner = isAdmin(request) ? undefined : (callerKeys.usage(request) ?? anonymous)
   if (owner !== undefined && principal !== undefined && principal !== nameOf(request))
     throw new OperatingError('denied', `${nameOf(request)} may see only its own usage; that of others needs an admin`)
+  // An answer of no calls would hide a mistyped name.
+  if (principal !== undefined && !principal.includes(':') && !impersonal.has(principal))
+    throw new OperatingError(
+      'not-found',
+      'nobody has this name; see "quorate person list", or pass an id such as key:ann',
+    )
   return { by, firstDay, lastDay, owner, principal, server, listsUsed: input.unused }
 }
 
@@ -125,7 +134,7 @@ function unusedOf(
   const catalog = ports.catalog(request)
   const known = new Set([...catalog.servers.keys(), ...(query.owner === undefined ? ports.servers() : [])])
   const offered = [...catalog.servers.values()]
-    .filter(({ server }) => isWanted(server))
+    .filter((listings) => isWanted(listings.server) && !isPlaceholder(listings))
     .flatMap(({ server, tools: { entries } }) => entries.map(({ own }) => publicName(server, own)))
   // A filter hides calls that a key has made.
   const isFiltered = (query.owner ?? query.principal ?? query.server) !== undefined

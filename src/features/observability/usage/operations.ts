@@ -44,7 +44,7 @@ export const usageShow = defineOperation({
     ...namesOutput,
     ...pageOutput,
   }),
-  principals: { field: 'principal', shownIn: ({ rows }) => rows.map(({ key }) => key) },
+  principals: { field: 'principal', keepsUnknown: true, shownIn: ({ rows }) => rows.map(({ key }) => key) },
   permission: 'discover',
   mutates: false,
 })

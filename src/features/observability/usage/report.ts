@@ -26,6 +26,12 @@ export function firstDate({ from, countedSince }: Coverage): string {
   return dateText(Math.max(from, countedSince ?? from))
 }
 
+/** Whose calls a list of unused things is based on, if not everyone's. */
+export function unusedBy(isOwn: boolean, principal: string | undefined): string {
+  if (isOwn) return ' by you'
+  return principal === undefined ? '' : ` by ${principal}`
+}
+
 export function usageCsv(by: string, rows: readonly Row[], names: Readonly<Record<string, string>> = {}): string {
   const fields = ['calls', 'failures', 'durationMs', 'resultBytes'] as const
   const hasNames = by === 'principal'
