@@ -124,6 +124,18 @@ it("lets the SDK's client call as the user, with the roles of her groups", async
   expect(grants).toMatchObject([{ principal: 'jwt:ann', client: 'agent' }, { redirectsTo: '(assertion)' }])
 })
 
+it('keeps the listed roles of a user whose assertion names no groups', async () => {
+  const [node] = cluster.nodes
+  const rolesAfter = async (token) => {
+    expect(await statusAt('/mcp', token)).toBe(200)
+    return (await send(node, 'admin', 'GET /people/jwt:lead')).body.roles
+  }
+  const iat = Math.floor(Date.now() / 1000) - 60
+  expect(await rolesAfter(await sign({ sub: 'lead', groups: ['staff'], iat }, { typ: 'at+jwt' }))).toEqual(['client'])
+  expect(await rolesAfter((await trade(sign({ sub: 'lead' }))).access_token)).toEqual(['client'])
+  expect(await rolesAfter((await trade(sign({ sub: 'lead', groups: [] }))).access_token)).toEqual(['guest'])
+})
+
 it('never takes an assertion for an access token', async () => {
   expect(await statusAt('/mcp', await sign({ groups: ['staff'] }, { typ: 'JWT' }))).toBe(200)
   for (const typ of ['oauth-id-jag+jwt', 'application/OAuth-ID-JAG+JWT'])
@@ -186,7 +198,10 @@ it('refuses a removed person, and lets her in again after a readmission', async 
   expect((await send(node, 'admin', 'DELETE /people/jwt:leaver')).status).toBe(200)
   for (const each of cluster.nodes) {
     expect(await statusAt('/mcp', token)).toBe(401)
-    expect(await trade(assertion(), {}, each)).toMatchObject({ error: 'invalid_grant', error_description: expect.stringContaining('removed') })
+    expect(await trade(assertion(), {}, each)).toMatchObject({
+      error: 'invalid_grant',
+      error_description: expect.stringContaining('removed'),
+    })
   }
   expect((await send(node, 'admin', 'POST /people/jwt:leaver/readmit', {})).status).toBe(200)
   expect(await statusAt('/mcp', (await trade(assertion())).access_token)).toBe(200)
@@ -195,11 +210,14 @@ it('refuses a removed person, and lets her in again after a readmission', async 
 
 it('shows usage in the CLI', async () => {
   const env = { ...process.env, QUORATE_API_KEY: keyOf('admin') }
-  const cli = async (...args) =>
-    (await promisify(execFile)(process.execPath, [builtCli, 'usage', '--url', cluster.nodes[1].url, ...args], { env })).stdout
+  const run = (...args) =>
+    promisify(execFile)(process.execPath, [builtCli, 'usage', '--url', cluster.nodes[1].url, ...args], { env })
+  const cli = async (...args) => (await run(...args)).stdout
   expect(await cli('--principal', 'Ann Lee')).toMatch(/^jwt:ann\t1\t\d(?:\t\d+){3}\tAnn Lee\n$/)
   expect(await cli('--by', 'server', '--csv')).toMatch(/^server,calls,failures,durationMs,resultBytes\nsearch,1,/)
   expect(await cli('--unused')).toMatch(/^(?:tool\tsearch__\S+\n)+$/)
+  env.QUORATE_API_KEY = await sign({ groups: ['staff'] }, { typ: 'at+jwt' })
+  expect((await run('--unused')).stderr).toContain('unused by you from')
 })
 
 it('writes audit records to stdout, and not to the log that operators read', async () => {

@@ -5,7 +5,7 @@ import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Sealer } from '../../../state/sealer.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { Identity, IssuedTokens } from '../access/authenticator.ts'
-import { claimsIn, principalOfClaims, profileOfClaims } from '../access/core/claims.ts'
+import { claimsIn, hasRolesClaim, principalOfClaims, profileOfClaims } from '../access/core/claims.ts'
 import type { Policy } from '../access/core/policy.ts'
 import type { PolicyStore } from '../access/policy-store.ts'
 import { endpointOfPath } from './core/endpoints.ts'
@@ -63,13 +63,20 @@ export class GrantHolders implements IssuedTokens {
 
   /** An assertion is no token of the user's, so the identity has neither an `issuer` nor a `subjectToken` to exchange. */
   #identityOf(id: string, sealed: string, policy: Policy): Identity | null {
-    const [user, { assertion }] = [this.#userOf(id, sealed, policy), this.openLogin(id, sealed)]
+    const [user, { assertion, token }] = [this.#userOf(id, sealed, policy), this.openLogin(id, sealed)]
     if (assertion === undefined || !user?.principal) return user
     const settings = policy.authorizationServer?.assertions
     if (!settings?.clients.includes(assertion.client)) return null
     const roles = [...new Set([...user.principal.roles, ...settings.roles])]
     const { issuer: _issuer, subjectToken: _token, ...identity } = user
-    return { ...identity, principal: { ...user.principal, roles, expiresAt: assertion.expiresAt } }
+    // Most assertions list no groups. Such a one counts as the oldest token, so that the list of people keeps the user's roles.
+    const hasRoles = policy.jwt !== null && hasRolesClaim(claimsIn(token), policy.jwt)
+    const profile = hasRoles ? user.profile : { name: user.profile?.name ?? null, issuedAt: 0 }
+    return {
+      ...identity,
+      ...(profile && { profile }),
+      principal: { ...user.principal, roles, expiresAt: assertion.expiresAt },
+    }
   }
 
   sealLogin(id: string, login: IssuerLogin): string {

@@ -43,6 +43,10 @@ export function profileOfClaims(claims: Claims, { nameClaim }: JwtConfig): Profi
   return { name: name ?? null, issuedAt: typeof claims['iat'] === 'number' ? claims['iat'] * 1000 : 0 }
 }
 
+export function hasRolesClaim(claims: Claims, { rolesClaim }: JwtConfig): boolean {
+  return claimAt(claims, rolesClaim) !== null
+}
+
 /** The value is a list or a space-separated string. A string that the map has as a whole is one group with spaces in its name. */
 export function rolesOfClaim(value: unknown, { roleMap }: Pick<JwtConfig, 'roleMap'>): string[] {
   const isMapped = (each: string): boolean => roleMap !== undefined && Object.hasOwn(roleMap, each)
