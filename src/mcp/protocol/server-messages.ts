@@ -4,6 +4,7 @@ import {
   jsonKind,
   jsonScalarAt,
   jsonMember,
+  jsonMembers,
   jsonScalar,
   type JsonEdit,
   type JsonRange,
@@ -66,8 +67,19 @@ function readLargeResult(json: LargeJson): [ServerMessage] | null {
 function isLogLine(envelope: Envelope): boolean {
   const { text, members } = envelope
   const hasContent = members.has('method') || members.has('result') || members.has('error')
-  if (members.has('jsonrpc')) return !hasContent && hasOtherMembers(envelope)
-  if (!hasContent || hasOtherMembers(envelope)) return true
+  if (members.has('jsonrpc')) return hasContent ? hasBadOutcome(envelope) && hasLogMember(text) : hasOtherMembers(envelope)
+  return !hasContent || hasOtherMembers(envelope) || hasBadOutcome(envelope)
+}
+
+const logMembers: ReadonlySet<string> = new Set(['level', 'levelname', 'severity', 'msg'])
+
+/** Whether a JSON object has a member that loggers write, and messages never have. */
+export function hasLogMember(text: string): boolean {
+  return jsonMembers(text, logMembers).size > 0
+}
+
+function hasBadOutcome(envelope: Envelope): boolean {
+  const { text, members } = envelope
   const [result, error] = [memberText(envelope, 'result'), memberText(envelope, 'error')]
   if (typeof jsonScalar(text, members.get('method')) === 'string') return false
   return result === undefined ? error !== undefined && !isErrorObject(error) : jsonKind(result) !== 'object'

@@ -73,6 +73,9 @@ it('skips log lines that have the id of the request', () =>
     const lines = [
       '{"level":"info","id":ID,"msg":"called"}',
       '{"level":"warn","id":ID,"error":"will retry"}',
+      '{"level":"warn","jsonrpc":"2.0","id":ID,"error":"will retry"}',
+      '{"level":"warn","id":ID,"error":"will retry","upstream":{"jsonrpc":"2.0","id":1,"error":{"code":1}}}',
+      '{"event":"received","response":{"jsonrpc":"2.0","id":ID,"result":"0x1"}}',
       'got {"jsonrpc":"2.0","id":ID,"method":"tools/call","params":{"result":1}}',
     ]
     expect(await call('write', { lines, answerMs: 5000 })).toContain('done')

@@ -1,5 +1,7 @@
 /** Finds out whether text that is no message was meant as a response, and to which request. */
 import { isJson } from '../../../std/json-syntax.ts'
+import { jsonKind, jsonMembers } from '../../../std/json-text.ts'
+import { hasLogMember } from '../../protocol/server-messages.ts'
 
 export type BrokenResponse = {
   /** The requests that it may have been meant to answer. */
@@ -14,6 +16,7 @@ const edgeLength = 1024
 
 /** Reads what it can of text from a server that is not a JSON-RPC message. */
 export function asResponse(text: string): BrokenResponse {
+  if (isRecord(text)) return { ids: [], isJsonRpc: false, fault: faultOf(text, false) }
   const edges = text.length <= 2 * edgeLength ? text : text.slice(0, edgeLength) + text.slice(-edgeLength)
   const at = (name: string): number => edges.search(new RegExp(`["'](?:${name})["']\\s*:`))
   const [outcome, method] = [at('result|error'), at('method')]
@@ -23,6 +26,14 @@ export function asResponse(text: string): BrokenResponse {
   const mayAnswer = !isRequest && outcome !== -1 && (isJsonRpc || at('level|severity|msg|time|timestamp') === -1)
   const ids = mayAnswer ? Array.from(edges.matchAll(/["']id["']\s*:\s*["']?(\d+)/g), ([, id]) => Number(id)) : []
   return { ids, isJsonRpc, fault: faultOf(text, isJsonRpc) }
+}
+
+const responseMembers: ReadonlySet<string> = new Set(['jsonrpc', 'result', 'error'])
+
+/** A JSON object of a log, which may quote a whole response, such as one that the server has received itself. */
+function isRecord(text: string): boolean {
+  if (!isJson(text) || jsonKind(text) !== 'object') return false
+  return hasLogMember(text) || jsonMembers(text, responseMembers).size === 0
 }
 
 function faultOf(text: string, isJsonRpc: boolean): string {
