@@ -15,6 +15,7 @@ import { PlainPosts } from './plain-posts.ts'
 import type { PlainPostsOptions } from './plain-posts.ts'
 import { createLinkServer } from './link-tls.ts'
 import { detectTls } from '../../std/detect-tls.ts'
+import { openFiles } from '../../std/open-files.ts'
 
 /**
  * Accepts WebSocket upgrades on `/{kind}/{lane}` and an optional plain POST, and rejects everything else.
@@ -117,8 +118,9 @@ export class WebSocketListener {
     const { clock, handshakeTimeoutMs, unprovenMax } = this.#options
     socket.on('error', () => socket.destroy())
     const [oldest] = this.#unproven.keys()
-    if (oldest !== undefined && this.#unproven.size >= unprovenMax) {
-      this.#options.onEvicted()
+    const { size } = this.#unproven
+    if (oldest !== undefined && (size >= unprovenMax || (size >= unprovenMin && !openFiles().take('work')))) {
+      this.#options.onEvicted(size)
       this.#release(oldest)
       oldest.destroy()
     }
@@ -152,6 +154,9 @@ export class WebSocketListener {
   }
 }
 
+/** So many may authenticate at once even while descriptors are scarce, so that a peer's lanes do not evict each other. */
+const unprovenMin = 8
+
 type Unproven = { timer: Timer; stopCounting?: () => void }
 
 export type AcceptSocket = (accepted: {
@@ -175,8 +180,8 @@ export type WebSocketListenerOptions = {
    * slot even while other clients hold all of them.
    */
   readonly unprovenMax: number
-  /** Called on each eviction. */
-  readonly onEvicted: () => void
+  /** Called on each eviction, with the number of unauthenticated connections that there was room for. */
+  readonly onEvicted: (limit: number) => void
   /** Maximum bytes that an unauthenticated connection may send. */
   readonly unprovenBytesMax: number
   /** The plain POST endpoint, if any. */

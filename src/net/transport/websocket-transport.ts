@@ -57,9 +57,8 @@ export class WebSocketTransport implements Transport {
 
   constructor(options: WebSocketTransportOptions) {
     this.#options = options
-    const onEvicted = (): void => {
-      if (this.#refusals.isNew(unauthenticated, 'too many'))
-        options.log.warn('strangers-turned-away', { limit: unprovenMax })
+    const onEvicted = (limit: number): void => {
+      if (this.#refusals.isNew(unauthenticated, 'too many')) options.log.warn('strangers-turned-away', { limit })
     }
     this.#secrets = secretList(options)
     const keyOf: WebSocketListenerOptions['keyOf'] = (identity, address) => {

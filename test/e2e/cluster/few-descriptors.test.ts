@@ -7,9 +7,9 @@ import { randomBytes } from 'node:crypto'
 import { expect, it, onTestFinished } from 'vitest'
 import { waitFor } from '../../wait.ts'
 
-it.runIf(process.platform === 'linux')(
-  'serves and writes while idle clients exceed the limit on open files',
-  async () => {
+it.runIf(process.platform === 'linux').each(['http', 'peer'])(
+  'serves and writes while idle connections to the %s port exceed the limit on open files',
+  async (listener) => {
     const dataDir = mkdtempSync(`${tmpdir()}/quorate-descriptors-`)
     const listen = ['http', 'peer', 'raft'].flatMap((name) => [`--listen-${name}`, '127.0.0.1:0'])
     const start = [
@@ -38,8 +38,10 @@ it.runIf(process.platform === 'linux')(
       await exited
       rmSync(dataDir, { recursive: true })
     })
-    const [url, port] = await waitFor('its URL', () => /(?<=serves MCP at )http:\/\/[\d.]+:(\d+)/.exec(output))
+    const [url, httpPort] = await waitFor('its URL', () => /(?<=serves MCP at )http:\/\/[\d.]+:(\d+)/.exec(output))
     await waitFor('a leader', async () => (await fetch(`${url}/readyz`)).ok)
+    const { members } = await (await fetch(`${url}/v1/members`)).json()
+    const port = listener === 'http' ? httpPort : members[0].addresses.peer.split(':')[1]
 
     const idle = Array.from({ length: 300 }, () =>
       connect(Number(port), '127.0.0.1')
@@ -61,6 +63,6 @@ it.runIf(process.platform === 'linux')(
       const response = await fetch(`${url}/v1/kv/k${at}`, { method: 'PUT', headers, body })
       expect([response.ok, response.headers.get('keep-alive')], await response.text()).toEqual([true, 'timeout=3600'])
     }
-    expect(output).toContain('raise the limit of 256 on open files')
+    expect(output).toContain(listener === 'http' ? 'raise the limit of 256 on open files' : 'strangers-turned-away')
   },
 )
