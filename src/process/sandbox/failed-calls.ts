@@ -57,6 +57,8 @@ const unfound = new RegExp(
   ].join('|'),
   'i',
 )
+/** Python's SDKs report an exception without its class, which for Git and others leaves only the path. */
+const onlyPath = /"(?:text|message)":\s*"(?:Error(?: \w+ tool [^\s"]+)?: )?'?\/[^\s"]+"/
 /** As JSON writes them: in a home, or on a Windows drive. */
 const otherPaths = /(?<=["\s])(?:~\/|[A-Za-z]:(?:\\\\|\/(?!\/)))[^\s"]*/
 
@@ -65,7 +67,7 @@ const otherPaths = /(?<=["\s])(?:~\/|[A-Za-z]:(?:\\\\|\/(?!\/)))[^\s"]*/
  * fault of the server, so nothing is recorded.
  */
 export function pathNotes({ params, answer }: Failure, mounts: readonly Mount[]): Refusal[] {
-  if (!unfound.test(answer)) return []
+  if (!unfound.test(answer) && !onlyPath.test(answer)) return []
   const isHidden = (file: string): boolean =>
     !/^\/(?:dev|proc)\//.test(file) &&
     !['read', 'write'].includes(mountAround(path.normalize(file), mounts)?.kind ?? '')
