@@ -3,7 +3,12 @@ import { X509Certificate } from 'node:crypto'
 import { tlsKeyOf, type TlsSettings } from '../../model/server-tls.ts'
 import { isUntrusted, tlsHint, type ClientTls } from './trust.ts'
 
-export type TlsUse = { readonly settings: TlsSettings | undefined; readonly pem: ClientTls | undefined }
+export type TlsUse = {
+  readonly settings: TlsSettings | undefined
+  readonly pem: ClientTls | undefined
+  /** Why the files that should have replaced `pem` cannot be used. */
+  readonly problem?: string | null | undefined
+}
 
 /** Alerts that a server sends only in a handshake. With TLS 1.3, they arrive after the client has written its request. */
 const refusingAlerts = /ALERT_(?:\w*CERTIFICATE|UNKNOWN_CA|HANDSHAKE_FAILURE|ACCESS_DENIED|DECRYPT_ERROR)/
@@ -51,10 +56,13 @@ function adviceFor(code: string, use: TlsUse): string | undefined {
   return refusingAlerts.test(code) ? certificateAdvice(use) : tlsHint({ code })
 }
 
-function expiry({ settings, pem }: TlsUse): string | undefined {
+function expiry({ settings, pem, problem }: TlsUse): string | undefined {
   const endsAt = pem?.cert === undefined ? Infinity : Date.parse(new X509Certificate(pem.cert).validTo)
   if (endsAt >= Date.now()) return undefined
-  return `the client certificate in ${tlsKeyOf(settings, 'cert')} expired on ${new Date(endsAt).toISOString().slice(0, 10)}; renew it`
+  const day = new Date(endsAt).toISOString().slice(0, 10)
+  return problem
+    ? `the client certificate expired on ${day}, and the node cannot use the new files: ${problem}`
+    : `the client certificate in ${tlsKeyOf(settings, 'cert')} expired on ${day}; renew it`
 }
 
 /** undici wraps some errors of a tunnel, and an alert that interrupts a write is named only in the message. */

@@ -185,7 +185,7 @@ export class HttpServer {
   }
 
   get #tlsUse(): TlsUse {
-    return { settings: this.#options.link.tls, pem: this.#tls?.pem }
+    return { settings: this.#options.link.tls, pem: this.#tls?.pem, problem: this.#tls?.problem }
   }
 
   readonly #responded = (): void => void (this.#hasResponded = true)

@@ -77,7 +77,7 @@ async function start(...servers) {
   const who = async (name = 'erp') => (await test.ready(name), resultOf(await test.call(name, 'who')).content[0].text)
   const failure = async () =>
     (await waitFor('a failure', () => test.statuses.find((each) => each.status === 'failed'))).reason
-  return { who, failure, log: test.log }
+  return { who, failure, log: test.log, statuses: test.statuses }
 }
 
 async function useProxy() {
@@ -134,6 +134,15 @@ it('follows a renewal, and keeps the old pair while the files are half replaced'
   })
   filesOf({ key: bob.key }, 0)
   await waitFor('the new certificate', async () => (await who()) === 'bob')
+})
+
+it('names the fault of a renewal once the old certificate has expired', async () => {
+  const tls = filesOf({ ...ann, ...(await clientOf('old', corp, new Date('2020-01-02'))) }, -1)
+  const { failure, statuses } = await start(definitionOf({ url: `${await serve()}/mcp`, tls }))
+  expect(await failure()).toContain('renew it')
+  filesOf({ cert: bob.cert }, -1)
+  const cause = 'expired on 2020-01-02, and the node cannot use the new files: tls.keyFile does not match'
+  await waitFor('the cause', () => statuses.some(({ reason }) => reason?.includes(cause)))
 })
 
 const failures = [
