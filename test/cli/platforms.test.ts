@@ -3,6 +3,7 @@ import * as fs from 'node:fs'
 import path from 'node:path'
 import { Command } from 'commander'
 import { afterEach, expect, it } from 'vitest'
+import { roleOption } from '../../src/cli/commands/key.ts'
 import { packForUpload } from '../../src/cli/commands/upload-directory.ts'
 import { itemsOf, withJoinedLists } from '../../src/cli/lists.ts'
 import type { Terminal } from '../../src/cli/printers/terminal.ts'
@@ -29,6 +30,15 @@ it.each([
   program.command('get <key>').option('--url <url>')
   expect(withJoinedLists(program, line.split(' ')).join(' ')).toBe(meant)
 })
+
+it.each([[['ada', '--role', 'client', 'data team']], [['--role', 'client', 'data team', 'ada']]])(
+  'reads the roles in %j as a list, in which a name may have a space',
+  (words) => {
+    const command = new Command().argument('<name>').addOption(roleOption()).exitOverride()
+    command.parse(withJoinedLists(command, words), { from: 'user' })
+    expect([command.args, command.opts().role]).toEqual([['ada'], ['client', 'data team']])
+  },
+)
 
 it('splits a list at commas and spaces, and keeps an empty item for the error', () => {
   expect([itemsOf(' a b , c'), itemsOf('a,,b')]).toEqual([

@@ -68,7 +68,7 @@ export function addKey(program: Command, context: CommandContext): void {
 
 export function roleOption(): Option {
   const about = 'admin, operator, viewer, client or a custom role; repeat it or separate with commas'
-  return new Option('--role <role>', about).argParser((text, earlier: string[] | undefined) => [
+  return new Option('--role <role,...>', about).argParser((text, earlier: string[] | undefined) => [
     ...(earlier ?? []),
     ...text.split(',').map((role) => role.trim()),
   ])
