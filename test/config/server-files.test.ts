@@ -149,7 +149,12 @@ it("fills in a bundle's settings", () => {
 })
 
 it('gives a server the absolute path of its bundle', () => {
-  const args = ['--import=file://${__dirname}/hook.js', '${__dirname}/main.js', '${user_config.data}']
+  const args = [
+    '--import=file://${__dirname}/hook.js',
+    '${__dirname}/main.js',
+    '${user_config.data}',
+    '--config=${__dirname}\\conf\\a.json',
+  ]
   const file = manifest(
     { command: 'node', args, env: { DB: 'sqlite:///${__dirname}/a.db' } },
     { data: { default: '${__dirname}/data' } },
@@ -159,6 +164,7 @@ it('gives a server the absolute path of its bundle', () => {
     '--import=file:///my%20code/hook.js',
     './main.js',
     '/my code/data',
+    '--config=/my code/conf/a.json',
     'sqlite:////my code/a.db',
   ])
 })

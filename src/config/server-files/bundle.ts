@@ -56,7 +56,7 @@ export function entryFromManifest(document: unknown, settings: Settings, platfor
   ])
   const fill = (template: string): string =>
     settings.fill(
-      template.replace(/^\$\{__dirname\}\\\S*/, (each) => each.replaceAll('\\', '/')),
+      template.replace(/(?<=^|[=/])\$\{__dirname\}\\\S*/, (each) => each.replaceAll('\\', '/')),
       reference,
       (key) => {
         if (folders.includes(key))
