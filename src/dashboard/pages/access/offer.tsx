@@ -43,7 +43,7 @@ export function Offer({ servers, groups, choice, onChange }: Props): VNode {
           />
           Tool search: two tools that find and call the others
         </label>
-        <p>The steps below follow your choice. Without one, your clients get everything.</p>
+        <p>The steps below follow your choice. To undo an earlier one, run "quorate connect --all".</p>
       </div>
     </Card>
   )
