@@ -67,7 +67,8 @@ function readLargeResult(json: LargeJson): [ServerMessage] | null {
 function isLogLine(envelope: Envelope): boolean {
   const { text, members } = envelope
   const hasContent = members.has('method') || members.has('result') || members.has('error')
-  if (members.has('jsonrpc')) return hasContent ? hasBadOutcome(envelope) && hasLogMember(text) : hasOtherMembers(envelope)
+  if (members.has('jsonrpc'))
+    return hasContent ? hasBadOutcome(envelope) && hasLogMember(text) : hasOtherMembers(envelope)
   return !hasContent || hasOtherMembers(envelope) || hasBadOutcome(envelope)
 }
 
