@@ -23,7 +23,11 @@ export function memberState({ status, draining }: Member): string {
 }
 
 /** The status that the CLI prints too, unless a running process is of no use. */
-export function replicaState({ status, health, isServing }: Pick<Server, 'status' | 'health' | 'isServing'>): string {
+export function replicaState({
+  status,
+  health,
+  isServing,
+}: Pick<Server | Server['replicas'][number], 'status' | 'health' | 'isServing'>): string {
   if (status !== 'ready' && status !== 'sleeping') return status
   if (health === 'unhealthy') return health
   return isServing ? status : 'unavailable'
