@@ -65,7 +65,8 @@ describe('steps', () => {
       steps: { a: { attempts: 3 } },
     })
     expect(cluster.keys()).toEqual(['a', 'a', 'a'])
-    expect(run.finishedAt - run.createdAt).toBeGreaterThan(3000)
+    const [first, second, third] = cluster.effects.map(({ startedAt }) => startedAt)
+    expect([second - first, third - second]).toEqual([about(1000), about(2000)])
     expect((await cluster.run({ steps: { a: call({ fail: true }, { idempotent: true }) } })).steps.a.attempts).toBe(1)
   })
 
