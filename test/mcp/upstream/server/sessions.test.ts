@@ -167,16 +167,6 @@ describe('a per-session process', () => {
     expect(outcome).toMatchObject({ kind: 'rejected', error: { code: 'not-found' } })
   })
 
-  it("ends after the session's idle timeout, but not during a call", async () => {
-    const test = await start({ isolation: 'session' })
-    const [a, b] = [addSession(test, 'a', { idleMs: 150 }), addSession(test, 'b', { idleMs: 150 })]
-    const long = test.call(name, 'pause', { ms: 600, beats: 0 }, { session: b })
-    const { pid } = await who(test, a)
-    await waitFor('the process to end', () => !isAlive(pid))
-    expect((await long).kind).toBe('result')
-    expect((await who(test, a)).pid).not.toBe(pid)
-  })
-
   it('is evicted at the limit if it is least recently used, and a call is refused if all are busy', async () => {
     const test = await start({ isolation: 'session', isolatedMax: 2 })
     const [a, b, c] = [addSession(test, 'a'), addSession(test, 'b'), addSession(test, 'c')]
@@ -333,11 +323,13 @@ describe('a per-session process', () => {
     ])
   })
 
-  it("stays without calls for as long as its session's record does", async () => {
+  it("stays for as long as its session's record does, and then until it is idle", async () => {
     const test = await start({ isolation: 'session' })
     const [a, b] = ['a', 'b'].map((name) => addSession(test, name, { idleMs: 150 }))
     const [kept, forgotten] = [await who(test, a), await who(test, b)]
+    const long = test.call(name, 'pause', { ms: 600, beats: 0 }, { session: b })
     test.sessions.delete(b)
+    expect((await long).kind).toBe('result')
     await waitFor('the one without a record to end', () => !isAlive(forgotten.pid))
     expect(isAlive(kept.pid)).toBe(true)
   })
