@@ -9,7 +9,8 @@ const scripts = {
     if (process.link.env.BAD) throw new Error('no such module')
     let count = 0
     const hang = () => new Promise(() => undefined)
-    return { tools: { count: async ({ ms = 0 }) => (await process.sleep(ms), String((count += 1))), hang } }
+    const bare = () => ({ structuredContent: {} })
+    return { tools: { count: async ({ ms = 0 }) => (await process.sleep(ms), String((count += 1))), hang, bare } }
   },
   'api.test': ({ link }) => ({
     tools: { count: (_input, _params, request) => (link.headers['x-key'] === tokens.valid ? 'ok' : request.fail(401)) },
@@ -118,13 +119,15 @@ it.each([
 
 it('does not let a keyed call whose client has left take the notice', () => {
   const entry = { isolation: 'principal', lostState: 'notify', placement: { where: { node: 'n1' } } }
-  return scenario({ entry, nodes: 3 }, async ({ cluster, call }) => {
+  return scenario({ entry, nodes: 3 }, async ({ cluster, key, call }) => {
     await call()
     for (const process of cluster.processesOf('s')) process.exit(1)
     await cluster.time.sleep(2000)
     const options = { machine: cluster.machine('n2'), timeoutMs: 500, headers: { 'idempotency-key': 'k' } }
     await call({ arguments: { ms: 2000 } }, options)
     await cluster.time.sleep(3000)
+    // This result has no content that could carry the notice.
+    await cluster.must(key, 'POST /tools/s__bare/call', {})
     expect([await call(), await call()]).toEqual(['told', '3'])
   })
 })

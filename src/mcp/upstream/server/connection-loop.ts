@@ -184,7 +184,8 @@ export class ConnectionLoop {
           attempt.hasAnswered = true
           if (!owesNotice || bound.notifies !== true) return outcome
           const { result, isTold } = withNotice(outcome.result, call)
-          if (isTold) this.#whenRead(call, listener, () => bound.told(process))
+          // The receipt for a result that has only the mark must not count for an earlier notice, which nobody read.
+          this.#whenRead(call, listener, () => isTold && bound.told(process))
           return { kind: 'result', result }
         }
         if (outcome.kind === 'error') this.#options.audience.refused?.(call, outcome.error)
