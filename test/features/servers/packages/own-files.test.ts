@@ -11,7 +11,7 @@ import {
 
 type Files = Record<string, string>
 
-const scratch = fs.mkdtempSync(path.join(tmpdir(), 'quorate-own-files-'))
+const scratch = fs.mkdtempSync(path.join(fs.realpathSync(tmpdir()), 'quorate-own-files-'))
 let volume: string
 let main: string
 
