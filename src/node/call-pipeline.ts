@@ -151,7 +151,7 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     refuseRemoved(access.policies),
     // Passes on the outcomes of one event loop turn together, which saves CPU.
     batchOutcomes(),
-    // After admission, so that a queued call does not count as writing and delay a checkpoint.
+    // After admission, so that a queued call does not count as writing. It frees the slot before the checkpoint.
     storeVolumeChanges,
     // After admission, so that time in the queue is not attributed to the server.
     servers.measurements.measure,

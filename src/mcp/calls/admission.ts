@@ -3,14 +3,14 @@ import type { NodeId, ServerName } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { defaultRoutingPolicy, type Amounts, type RoutingPolicy } from '../../model/routing-policy.ts'
 import type { Clock } from '../../std/clock.ts'
-import { deferred } from '../../std/deferred.ts'
+import { deferred, type Deferred } from '../../std/deferred.ts'
 import { jsonAt, toJsonText } from '../../std/json-text.ts'
 import type { Signal } from '../../std/signal.ts'
 import { withMeta } from '../protocol/modern.ts'
 import { resultSize } from '../protocol/results.ts'
 import { AdmissionQueue, type Claim, type Waiter } from '../routing/admission-queue.ts'
 import { calledToolPolicy, demandOf, isWork, shortfallOf } from '../routing/demand.ts'
-import type { Call, CallListener, Outcome } from './call.ts'
+import type { Call, CallListener, FreeSlot, Outcome } from './call.ts'
 import type { CallUnits, NamedUnits } from './named-units.ts'
 import { PipeTurns, type Turn } from './pipe-turns.ts'
 import { isShortenedTimeout } from './verdict.ts'
@@ -21,6 +21,7 @@ import type { Execute } from './stages.ts'
  * Holds a slot and the declared resources for the length of each call. It runs on the executing node, so the limits hold
  * whichever node a call came through, and also after its client has disconnected. A call with named units holds them until its server
  * has finished, even if its caller has given up. A call to a shared process then waits for its caller's turn (pipe-turns.ts).
+ * A later stage that holds back the server's answer can free the slot early; see `CallListener.freeSlot`.
  */
 export class Admission {
   readonly #options: AdmissionOptions
@@ -28,6 +29,8 @@ export class Admission {
   readonly #turns: PipeTurns
   /** The units that steps hold between their calls. */
   readonly #reservedUnits = new Set<{ readonly step: string | null; readonly units: CallUnits }>()
+  /** By server, resolved when one of its slots is freed and no queued call takes it. */
+  readonly #drained = new Map<string, Deferred<void>>()
   #refused = 0
 
   constructor(options: AdmissionOptions) {
@@ -50,7 +53,8 @@ export class Admission {
     const holder = holderOf(call.context)
     const configuredMs = tool?.timeoutMs ?? policy.timeoutMs
     // A lower limit is the server's real capacity, of which no slot may stand idle.
-    const sharer = holder !== '' && concurrencyMax >= defaultRoutingPolicy.concurrencyMax ? holder : undefined
+    const isLimited = concurrencyMax < defaultRoutingPolicy.concurrencyMax
+    const sharer = holder !== '' && !isLimited ? holder : undefined
     const claim: CallClaim = { server, concurrencyMax, demand, units, sharer }
     let queuedAt: number | undefined
     if (!this.#queue.tryAcquire(claim)) {
@@ -62,6 +66,16 @@ export class Admission {
     let outcome: Outcome | undefined
     let overrun: Promise<unknown> | undefined
     const execute: Execute = units === undefined ? next : untilAbandoned(next, (ended) => void (overrun = ended))
+    let isHeld = true
+    const free = (answer: Outcome | undefined): Promise<void> | null => {
+      if (!isHeld) return null
+      isHeld = false
+      turn?.end(answer?.kind === 'result' ? resultSize(answer) : 0)
+      if (overrun === undefined) return this.#release(claim)
+      void overrun.finally(() => void this.#release(claim))
+      return null
+    }
+    const own = isLimited || demand !== null ? withFreeSlot(listener, free) : listener
     try {
       if (turn?.isGranted === false) {
         queuedAt ??= clock.monotonic()
@@ -70,15 +84,13 @@ export class Admission {
       }
       const admitted = queuedAt === undefined ? call : shortened(call, clock.monotonic() - queuedAt)
       const told = this.#options.units === undefined ? admitted : this.#withUnits(admitted, units)
-      if (admitted === call) return (outcome = await execute(told, listener, cancelled))
+      if (admitted === call) return (outcome = await execute(told, own, cancelled))
       const sentAt = clock.monotonic()
-      outcome = await execute(told, listener, cancelled)
+      outcome = await execute(told, own, cancelled)
       const isCutShort = isShortenedTimeout(admitted, clock.monotonic() - sentAt, configuredMs)
       return outcome.kind === 'unknown' && isCutShort ? timedOutAfterQueueing(outcome.error) : outcome
     } finally {
-      turn?.end(outcome?.kind === 'result' ? resultSize(outcome) : 0)
-      if (overrun === undefined) this.#release(claim)
-      else this.#releaseAfter(overrun, claim)
+      void free(outcome)
     }
   }
 
@@ -101,13 +113,19 @@ export class Admission {
     })
   }
 
-  #release(claim: CallClaim): void {
+  /** The result is that of `FreeSlot`. */
+  #release(claim: CallClaim): Promise<void> | null {
+    const { server } = claim
     this.#queue.release(claim)
-    this.#admitQueued()
-  }
-
-  #releaseAfter(ended: Promise<unknown>, claim: CallClaim): void {
-    void ended.finally(() => this.#release(claim))
+    const drained = this.#drained.get(server)
+    if (this.#admitQueued().some((waiter) => waiter.server === server)) {
+      const next = drained ?? deferred<void>()
+      this.#drained.set(server, next)
+      return next.promise
+    }
+    drained?.resolve()
+    this.#drained.delete(server)
+    return null
   }
 
   /**
@@ -209,8 +227,10 @@ export class Admission {
     })
   }
 
-  #admitQueued(): void {
-    for (const waiter of this.#queue.admit()) waiter.settle(null)
+  #admitQueued(): readonly QueuedCall[] {
+    const admitted = this.#queue.admit()
+    for (const waiter of admitted) waiter.settle(null)
+    return admitted
   }
 
   #overloaded({ server }: Call, limit: 'slots' | 'queue' | 'queue-wait' | 'units', cause: string): Outcome {
@@ -218,6 +238,16 @@ export class Admission {
     const message = `server ${server} is at capacity on node ${this.#options.node}: ${cause}; retry later`
     const error = new OperatingError('overloaded', message, { retry: 'after', retryAfterMs: 1000, details: { limit } })
     return { kind: 'rejected', error }
+  }
+}
+
+function withFreeSlot(listener: CallListener, freeSlot: FreeSlot): CallListener {
+  return {
+    onEvent: (message, flow) => listener.onEvent(message, flow),
+    get hasCaller() {
+      return listener.hasCaller
+    },
+    freeSlot,
   }
 }
 
@@ -237,6 +267,7 @@ function untilAbandoned(next: Execute, onOverrun: (ended: Promise<Outcome>) => v
         isAbandoned = true
         abandoned.resolve(outcome)
       },
+      freeSlot: listener.freeSlot,
     }
     const ended = next(call, own, cancelled)
     const outcome = await Promise.race([abandoned.promise, ended])

@@ -145,7 +145,12 @@ export type CallListener = {
    * go on. So a call that times out or is cancelled reports that outcome here, and stays in flight for up to `timeoutMaxMs` more.
    */
   readonly onAbandoned?: (outcome: Outcome) => void
+  /** Set by admission if calls are likely to queue. A stage that holds back the server's answer calls it first. */
+  readonly freeSlot?: FreeSlot | undefined
 }
+
+/** Passes a call's slot and resources on. If a queued call takes them, returns a promise that resolves when the queue has run out. */
+export type FreeSlot = (answer: Outcome) => Promise<void> | null
 
 /** Executes calls. Never throws, and no callback fires after the promise has settled. */
 export type Calls = {

@@ -22,7 +22,7 @@ vi.setConfig({ testTimeout: 600_000 })
 const replayed = process.env['VOLUME_SEED']
 const seeds = replayed ? [Number(replayed)] : shard(Array.from({ length: bySuite(2, 1000) }, (_, at) => at + 1))
 
-async function withVolume(cluster) {
+async function withVolume(cluster, limits) {
   const { random } = cluster
   const parts = newestParts(cluster)
   const tables = () => parts().cluster.module(volumesState).tables
@@ -35,6 +35,7 @@ async function withVolume(cluster) {
     counts: { unknown: 0, fenced: 0, merges: 0, starts: 0, keptAtExit: 0 },
     /** What a server saved at its exit. The next process must find it, unless another node claims the volume or the disk fails. */
     saved: null,
+    onAnswer: null,
     place: ({ id }) => cluster.send(adminKey, 'PATCH /servers/s', { placement: { where: { node: id } } }),
     async write() {
       const { body } = await cluster.send(adminKey, 'POST /tools/s__append/call', { timeoutMs: 4000 })
@@ -83,6 +84,7 @@ async function withVolume(cluster) {
       else files.write('list', JSON.stringify(list))
       for (const answer of writing === 0 ? finished.splice(0) : []) answer()
       answeredAt = cluster.time.elapsed
+      world.onAnswer?.(machine)
       return { content: [], structuredContent: { list: seen } }
     }
     return { tools: { append }, onStop: process.save }
@@ -103,7 +105,7 @@ async function withVolume(cluster) {
   })
 
   for (const machine of cluster.machines) machine.fileMsMax = 2
-  const settings = { volume: true, placement: { leaseMs: 1000 }, rollout: { healthyMs: 100 } }
+  const settings = { volume: true, placement: { leaseMs: 1000 }, rollout: { healthyMs: 100 }, ...limits }
   await cluster.admin('POST /servers', { name: 's', command: 'list', circuitBreaker: { enabled: false }, ...settings })
   await cluster.serverWhen('s', ({ isServing }) => isServing)
   return world
@@ -169,9 +171,21 @@ function loseFiles(machine) {
   machine.disk.wipe()
 }
 
+/** Random faults seldom hit the few milliseconds between an answer and its commit. */
+async function freezeBeforeCommit({ time }, world) {
+  const answered = new Promise((resolve) => (world.onAnswer = resolve))
+  void world.write()
+  const machine = await answered
+  await time.sleep(3)
+  const thaw = machine.freeze()
+  await time.sleep(10_000)
+  thaw()
+}
+
 async function underFaults(cluster, steps = 500) {
   const { random, time } = cluster
-  const world = await withVolume(cluster)
+  const world = await withVolume(cluster, random.below(3) === 0 ? { concurrencyMax: 1 } : {})
+  await freezeBeforeCommit(cluster, world)
   const [losses, faults] = [injectLosses(cluster), faultsOf(cluster, world)]
   losses.percent = random.below(5)
   world.slowPerMille = 7

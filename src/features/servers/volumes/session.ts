@@ -6,7 +6,7 @@ import pLimit from 'p-limit'
 import type { SentCall } from '../../../mcp/upstream/stdio/volume-link.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Timer } from '../../../std/clock.ts'
-import { deferred } from '../../../std/deferred.ts'
+import { deferred, type Deferred } from '../../../std/deferred.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
@@ -36,6 +36,8 @@ export type Unstored = { readonly reason: string; readonly isKept: boolean }
 export const checkpointIntervalMs = 5000
 /** A call that takes longer than this is slow: no call that changes nothing waits for it. */
 export const slowCallMs = 250
+/** How long a checkpoint is put off, so that queued calls can run and share it. */
+export const sharingMs = 50
 /** How long a call may outlive its client while other changes wait for it, and how long in any case. */
 export const abandonedMs = { blocking: 10_000, atMost: 300_000 } as const
 /** A full volume may exceed its limit by this much, or by its limit again, before its changes are discarded. */
@@ -58,6 +60,8 @@ export class Session {
   readonly #calls = new Map<object, (() => void) | null>()
   /** The checkpoint that has not begun to read yet, which later calls can share. */
   #next: Promise<boolean> | null = null
+  /** Resolves when that checkpoint need no longer wait for queued calls. */
+  #sharing: Deferred<void> | null = null
   #isFinished = false
   #timer: Timer | null = null
   #problem: VolumeProblem | null = null
@@ -97,12 +101,24 @@ export class Session {
     }
   }
 
-  /** Resolves once everything written so far is committed, or the session is detached. */
-  async flush(): Promise<void> {
+  /** Resolves once everything written so far is committed, or the session is detached. `queued` ends with the calls that follow. */
+  async flush(queued: Promise<void> | null): Promise<void> {
+    const next = this.#next
+    if (queued !== null && this.#sharing === null) {
+      const sharing = (this.#sharing = deferred<void>())
+      void within(queued, { clock: this.#options.clock, ms: sharingMs, cancelled: this.#ending }).then(() =>
+        sharing.resolve(),
+      )
+    }
     // A call that changed nothing need not wait for other calls or for a merge.
     const isBusy = this.#gate.hasWriters || this.#serially.activeCount > 0
     if (isBusy && this.isRunning && (await this.copy.isClean())) return
-    if (!(await this.#checkpoint())) await this.detached.promise
+    if (!(await (next ?? this.#checkpoint()))) await this.detached.promise
+  }
+
+  /** The next checkpoint waits for no more queued calls. */
+  hurry(): void {
+    this.#sharing?.resolve()
   }
 
   /** The process is ending. */
@@ -185,7 +201,7 @@ export class Session {
   #checkpoint(): Promise<boolean> {
     return (this.#next ??= this.#serially(async () => {
       try {
-        if (!(await this.#awaitIdle().finally(() => (this.#next = null)))) return false
+        if (!(await this.#awaitIdle().finally(() => (this.#next = this.#sharing = null)))) return false
         const hasChanged = await this.copy.checkpoint(this.writer, () => this.#gate.open())
         if (hasChanged) void this.#serially(() => this.#merge())
         this.#report(null)
@@ -207,6 +223,7 @@ export class Session {
     const gate = this.#gate
     const { clock } = this.#options
     if (this.isRunning) await this.copy.settle()
+    if (this.#sharing !== null) await this.#sharing.promise
     for (let ms = slowCallMs; this.isRunning; ms *= 2) {
       gate.close()
       if (gate.hasWriters) await within(gate.passed(), { clock, ms, cancelled: this.#ending })

@@ -40,7 +40,14 @@ export function storeVolumeChanges({ volumes, leases, runningOf, policyOf, catal
     const writes = call.method === 'tools/call' && !isReadOnly(call, server)
     if (!writes && !taskResults.has(call.method)) return next(call, listener, cancelled)
     const tool = writes ? (toolNameOf(call) ?? '') : null
-    const gated = { run: () => next(call, listener, cancelled), tool, timeoutMs: timeOf(call, server), cancelled }
+    const { freeSlot } = listener
+    const gated = {
+      run: () => next(call, listener, cancelled),
+      tool,
+      timeoutMs: timeOf(call, server),
+      cancelled,
+      freeSlot,
+    }
     return volumes.of(call.server).then((volume) => volume.call(gated))
   }
 

@@ -9,7 +9,7 @@
  * - A directory that is newer than the checkpoint is replaced only if it holds an unfinished call, is far over its limit, may have
  *   suffered a power cut, or if another node or an import has taken the volume since.
  */
-import type { Outcome } from '../../../mcp/calls/call.ts'
+import type { FreeSlot, Outcome } from '../../../mcp/calls/call.ts'
 import type { AttachedVolume } from '../../../mcp/upstream/stdio/volume-link.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { VolumeSettings } from '../../../model/volume.ts'
@@ -38,13 +38,23 @@ export type GatedCall = {
   /** Limits the wait before the call, and again the wait for its checkpoint. */
   readonly timeoutMs: number
   readonly cancelled: Signal
+  /** Set if the server takes few calls at a time. The queued ones then run before the checkpoint, and share it. */
+  readonly freeSlot?: FreeSlot | undefined
 }
+
+/** How many calls may wait for a checkpoint without a slot. */
+const storingMax = 1024
+const quickToolsMax = 1024
 
 export class Volume {
   readonly #options: VolumeOptions
   readonly #gate = new WriteGate()
   /** The calls that have passed the gate and have no outcome yet. */
   readonly #writing = new Set<GatedCall>()
+  /** The checkpoints that calls await after they have freed their slots. */
+  readonly #storing = new Set<Promise<unknown>>()
+  /** The tools whose latest call was not slow. */
+  readonly #quickTools = new Set<string>()
   /** Resolves when the directory is free, so that two processes never share it. */
   #released: Promise<void> = Promise.resolve()
   #session: Session | null = null
@@ -113,11 +123,10 @@ export class Volume {
 
   async call(call: GatedCall): Promise<Outcome> {
     const { name, clock } = this.#options
-    const { run, tool, timeoutMs, cancelled } = call
+    const { run, tool, timeoutMs, cancelled, freeSlot } = call
     const deadline = clock.monotonic() + timeoutMs
-    while (call.tool !== null && this.#gate.reopened !== null) {
-      if ((await within(this.#gate.reopened, { clock, ms: deadline - clock.monotonic(), cancelled })) !== 'late')
-        continue
+    for (let wait = this.#waitOf(call); wait !== null; wait = this.#waitOf(call)) {
+      if ((await within(wait, { clock, ms: deadline - clock.monotonic(), cancelled })) !== 'late') continue
       if (cancelled.aborted) return { kind: 'cancelled' }
       const message = `server ${name} waited ${timeoutMs} ms for a writing call to end, so that its volume can be stored`
       return { kind: 'rejected', error: new OperatingError('overloaded', message, { retry: 'after' }) }
@@ -125,7 +134,8 @@ export class Volume {
     const [session, lastLoss] = [this.#session, this.#lastLoss]
     // Only if a checkpoint may be held up is it worth knowing whether this call changed anything.
     const mayBeHeldUp = session?.isRunning === true && (session.isFailing || this.#gate.hasWriters)
-    const leave = tool === null ? null : this.#gate.enter(clock.monotonic())
+    const since = clock.monotonic()
+    const leave = tool === null ? null : this.#gate.enter(since)
     let outcome: Outcome
     let isUnchanged: boolean
     this.#writing.add(call)
@@ -137,9 +147,12 @@ export class Volume {
     } finally {
       this.#writing.delete(call)
       leave?.()
+      if (tool !== null && freeSlot !== undefined) this.#noteDuration(tool, clock.monotonic() - since)
     }
-    const reason =
-      (await this.#store(call, isUnchanged)) ?? (this.#lastLoss === lastLoss ? null : this.#lastLoss?.reason)
+    const storing = this.#store(call, isUnchanged, freeSlot?.(outcome) ?? null)
+    if (freeSlot !== undefined) this.#storing.add(storing)
+    const failure = await storing.finally(() => this.#storing.delete(storing))
+    const reason = failure ?? (this.#lastLoss === lastLoss ? null : this.#lastLoss?.reason)
     if (reason === null) return outcome
     if (cancelled.aborted) return { kind: 'cancelled' }
     const message = `server ${name} handled the call, but its changes were not stored and may be lost: ${reason}`
@@ -148,6 +161,22 @@ export class Volume {
 
   get #record(): VolumeRecord | undefined {
     return this.#options.state.tables.volumes.get(this.#options.name)
+  }
+
+  /** What a call must await before it runs. One that may be slow does not put off a checkpoint that could be read now. */
+  #waitOf({ tool }: GatedCall): Promise<unknown> | null {
+    if (tool === null) return null
+    const { size } = this.#storing
+    const mayPass = size === 0 || (size < storingMax && (this.#quickTools.has(tool) || this.#gate.hasWriters))
+    if (mayPass) return this.#gate.reopened
+    this.#session?.hurry()
+    return Promise.allSettled(this.#storing)
+  }
+
+  #noteDuration(tool: string, tookMs: number): void {
+    if (this.#quickTools.size === quickToolsMax) this.#quickTools.clear()
+    if (tookMs < slowCallMs) this.#quickTools.add(tool)
+    else this.#quickTools.delete(tool)
   }
 
   #isWriting(tool: string): boolean {
@@ -159,13 +188,17 @@ export class Volume {
    * Returns why the directory is not stored, or null. A call that changed nothing may have seen the changes of others, so it waits
    * for their checkpoint too, but not behind a slow call, and not in a volume that cannot store them.
    */
-  async #store({ timeoutMs, cancelled }: GatedCall, isUnchanged: boolean): Promise<string | null> {
+  async #store(
+    { timeoutMs, cancelled }: GatedCall,
+    isUnchanged: boolean,
+    queued: Promise<void> | null,
+  ): Promise<string | null> {
     const { clock } = this.#options
     const session = this.#session
     const isExcused = (): boolean => isUnchanged && this.#gate.busySince <= clock.monotonic() - slowCallMs
     if (session === null || isExcused() || (isUnchanged && session.isFailing)) return null
     const deadline = clock.monotonic() + timeoutMs
-    const flushed = session.flush()
+    const flushed = session.flush(queued)
     try {
       for (let ms = timeoutMs; ms > 0 && !cancelled.aborted; ms = deadline - clock.monotonic()) {
         const stored = await within(flushed, { clock, ms: isUnchanged ? Math.min(ms, slowCallMs) : ms, cancelled })
