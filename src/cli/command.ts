@@ -2,11 +2,9 @@
 import { isUtf8 } from 'node:buffer'
 import { Option, type Command } from 'commander'
 import { OperatingError } from '../model/operating-error.ts'
-import type { ApiClient } from '../api/client/client.ts'
 import { parseDuration } from '../std/duration.ts'
-import { makeClient } from './client.ts'
 import { defaultUrl } from './cluster-address.ts'
-import { exitCodes, type ExitCode } from './exit-codes.ts'
+import type { ExitCode } from './exit-codes.ts'
 import { shellWord, unlessInterrupted, type Terminal } from './printers/terminal.ts'
 
 /** Runs one command and returns its exit code. A thrown OperatingError is mapped by `exitCodeOf`. */
@@ -21,11 +19,6 @@ export type CommandContext = {
 
 export type NodeOptions = { readonly url?: string; readonly json?: boolean }
 
-/** Adds `--url` and `--json`. */
-export function talksToNode(command: Command): Command {
-  return printsJson(command).addOption(urlOption())
-}
-
 export function printsJson(command: Command): Command {
   return command.addOption(jsonOption())
 }
@@ -36,21 +29,6 @@ export function urlOption(): Option {
 
 export function jsonOption(): Option {
   return new Option('--json', 'print JSON')
-}
-
-/** Runs the work with a client for the node that the options name, then closes the client. */
-export async function withClient(
-  context: CommandContext,
-  options: NodeOptions,
-  work: (client: ApiClient) => Promise<void>,
-): Promise<ExitCode> {
-  const client = makeClient(context.terminal, options.url)
-  try {
-    await work(client)
-    return exitCodes.done
-  } finally {
-    await client.close()
-  }
 }
 
 /** A command to run next, which talks to the same node. */

@@ -2,7 +2,8 @@
 import { Grants, resolveRoles, type Role } from '../../features/security/access/core/grants.ts'
 import { keyList } from '../../features/security/access/operations.ts'
 import { affectedKeysMax, settingsShow } from '../../features/settings/operations.ts'
-import { allGroups, allPages, type Client } from './requests.ts'
+import { allPages } from '../pages.ts'
+import { allGroups, type Client } from './requests.ts'
 
 /** In words, or null for nobody. */
 export type CallersOf = (kind: 'server' | 'group', name: string) => string | null
@@ -16,9 +17,9 @@ export async function readCallers(client: Client): Promise<CallersOf> {
     declared.map(({ name, value }) => [name ?? '', { ...noRole, ...(value as Partial<Role>) }]),
   )
   const grantsOf = (names: readonly string[]): Grants => new Grants(names.flatMap((name) => roles.get(name) ?? []))
-  const keys = (await allPages((page) => client.call(keyList, page)))
-    .flatMap((page) => page.keys)
-    .flatMap(({ name, status, roles: held }) => (status === 'active' ? { name, grants: grantsOf(held) } : []))
+  const keys = (await allPages('keys', (page) => client.call(keyList, page))).keys.flatMap(
+    ({ name, status, roles: held }) => (status === 'active' ? { name, grants: grantsOf(held) } : []),
+  )
   const hasIssuer = settings.some(({ section }) => section === 'auth.jwt')
   const serversOf = new Map((await allGroups(client)).map(({ name, servers }) => [name, servers]))
   return (kind, name) => {

@@ -1,14 +1,13 @@
 /** `quorate apply` and `quorate export`. */
 import path from 'node:path'
 import type { Command } from 'commander'
-import type { ApiClient } from '../../api/client/client.ts'
 import { serverShow } from '../../features/servers/management/operations.ts'
 import { managedOwner } from '../../model/managed.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Plan } from '../apply/plan.ts'
-import { talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
-import { exitCodes } from '../exit-codes.ts'
-import { withExamples } from '../help/examples.ts'
+import type { CommandContext, NodeOptions } from '../command.ts'
+import { exitCodes, type ExitCode } from '../exit-codes.ts'
+import { invocationOf, verbsOf, type Invocation } from '../node-command.ts'
 import { objectText, printApplyPlan } from '../printers/apply-plan.ts'
 import { printJson } from '../printers/printers.ts'
 import { harmless, say, warn, type Output, type Terminal } from '../printers/terminal.ts'
@@ -18,38 +17,33 @@ import { awaitStart } from './server.ts'
 
 type Options = NodeOptions &
   Readonly<Partial<Record<'dryRun' | 'check' | 'prune' | 'yes' | 'takeOver', boolean> & { owner: string }>>
-type Invocation = { readonly terminal: Terminal; readonly client: ApiClient; readonly options: Options }
 
 export function addApply(program: Command, context: CommandContext): void {
-  const { terminal } = context
-  const applying = talksToNode(program.command('apply <file...>'))
-    .description('make servers, groups, workflows and settings match files or directories (- reads stdin)')
+  const verb = verbsOf(program, context)
+  const about = 'make servers, groups, workflows and settings match files or directories (- reads stdin)'
+  const examples = ['apply cluster/ --check # Exit with 1 if the cluster differs', 'apply cluster/ --prune --yes']
+  verb('apply <file...>', about, applyFiles, ...examples)
     .option('--dry-run', 'show the changes, and make none')
     .option('--check', 'like --dry-run, and exit with 1 if there are changes')
     .option('--prune', 'also remove what apply has created for this owner and the files no longer declare')
     .option('--yes', 'prune without asking')
     .option('--owner <name>', "name of this set of files (default: the first argument's base name)")
     .option('--take-over', 'treat objects that another owner or a person has created as created by this owner')
-    .action((files: string[], options: Options) =>
-      context.run(async () => {
-        let differs = false
-        await withClient(context, options, async (client) => {
-          differs = (await apply({ terminal, client, options }, files)).changes.length > 0
-        })
-        return options.check && differs ? exitCodes.failed : exitCodes.done
-      }),
-    )
-  withExamples(applying, 'apply cluster/ --check # Exit with 1 if the cluster differs', 'apply cluster/ --prune --yes')
-  const exporting = talksToNode(program.command('export'))
-    .description('print the stored servers, groups, workflows and settings as apply takes them, without secrets')
-    .option('--owner <name>', 'only what this set of files manages')
-    .action((options: Options) =>
-      context.run(() => withClient(context, options, (client) => printExport({ terminal, client, options }))),
-    )
-  withExamples(exporting, 'export', 'export --owner cluster')
+  verb(
+    'export',
+    'print the stored servers, groups, workflows and settings as apply takes them, without secrets',
+    printExport,
+    'export',
+    'export --owner cluster',
+  ).option('--owner <name>', 'only what this set of files manages')
 }
 
-async function apply(invocation: Invocation, given: readonly string[]): Promise<Plan> {
+async function applyFiles(invocation: Invocation<Options>, files: readonly string[]): Promise<ExitCode> {
+  const { changes } = await apply(invocation, files)
+  return invocation.options.check && changes.length > 0 ? exitCodes.failed : exitCodes.done
+}
+
+async function apply(invocation: Invocation<Options>, given: readonly string[]): Promise<Plan> {
   const { terminal, client, options } = invocation
   const { prune = false, takeOver = false } = options
   const owner = options.owner ?? (given[0] === '-' ? 'stdin' : path.basename(path.resolve(given[0] ?? '')))
@@ -94,7 +88,7 @@ async function apply(invocation: Invocation, given: readonly string[]): Promise<
   }
 }
 
-async function confirmPruning({ terminal, options }: Invocation, { pruned }: Plan): Promise<void> {
+async function confirmPruning({ terminal, options }: Invocation<Options>, { pruned }: Plan): Promise<void> {
   if (pruned.length === 0 || options.yes) return
   const names = pruned.map(objectText).join(', ')
   if (await askYesOrNo(terminal, harmless(terminal.stderr, `Remove ${names}? [y/N] `))) return
@@ -103,9 +97,13 @@ async function confirmPruning({ terminal, options }: Invocation, { pruned }: Pla
 }
 
 /** Waits as `server add` and `server update` do. Their tables are left out, because stdout has the plan. */
-async function follow({ terminal, client, options }: Invocation, name: string, started: number | null): Promise<void> {
+async function follow(
+  { terminal, client, options }: Invocation<Options>,
+  name: string,
+  started: number | null,
+): Promise<void> {
   const quiet = withStdout(terminal, { write: () => true })
-  const invocation = { terminal: quiet, client, name, target: [], options: { ...options, json: false, wait: true } }
+  const invocation = { ...invocationOf(quiet, { ...options, json: false, wait: true }, () => client), name, target: [] }
   const server = await client.call(serverShow, { name })
   const { rollout } = server
   const rolloutId = started ?? (rollout.status === 'running' || rollout.status === 'paused' ? rollout.id : null)
@@ -119,11 +117,12 @@ function withStdout(terminal: Terminal, stdout: Output): Terminal {
   return Object.create(terminal, { stdout: { value: stdout } }) as Terminal
 }
 
-async function printExport({ terminal, client, options }: Invocation): Promise<void> {
+async function printExport({ terminal, client, options, report }: Invocation<Options>): Promise<void> {
   const { exportDocuments, printDefinition } = await import('../apply/index.ts')
   const { documents, notes } = await exportDocuments(client, options.owner)
-  if (options.json) printJson(terminal, documents)
-  else terminal.stdout.write(harmless(terminal.stdout, documents.map(printDefinition).join('---\n')))
+  report(documents, () =>
+    terminal.stdout.write(harmless(terminal.stdout, documents.map(printDefinition).join('---\n'))),
+  )
   for (const note of notes) say(terminal, note)
   if (documents.length === 0) say(terminal, 'there is nothing to export')
 }

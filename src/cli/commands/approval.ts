@@ -12,10 +12,10 @@ import { OperatingError } from '../../model/operating-error.ts'
 import type { Result } from '../../operations/operation.ts'
 import { parseExact, stringifyExact } from '../../std/exact-json.ts'
 import { isJson } from '../../std/json-syntax.ts'
-import { argumentText, onward, talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
-import type { ExitCode } from '../exit-codes.ts'
-import { withExamples } from '../help/examples.ts'
-import { nameColumn, printPairs, printJson, printRows, timeText } from '../printers/printers.ts'
+import { argumentText, onward, type CommandContext, type NodeOptions } from '../command.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
+import { allPages } from '../pages.ts'
+import { nameColumn, printPairs, printRows, timeText } from '../printers/printers.ts'
 import { say } from '../printers/terminal.ts'
 
 export type Approval = Result<typeof approvalShow.output>
@@ -23,52 +23,35 @@ type ListOptions = NodeOptions & { readonly status: ApprovalStatus | 'all' }
 type DecideOptions = NodeOptions & { readonly comment?: string; readonly data?: string }
 
 export function addApproval(program: Command, context: CommandContext): void {
-  const approval = program.command('approval').description('decide held calls and waiting workflow steps')
-  const add = (usage: string, description: string, example: string): Command =>
-    withExamples(talksToNode(approval.command(usage).description(description)), `approval ${example}`)
-  add('list', 'list what waits for a decision', 'list')
-    .addOption(
-      new Option('--status <status>', 'approvals with this status')
-        .choices([...approvalStatuses, 'all'])
-        .default('pending'),
-    )
-    .action((options: ListOptions) => context.run(() => list(context, options)))
-  add('show <id>', 'show an approval with its arguments', 'show 3f9c2a71b04e').action(
-    (id: string, options: NodeOptions) => context.run(() => show(context, id, options)),
+  const verb = verbsOf(program.command('approval').description('decide held calls and waiting workflow steps'), context)
+  verb('list', 'list what waits for a decision', list, 'approval list').addOption(
+    new Option('--status <status>', 'approvals with this status')
+      .choices([...approvalStatuses, 'all'])
+      .default('pending'),
   )
-  add('approve <id>', 'let the call or step proceed', 'approve 3f9c2a71b04e --comment checked')
+  verb('show <id>', 'show an approval with its arguments', show, 'approval show 3f9c2a71b04e')
+  verb('approve <id>', 'let the call or step proceed', approve, 'approval approve 3f9c2a71b04e --comment checked')
     .option('--comment <text>', 'a note for the record')
     .option('--data <json>', 'the data that a workflow step asks for (- reads stdin)')
-    .action((id: string, options: DecideOptions) => context.run(() => decide(context, 'approve', id, options)))
-  add('reject <id>', 'refuse the call or step, or withdraw your own call', 'reject 3f9c2a71b04e')
-    .option('--comment <text>', 'the reason, which the caller gets')
-    .action((id: string, options: DecideOptions) => context.run(() => decide(context, 'reject', id, options)))
+  verb(
+    'reject <id>',
+    'refuse the call or step, or withdraw your own call',
+    reject,
+    'approval reject 3f9c2a71b04e',
+  ).option('--comment <text>', 'the reason, which the caller gets')
 }
 
-/** Adds the names of their principals to `names`. */
-export async function approvalsWith(
+export function approvalsWith(
   client: ApiClient,
   status: ListOptions['status'],
-  names: Record<string, string> = {},
-): Promise<Approval[]> {
-  const approvals: Approval[] = []
-  let after: string | undefined
-  do {
-    const page = await client.call(approvalList, { status, after })
-    approvals.push(...page.approvals)
-    Object.assign(names, page.names)
-    after = page.next
-  } while (after !== undefined)
-  return approvals
+): Promise<Result<typeof approvalList.output>> {
+  return allPages('approvals', ({ after }) => client.call(approvalList, { status, after }))
 }
 
-function list(context: CommandContext, options: ListOptions): Promise<ExitCode> {
-  const { terminal } = context
+async function list({ terminal, client, options, report }: Invocation<ListOptions>): Promise<void> {
   const { status } = options
-  return withClient(context, options, async (client) => {
-    const names = {}
-    const approvals = await approvalsWith(client, status, names)
-    if (options.json === true) return printJson(terminal, { approvals })
+  const { approvals, names } = await approvalsWith(client, status)
+  report({ approvals }, () => {
     if (approvals.length === 0) return say(terminal, status === 'all' ? 'no approvals' : `no ${status} approvals`)
     printRows(terminal, approvals, [
       { title: 'ID', text: (row) => row.id, max: 200 },
@@ -87,11 +70,8 @@ function list(context: CommandContext, options: ListOptions): Promise<ExitCode> 
   })
 }
 
-function show(context: CommandContext, id: string, options: NodeOptions): Promise<ExitCode> {
-  const { terminal } = context
-  return withClient(context, options, async (client) => {
-    const approval = await client.call(approvalShow, { id })
-    if (options.json === true) return printJson(terminal, approval)
+async function show({ terminal, client, report }: Invocation, id: string): Promise<void> {
+  report(await client.call(approvalShow, { id }), (approval) => {
     const { status, principal, tool, workflow, run, step, message, requirements, decisions, expiresAt } = approval
     const fields: (readonly [string, string | null | undefined])[] = [
       ['id', id],
@@ -130,26 +110,18 @@ function show(context: CommandContext, id: string, options: NodeOptions): Promis
   })
 }
 
-async function decide(
-  context: CommandContext,
-  verdict: 'approve' | 'reject',
-  id: string,
-  options: DecideOptions,
-): Promise<ExitCode> {
-  const { terminal } = context
-  const { comment } = options
+async function approve({ terminal, client, options, report }: Invocation<DecideOptions>, id: string): Promise<void> {
   const given = options.data === undefined ? undefined : await argumentText(terminal, options.data)
   if (given !== undefined && !isJson(given)) throw new OperatingError('bad-request', '--data must be JSON')
   const data = given === undefined ? undefined : parseExact(given)
-  return withClient(context, options, async (client) => {
-    const approval = await (verdict === 'approve'
-      ? client.call(approvalApprove, { id, comment, data })
-      : client.call(approvalReject, { id, comment }))
-    if (options.json === true) return printJson(terminal, approval)
-    const unmet = approval.requirements.filter(({ met }) => !met).map((each) => approversOf(each))
-    if (approval.status === 'pending') say(terminal, `approved ${id}; it still needs ${unmet.join(', and ')}`)
-    else say(terminal, `${verdict === 'approve' ? 'approved' : approval.status} ${id}`)
-  })
+  const approval = await client.call(approvalApprove, { id, comment: options.comment, data })
+  const unmet = approval.requirements.filter(({ met }) => !met).map((each) => approversOf(each))
+  report(approval, `approved ${id}${approval.status === 'pending' ? `; it still needs ${unmet.join(', and ')}` : ''}`)
+}
+
+async function reject({ client, options, report }: Invocation<DecideOptions>, id: string): Promise<void> {
+  const approval = await client.call(approvalReject, { id, comment: options.comment })
+  report(approval, `${approval.status} ${id}`)
 }
 
 function approversOf({ roles }: Approval['requirements'][number]): string {

@@ -1,56 +1,37 @@
 /** `quorate call`: list, show and watch the recent calls of all nodes. */
 import { Option, type Command } from 'commander'
-import type { ApiClient } from '../../api/client/client.ts'
-import { callFilter, callList, callShow, callWatch } from '../../features/observability/calls/operations.ts'
-import type { CallFilter, CallView } from '../../features/observability/calls/operations.ts'
-import { OperatingError } from '../../model/operating-error.ts'
-import { talksToNode, wholeNumberOption, withClient, type CommandContext, type NodeOptions } from '../command.ts'
-import { withExamples } from '../help/examples.ts'
 import {
-  nameColumn,
-  printJson,
-  printJsonText,
-  printPairs,
-  printRows,
-  timeText,
-  type Column,
-} from '../printers/printers.ts'
-import { oneLine, say, warn, type Terminal } from '../printers/terminal.ts'
+  callFilter,
+  callList,
+  callShow,
+  callWatch,
+  type CallFilter,
+  type CallView,
+} from '../../features/observability/calls/operations.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import { wholeNumberOption, type CommandContext, type NodeOptions } from '../command.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
+import { allPages } from '../pages.ts'
+import { nameColumn, printJsonText, printPairs, printRows, timeText, type Column } from '../printers/printers.ts'
+import { oneLine, say, warn } from '../printers/terminal.ts'
 
 type WatchOptions = NodeOptions & CallFilter
 type ListOptions = WatchOptions & { readonly since?: string; readonly until?: string; readonly limit: string }
 
 export function addCall(program: Command, context: CommandContext): void {
-  const { terminal } = context
-  const run = (options: NodeOptions, work: (client: ApiClient) => Promise<void>): void =>
-    context.run(() => withClient(context, options, work))
-  const call = program.command('call').description('find recent calls and why they failed')
-  withExamples(
-    filtered(call.command('list').description('list the recent calls of all nodes, newest first'))
-      .option('--since <time>', 'an ISO 8601 time, or an age such as 30m')
-      .option('--until <time>', 'an ISO 8601 time, or an age such as 30m')
-      .option('--limit <n>', 'maximum number of calls', '50')
-      .action((options: ListOptions) => run(options, (client) => list(terminal, client, options))),
-    'call list --outcome failed',
-    'call list --server files --since 15m',
-  )
-  withExamples(
-    talksToNode(
-      call.command('show <id>').description('show a call by its id or trace id, with its error and attempts'),
-    ).action((id: string, options: NodeOptions) => run(options, (client) => show(terminal, client, id, options))),
-    'call show n1.1.42',
-  )
-  withExamples(
-    filtered(call.command('watch').description('print calls as they end, until interrupted')).action(
-      (options: WatchOptions) => run(options, (client) => watch(terminal, client, options)),
-    ),
-    'call watch --outcome failed',
-  )
+  const verb = verbsOf(program.command('call').description('find recent calls and why they failed'), context)
+  const examples = ['call list --outcome failed', 'call list --server files --since 15m']
+  filtered(verb('list', 'list the recent calls of all nodes, newest first', list, ...examples))
+    .option('--since <time>', 'an ISO 8601 time, or an age such as 30m')
+    .option('--until <time>', 'an ISO 8601 time, or an age such as 30m')
+    .option('--limit <n>', 'maximum number of calls', '50')
+  verb('show <id>', 'show a call by its id or trace id, with its error and attempts', show, 'call show n1.1.42')
+  filtered(verb('watch', 'print calls as they end, until interrupted', watch, 'call watch --outcome failed'))
 }
 
 function filtered(command: Command): Command {
   const outcomes = callFilter.shape.outcome.unwrap().options
-  return talksToNode(command)
+  return command
     .option('--server <name>', 'server that was called; accepts *')
     .option('--tool <name>', 'tool, with or without its server prefix; accepts *')
     .addOption(new Option('--outcome <outcome>', '"failed" is all but ok and cancelled').choices(outcomes))
@@ -81,71 +62,58 @@ const gapTexts = {
   overflow: 'ends calls faster than they are read, so some are not shown; add a filter',
 }
 
-async function list(terminal: Terminal, client: ApiClient, options: ListOptions): Promise<void> {
-  const { url: _, json, since: from, until: to, limit: limitText, ...filter } = options
+async function list({ terminal, client, options, report }: Invocation<ListOptions>): Promise<void> {
+  const { url: _, json: __, since: from, until: to, limit: limitText, ...filter } = options
   const limit = wholeNumberOption('--limit', limitText, 1)
-  const calls: CallView[] = []
-  const [unreachable, disabled] = [new Set<string>(), new Set<string>()]
-  let names: Readonly<Record<string, string>> | undefined
-  let next: string | undefined
-  do {
-    const page = await client.call(callList, {
-      ...filter,
-      from,
-      to,
-      limit: Math.min(1000, limit - calls.length),
-      after: next,
-    })
-    calls.push(...page.calls)
-    names = page.names ? { ...names, ...page.names } : names
-    for (const node of page.unreachable) unreachable.add(node)
-    for (const node of page.disabled) disabled.add(node)
-    next = page.next
-  } while (next !== undefined && calls.length < limit)
+  const { calls, names, unreachable, disabled, next } = await allPages(
+    'calls',
+    (page) => client.call(callList, { ...filter, from, to, ...page }),
+    limit,
+  )
   for (const node of unreachable) warn(terminal, `node ${node} ${gapTexts.unreachable}`)
   for (const node of disabled) warn(terminal, `node ${node} ${gapTexts.disabled}`)
-  if (json === true)
-    return printJson(terminal, { calls, names, unreachable: [...unreachable], disabled: [...disabled], next })
-  if (calls.length === 0) return say(terminal, 'no recent calls match')
-  printRows(terminal, calls, [...columns, ...nameColumn(names)])
-  if (next !== undefined) say(terminal, 'more calls match; raise --limit to see them')
+  report({ calls, names, unreachable, disabled, next }, () => {
+    if (calls.length === 0) return say(terminal, 'no recent calls match')
+    printRows(terminal, calls, [...columns, ...nameColumn(names)])
+    if (next !== undefined) say(terminal, 'more calls match; raise --limit to see them')
+  })
 }
 
-async function show(terminal: Terminal, client: ApiClient, id: string, { json }: NodeOptions): Promise<void> {
-  const call = await client.call(callShow, { id })
-  if (json === true) return printJson(terminal, call)
-  const attempts = call.attempts.map(({ replica, server, outcome, code, error }, index): [string, string] => [
-    `attempt ${index + 1}`,
-    `${server === undefined ? '' : `${server} on `}${replica}: ${[outcome, error ?? code].filter((part) => part !== null).join(': ')}`,
-  ])
-  const pairs: [string, string | null | undefined][] = [
-    ['id', call.id],
-    ['time', timeText(call.time)],
-    ['principal', call.principal],
-    ['name', call.names?.[call.principal ?? '']],
-    ['node', call.node],
-    ['server', call.server],
-    ['answered by', call.answeredBy],
-    ['method', call.method],
-    ['target', call.target],
-    ['outcome', call.outcome],
-    ['code', call.code],
-    ['error', call.isRestricted && call.code !== null ? restrictedText : call.error],
-    ['duration', `${call.durationMs} ms`],
-    ['trace', call.traceId],
-    ['run', call.run],
-    ['step', call.step],
-    ...attempts,
-    ['arguments', call.arguments?.text],
-    ['result', call.result?.text],
-  ]
-  printPairs(
-    terminal,
-    pairs.filter((pair): pair is [string, string] => typeof pair[1] === 'string'),
-  )
+async function show({ terminal, client, report }: Invocation, id: string): Promise<void> {
+  report(await client.call(callShow, { id }), (call) => {
+    const attempts = call.attempts.map(({ replica, server, outcome, code, error }, index): [string, string] => [
+      `attempt ${index + 1}`,
+      `${server === undefined ? '' : `${server} on `}${replica}: ${[outcome, error ?? code].filter((part) => part !== null).join(': ')}`,
+    ])
+    const pairs: [string, string | null | undefined][] = [
+      ['id', call.id],
+      ['time', timeText(call.time)],
+      ['principal', call.principal],
+      ['name', call.names?.[call.principal ?? '']],
+      ['node', call.node],
+      ['server', call.server],
+      ['answered by', call.answeredBy],
+      ['method', call.method],
+      ['target', call.target],
+      ['outcome', call.outcome],
+      ['code', call.code],
+      ['error', call.isRestricted && call.code !== null ? restrictedText : call.error],
+      ['duration', `${call.durationMs} ms`],
+      ['trace', call.traceId],
+      ['run', call.run],
+      ['step', call.step],
+      ...attempts,
+      ['arguments', call.arguments?.text],
+      ['result', call.result?.text],
+    ]
+    printPairs(
+      terminal,
+      pairs.filter((pair): pair is [string, string] => typeof pair[1] === 'string'),
+    )
+  })
 }
 
-async function watch(terminal: Terminal, client: ApiClient, options: WatchOptions): Promise<void> {
+async function watch({ terminal, client, options }: Invocation<WatchOptions>): Promise<void> {
   const { url: _, json, ...filter } = options
   for await (const { event, data } of client.stream(callWatch, { ...filter, follow: true })) {
     if (event === 'open') say(terminal, 'watching calls')

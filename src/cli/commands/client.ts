@@ -29,11 +29,11 @@ import {
 } from '../client-install/clients.ts'
 import { clientAt, makeClient } from '../client.ts'
 import { caFileOf, trustedCa, urlsOf } from '../cluster-address.ts'
-import { talksToNode, type CommandContext, type NodeOptions } from '../command.ts'
-import { exitCodes } from '../exit-codes.ts'
+import type { CommandContext, NodeOptions } from '../command.ts'
 import { withExamples } from '../help/examples.ts'
 import { itemsOf } from '../lists.ts'
 import { mcpUrls } from '../mcp-urls.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
 import { printJson } from '../printers/printers.ts'
 import { say, shellWord, warn, type Terminal } from '../printers/terminal.ts'
 import { readKeyFile } from '../secret-input.ts'
@@ -55,7 +55,7 @@ const checkWithinMs = 3000
 
 export function addClient(program: Command, context: CommandContext): void {
   const group = program.command('client').description('connect MCP clients to the cluster')
-  const command = talksToNode(group.command('install').description("add the cluster to an MCP client's configuration"))
+  const command = verbsOf(group, context)('install', "add the cluster to an MCP client's configuration", install)
     .addArgument(new Argument('<client>', 'the client to connect').choices(clientNames))
     .option('--group <name>', 'connect to this group instead of all servers')
     .option('--servers <name,...>', 'give the client only these servers', itemsOf)
@@ -72,19 +72,17 @@ export function addClient(program: Command, context: CommandContext): void {
     .addOption(new Option('--direct', "write one node's URL, for the client's own sign-in").conflicts('bridge'))
     .option('--force', 'change the connection and key of an existing entry, or accept an unknown group')
     .option('--dry-run', 'print the entry, and change nothing')
-    .action((name: ClientName, options: Options) =>
-      context.run(async () => {
-        await installClient(context.terminal, name, options, { isChecked: true })
-        for (const note of otherPlaces(context.terminal, name, options)) say(context.terminal, note)
-        return exitCodes.done
-      }),
-    )
   withExamples(
     command,
     'client install claude-code',
     'client install vscode --project --group support --dry-run',
     'client install claude-desktop --key-file desktop.key # With a key from "key create"',
   )
+}
+
+async function install({ terminal, options }: Invocation<Options>, name: ClientName): Promise<void> {
+  await installClient(terminal, name, options, { isChecked: true })
+  for (const note of otherPlaces(terminal, name, options)) say(terminal, note)
 }
 
 /** With `isChecked`, it asks the cluster whether the entry will work. */

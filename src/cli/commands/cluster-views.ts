@@ -3,7 +3,8 @@ import { Option, type Command } from 'commander'
 import { clusterStatus } from '../../features/observability/status/operations.ts'
 import { serverList } from '../../features/servers/management/operations.ts'
 import { fieldText, listOf, objectOf } from '../client.ts'
-import { talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
+import type { CommandContext, NodeOptions } from '../command.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
 import { printJson, printPairs, printRows, type Column } from '../printers/printers.ts'
 import { serverColumns } from '../printers/server-printers.ts'
 import { say, writeStyled, type Terminal } from '../printers/terminal.ts'
@@ -11,7 +12,6 @@ import type { ApiClient } from '../../api/client/client.ts'
 import { describeError, OperatingError } from '../../model/operating-error.ts'
 import { pause } from '../../std/pause.ts'
 import { exitCodeOf, exitCodes, type ExitCode } from '../exit-codes.ts'
-import { withExamples } from '../help/examples.ts'
 
 type Row = Readonly<Record<string, unknown>>
 
@@ -22,25 +22,17 @@ const callersShownMax = 5
 const clearScreen = '\u001B[H\u001B[2J'
 
 export function addClusterViews(program: Command, context: CommandContext): void {
-  const command = talksToNode(
-    program.command('status').description("show the cluster's leader, log, members and servers"),
-  )
+  const examples = ['status', 'status --watch', 'status --check # For scripts: fail without a leader']
+  verbsOf(program, context)('status', "show the cluster's leader, log, members and servers", status, ...examples)
     .option('--watch', 'show the status again whenever it changes, until interrupted')
     .addOption(new Option('--check', 'exit with 4 if the node knows no leader').conflicts('watch'))
-    .action((options: StatusOptions) => context.run(() => status(context, options)))
-  withExamples(command, 'status', 'status --watch', 'status --check # For scripts: fail without a leader')
 }
 
-async function status(context: CommandContext, options: StatusOptions): Promise<ExitCode> {
-  const { terminal } = context
-  let exit: ExitCode = exitCodes.done
-  await withClient(context, options, async (client) => {
-    if (options.watch === true) return watch(terminal, client, options)
-    const view = await readStatus(client)
-    printStatus(terminal, view, options)
-    if (options.check === true && view['leader'] === null) exit = exitCodes.unavailable
-  })
-  return exit
+async function status({ terminal, client, options }: Invocation<StatusOptions>): Promise<ExitCode | void> {
+  if (options.watch === true) return watch(terminal, client, options)
+  const view = await readStatus(client)
+  printStatus(terminal, view, options)
+  return options.check === true && view['leader'] === null ? exitCodes.unavailable : exitCodes.done
 }
 
 async function readStatus(client: ApiClient): Promise<Row> {

@@ -4,9 +4,9 @@ import type { ApiClient } from '../../api/client/client.ts'
 import { settingsAdopt, settingsShow } from '../../features/settings/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Result } from '../../operations/operation.ts'
-import { onward, talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
-import type { ExitCode } from '../exit-codes.ts'
+import { onward, type CommandContext, type NodeOptions } from '../command.ts'
 import { withExamples } from '../help/examples.ts'
+import { talksToNode, type Invocation } from '../node-command.ts'
 import { printJson, printRows } from '../printers/printers.ts'
 import { printSettingChanges } from '../printers/setting-changes.ts'
 import { say, warn, type Terminal } from '../printers/terminal.ts'
@@ -14,11 +14,8 @@ import { say, warn, type Terminal } from '../printers/terminal.ts'
 type AdoptOptions = NodeOptions & { readonly node?: string; readonly discard?: boolean; readonly dryRun?: boolean }
 type Setting = Result<typeof settingsShow.output>['settings'][number]
 
-export function showCluster(context: CommandContext, options: NodeOptions): Promise<ExitCode> {
-  const { terminal } = context
-  return withClient(context, options, async (client) => {
-    const shown = await client.call(settingsShow, {})
-    if (options.json === true) return printJson(terminal, shown)
+export async function showCluster({ terminal, client, report }: Invocation): Promise<void> {
+  report(await client.call(settingsShow, {}), (shown) => {
     if (shown.settings.length === 0)
       say(
         terminal,
@@ -41,33 +38,30 @@ function originOf({ source, nodes, stored }: Setting): string {
 }
 
 export function addConfigAdopt(config: Command, context: CommandContext): void {
-  const { terminal } = context
-  const adopt = config
+  const command = config
     .command('adopt')
     .description("store the roles, issuer, policies, alerts and model of a node's file in the cluster")
     .option('--node <id>', 'this node, also if it is lost, instead of the one that answers')
     .option('--discard', "end what the node's lost file has declared, and store nothing")
     .option('--dry-run', 'only show the changes')
-  withExamples(talksToNode(adopt), 'config adopt --node n1').action((options: AdoptOptions) =>
-    context.run(() =>
-      withClient(context, options, async (client) => {
-        const { discard = false, dryRun = false } = options
-        const outcome = await client.call(settingsAdopt, { node: options.node, discard, dryRun })
-        if (options.json === true) return printJson(terminal, outcome)
-        const { node, changes, overridden, unconfirmed } = outcome
-        printSettingChanges(terminal, changes)
-        for (const warning of outcome.warnings) warn(terminal, warning)
-        for (const { key, files } of overridden)
-          warn(terminal, `${key} has another value in the file of ${files.join(', ')}, which wins`)
-        if (unconfirmed.length > 0) warn(terminal, `${unconfirmed.join(', ')} will apply this on reaching the cluster`)
-        const next = onward(terminal, options, 'config show --cluster')
-        if (dryRun) say(terminal, 'nothing was changed')
-        else if (discard) say(terminal, `discarded the lost file of ${node}; next: ${next}`)
-        else if (changes.length === 0) say(terminal, `there was nothing new to store from the file of ${node}`)
-        else say(terminal, `stored; ${await adviceOnFile(client, node)}next: ${next}`)
-      }),
-    ),
-  )
+  withExamples(talksToNode(command, context, adopt), 'config adopt --node n1')
+}
+
+async function adopt({ terminal, client, options }: Invocation<AdoptOptions>): Promise<void> {
+  const { discard = false, dryRun = false } = options
+  const outcome = await client.call(settingsAdopt, { node: options.node, discard, dryRun })
+  if (options.json === true) return printJson(terminal, outcome)
+  const { node, changes, overridden, unconfirmed } = outcome
+  printSettingChanges(terminal, changes)
+  for (const warning of outcome.warnings) warn(terminal, warning)
+  for (const { key, files } of overridden)
+    warn(terminal, `${key} has another value in the file of ${files.join(', ')}, which wins`)
+  if (unconfirmed.length > 0) warn(terminal, `${unconfirmed.join(', ')} will apply this on reaching the cluster`)
+  const next = onward(terminal, options, 'config show --cluster')
+  if (dryRun) say(terminal, 'nothing was changed')
+  else if (discard) say(terminal, `discarded the lost file of ${node}; next: ${next}`)
+  else if (changes.length === 0) say(terminal, `there was nothing new to store from the file of ${node}`)
+  else say(terminal, `stored; ${await adviceOnFile(client, node)}next: ${next}`)
 }
 
 /** Empty if no running node's file is left to edit, as after the adoption of a lost one. */

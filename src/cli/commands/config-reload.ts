@@ -8,29 +8,27 @@ import { describeError, OperatingError, type ErrorCode } from '../../model/opera
 import type { View } from '../../operations/operation.ts'
 import { pause } from '../../std/pause.ts'
 import { withExamples } from '../help/examples.ts'
-import { onward, talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
+import { onward, type CommandContext, type NodeOptions } from '../command.ts'
+import { talksToNode, type Invocation } from '../node-command.ts'
 import { printJson, printPairs } from '../printers/printers.ts'
 import { say, warn, type Terminal } from '../printers/terminal.ts'
 
 export function addConfigReload(config: Command, context: CommandContext): void {
-  const { terminal } = context
   const reload = config
     .command('reload')
     .description("apply the changes in a running node's file")
     .option('--node <id>', 'reload this node instead of the one that answers')
     .addOption(new Option('--all', 'reload every node, one after another').conflicts('node'))
     .option('--no-wait', 'do not wait for the new processes of changed servers')
-  withExamples(talksToNode(reload), 'config reload --all', 'config reload --node n2').action((options: ReloadOptions) =>
-    context.run(() =>
-      withClient(context, options, (client) => (options.all ? reloadAll : reloadOne)(terminal, client, options)),
-    ),
+  talksToNode(reload, context, (invocation: Invocation<ReloadOptions>) =>
+    (invocation.options.all ? reloadAll : reloadOne)(invocation),
   )
+  withExamples(reload, 'config reload --all', 'config reload --node n2')
 }
 
-async function reloadOne(terminal: Terminal, client: ApiClient, options: ReloadOptions): Promise<void> {
+async function reloadOne({ terminal, client, options, report }: Invocation<ReloadOptions>): Promise<void> {
   const result = await client.call(configReload, { node: options.node })
-  if (options.json === true) printJson(terminal, result)
-  else printReload(terminal, result, false)
+  report(result, () => printReload(terminal, result, false))
   if (options.node === undefined && result.node !== undefined)
     say(
       terminal,
@@ -40,7 +38,7 @@ async function reloadOne(terminal: Terminal, client: ApiClient, options: ReloadO
 }
 
 /** Nodes have their own files, so a failure on one does not stop the others. */
-async function reloadAll(terminal: Terminal, client: ApiClient, options: ReloadOptions): Promise<void> {
+async function reloadAll({ terminal, client, options }: Invocation<ReloadOptions>): Promise<void> {
   const { members } = await client.call(nodeList, {})
   const nodes: Reloaded[] = []
   const skipped: string[] = []

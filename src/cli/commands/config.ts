@@ -21,8 +21,9 @@ import type { ReplicaStatus } from '../../replica/model.ts'
 import { standalone } from '../../replica/spec.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { printsJson, talksToNode, wholeNumberOption, type CommandContext, type NodeOptions } from '../command.ts'
+import { printsJson, wholeNumberOption, type CommandContext, type NodeOptions } from '../command.ts'
 import { fileOf, loadFor, usualFile } from '../config-file.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
 import { addConfigAdopt, showCluster } from './config-cluster.ts'
 import { addConfigReload } from './config-reload.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
@@ -44,14 +45,9 @@ export function addConfig(program: Command, context: CommandContext): void {
     .action((file: string | undefined, options: ValidateOptions) =>
       context.run(() => validate(context, withFile(options, file))),
     )
-  talksToNode(
-    config.command('show [file]').description('print each effective value and its origin, with secrets masked'),
-  )
+  verbsOf(config, context)('show [file]', 'print each effective value and its origin, with secrets masked', show)
     .option('--config <file>', 'configuration file (default: cluster.yaml)')
     .option('--cluster', "show a running cluster's roles, issuer, policies, alerts and model instead")
-    .action((file: string | undefined, options: ShowOptions) =>
-      context.run(() => show(context, withFile(options, file))),
-    )
   addConfigAdopt(config, context)
   addConfigReload(config, context)
 }
@@ -189,27 +185,27 @@ function reasonOf(status: ReplicaStatus | undefined, timeoutMs: number): string 
   return status?.status === 'failed' ? status.reason : `not ready within ${timeoutMs} ms (--timeout)`
 }
 
-async function show(context: CommandContext, options: ShowOptions): Promise<ExitCode> {
-  const { terminal } = context
+async function show(invocation: Invocation<ShowOptions>, file?: string): Promise<void> {
+  const { terminal, report } = invocation
+  const options = withFile(invocation.options, file)
   if (options.cluster === true && options.config !== undefined)
     throw new OperatingError('bad-request', '--cluster asks a running node, and reads no file; give one of the two')
-  if (options.cluster === true) return showCluster(context, options)
+  if (options.cluster === true) return showCluster(invocation)
   if (options.url !== undefined)
     throw new OperatingError('bad-request', 'without --cluster, config show does not accept --url')
   const rows = showConfig(loadFor(terminal, { file: options.config, flags: [], needsSecret: false }))
-  if (options.json === true) printJson(terminal, rows)
-  else
+  report(rows, () =>
     printRows(terminal, rows, [
       { title: 'KEY', text: (row) => row.key },
       { title: 'VALUE', text: (row) => shown(row.value) },
       { title: 'FROM', text: (row) => row.origin },
-    ])
+    ]),
+  )
   if (fileOf(options.config) === null)
     say(
       terminal,
       `there is no ${usualFile} here, so these are the defaults and the environment's values; for a running cluster's settings: ${terminal.self} config show --cluster`,
     )
-  return exitCodes.done
 }
 
 function shown(value: unknown): string {

@@ -1,36 +1,30 @@
 /** `quorate grant`: the MCP clients that users have allowed to act for them. */
 import type { Command } from 'commander'
 import { grantList, grantRevoke } from '../../features/security/authorization-server/operations.ts'
-import { talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
-import type { ExitCode } from '../exit-codes.ts'
-import { nameColumn, printJson, printRows, timeText } from '../printers/printers.ts'
+import type { CommandContext, NodeOptions } from '../command.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
+import { allPages } from '../pages.ts'
+import { nameColumn, printRows, timeText } from '../printers/printers.ts'
 import { say, warn } from '../printers/terminal.ts'
 
 type ListOptions = NodeOptions & { readonly principal?: string }
 
 export function addGrant(program: Command, context: CommandContext): void {
   const grant = program.command('grant').description('list and revoke the access that users gave to MCP clients')
-  talksToNode(grant.command('list').description("list your grants, or everyone's if you are an admin"))
-    .option('--principal <id>', 'only those of one principal, such as key:ada')
-    .action((options: ListOptions) => context.run(() => list(context, options)))
-  talksToNode(grant.command('revoke <id>').description('revoke a grant on all nodes')).action(
-    (id: string, options: NodeOptions) => context.run(() => revoke(context, id, options)),
+  const verb = verbsOf(grant, context)
+  verb('list', "list your grants, or everyone's if you are an admin", list).option(
+    '--principal <id>',
+    'only those of one principal, such as key:ada',
   )
+  verb('revoke <id>', 'revoke a grant on all nodes', revoke)
 }
 
-function list(context: CommandContext, options: ListOptions): Promise<ExitCode> {
-  const { terminal } = context
-  const filter = { principal: options.principal, limit: 1000 }
-  return withClient(context, options, async (client) => {
-    let page = await client.call(grantList, filter)
-    const grants = [...page.grants]
-    let { names } = page
-    while (page.next !== undefined) {
-      page = await client.call(grantList, { ...filter, after: page.next })
-      grants.push(...page.grants)
-      names = page.names ? { ...names, ...page.names } : names
-    }
-    if (options.json === true) return printJson(terminal, { isEnabled: page.isEnabled, grants, names })
+async function list({ terminal, client, options, report }: Invocation<ListOptions>): Promise<void> {
+  const { principal } = options
+  const { isEnabled, grants, names } = await allPages('grants', (page) =>
+    client.call(grantList, { principal, ...page }),
+  )
+  report({ isEnabled, grants, names }, () => {
     printRows(terminal, grants, [
       { title: 'ID', text: ({ id }) => id },
       { title: 'PRINCIPAL', text: ({ principal }) => principal },
@@ -40,18 +34,16 @@ function list(context: CommandContext, options: ListOptions): Promise<ExitCode> 
       { title: 'REFRESHED', text: ({ refreshedAt }) => timeText(refreshedAt) },
       ...nameColumn(names),
     ])
-    if (!page.isEnabled)
+    if (!isEnabled)
       say(terminal, 'the cluster neither issues nor accepts tokens of its own; see auth.authorizationServer')
     else if (grants.length === 0) say(terminal, 'there are no grants; one appears when a user allows an MCP client')
   })
 }
 
-function revoke(context: CommandContext, id: string, options: NodeOptions): Promise<ExitCode> {
-  return withClient(context, options, async (client) => {
-    const result = await client.call(grantRevoke, { id })
-    if (options.json === true) return printJson(context.terminal, result)
-    say(context.terminal, `revoked grant ${id}`)
+async function revoke({ terminal, client, report }: Invocation, id: string): Promise<void> {
+  report(await client.call(grantRevoke, { id }), (result) => {
+    say(terminal, `revoked grant ${id}`)
     for (const node of result.unconfirmed)
-      warn(context.terminal, `node ${node} did not confirm; it may accept the tokens until it reaches the leader again`)
+      warn(terminal, `node ${node} did not confirm; it may accept the tokens until it reaches the leader again`)
   })
 }

@@ -49,7 +49,7 @@ async function withdraw({ terminal, options, tool, argumentsText }: MadeCall, is
   const isCandidate = (each: Approval): boolean =>
     isOfTool(each, tool) && (each.isOwn || each.principal === null) && each.run === undefined
   const candidates = await approvalsWith(client, 'pending').then(
-    (all) => all.filter((each) => isCandidate(each)),
+    ({ approvals }) => approvals.filter((each) => isCandidate(each)),
     () => [],
   )
   const [held, other] = candidates.filter((each) => canonical(each.arguments) === given)

@@ -3,14 +3,15 @@ import { InvalidArgumentError, Option, type Command } from 'commander'
 import { metricNames, type MetricName } from '../../features/observability/history/core/metrics.ts'
 import { historyShow, type HistoryInput, type HistoryView } from '../../features/observability/history/operations.ts'
 import { parseDuration } from '../../std/duration.ts'
-import { talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
-import type { ExitCode } from '../exit-codes.ts'
-import { printJson, printRows, timeText, type Column } from '../printers/printers.ts'
+import type { CommandContext, NodeOptions } from '../command.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
+import { printRows, timeText, type Column } from '../printers/printers.ts'
 import { say, type Terminal } from '../printers/terminal.ts'
 
 export function addHistory(program: Command, context: CommandContext): void {
   const history = program.command('history').description('show past throughput, errors, latency and resource use')
-  talksToNode(history.command('show').description('show the history of metrics'))
+  const verb = verbsOf(history, context)
+  verb('show', 'show the history of metrics', show)
     .addArgument(history.createArgument('[metrics...]', 'the metrics to show').choices(metricNames))
     .option('--from <time>', 'an age such as 6h or 7d, or an ISO 8601 time (default: 15m)')
     .option('--to <time>', 'the end of the range (default: now)')
@@ -18,7 +19,6 @@ export function addHistory(program: Command, context: CommandContext): void {
     .addOption(new Option('--by <group>', 'one series for each').choices(['cluster', 'node', 'server']))
     .option('--node <id>', 'only this node')
     .option('--server <name>', 'only this server')
-    .action((metrics: MetricName[], options: ShowOptions) => context.run(() => show(context, metrics, options)))
 }
 
 type ShowOptions = NodeOptions & Partial<HistoryInput> & { readonly step?: number }
@@ -30,13 +30,13 @@ function stepOf(text: string): number {
   return ms
 }
 
-function show(context: CommandContext, metrics: MetricName[], options: ShowOptions): Promise<ExitCode> {
-  const { terminal } = context
+async function show(
+  { terminal, client, options, report }: Invocation<ShowOptions>,
+  metrics: MetricName[],
+): Promise<void> {
   const { from, to, step, by, node, server } = options
-  return withClient(context, options, async (client) => {
-    const metric = metrics.length === 0 ? undefined : metrics
-    const body = await client.call(historyShow, { metric, from, to, stepMs: step, by, node, server })
-    if (options.json === true) return printJson(terminal, body)
+  const metric = metrics.length === 0 ? undefined : metrics
+  report(await client.call(historyShow, { metric, from, to, stepMs: step, by, node, server }), (body) => {
     if (body.series.every(({ values }) => known(values).length === 0))
       say(terminal, 'nothing was recorded in this range')
     else if (terminal.stdout.isTTY === true) printSummary(terminal, body)

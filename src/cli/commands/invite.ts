@@ -1,6 +1,5 @@
 /** `quorate invite`: create, list and revoke invitations. */
 import { Option, type Command } from 'commander'
-import type { ApiClient } from '../../api/client/client.ts'
 import {
   caLengthMax,
   invitationCreate,
@@ -10,9 +9,10 @@ import {
 import { certificatesIn } from '../../features/security/invitations/pins.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { trustedCa, urlsOf } from '../cluster-address.ts'
-import { durationOption, talksToNode, withClient, type CommandContext } from '../command.ts'
-import { withExamples } from '../help/examples.ts'
-import { printJson, printRows, timeText } from '../printers/printers.ts'
+import { durationOption, type CommandContext } from '../command.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
+import { allPages } from '../pages.ts'
+import { printRows, timeText } from '../printers/printers.ts'
 import { say, warn, type Terminal } from '../printers/terminal.ts'
 import { roleOption, sayHoldings, wantsFresh, withTakeOver, type NewKeyOptions } from './key.ts'
 
@@ -22,32 +22,22 @@ type Options = NewKeyOptions &
 const ofCreation = ['role', 'expires', 'keyExpires', 'fresh', 'takeOver']
 
 export function addInvite(program: Command, context: CommandContext): void {
-  const { terminal } = context
-  const command = program.command('invite [name]').description('create a link with which a colleague gets a key')
-  withTakeOver(talksToNode(command))
+  const examples = ['invite ada --role client', 'invite --list', 'invite --revoke ada']
+  const verb = verbsOf(program, context)
+  withTakeOver(verb('invite [name]', 'create a link with which a colleague gets a key', invite, ...examples))
     .addOption(roleOption())
     .option('--expires <duration>', 'life of the link, up to 90d (default: 7d)')
     .option('--key-expires <duration>', 'life of the key (default: unlimited)')
     .addOption(new Option('--list', 'list invitations').conflicts([...ofCreation, 'revoke']))
     .addOption(new Option('--revoke <name>', 'revoke an invitation').conflicts(ofCreation))
-    .action((name: string | undefined, options: Options) =>
-      context.run(() => withClient(context, options, (client) => invite(terminal, client, name, options))),
-    )
-  withExamples(command, 'invite ada --role client', 'invite --list', 'invite --revoke ada')
 }
 
-async function invite(
-  terminal: Terminal,
-  client: ApiClient,
-  name: string | undefined,
-  options: Options,
-): Promise<void> {
-  const { role: roles, revoke, json } = options
-  if (name === undefined && options.list) return list(terminal, client, options)
-  if (name === undefined && revoke !== undefined) {
-    const revoked = await client.call(invitationRevoke, { name: revoke })
-    return json ? printJson(terminal, revoked) : say(terminal, `revoked the invitation of ${revoke}`)
-  }
+async function invite(invocation: Invocation<Options>, name?: string): Promise<void> {
+  const { terminal, client, options, report } = invocation
+  const { role: roles, revoke } = options
+  if (name === undefined && options.list) return list(invocation)
+  if (name === undefined && revoke !== undefined)
+    return report(await client.call(invitationRevoke, { name: revoke }), `revoked the invitation of ${revoke}`)
   if (name === undefined || roles === undefined)
     throw new OperatingError(
       'bad-request',
@@ -62,13 +52,14 @@ async function invite(
     ca: ownCa(terminal, options),
   })
   for (const warning of created.warnings) warn(terminal, warning)
-  if (json) return printJson(terminal, created)
-  terminal.stdout.write(`${created.link}\n`)
-  if (created.replaced) say(terminal, `the earlier link for ${name} no longer works`)
-  say(terminal, `send this link to ${name} alone; it works once, until ${timeText(created.expiresAt)}`)
-  say(terminal, 'they run "quorate connect LINK", or open it in a browser')
-  sayHoldings(terminal, 'the key will take over from an earlier one', created.takesOver)
-  sayHoldings(terminal, 'without --take-over, the key gets nothing of what an earlier one has left', created.declines)
+  report(created, () => {
+    terminal.stdout.write(`${created.link}\n`)
+    if (created.replaced) say(terminal, `the earlier link for ${name} no longer works`)
+    say(terminal, `send this link to ${name} alone; it works once, until ${timeText(created.expiresAt)}`)
+    say(terminal, 'they run "quorate connect LINK", or open it in a browser')
+    sayHoldings(terminal, 'the key will take over from an earlier one', created.takesOver)
+    sayHoldings(terminal, 'without --take-over, the key gets nothing of what an earlier one has left', created.declines)
+  })
 }
 
 /** What this command trusts, because a node may hold only its own certificate. A bundle of many authorities is no pin. */
@@ -77,20 +68,16 @@ function ownCa(terminal: Terminal, { url }: Options): string | undefined {
   return ca === '' || ca.length > caLengthMax ? undefined : ca
 }
 
-async function list(terminal: Terminal, client: ApiClient, { json }: Options): Promise<void> {
-  let page = await client.call(invitationList, { limit: 1000 })
-  const invitations = [...page.invitations]
-  while (page.next !== undefined) {
-    page = await client.call(invitationList, { limit: 1000, after: page.next })
-    invitations.push(...page.invitations)
-  }
-  if (json) return printJson(terminal, { invitations })
-  printRows(terminal, invitations, [
-    { title: 'NAME', text: ({ name }) => name },
-    { title: 'ROLES', text: ({ roles }) => roles.join(',') },
-    { title: 'STATUS', text: ({ status }) => status },
-    { title: 'EXPIRES', text: ({ expiresAt }) => timeText(expiresAt) },
-    { title: 'INVITED BY', text: ({ createdBy }) => createdBy },
-  ])
-  if (invitations.length === 0) say(terminal, 'there are no invitations')
+async function list({ terminal, client, report }: Invocation): Promise<void> {
+  const { invitations } = await allPages('invitations', (page) => client.call(invitationList, page))
+  report({ invitations }, () => {
+    printRows(terminal, invitations, [
+      { title: 'NAME', text: ({ name }) => name },
+      { title: 'ROLES', text: ({ roles }) => roles.join(',') },
+      { title: 'STATUS', text: ({ status }) => status },
+      { title: 'EXPIRES', text: ({ expiresAt }) => timeText(expiresAt) },
+      { title: 'INVITED BY', text: ({ createdBy }) => createdBy },
+    ])
+    if (invitations.length === 0) say(terminal, 'there are no invitations')
+  })
 }

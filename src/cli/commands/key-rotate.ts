@@ -4,9 +4,9 @@ import { OperatingError } from '../../model/operating-error.ts'
 import { keyNameOf } from '../../model/principal.ts'
 import type { Result } from '../../operations/operation.ts'
 import { urlsOf } from '../cluster-address.ts'
-import { durationOption, withClient, type CommandContext, type NodeOptions } from '../command.ts'
-import { exitCodes, type ExitCode } from '../exit-codes.ts'
-import { printJson, timeText } from '../printers/printers.ts'
+import { durationOption, type NodeOptions } from '../command.ts'
+import type { Invocation } from '../node-command.ts'
+import { timeText } from '../printers/printers.ts'
 import { say, shellWord, warn, type Terminal } from '../printers/terminal.ts'
 import { callOnce, exchange, holderOf } from '../saved-keys.ts'
 import { SavedLogins, type Destination } from '../saved-logins.ts'
@@ -18,12 +18,8 @@ type Change = { readonly overlapMs: number | undefined; readonly endGrants: bool
 /** Only the name and the secret are known of a rotation whose response was lost. */
 type Rotated = Partial<Result<typeof keyRotate.output>> & { readonly name: string; readonly key: string }
 
-export async function rotate(
-  context: CommandContext,
-  name: string | undefined,
-  options: RotateOptions,
-): Promise<ExitCode> {
-  const { terminal } = context
+export async function rotate(invocation: Invocation<RotateOptions>, name: string | undefined): Promise<void> {
+  const { terminal, options } = invocation
   const change = { overlapMs: durationOption('--overlap', options.overlap), endGrants: options.endGrants }
   const [store, urls] = [SavedLogins.of(terminal.env), urlsOf(terminal, options.url)]
   const saved = store?.destinationAmong(urls, ({ isKey }) => isKey === true)
@@ -34,16 +30,14 @@ export async function rotate(
     const others = urls.filter((url) => !saved.urls.includes(url))
     if (others.length > 0) warn(terminal, `skipping ${others.join(', ')}, for which this key is not saved`)
     const rotated = await rotateSaved(terminal, store, saved, savedName, change)
-    print(terminal, rotated, options, 'it is saved for your commands and for the clients that use your login')
-    return exitCodes.done
+    return print(invocation, rotated, 'it is saved for your commands and for the clients that use your login')
   }
-  return withClient(context, options, async (client) => {
-    const target = name ?? keyNameOf((await client.call(authWhoami, {})).principal)
-    if (target === null)
-      throw new OperatingError('bad-request', 'you are not signed in with a key; name the key to rotate')
-    const rotated = await client.call(keyRotate, { name: target, ...change })
-    print(terminal, rotated, options, 'store it now, because it is not shown again')
-  })
+  const { client } = invocation
+  const target = name ?? keyNameOf((await client.call(authWhoami, {})).principal)
+  if (target === null)
+    throw new OperatingError('bad-request', 'you are not signed in with a key; name the key to rotate')
+  const rotated = await client.call(keyRotate, { name: target, ...change })
+  print(invocation, rotated, 'store it now, because it is not shown again')
 }
 
 /** A bridge that meets the ended secret waits for the store's lock, and then finds the new one. */
@@ -80,17 +74,18 @@ async function rotateSaved(
   return done.rotated
 }
 
-function print(terminal: Terminal, rotated: Rotated, { json, endGrants }: RotateOptions, where: string): void {
-  if (endGrants && rotated.ended === undefined)
+function print({ terminal, options, report }: Invocation<RotateOptions>, rotated: Rotated, where: string): void {
+  if (options.endGrants && rotated.ended === undefined)
     warn(terminal, 'the node has not reported what has ended; repeat this command, with an upgraded node')
-  if (json === true) return printJson(terminal, rotated)
-  const { name, key, overlapEndsAt, unconfirmed = [] } = rotated
-  terminal.stdout.write(`${key}\n`)
-  say(terminal, `key ${name} has a new secret; ${where}`)
-  if (overlapEndsAt !== undefined)
-    say(terminal, `the old secret ${overlapEndsAt === null ? 'has ended' : `works until ${timeText(overlapEndsAt)}`}`)
-  warnOfUnconfirmed(terminal, unconfirmed, 'old secret')
-  if (rotated.ended !== undefined) printRemedy(terminal, rotated)
+  report(rotated, () => {
+    const { name, key, overlapEndsAt, unconfirmed = [] } = rotated
+    terminal.stdout.write(`${key}\n`)
+    say(terminal, `key ${name} has a new secret; ${where}`)
+    if (overlapEndsAt !== undefined)
+      say(terminal, `the old secret ${overlapEndsAt === null ? 'has ended' : `works until ${timeText(overlapEndsAt)}`}`)
+    warnOfUnconfirmed(terminal, unconfirmed, 'old secret')
+    if (rotated.ended !== undefined) printRemedy(terminal, rotated)
+  })
 }
 
 function printRemedy(terminal: Terminal, { principal = '', ended, stays, unattributed, warnings = [] }: Rotated): void {

@@ -12,16 +12,11 @@ import {
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Result } from '../../operations/operation.ts'
 import { urlsOf } from '../cluster-address.ts'
-import {
-  durationOption,
-  talksToNode,
-  urlOption,
-  withClient,
-  type CommandContext,
-  type NodeOptions,
-} from '../command.ts'
+import { durationOption, urlOption, type CommandContext, type NodeOptions } from '../command.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
-import { printJson, printPairs, printRows, timeText } from '../printers/printers.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
+import { allPages } from '../pages.ts'
+import { printPairs, printRows, timeText } from '../printers/printers.ts'
 import { say, warn, type Terminal } from '../printers/terminal.ts'
 import { askYesOrNo, canAsk } from '../question.ts'
 import { SavedLogins } from '../saved-logins.ts'
@@ -35,35 +30,30 @@ type Holdings = Result<typeof keyHoldings.output>
 
 export function addKey(program: Command, context: CommandContext): void {
   const key = program.command('key').description('create, list, update, rotate and revoke API keys')
-  withTakeOver(talksToNode(key.command('create <name>').description('create an API key (shown only once)')))
+  const verb = verbsOf(key, context)
+  withTakeOver(verb('create <name>', 'create an API key (shown only once)', create))
     .addOption(roleOption().makeOptionMandatory())
     .option('--expires <duration>', 'key lifetime, such as 12h or 90d (default: unlimited)')
-    .action((name: string, options: CreateOptions) => context.run(() => create(context, name, options)))
-  talksToNode(key.command('list').description('list API keys')).action((options: NodeOptions) =>
-    context.run(() => list(context, options)),
-  )
-  talksToNode(key.command('update <name>').description("replace an API key's roles, and keep everything else"))
+  verb('list', 'list API keys', list)
+  verb('update <name>', "replace an API key's roles, and keep everything else", update)
     .addOption(roleOption().makeOptionMandatory())
     .option('--force', 'change it even if no admin key remains')
-    .action((name: string, options: UpdateOptions) => context.run(() => update(context, name, options)))
-  talksToNode(key.command('rotate [name]').description('give an API key a new secret (default: your own key)'))
+  verb('rotate [name]', 'give an API key a new secret (default: your own key)', rotate)
     .option('--overlap <duration>', 'how long the old secret still works, such as 1h (default: it ends at once)')
     .option('--end-grants', 'the key has leaked: end what it has left pending, and list what stays')
-    .action((name: string | undefined, options: RotateOptions) =>
-      context.run(async () => (await import('./key-rotate.ts')).rotate(context, name, options)),
-    )
-  talksToNode(key.command('revoke <name>').description('revoke an API key on all nodes, and delete what it owns'))
+  verb('revoke <name>', 'revoke an API key on all nodes, and delete what it owns', revoke)
     .option('--yes', 'do not ask for confirmation')
     .option('--force', 'revoke it even if it is the last admin key, without asking')
-    .action((name: string, options: RevokeOptions) => context.run(() => revoke(context, name, options)))
   key
     .command('print')
     .description('print the key that "connect" or "login" has saved')
     .addOption(urlOption())
     .action((options: NodeOptions) => context.run(async () => printSaved(context.terminal, options)))
-  talksToNode(program.command('whoami').description('show the identity and rights of your key or login')).action(
-    (options: NodeOptions) => context.run(() => whoami(context, options)),
-  )
+  verbsOf(program, context)('whoami', 'show the identity and rights of your key or login', whoami)
+}
+
+async function rotate(invocation: Invocation<RotateOptions>, name?: string): Promise<void> {
+  return (await import('./key-rotate.ts')).rotate(invocation, name)
 }
 
 export function roleOption(): Option {
@@ -112,14 +102,11 @@ async function holdingsToAskAbout(
   })
 }
 
-function create(context: CommandContext, name: string, options: CreateOptions): Promise<ExitCode> {
-  const { terminal } = context
+async function create({ terminal, client, options, report }: Invocation<CreateOptions>, name: string): Promise<void> {
   const expiresInMs = durationOption('--expires', options.expires)
-  return withClient(context, options, async (client) => {
-    // An older node refuses the field.
-    const fresh = (await wantsFresh(terminal, client, name, options)) || undefined
-    const created = await client.call(keyCreate, { name, roles: options.role, expiresInMs, fresh })
-    if (options.json === true) return printJson(terminal, created)
+  // An older node refuses the field.
+  const fresh = (await wantsFresh(terminal, client, name, options)) || undefined
+  report(await client.call(keyCreate, { name, roles: options.role, expiresInMs, fresh }), (created) => {
     terminal.stdout.write(`${created.key}\n`)
     say(terminal, `created key ${name} (expires: ${expiryText(created)}); store it now, because it is not shown again`)
     if (fresh) say(terminal, `it takes over nothing, and its principal is ${created.principal}`)
@@ -136,16 +123,10 @@ function printSaved(terminal: Terminal, options: NodeOptions): ExitCode {
   return exitCodes.done
 }
 
-function list(context: CommandContext, options: NodeOptions): Promise<ExitCode> {
-  return withClient(context, options, async (client) => {
-    let page = await client.call(keyList, { limit: 1000 })
-    const keys = [...page.keys]
-    while (page.next !== undefined) {
-      page = await client.call(keyList, { limit: 1000, after: page.next })
-      keys.push(...page.keys)
-    }
-    if (options.json === true) return printJson(context.terminal, { keys })
-    printRows(context.terminal, keys, [
+async function list({ terminal, client, report }: Invocation): Promise<void> {
+  const { keys } = await allPages('keys', (page) => client.call(keyList, page))
+  report({ keys }, () => {
+    printRows(terminal, keys, [
       { title: 'NAME', text: ({ name }) => name },
       { title: 'ROLES', text: ({ roles }) => roles.join(',') || '-' },
       { title: 'STATUS', text: ({ status }) => status },
@@ -153,36 +134,30 @@ function list(context: CommandContext, options: NodeOptions): Promise<ExitCode> 
       { title: 'EXPIRES', text: expiryText },
       { title: 'CREATED BY', text: ({ createdBy }) => createdBy ?? '-' },
     ])
-    if (keys.length === 0) say(context.terminal, 'there are no API keys; add the first one to auth.apiKeys')
+    if (keys.length === 0) say(terminal, 'there are no API keys; add the first one to auth.apiKeys')
   })
 }
 
-function update(context: CommandContext, name: string, options: UpdateOptions): Promise<ExitCode> {
-  const { terminal } = context
-  return withClient(context, options, async (client) => {
-    const updated = await client.call(keyUpdate, { name, roles: options.role, force: options.force })
-    if (options.json === true) return printJson(terminal, updated)
+async function update({ terminal, client, options, report }: Invocation<UpdateOptions>, name: string): Promise<void> {
+  report(await client.call(keyUpdate, { name, roles: options.role, force: options.force }), (updated) => {
     say(terminal, `the roles of key ${name} are now ${updated.roles.join(', ')}`)
     warnOfUnconfirmed(terminal, updated.unconfirmed, 'old roles')
   })
 }
 
-function revoke(context: CommandContext, name: string, options: RevokeOptions): Promise<ExitCode> {
-  const { terminal } = context
+async function revoke({ terminal, client, options, report }: Invocation<RevokeOptions>, name: string): Promise<void> {
   const { force, yes } = options
-  return withClient(context, options, async (client) => {
-    const held = force || yes ? null : await holdingsToAskAbout(terminal, client, name, options)
-    // The node refuses the last admin key, and says why.
-    if (held?.isActive && !held.isLastAdmin) {
-      sayHoldings(terminal, `revoking key ${name} deletes`, held.deletes)
-      sayHoldings(terminal, 'it leaves behind', [...held.leaves, ...(held.made ?? [])])
-      sayHoldings(terminal, 'only the audit log shows whether it made these', held.unattributed)
-      say(terminal, `to replace only its secret, use "${terminal.self} key rotate" instead`)
-      if ((await askYesOrNo(terminal, 'Revoke it? [y/N] ')) !== true)
-        throw new OperatingError('cancelled', 'not confirmed; nothing was changed')
-    }
-    const result = await client.call(keyRevoke, { name, force })
-    if (options.json === true) return printJson(terminal, result)
+  const held = force || yes ? null : await holdingsToAskAbout(terminal, client, name, options)
+  // The node refuses the last admin key, and says why.
+  if (held?.isActive && !held.isLastAdmin) {
+    sayHoldings(terminal, `revoking key ${name} deletes`, held.deletes)
+    sayHoldings(terminal, 'it leaves behind', [...held.leaves, ...(held.made ?? [])])
+    sayHoldings(terminal, 'only the audit log shows whether it made these', held.unattributed)
+    say(terminal, `to replace only its secret, use "${terminal.self} key rotate" instead`)
+    if ((await askYesOrNo(terminal, 'Revoke it? [y/N] ')) !== true)
+      throw new OperatingError('cancelled', 'not confirmed; nothing was changed')
+  }
+  report(await client.call(keyRevoke, { name, force }), (result) => {
     say(terminal, `revoked key ${name}`)
     warnOfUnconfirmed(terminal, result.unconfirmed, 'key')
   })
@@ -193,16 +168,14 @@ export function warnOfUnconfirmed(terminal: Terminal, nodes: readonly string[], 
     warn(terminal, `node ${node} did not confirm; it may accept the ${what} until it reaches the leader again`)
 }
 
-function whoami(context: CommandContext, options: NodeOptions): Promise<ExitCode> {
-  return withClient(context, options, async (client) => {
-    const self = await client.call(authWhoami, {})
-    if (options.json === true) return printJson(context.terminal, self)
+async function whoami({ terminal, client, report }: Invocation): Promise<void> {
+  report(await client.call(authWhoami, {}), (self) => {
     const { principal, rateLimit } = self
     // An older node sends neither.
     const { groups, claims } = { groups: [], claims: {}, ...(self as Partial<typeof self>) }
     const held = { groups: groups.join(', '), claims: Object.keys(claims).length > 0 ? JSON.stringify(claims) : '' }
     const lists = ['roles', 'tools', 'resources', 'prompts', 'operations'] as const
-    printPairs(context.terminal, [
+    printPairs(terminal, [
       ['principal', principal ?? 'anonymous (authentication is off)'],
       ...Object.values(self.names ?? {}).map((name) => ['name', name] as const),
       ...lists.map((name) => [name, self[name].join(', ') || '-'] as const),

@@ -10,12 +10,12 @@ import type { ApiClient } from '../../api/client/client.ts'
 import { kvWatch } from '../../features/kv/operations.ts'
 import { clusterStatus } from '../../features/observability/status/operations.ts'
 import { listOf, memberText, objectOf } from '../client.ts'
-import { revisionOption, withClient, type CommandContext, type NodeOptions } from '../command.ts'
+import { revisionOption, type NodeOptions } from '../command.ts'
 import type { ServerEvent } from '../../api/client/event-stream.ts'
-import type { ExitCode } from '../exit-codes.ts'
+import type { Invocation } from '../node-command.ts'
 import { oneLine, say, type Terminal } from '../printers/terminal.ts'
 
-export type WatchOptions = NodeOptions & { readonly from?: string }
+type WatchOptions = NodeOptions & { readonly from?: string }
 
 /** The next revision to read. Null starts at the node's current revision. */
 type Place = { next: number | null }
@@ -23,16 +23,17 @@ type Place = { next: number | null }
 const pauseMinMs = 100
 const pauseMaxMs = 3000
 
-export function watchKeys(context: CommandContext, pattern: string, options: WatchOptions): Promise<ExitCode> {
+export async function watchKeys(
+  { terminal, client, options }: Invocation<WatchOptions>,
+  pattern: string,
+): Promise<void> {
   const place: Place = { next: options.from === undefined ? null : revisionOption('--from', options.from, 1) }
-  return withClient(context, options, async (first) => {
-    const nodes = new WatchedNodes(first)
-    try {
-      await follow(context.terminal, nodes, { place, pattern, json: options.json === true })
-    } finally {
-      await nodes.close()
-    }
-  })
+  const nodes = new WatchedNodes(client)
+  try {
+    await follow(terminal, nodes, { place, pattern, json: options.json === true })
+  } finally {
+    await nodes.close()
+  }
 }
 
 async function follow(

@@ -9,9 +9,8 @@ import { OperatingError } from '../../model/operating-error.ts'
 import { addRedirectOptions, openReceiver, type RedirectOptions } from '../browser-redirect.ts'
 import { clientAt } from '../client.ts'
 import { isReachableFrom, urlsOf } from '../cluster-address.ts'
-import { talksToNode, type CommandContext, type NodeOptions } from '../command.ts'
-import { exitCodes, type ExitCode } from '../exit-codes.ts'
-import { withExamples } from '../help/examples.ts'
+import type { CommandContext, NodeOptions } from '../command.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
 import { printJson, timeText } from '../printers/printers.ts'
 import { say, warn, type Terminal } from '../printers/terminal.ts'
 import { callOnce, keyFromUser } from '../saved-keys.ts'
@@ -31,25 +30,17 @@ type LoginOptions = NodeOptions & RedirectOptions & { readonly keyFile?: string;
 type Node = Destination & { readonly at: string }
 
 export function addLogin(program: Command, context: CommandContext): void {
-  const { terminal } = context
-  withExamples(
-    addRedirectOptions(
-      talksToNode(program.command('login').description("sign in at the cluster's issuer, or with an API key")),
-    )
-      .option('--key-file <file>', 'save the API key from this file; - reads stdin')
-      .option('--force', 'replace a saved CA that no longer fits the nodes, without asking'),
-    'login --url https://mcp.example.org',
-    'login --paste # The browser is on another machine',
-  ).action((options: LoginOptions) => context.run(() => signIn(terminal, options)))
-  withExamples(
-    talksToNode(program.command('logout').description('delete and revoke the saved login')),
-    'logout',
-  ).action((options: NodeOptions) => context.run(() => logout(terminal, options).then(() => exitCodes.done)))
+  const verb = verbsOf(program, context)
+  const examples = ['login --url https://mcp.example.org', 'login --paste # The browser is on another machine']
+  addRedirectOptions(verb('login', "sign in at the cluster's issuer, or with an API key", signIn, ...examples))
+    .option('--key-file <file>', 'save the API key from this file; - reads stdin')
+    .option('--force', 'replace a saved CA that no longer fits the nodes, without asking')
+  verb('logout', 'delete and revoke the saved login', logout, 'logout')
 }
 
 const slow = { waitMs: 40_000 }
 
-async function signIn(terminal: Terminal, options: LoginOptions): Promise<ExitCode> {
+async function signIn({ terminal, options }: Invocation<LoginOptions>): Promise<void> {
   const store = SavedLogins.require(terminal.env)
   const { to } = await signInAt(terminal, store, { urls: urlsOf(terminal, options.url) }, options.force)
   const client = clientAt(terminal, to, terminal.interrupted)
@@ -58,7 +49,6 @@ async function signIn(terminal: Terminal, options: LoginOptions): Promise<ExitCo
   } finally {
     await client.close()
   }
-  return exitCodes.done
 }
 
 async function login(terminal: Terminal, client: ApiClient, to: Destination, options: LoginOptions): Promise<void> {
@@ -145,7 +135,7 @@ async function addressesOf(
   }
 }
 
-async function logout(terminal: Terminal, options: NodeOptions): Promise<void> {
+async function logout({ terminal, options }: Invocation): Promise<void> {
   const [store, urls] = [SavedLogins.require(terminal.env), urlsOf(terminal, options.url)]
   const url = urls.find((each) => store.find(each) !== undefined)
   let removed: SavedLogin | undefined

@@ -1,5 +1,5 @@
 /** `quorate node drain|leave|remove`. Each waits for completion, reports the result and suggests the next command. */
-import { Option, type Command } from 'commander'
+import { Option } from 'commander'
 import { pause } from '../../std/pause.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { ApiClient } from '../../api/client/client.ts'
@@ -16,9 +16,8 @@ import { clusterStatus } from '../../features/observability/status/operations.ts
 import type { View } from '../../operations/operation.ts'
 import type { MemberView } from '../../features/cluster/membership/schemas.ts'
 import { fieldText, objectOf } from '../client.ts'
-import { onward, talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
-import type { ExitCode } from '../exit-codes.ts'
-import { printJson } from '../printers/printers.ts'
+import { onward, type NodeOptions } from '../command.ts'
+import type { Invocation, Verb } from '../node-command.ts'
 import { oneLine, say, type Terminal } from '../printers/terminal.ts'
 import { announceDrainPlan, printDrainPlan } from '../printers/drain-plan.ts'
 import { warnOfDeparture } from './config-cluster.ts'
@@ -30,63 +29,52 @@ type DrainOptions = LeaveOptions & { readonly cancel?: boolean; readonly wait?: 
 const dryRunHelp = 'only show which servers would move, become unavailable or lose data'
 const forceHelp = 'finish at node.drainTimeoutMs, even if a server then has no replica'
 
-export function addNodeLifecycle(node: Command, context: CommandContext): void {
-  talksToNode(node.command('drain <id>').description('stop sending new work to a node and let its calls finish'))
+export function addNodeLifecycle(verb: Verb): void {
+  verb('drain <id>', 'stop sending new work to a node and let its calls finish', drain)
     .option('--dry-run', dryRunHelp)
     .option('--force', forceHelp)
     .addOption(new Option('--cancel', 'cancel the drain and return the node to service').conflicts(['dryRun', 'force']))
     .option('--no-wait', 'do not wait for the drain to finish')
-    .action((id: string, options: DrainOptions) => context.run(() => drain(context, id, options)))
-  talksToNode(
-    node.command('leave [id]').description('drain a node, remove it and stop it (default: the node at --url)'),
-  )
+  verb('leave [id]', 'drain a node, remove it and stop it (default: the node at --url)', leave)
     .option('--dry-run', dryRunHelp)
     .option('--force', `${forceHelp}, or stored data has too few copies`)
-    .action((id: string | undefined, options: LeaveOptions) => context.run(() => leave(context, id, options)))
-  talksToNode(node.command('remove <id>').description('remove a permanently failed node'))
+  verb('remove <id>', 'remove a permanently failed node', remove)
     .option('--dry-run', 'only name the settings that would end with it')
     .option('--force', 'remove the node even if it may be alive, or may hold a needed copy of stored data')
-    .action((id: string, options: LeaveOptions) => context.run(() => remove(context, id, options)))
-  talksToNode(node.command('replace <id>').description('let a node that has lost its disk return under its id'))
-    .option('--force', 'replace the node even if it may be alive, or may hold a needed copy of stored data')
-    .action((id: string, options: LeaveOptions) => context.run(() => replace(context, id, options)))
+  verb('replace <id>', 'let a node that has lost its disk return under its id', replace).option(
+    '--force',
+    'replace the node even if it may be alive, or may hold a needed copy of stored data',
+  )
 }
 
-function drain(context: CommandContext, id: string, options: DrainOptions): Promise<ExitCode> {
-  const { terminal } = context
-  return withClient(context, options, async (client) => {
-    if (options.dryRun === true) return printPlan(terminal, await client.call(nodeDrain, { id, dryRun: true }), options)
-    const isAwaited = options.wait !== false
-    if (options.cancel === true) {
-      const body = await client.call(nodeUndrain, { id })
-      const how = isAwaited ? await servesAgain(context, client, id) : `the drain of ${id} is cancelled`
-      return tell(context, { options, body, text: `${how}; next: ${onward(terminal, options, 'node list')}` })
-    }
-    const body = await withPlan(terminal, client, id, client.call(nodeDrain, { id, force: options.force }))
-    const again = onward(terminal, options, `node drain ${id} --cancel`)
-    if (!isAwaited) return tell(context, { options, body, text: `${id} is draining; to cancel: ${again}` })
-    say(terminal, `${id} is draining; waiting for its servers to move and its calls to finish`)
-    const progress = new DrainRequest({
-      id,
-      what: 'drain',
-      terminal,
-      next: (words) => onward(terminal, options, words),
-    })
-    await until(context, client, (members) => {
-      const member = members.find((each) => each.id === id)
-      if (member === undefined || member.status === 'left') throw refused(`${id} stopped before the drain finished`)
-      progress.check(member)
-      return member.draining === 'drained'
-    })
-    await warnOfFailedMoves(terminal, client, body)
-    const text = `${id} is drained and stays drained across restarts; next: stop or upgrade it, or ${again}`
-    return tell(context, { options, body, text })
+async function drain({ terminal, client, options, report }: Invocation<DrainOptions>, id: string): Promise<void> {
+  if (options.dryRun === true)
+    return report(await client.call(nodeDrain, { id, dryRun: true }), (plan) => printDrainPlan(terminal, plan.id, plan))
+  const isAwaited = options.wait !== false
+  if (options.cancel === true) {
+    const body = await client.call(nodeUndrain, { id })
+    const how = isAwaited ? await servesAgain(terminal, client, id) : `the drain of ${id} is cancelled`
+    return report(body, `${how}; next: ${onward(terminal, options, 'node list')}`)
+  }
+  const body = await withPlan(terminal, client, id, client.call(nodeDrain, { id, force: options.force }))
+  const again = onward(terminal, options, `node drain ${id} --cancel`)
+  if (!isAwaited) return report(body, `${id} is draining; to cancel: ${again}`)
+  say(terminal, `${id} is draining; waiting for its servers to move and its calls to finish`)
+  const progress = new DrainRequest({
+    id,
+    what: 'drain',
+    terminal,
+    next: (words) => onward(terminal, options, words),
   })
-}
-
-function printPlan(terminal: Terminal, plan: PlannedDrain, options: NodeOptions): void {
-  if (options.json === true) printJson(terminal, plan)
-  else printDrainPlan(terminal, plan.id, plan)
+  await until(terminal, client, (members) => {
+    const member = members.find((each) => each.id === id)
+    if (member === undefined || member.status === 'left') throw refused(`${id} stopped before the drain finished`)
+    progress.check(member)
+    return member.draining === 'drained'
+  })
+  await warnOfFailedMoves(terminal, client, body)
+  const text = `${id} is drained and stays drained across restarts; next: stop or upgrade it, or ${again}`
+  return report(body, text)
 }
 
 /** Shows the plan that the request returns. A node up to 0.3.0 returns none. */
@@ -105,10 +93,10 @@ async function withPlan(
 type PlannedDrain = View<typeof nodeDrain.output>
 
 /** Returns the message to print. A node that is down serves again when it is started. */
-async function servesAgain(context: CommandContext, client: ApiClient, id: string): Promise<string> {
+async function servesAgain(terminal: Terminal, client: ApiClient, id: string): Promise<string> {
   let how = `${id} is back in service`
   const askedAtMs = performance.now()
-  await until(context, client, (members) => {
+  await until(terminal, client, (members) => {
     const member = countedOf(members, id)
     if (member === undefined) throw refused(`${id} has already left; it is too late to cancel`)
     if (member.status === 'dead' || member.status === 'left') {
@@ -124,43 +112,41 @@ async function servesAgain(context: CommandContext, client: ApiClient, id: strin
 }
 
 /** If the CLI is connected to the leaving node, another node confirms that it has left. */
-function leave(context: CommandContext, given: string | undefined, options: LeaveOptions): Promise<ExitCode> {
-  const { terminal } = context
-  return withClient(context, options, async (client) => {
-    if (given === undefined && client.hasSeveralUrls)
-      throw new OperatingError(
-        'bad-request',
-        'several node URLs are set; name the node that should leave: node leave ID',
-      )
-    const { node: asked } = await client.call(clusterStatus, {})
-    const id = given ?? asked
-    const before = (await client.call(nodeList, {})).members
-    await warnOfDeparture(terminal, client, { id })
-    if (options.dryRun === true) return printPlan(terminal, await client.call(nodeLeave, { id, dryRun: true }), options)
-    const body = await withPlan(terminal, client, id, client.call(nodeLeave, { id, force: options.force }))
-    say(terminal, `${id} is draining and will leave when its calls finish`)
-    const others = before.filter((each) => each.id !== id && each.status === 'alive')
-    const witness = asked === id ? witnessOf(client, others) : client
-    const progress = new DrainRequest({
-      id,
-      what: 'leave',
-      terminal,
-      next: (words) => onward(terminal, witness, words),
-    })
-    try {
-      await until(context, witness, (members) => {
-        const member = countedOf(members, id)
-        if (member !== undefined) progress.check(member)
-        return member === undefined
-      })
-      await warnOfFailedMoves(terminal, witness, body)
-      const rest = await restOf(witness)
-      const text = `${id} has left and is shutting down; ${rest}; next: ${terminal.self} node list --url ${witness.url}`
-      tell(context, { options, body, text })
-    } finally {
-      if (witness !== client) await witness.close()
-    }
+async function leave(
+  { terminal, client, options, report }: Invocation<LeaveOptions>,
+  given: string | undefined,
+): Promise<void> {
+  if (given === undefined && client.hasSeveralUrls)
+    throw new OperatingError('bad-request', 'several node URLs are set; name the node that should leave: node leave ID')
+  const { node: asked } = await client.call(clusterStatus, {})
+  const id = given ?? asked
+  const before = (await client.call(nodeList, {})).members
+  await warnOfDeparture(terminal, client, { id })
+  if (options.dryRun === true)
+    return report(await client.call(nodeLeave, { id, dryRun: true }), (plan) => printDrainPlan(terminal, plan.id, plan))
+  const body = await withPlan(terminal, client, id, client.call(nodeLeave, { id, force: options.force }))
+  say(terminal, `${id} is draining and will leave when its calls finish`)
+  const others = before.filter((each) => each.id !== id && each.status === 'alive')
+  const witness = asked === id ? witnessOf(client, others) : client
+  const progress = new DrainRequest({
+    id,
+    what: 'leave',
+    terminal,
+    next: (words) => onward(terminal, witness, words),
   })
+  try {
+    await until(terminal, witness, (members) => {
+      const member = countedOf(members, id)
+      if (member !== undefined) progress.check(member)
+      return member === undefined
+    })
+    await warnOfFailedMoves(terminal, witness, body)
+    const rest = await restOf(witness)
+    const text = `${id} has left and is shutting down; ${rest}; next: ${terminal.self} node list --url ${witness.url}`
+    report(body, text)
+  } finally {
+    if (witness !== client) await witness.close()
+  }
 }
 
 /** Undefined once the node has left. Gossip still lists it for a few seconds, without a requested drain. */
@@ -174,30 +160,25 @@ function witnessOf(client: ApiClient, others: readonly MemberView[]): ApiClient 
   return client.at(http)
 }
 
-function remove(context: CommandContext, id: string, options: LeaveOptions): Promise<ExitCode> {
-  const { terminal } = context
-  return withClient(context, options, async (client) => {
-    await warnOfDeparture(terminal, client, { id })
-    if (options.dryRun === true) return say(terminal, `${id} was not removed`)
-    const body = await client.call(nodeRemove, { id, force: options.force })
-    await until(context, client, (members) => !members.some((each) => each.id === id))
-    const rest = await restOf(client)
-    // A token alone would give a node without a certificate.
-    const next = client.url.startsWith('https:')
-      ? `${terminal.self} init DIR --add-node HOST`
-      : onward(terminal, options, 'token create')
-    tell(context, { options, body, text: `removed ${id}; ${rest}; next, to replace it: ${next}` })
-  })
+async function remove({ terminal, client, options, report }: Invocation<LeaveOptions>, id: string): Promise<void> {
+  await warnOfDeparture(terminal, client, { id })
+  if (options.dryRun === true) return say(terminal, `${id} was not removed`)
+  const body = await client.call(nodeRemove, { id, force: options.force })
+  await until(terminal, client, (members) => !members.some((each) => each.id === id))
+  const rest = await restOf(client)
+  // A token alone would give a node without a certificate.
+  const next = client.url.startsWith('https:')
+    ? `${terminal.self} init DIR --add-node HOST`
+    : onward(terminal, options, 'token create')
+  report(body, `removed ${id}; ${rest}; next, to replace it: ${next}`)
 }
 
-function replace(context: CommandContext, id: string, options: LeaveOptions): Promise<ExitCode> {
-  return withClient(context, options, async (client) => {
-    await warnOfDeparture(context.terminal, client, { id, isReplaced: true })
-    const body = await client.call(nodeReplace, { id, force: options.force }, { timeoutMs: 30_000 })
-    const token = onward(context.terminal, options, 'token create')
-    const text = `the cluster awaits ${id}; start it with an empty data directory; if it lacks the current cluster secret, add --token-file with a token from: ${token}`
-    tell(context, { options, body, text })
-  })
+async function replace({ terminal, client, options, report }: Invocation<LeaveOptions>, id: string): Promise<void> {
+  await warnOfDeparture(terminal, client, { id, isReplaced: true })
+  const body = await client.call(nodeReplace, { id, force: options.force }, { timeoutMs: 30_000 })
+  const token = onward(terminal, options, 'token create')
+  const text = `the cluster awaits ${id}; start it with an empty data directory; if it lacks the current cluster secret, add --token-file with a token from: ${token}`
+  report(body, text)
 }
 
 /** The remaining members, as a phrase for a message. */
@@ -276,7 +257,7 @@ function refused(message: string): OperatingError {
 
 /** Polls the members. A node that does not answer is asked again. */
 async function until(
-  { terminal }: CommandContext,
+  terminal: Terminal,
   client: ApiClient,
   isDone: (members: readonly MemberView[]) => boolean,
 ): Promise<void> {
@@ -295,11 +276,3 @@ async function until(
 
 const failuresMax = 10
 const everyMs = 200
-
-function tell(
-  { terminal }: CommandContext,
-  { options, body, text }: { readonly options: NodeOptions; readonly body: unknown; readonly text: string },
-): void {
-  if (options.json === true) printJson(terminal, body)
-  else say(terminal, text)
-}

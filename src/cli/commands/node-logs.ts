@@ -1,14 +1,13 @@
 /** `quorate node logs`. */
-import { Option, type Command } from 'commander'
-import type { ApiClient } from '../../api/client/client.ts'
+import { Option } from 'commander'
 import { nodeLogs, type NodeLogLine } from '../../features/observability/logs/operations.ts'
 import { clusterStatus } from '../../features/observability/status/operations.ts'
 import { logLevels, type LogLevel } from '../../std/log/recent-lines.ts'
 import { pause } from '../../std/pause.ts'
-import { talksToNode, wholeNumberOption, withClient, type CommandContext, type NodeOptions } from '../command.ts'
-import { withExamples } from '../help/examples.ts'
+import { wholeNumberOption, type NodeOptions } from '../command.ts'
+import type { Invocation, Verb } from '../node-command.ts'
 import { printJson, printJsonText, timeText } from '../printers/printers.ts'
-import { oneLine, say, warn, type Terminal } from '../printers/terminal.ts'
+import { oneLine, say, warn } from '../printers/terminal.ts'
 
 type LogsOptions = NodeOptions & {
   readonly level?: LogLevel
@@ -19,24 +18,16 @@ type LogsOptions = NodeOptions & {
 
 const pollMs = 1000
 
-export function addNodeLogs(parent: Command, context: CommandContext): void {
-  const logs = talksToNode(parent.command('logs [id]').description('show the recent log of a node'))
+export function addNodeLogs(verb: Verb): void {
+  const examples = ['node logs n2 --level warn', 'node logs n2 --follow']
+  verb('logs [id]', 'show the recent log of a node', show, ...examples)
     .addOption(new Option('--level <level>', 'show only this level and above').choices(logLevels))
     .option('--match <text>', 'show only lines that contain this text, such as a trace id')
     .option('--limit <n>', 'how many of the newest lines to show', '100')
     .option('-f, --follow', 'keep printing new lines until interrupted')
-    .action((id: string | undefined, options: LogsOptions) =>
-      context.run(() => withClient(context, options, (client) => show(context.terminal, client, id, options))),
-    )
-  withExamples(logs, 'node logs n2 --level warn', 'node logs n2 --follow')
 }
 
-async function show(
-  terminal: Terminal,
-  client: ApiClient,
-  given: string | undefined,
-  options: LogsOptions,
-): Promise<void> {
+async function show({ terminal, client, options }: Invocation<LogsOptions>, given?: string): Promise<void> {
   const { level, match, json, follow } = options
   const limit = wholeNumberOption('--limit', options.limit, 0)
   const id = given ?? (await client.call(clusterStatus, {})).node

@@ -5,11 +5,11 @@ import type { ApiClient } from '../../api/client/client.ts'
 import { nodeList } from '../../features/cluster/membership/operations.ts'
 import { clusterEvents } from '../../features/observability/status/operations.ts'
 import { fieldText, objectOf } from '../client.ts'
-import { talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
+import type { CommandContext, NodeOptions } from '../command.ts'
 import type { ServerEvent } from '../../api/client/event-stream.ts'
-import type { ExitCode } from '../exit-codes.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
 import { addNodeLifecycle } from './node-lifecycle.ts'
-import { printJson, printPairs, printRows, timeText, type Column } from '../printers/printers.ts'
+import { printPairs, printRows, timeText, type Column } from '../printers/printers.ts'
 import { oneLine, type Terminal } from '../printers/terminal.ts'
 import { addNodeLogs } from './node-logs.ts'
 import { addNodeMetrics } from './node-metrics.ts'
@@ -18,23 +18,20 @@ type Row = Readonly<Record<string, unknown>>
 type ListOptions = NodeOptions & { readonly watch?: boolean }
 
 export function addNode(program: Command, context: CommandContext): void {
-  const node = program.command('node').description('list, drain and remove nodes')
-  talksToNode(node.command('list').description('list nodes with their gossip status, Raft role and load'))
-    .option('--watch', 'keep printing cluster events until interrupted')
-    .action((options: ListOptions) => context.run(() => list(context, options)))
-  talksToNode(node.command('show <id>').description('show the details of a node')).action(
-    (id: string, options: NodeOptions) => context.run(() => show(context, id, options)),
+  const verb = verbsOf(program.command('node').description('list, drain and remove nodes'), context)
+  verb('list', 'list nodes with their gossip status, Raft role and load', list).option(
+    '--watch',
+    'keep printing cluster events until interrupted',
   )
-  addNodeMetrics(node, context)
-  addNodeLogs(node, context)
-  addNodeLifecycle(node, context)
+  verb('show <id>', 'show the details of a node', show)
+  addNodeMetrics(verb)
+  addNodeLogs(verb)
+  addNodeLifecycle(verb)
 }
 
-function list(context: CommandContext, options: ListOptions): Promise<ExitCode> {
-  return withClient(context, options, async (client) => {
-    if (options.watch === true) return watch(context.terminal, client, options.json === true)
-    await printMembers(context.terminal, client, options.json === true)
-  })
+async function list({ terminal, client, options }: Invocation<ListOptions>): Promise<void> {
+  if (options.watch === true) return watch(terminal, client, options.json === true)
+  await printMembers(terminal, client, options.json === true)
 }
 
 async function printMembers(terminal: Terminal, client: ApiClient, json: boolean): Promise<void> {
@@ -59,13 +56,11 @@ function printEvent({ stdout }: Terminal, { event, data }: Pick<ServerEvent, 'ev
   stdout.write(`${[timeText(time), event, ...rest].map(oneLine).join(stdout.isTTY === true ? '  ' : '\t')}\n`)
 }
 
-function show(context: CommandContext, id: string, options: NodeOptions): Promise<ExitCode> {
-  const { terminal } = context
-  return withClient(context, options, async (client) => {
-    const member = (await client.call(nodeList, {})).members.find((each) => each['id'] === id)
-    if (member === undefined)
-      throw new OperatingError('not-found', `node ${JSON.stringify(id)} not found at ${client.url}`)
-    if (options.json === true) return printJson(terminal, member)
+async function show({ terminal, client, report }: Invocation, id: string): Promise<void> {
+  const member = (await client.call(nodeList, {})).members.find((each) => each['id'] === id)
+  if (member === undefined)
+    throw new OperatingError('not-found', `node ${JSON.stringify(id)} not found at ${client.url}`)
+  report(member, () => {
     printPairs(
       terminal,
       Object.entries(member).flatMap(([name, value]) => {

@@ -4,8 +4,10 @@ import type { ApiClient } from '../../api/client/client.ts'
 import { personList, personReadmit, personRemove, personShow } from '../../features/security/people/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Result } from '../../operations/operation.ts'
-import { talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
-import { printJson, printPairs, printRows, timeText } from '../printers/printers.ts'
+import type { CommandContext, NodeOptions } from '../command.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
+import { allPages } from '../pages.ts'
+import { printPairs, printRows, timeText } from '../printers/printers.ts'
 import { say, warn, type Terminal } from '../printers/terminal.ts'
 import { askYesOrNo, canAsk } from '../question.ts'
 import { sayHoldings, warnOfUnconfirmed } from './key.ts'
@@ -15,72 +17,64 @@ type RemoveOptions = NodeOptions & { readonly yes?: boolean; readonly force?: bo
 type Shown = Result<typeof personShow.output>
 
 export function addPerson(program: Command, context: CommandContext): void {
-  const { terminal } = context
   const person = program.command('person').description('list, remove and readmit the people who use the cluster')
-  const run = (options: NodeOptions, work: (client: ApiClient) => Promise<void>): ReturnType<CommandContext['run']> =>
-    context.run(() => withClient(context, options, work))
-  talksToNode(person.command('list').description('list keys and users, with their roles and last use'))
-    .option('--search <text>', 'only those whose id or name contains this')
-    .action((options: ListOptions) => run(options, (client) => list(terminal, client, options)))
-  talksToNode(person.command('show <id>').description('show a person and what they hold, by id or name')).action(
-    (id: string, options: NodeOptions) => run(options, (client) => show(terminal, client, id, options)),
+  const verb = verbsOf(person, context)
+  verb('list', 'list keys and users, with their roles and last use', list).option(
+    '--search <text>',
+    'only those whose id or name contains this',
   )
-  talksToNode(person.command('remove <id>').description('remove a person, and end everything that acts for them'))
+  verb('show <id>', 'show a person and what they hold, by id or name', show)
+  verb('remove <id>', 'remove a person, and end everything that acts for them', remove)
     .option('--yes', 'do not ask for confirmation')
     .option('--force', 'remove them even if no other admin is known')
-    .action((id: string, options: RemoveOptions) => run(options, (client) => remove(terminal, client, id, options)))
-  talksToNode(
-    person.command('readmit <id>').description('let a removed user of the issuer in again, with nothing'),
-  ).action((id: string, options: NodeOptions) => run(options, (client) => readmit(terminal, client, id, options)))
+  verb('readmit <id>', 'let a removed user of the issuer in again, with nothing', readmit)
 }
 
-async function list(terminal: Terminal, client: ApiClient, { search, json }: ListOptions): Promise<void> {
-  let page = await client.call(personList, { search, limit: 1000 })
-  const people = [...page.people]
-  while (page.next !== undefined) {
-    page = await client.call(personList, { search, limit: 1000, after: page.next })
-    people.push(...page.people)
-  }
-  warnOfUnreachable(terminal, page.unreachable)
-  if (json === true) return printJson(terminal, { people, unreachable: page.unreachable })
-  if (people.length === 0)
-    return say(terminal, 'nobody is listed; a user of the issuer appears with their first request')
-  printRows(terminal, people, [
-    { title: 'ID', text: ({ id }) => id, max: 200 },
-    { title: 'NAME', text: ({ name }) => name ?? '-' },
-    { title: 'ROLES', text: ({ roles }) => roles.join(',') || '-' },
-    { title: 'STATUS', text: ({ status }) => status },
-    { title: 'LAST USE', text: ({ lastUsedAt }) => timeText(lastUsedAt) },
-  ])
+async function list({ terminal, client, options, report }: Invocation<ListOptions>): Promise<void> {
+  const { search } = options
+  const { people, unreachable } = await allPages('people', (page) => client.call(personList, { search, ...page }))
+  warnOfUnreachable(terminal, unreachable)
+  report({ people, unreachable }, () => {
+    if (people.length === 0)
+      return say(terminal, 'nobody is listed; a user of the issuer appears with their first request')
+    printRows(terminal, people, [
+      { title: 'ID', text: ({ id }) => id, max: 200 },
+      { title: 'NAME', text: ({ name }) => name ?? '-' },
+      { title: 'ROLES', text: ({ roles }) => roles.join(',') || '-' },
+      { title: 'STATUS', text: ({ status }) => status },
+      { title: 'LAST USE', text: ({ lastUsedAt }) => timeText(lastUsedAt) },
+    ])
+  })
 }
 
-async function show(terminal: Terminal, client: ApiClient, id: string, { json }: NodeOptions): Promise<void> {
+async function show({ terminal, client, report }: Invocation, id: string): Promise<void> {
   const shown = await client.call(personShow, { id })
   warnOfUnreachable(terminal, shown.unreachable)
-  if (json === true) return printJson(terminal, shown)
-  const { removedAt, removedBy, removal } = shown
-  printPairs(terminal, [
-    ['id', shown.id],
-    ['name', shown.name ?? '-'],
-    ['source', shown.source],
-    ['status', removedAt === null ? shown.status : `removed at ${timeText(removedAt)} by ${removedBy ?? '-'}`],
-    ['roles', shown.roles.join(', ') || '-'],
-    ['last use', timeText(shown.lastUsedAt)],
-    ...shown.holdings.map(({ text }) => ['holds', text] as const),
-    ...(removedAt === null ? [] : removal.runsToUndo).map((run) => ['to undo', undoText(run)] as const),
-  ])
+  report(shown, () => {
+    const { removedAt, removedBy, removal } = shown
+    printPairs(terminal, [
+      ['id', shown.id],
+      ['name', shown.name ?? '-'],
+      ['source', shown.source],
+      ['status', removedAt === null ? shown.status : `removed at ${timeText(removedAt)} by ${removedBy ?? '-'}`],
+      ['roles', shown.roles.join(', ') || '-'],
+      ['last use', timeText(shown.lastUsedAt)],
+      ...shown.holdings.map(({ text }) => ['holds', text] as const),
+      ...(removedAt === null ? [] : removal.runsToUndo).map((run) => ['to undo', undoText(run)] as const),
+    ])
+  })
 }
 
-async function remove(terminal: Terminal, client: ApiClient, given: string, options: RemoveOptions): Promise<void> {
-  const { yes, force, json } = options
+async function remove({ terminal, client, options, report }: Invocation<RemoveOptions>, given: string): Promise<void> {
+  const { yes, force } = options
   const id = yes ? given : await confirm(terminal, client, given, options)
-  const result = await client.call(personRemove, { id, force })
-  if (json === true) return printJson(terminal, result)
-  say(terminal, `removed ${label(result)}`)
-  if (yes) sayPlan(terminal, result, 'ended')
-  else sayRunsToUndo(terminal, result)
-  for (const warning of result.warnings) warn(terminal, warning)
-  warnOfUnconfirmed(terminal, result.unconfirmed, 'person')
+  report(await client.call(personRemove, { id, force }), (result) => {
+    say(terminal, `removed ${label(result)}`)
+    if (yes) sayPlan(terminal, result, 'ended')
+    else sayRunsToUndo(terminal, result)
+    for (const warning of result.warnings) warn(terminal, warning)
+    warnOfUnconfirmed(terminal, result.unconfirmed, 'person')
+  })
 }
 
 /** Returns the id that was shown, so that a name cannot pass to someone else meanwhile. */
@@ -123,12 +117,12 @@ function sayRunsToUndo(terminal: Terminal, { runsToUndo }: Shown['removal']): vo
   )
 }
 
-async function readmit(terminal: Terminal, client: ApiClient, id: string, { json }: NodeOptions): Promise<void> {
-  const result = await client.call(personReadmit, { id })
-  if (json === true) return printJson(terminal, result)
-  say(terminal, `the tokens of ${result.id} are accepted`)
-  for (const node of result.unconfirmed)
-    warn(terminal, `node ${node} did not confirm; it may refuse them until it reaches the leader again`)
+async function readmit({ terminal, client, report }: Invocation, id: string): Promise<void> {
+  report(await client.call(personReadmit, { id }), (result) => {
+    say(terminal, `the tokens of ${result.id} are accepted`)
+    for (const node of result.unconfirmed)
+      warn(terminal, `node ${node} did not confirm; it may refuse them until it reaches the leader again`)
+  })
 }
 
 function undoText({ id, workflow, steps }: Shown['removal']['runsToUndo'][number]): string {

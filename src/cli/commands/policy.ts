@@ -5,10 +5,9 @@ import { OperatingError } from '../../model/operating-error.ts'
 import { RawJson } from '../../operations/raw-json.ts'
 import { isJson } from '../../std/json-syntax.ts'
 import { asJsonText, jsonKind } from '../../std/json-text.ts'
-import { argumentText, talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
-import type { ExitCode } from '../exit-codes.ts'
-import { withExamples } from '../help/examples.ts'
-import { printPairs, printJson, printRows } from '../printers/printers.ts'
+import { argumentText, type CommandContext, type NodeOptions } from '../command.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
+import { printPairs, printRows } from '../printers/printers.ts'
 import { say } from '../printers/terminal.ts'
 
 type TestOptions = NodeOptions & {
@@ -19,14 +18,10 @@ type TestOptions = NodeOptions & {
 }
 
 export function addPolicy(program: Command, context: CommandContext): void {
-  const policy = program.command('policy').description('list and test the policies for tool calls')
-  withExamples(talksToNode(policy.command('list').description('list the policies in force')), 'policy list').action(
-    (options: NodeOptions) => context.run(() => list(context, options)),
-  )
-  withExamples(
-    talksToNode(policy.command('test <tool>').description('explain what the policies would do with a call')),
-    `policy test pay__refund --args '{"amount":250}' --principal key:agent`,
-  )
+  const verb = verbsOf(program.command('policy').description('list and test the policies for tool calls'), context)
+  verb('list', 'list the policies in force', list, 'policy list')
+  const example = `policy test pay__refund --args '{"amount":250}' --principal key:agent`
+  verb('test <tool>', 'explain what the policies would do with a call', test, example)
     .option('--args <json>', 'arguments as a JSON object (- reads stdin)', '{}')
     .option('--principal <id>', 'the caller, such as key:ci (default: you)')
     .option('--role <role>', 'a role of the caller (repeatable)', (role, roles: string[] | undefined) => [
@@ -34,14 +29,10 @@ export function addPolicy(program: Command, context: CommandContext): void {
       role,
     ])
     .option('--claims <json>', `the claims of the caller's token, such as '{"tenant":"a"}'`)
-    .action((tool: string, options: TestOptions) => context.run(() => test(context, tool, options)))
 }
 
-function list(context: CommandContext, options: NodeOptions): Promise<ExitCode> {
-  const { terminal } = context
-  return withClient(context, options, async (client) => {
-    const body = await client.call(policyList, {})
-    if (options.json === true) return printJson(terminal, body)
+async function list({ terminal, client, report }: Invocation): Promise<void> {
+  report(await client.call(policyList, {}), (body) => {
     if (body.policies.length === 0) say(terminal, 'no policies; add them under "policies" in the configuration')
     else
       printRows(terminal, body.policies, [
@@ -57,8 +48,7 @@ function list(context: CommandContext, options: NodeOptions): Promise<ExitCode> 
   })
 }
 
-async function test(context: CommandContext, tool: string, options: TestOptions): Promise<ExitCode> {
-  const { terminal } = context
+async function test({ terminal, client, options, report }: Invocation<TestOptions>, tool: string): Promise<void> {
   const args = await argumentText(terminal, options.args)
   if (!isJson(args) || jsonKind(args) !== 'object')
     throw new OperatingError('bad-request', '--args must be a JSON object')
@@ -67,9 +57,7 @@ async function test(context: CommandContext, tool: string, options: TestOptions)
     throw new OperatingError('bad-request', '--claims must be a JSON object')
   const claims = options.claims === undefined ? undefined : (JSON.parse(options.claims) as Record<string, unknown>)
   const principal = (roles ?? claims) ? { id: options.principal ?? 'anonymous', roles, claims } : options.principal
-  return withClient(context, options, async (client) => {
-    const body = await client.call(policyTest, { tool, arguments: new RawJson(asJsonText(args)), principal })
-    if (options.json === true) return printJson(terminal, body)
+  report(await client.call(policyTest, { tool, arguments: new RawJson(asJsonText(args)), principal }), (body) => {
     printPairs(terminal, [
       ['decision', body.decision],
       ['tool', body.tool],

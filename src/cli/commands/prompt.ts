@@ -5,9 +5,9 @@ import { promptList } from '../../features/clients/tools/operations.ts'
 import { parseObject } from '../../mcp/protocol/json-rpc.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { fieldText, listOf, objectOf } from '../client.ts'
-import { argumentText, talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
-import type { ExitCode } from '../exit-codes.ts'
-import { printJson, printJsonText, printRows } from '../printers/printers.ts'
+import { argumentText, type CommandContext, type NodeOptions } from '../command.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
+import { printJsonText, printRows } from '../printers/printers.ts'
 import { harmless, say } from '../printers/terminal.ts'
 import { ofServer } from './server-filter.ts'
 
@@ -15,23 +15,21 @@ type ListOptions = NodeOptions & { readonly server?: string }
 type GetOptions = NodeOptions & { readonly args: string }
 
 export function addPrompt(program: Command, context: CommandContext): void {
-  const prompt = program.command('prompt').description('list and render prompts')
-  talksToNode(prompt.command('list').description('list the prompts of all servers'))
-    .option('--server <name>', 'only the prompts of this server')
-    .action((options: ListOptions) => context.run(() => list(context, options)))
-  talksToNode(prompt.command('get <name>').description('render a prompt and print its messages'))
-    .option('--args <json>', 'arguments as a JSON object of strings (- reads stdin)', '{}')
-    .action((name: string, options: GetOptions) => context.run(() => get(context, name, options)))
+  const verb = verbsOf(program.command('prompt').description('list and render prompts'), context)
+  verb('list', 'list the prompts of all servers', list).option('--server <name>', 'only the prompts of this server')
+  verb('get <name>', 'render a prompt and print its messages', get).option(
+    '--args <json>',
+    'arguments as a JSON object of strings (- reads stdin)',
+    '{}',
+  )
 }
 
-function list(context: CommandContext, options: ListOptions): Promise<ExitCode> {
-  const { terminal } = context
+async function list({ terminal, client, options, report }: Invocation<ListOptions>): Promise<void> {
   const argumentsOf = (definition: unknown): string[] =>
     listOf(definition, 'arguments').map((each) => fieldText(each, 'name') + (each['required'] === true ? '' : '?'))
-  return withClient(context, options, async (client) => {
-    const all = await client.call(promptList, {})
-    const body = { ...all, prompts: await ofServer(client, all.prompts, options.server) }
-    if (options.json === true) return printJson(terminal, body)
+  const all = await client.call(promptList, {})
+  const body = { ...all, prompts: await ofServer(client, all.prompts, options.server) }
+  report(body, () => {
     printRows(terminal, body.prompts, [
       { title: 'PROMPT', text: (row) => row.name, max: 64 },
       { title: 'SERVER', text: (row) => row.server },
@@ -42,20 +40,17 @@ function list(context: CommandContext, options: ListOptions): Promise<ExitCode> 
   })
 }
 
-async function get(context: CommandContext, name: string, options: GetOptions): Promise<ExitCode> {
-  const { terminal } = context
+async function get({ terminal, client, options }: Invocation<GetOptions>, name: string): Promise<void> {
   // The node checks that the values are strings.
   const args = parseObject(await argumentText(terminal, options.args)) as Record<string, string> | undefined
   if (args === undefined)
     throw new OperatingError('bad-request', `--args must be a JSON object, for example '{"name":"value"}'`)
-  return withClient(context, options, async (client) => {
-    const response = await client.callWithText(promptGet, { name, arguments: args }, { waitMs: 0 })
-    if (options.json === true) return printJsonText(terminal, response.text)
-    for (const message of listOf(response.body.result, 'messages')) {
-      const content = objectOf(message['content'])
-      const { text } = objectOf(content['resource'] ?? content)
-      const shown = typeof text === 'string' ? text : `[${fieldText(content, 'type')}; use --json for the content]`
-      terminal.stdout.write(harmless(terminal.stdout, `${fieldText(message, 'role')}: ${shown}\n`))
-    }
-  })
+  const response = await client.callWithText(promptGet, { name, arguments: args }, { waitMs: 0 })
+  if (options.json === true) return printJsonText(terminal, response.text)
+  for (const message of listOf(response.body.result, 'messages')) {
+    const content = objectOf(message['content'])
+    const { text } = objectOf(content['resource'] ?? content)
+    const shown = typeof text === 'string' ? text : `[${fieldText(content, 'type')}; use --json for the content]`
+    terminal.stdout.write(harmless(terminal.stdout, `${fieldText(message, 'role')}: ${shown}\n`))
+  }
 }

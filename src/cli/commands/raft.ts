@@ -10,11 +10,11 @@ import {
   raftRemove,
 } from '../../features/cluster/membership/operations.ts'
 import { fieldText, listOf, objectOf } from '../client.ts'
-import { onward, talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
-import type { ExitCode } from '../exit-codes.ts'
-import { printJson, printPairs, printRows, type Column } from '../printers/printers.ts'
+import { onward, type CommandContext, type NodeOptions } from '../command.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
+import { printPairs, printRows, type Column } from '../printers/printers.ts'
 import { addRecover } from './raft-recover.ts'
-import { say } from '../printers/terminal.ts'
+import { say, type Terminal } from '../printers/terminal.ts'
 
 type Row = Readonly<Record<string, unknown>>
 type RemoveOptions = NodeOptions & { readonly force?: true }
@@ -22,30 +22,22 @@ type LearnerOptions = NodeOptions & { readonly address?: string; readonly promot
 
 export function addRaft(program: Command, context: CommandContext): void {
   const raft = program.command('raft').description('manage Raft leadership and voters')
-  talksToNode(raft.command('status').description("show a node's role, term, log and Raft configuration")).action(
-    (options: NodeOptions) => context.run(() => status(context, options)),
-  )
-  talksToNode(
-    raft.command('transfer [id]').description('transfer leadership (default: to the most up-to-date voter)'),
-  ).action((id: string | undefined, options: NodeOptions) => context.run(() => transfer(context, id, options)))
-  talksToNode(raft.command('add-learner <id>').description('add a non-voting member'))
+  const verb = verbsOf(raft, context)
+  verb('status', "show a node's role, term, log and Raft configuration", status)
+  verb('transfer [id]', 'transfer leadership (default: to the most up-to-date voter)', transfer)
+  verb('add-learner <id>', 'add a non-voting member', addLearner)
     .option('--promote', 'promote the learner once it has caught up')
     .option('--address <host:port>', "the node's Raft address, if it cannot find the cluster through cluster.join")
-    .action((id: string, options: LearnerOptions) => context.run(() => addLearner(context, id, options)))
-  talksToNode(raft.command('promote <id>').description('promote a learner to voter')).action(
-    (id: string, options: NodeOptions) => context.run(() => promote(context, id, options)),
+  verb('promote <id>', 'promote a learner to voter', promote)
+  verb('remove <id>', 'remove a voter or learner and its replicas', remove).option(
+    '--force',
+    'remove it even if it may hold a needed copy of stored data',
   )
-  talksToNode(raft.command('remove <id>').description('remove a voter or learner and its replicas'))
-    .option('--force', 'remove it even if it may hold a needed copy of stored data')
-    .action((id: string, options: RemoveOptions) => context.run(() => remove(context, id, options)))
   addRecover(raft, context)
 }
 
-function status(context: CommandContext, options: NodeOptions): Promise<ExitCode> {
-  const { terminal } = context
-  return withClient(context, options, async (client) => {
-    const body = await client.call(raftStatus, {})
-    if (options.json === true) return printJson(terminal, body)
+async function status({ terminal, client, report }: Invocation): Promise<void> {
+  report(await client.call(raftStatus, {}), (body) => {
     const view = objectOf(body)
     const ids = (name: string): string => (Array.isArray(view[name]) ? view[name].map(String).join(' ') : '') || '-'
     printPairs(terminal, [
@@ -83,20 +75,16 @@ const columns: readonly Column<Row>[] = [
 ]
 
 /** Only the leader can transfer leadership, so a follower's redirect is followed. */
-function transfer(context: CommandContext, to: string | undefined, options: NodeOptions): Promise<ExitCode> {
-  const { terminal } = context
-  return withClient(context, options, async (client) => {
-    const answer = await askLeader(context, client, { to })
-    if (options.json === true) printJson(terminal, answer)
-    else say(terminal, `${answer.leader} is now the leader; next: ${onward(terminal, options, 'raft status')}`)
-  })
+async function transfer({ terminal, client, options, report }: Invocation, to: string | undefined): Promise<void> {
+  const answer = await askLeader(terminal, client, { to })
+  report(answer, `${answer.leader} is now the leader; next: ${onward(terminal, options, 'raft status')}`)
 }
 
 /** Leadership may move between requests. */
 const asksMax = 3
 
 async function askLeader(
-  context: CommandContext,
+  terminal: Terminal,
   client: ApiClient,
   what: { readonly to: string | undefined; readonly asks?: number },
 ): Promise<{ readonly leader: string }> {
@@ -108,48 +96,31 @@ async function askLeader(
     if (error instanceof OperatingError && error.code === 'not-leader') address = error.details?.['address']
     if (typeof address !== 'string' || asks === asksMax) throw error
   }
-  say(context.terminal, `asking the leader, at ${address}`)
+  say(terminal, `asking the leader, at ${address}`)
   const leader = client.at(address)
   try {
-    return await askLeader(context, leader, { ...what, asks: asks + 1 })
+    return await askLeader(terminal, leader, { ...what, asks: asks + 1 })
   } finally {
     await leader.close()
   }
 }
 
-function addLearner(context: CommandContext, id: string, options: LearnerOptions): Promise<ExitCode> {
-  const { address, promote } = options
+async function addLearner(invocation: Invocation<LearnerOptions>, id: string): Promise<void> {
+  const { address, promote } = invocation.options
   const becomes = promote === true ? 'becomes a voter once it has caught up' : 'is a learner'
-  return change(context, options, {
-    send: (client) => client.call(raftAddLearner, { id, address, promote }),
-    done: `added ${id}, which ${becomes}`,
-  })
+  const body = await invocation.client.call(raftAddLearner, { id, address, promote })
+  reportChange(invocation, body, `added ${id}, which ${becomes}`)
 }
 
-function promote(context: CommandContext, id: string, options: NodeOptions): Promise<ExitCode> {
-  return change(context, options, {
-    send: (client) => client.call(raftPromote, { id }),
-    done: `${id} is a voter`,
-  })
+async function promote(invocation: Invocation, id: string): Promise<void> {
+  reportChange(invocation, await invocation.client.call(raftPromote, { id }), `${id} is a voter`)
 }
 
-function remove(context: CommandContext, id: string, options: RemoveOptions): Promise<ExitCode> {
-  return change(context, options, {
-    send: (client) => client.call(raftRemove, { id, force: options.force }),
-    done: `removed ${id}, whose process may be stopped now`,
-  })
+async function remove(invocation: Invocation<RemoveOptions>, id: string): Promise<void> {
+  const body = await invocation.client.call(raftRemove, { id, force: invocation.options.force })
+  reportChange(invocation, body, `removed ${id}, whose process may be stopped now`)
 }
 
-type Change = {
-  readonly send: (client: ApiClient) => Promise<unknown>
-  readonly done: string
-}
-
-function change(context: CommandContext, options: NodeOptions, { send, done }: Change): Promise<ExitCode> {
-  const { terminal } = context
-  return withClient(context, options, async (client) => {
-    const body = await send(client)
-    if (options.json === true) printJson(terminal, body)
-    else say(terminal, `${done}; next: ${onward(terminal, options, 'raft status')}`)
-  })
+function reportChange({ terminal, options, report }: Invocation, body: unknown, done: string): void {
+  report(body, `${done}; next: ${onward(terminal, options, 'raft status')}`)
 }

@@ -2,30 +2,25 @@
 import type { Command } from 'commander'
 import { routingShow, routingUsage } from '../../features/servers/routing/operations.ts'
 import type { Amounts } from '../../model/routing-policy.ts'
-import { talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
-import type { ExitCode } from '../exit-codes.ts'
-import { printJson, printRows } from '../printers/printers.ts'
+import type { CommandContext } from '../command.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
+import { printRows } from '../printers/printers.ts'
 import { say } from '../printers/terminal.ts'
 
 export function addRouting(program: Command, context: CommandContext): void {
   const routing = program.command('routing').description('inspect load balancing, circuit breakers and admission')
-  talksToNode(
-    routing.command('show <server>').description("show the state of a server's replicas and endpoints"),
-  ).action((name: string, options: NodeOptions) => context.run(() => show(context, name, options)))
-  talksToNode(routing.command('usage').description('show the calls and resources in use on each node')).action(
-    (options: NodeOptions) => context.run(() => usage(context, options)),
-  )
+  const verb = verbsOf(routing, context)
+  verb('show <server>', "show the state of a server's replicas and endpoints", show)
+  verb('usage', 'show the calls and resources in use on each node', usage)
 }
 
-function show(context: CommandContext, name: string, options: NodeOptions): Promise<ExitCode> {
-  return withClient(context, options, async (client) => {
-    const body = await client.call(routingShow, { name })
-    if (options.json === true) return printJson(context.terminal, body)
+async function show({ terminal, client, report }: Invocation, name: string): Promise<void> {
+  report(await client.call(routingShow, { name }), (body) => {
     const rows = body.replicas.flatMap((replica) => [
       { ...replica, endpoint: '-' },
       ...replica.endpoints.map((each) => ({ ...each, node: replica.node, endpoint: `${each.index} (${each.tier})` })),
     ])
-    printRows(context.terminal, rows, [
+    printRows(terminal, rows, [
       { title: 'NODE', text: (row) => row.node },
       { title: 'ENDPOINT', text: (row) => row.endpoint },
       { title: 'HEALTH', text: (row) => row.health },
@@ -38,18 +33,16 @@ function show(context: CommandContext, name: string, options: NodeOptions): Prom
   })
 }
 
-function usage(context: CommandContext, options: NodeOptions): Promise<ExitCode> {
-  return withClient(context, options, async (client) => {
-    const body = await client.call(routingUsage, {})
-    if (options.json === true) return printJson(context.terminal, body)
-    printRows(context.terminal, body.nodes, [
+async function usage({ terminal, client, report }: Invocation): Promise<void> {
+  report(await client.call(routingUsage, {}), (body) => {
+    printRows(terminal, body.nodes, [
       { title: 'NODE', text: (row) => row.node },
       { title: 'ACTIVE', text: (row) => String(row.active) },
       { title: 'QUEUED', text: (row) => String(row.queued) },
       { title: 'REFUSED', text: (row) => String(row.refused) },
       { title: 'RESOURCES', text: (row) => resourcesText(row.inUse, row.capacity) },
     ])
-    if (body.unreachable.length > 0) say(context.terminal, `no answer from ${body.unreachable.join(', ')}`)
+    if (body.unreachable.length > 0) say(terminal, `no answer from ${body.unreachable.join(', ')}`)
   })
 }
 

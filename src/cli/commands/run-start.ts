@@ -8,8 +8,9 @@ import { OperatingError } from '../../model/operating-error.ts'
 import { redacted } from '../../model/secrets.ts'
 import { stringifyExact } from '../../std/exact-json.ts'
 import { isObject } from '../../std/is-object.ts'
-import { withClient, type CommandContext, type NodeOptions } from '../command.ts'
+import type { NodeOptions } from '../command.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
+import type { Invocation } from '../node-command.ts'
 import { printJson } from '../printers/printers.ts'
 import { say, type Terminal } from '../printers/terminal.ts'
 import { fullRunId } from './run-id.ts'
@@ -48,26 +49,21 @@ export async function followStarted(
 }
 
 /** An ordinary start with the inputs that the caller may read, so nobody can reuse the secrets of another's run. */
-export async function rerun(context: CommandContext, id: string, options: StartingOptions): Promise<ExitCode> {
-  const { terminal } = context
+export async function rerun({ terminal, client, options }: Invocation<StartingOptions>, id: string): Promise<ExitCode> {
   const given = await readInputs(terminal, options)
-  let exit: ExitCode = exitCodes.done
-  await withClient(context, options, async (client) => {
-    const earlier = await client.call(runShow, { id: await fullRunId(client, id) })
-    if (isOneOff(earlier))
-      throw new OperatingError(
-        'bad-request',
-        `run ${earlier.id} has no stored workflow; start it again with "quorate workflow run FILE --once"`,
-      )
-    const name = earlier.workflow
-    const base = options.inputs === undefined ? inputsOf(earlier, given) : given.base
-    const inputs = await typedInputs({ ...given, base }, () => storedInputSchema(client, name))
-    const started = await client.call(workflowRun, { name, inputs }, { idempotencyKey: options.idempotencyKey })
-    if (started.version !== earlier.version)
-      say(terminal, `running version ${started.version} of ${name}; the earlier run had version ${earlier.version}`)
-    exit = await followStarted(terminal, client, started, options)
-  })
-  return exit
+  const earlier = await client.call(runShow, { id: await fullRunId(client, id) })
+  if (isOneOff(earlier))
+    throw new OperatingError(
+      'bad-request',
+      `run ${earlier.id} has no stored workflow; start it again with "quorate workflow run FILE --once"`,
+    )
+  const name = earlier.workflow
+  const base = options.inputs === undefined ? inputsOf(earlier, given) : given.base
+  const inputs = await typedInputs({ ...given, base }, () => storedInputSchema(client, name))
+  const started = await client.call(workflowRun, { name, inputs }, { idempotencyKey: options.idempotencyKey })
+  if (started.version !== earlier.version)
+    say(terminal, `running version ${started.version} of ${name}; the earlier run had version ${earlier.version}`)
+  return followStarted(terminal, client, started, options)
 }
 
 /** Refuses rather than pass on the text that stands for a hidden value. */

@@ -2,46 +2,34 @@
 import { randomBytes } from 'node:crypto'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import type { Command } from 'commander'
-import type { ApiClient } from '../../api/client/client.ts'
 import type { View } from '../../operations/operation.ts'
 import { secretRotate, secretStatus, type secretView } from '../../features/security/tls/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { realClock } from '../../std/clock.ts'
 import { pause } from '../../std/pause.ts'
-import {
-  onward,
-  talksToNode,
-  wholeNumberOption,
-  withClient,
-  type CommandContext,
-  type NodeOptions,
-} from '../command.ts'
-import { printJson, printRows } from '../printers/printers.ts'
+import { onward, wholeNumberOption, type CommandContext, type NodeOptions } from '../command.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
+import { printRows } from '../printers/printers.ts'
 import { say, shellWord, type Terminal } from '../printers/terminal.ts'
 
 type Status = View<typeof secretView>
-type RotateOptions = NodeOptions & { readonly file: string; readonly force?: boolean; readonly waitMs: string }
+type RotateOptions = NodeOptions & { readonly force?: boolean; readonly waitMs: string }
 
 export function addSecret(program: Command, context: CommandContext): void {
-  const { terminal } = context
-  const secret = program.command('secret').description('rotate the cluster secret')
-  talksToNode(secret.command('status').description('show which nodes hold the newest secret')).action(
-    (options: NodeOptions) =>
-      context.run(() =>
-        withClient(context, options, async (client) => print(terminal, await client.call(secretStatus, {}), options)),
-      ),
-  )
-  talksToNode(secret.command('rotate').description('replace the secret on all nodes without downtime'))
+  const verb = verbsOf(program.command('secret').description('rotate the cluster secret'), context)
+  verb('status', 'show which nodes hold the newest secret', show)
+  verb('rotate', 'replace the secret on all nodes without downtime', rotate)
     .argument('<file>', 'file that holds the new secret; generated if it does not exist')
     .option('--force', 'finish without unreachable nodes; they then need the new secret file')
     .option('--wait-ms <ms>', 'how long to wait for the nodes', '30000')
-    .action((file: string, options: Omit<RotateOptions, 'file'>) =>
-      context.run(() => withClient(context, options, (client) => rotate(terminal, client, { ...options, file }))),
-    )
 }
 
-async function rotate(terminal: Terminal, client: ApiClient, options: RotateOptions): Promise<void> {
-  const { file, force = false } = options
+async function show({ terminal, client, report }: Invocation): Promise<void> {
+  report(await client.call(secretStatus, {}), (status) => print(terminal, status))
+}
+
+async function rotate({ terminal, client, options, report }: Invocation<RotateOptions>, file: string): Promise<void> {
+  const { force = false } = options
   const deadline = realClock.monotonic() + wholeNumberOption('--wait-ms', options.waitMs, 0)
   let status = await client.call(secretRotate, { secret: readOrGenerate(terminal, file), force })
   const target = status.nextSecretId ?? status.secretId
@@ -60,7 +48,7 @@ async function rotate(terminal: Terminal, client: ApiClient, options: RotateOpti
     status = await client.call(secretStatus, {})
   }
   if (status.secretId !== target) throw new OperatingError('conflict', 'another rotation has replaced this one')
-  print(terminal, status, options)
+  report(status, () => print(terminal, status))
   say(terminal, `next: back up ${file}, and copy it to cluster.secretFile on each node that has one`)
 }
 
@@ -85,8 +73,7 @@ function readOrGenerate(terminal: Terminal, file: string): string {
   }
 }
 
-function print(terminal: Terminal, status: Status, { json }: NodeOptions): void {
-  if (json === true) return printJson(terminal, status)
+function print(terminal: Terminal, status: Status): void {
   printRows(terminal, status.nodes, [
     { title: 'NODE', text: ({ id }) => id },
     { title: 'STATE', text: ({ state }) => state },

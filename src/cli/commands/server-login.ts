@@ -7,10 +7,10 @@ import {
 } from '../../features/security/credentials/operations.ts'
 import { addRedirectOptions, openReceiver } from '../browser-redirect.ts'
 import { printJson, printPairs, timeText } from '../printers/printers.ts'
-import type { Invocation, Verb } from './server.ts'
+import type { ServerInvocation, ServerVerb } from './server.ts'
 import { say } from '../printers/terminal.ts'
 
-export function addLoginVerbs(verb: Verb): void {
+export function addLoginVerbs(verb: ServerVerb): void {
   addRedirectOptions(verb('login <name>', 'log the cluster in to a hosted server with OAuth', login))
   verb('logout <name>', "delete and revoke a server's OAuth tokens", logout)
   verb('credentials <name>', "show the state of a server's OAuth tokens", credentials)
@@ -18,7 +18,7 @@ export function addLoginVerbs(verb: Verb): void {
 
 const slow = { waitMs: 70_000 }
 
-async function login({ terminal, client, options, name }: Invocation): Promise<void> {
+async function login({ terminal, client, options, name }: ServerInvocation): Promise<void> {
   // A custom role may allow the login without the status.
   const configured = (await client.call(serverCredentials, { name }).catch(() => null))?.redirectUri
   const receiver = await openReceiver(terminal, {
@@ -39,7 +39,7 @@ async function login({ terminal, client, options, name }: Invocation): Promise<v
   }
 }
 
-async function logout({ terminal, client, options, name }: Invocation): Promise<void> {
+async function logout({ terminal, client, options, name }: ServerInvocation): Promise<void> {
   const body = await client.call(serverLogout, { name }, slow)
   if (options.json) printJson(terminal, body)
   else if (!body.removed) say(terminal, `server ${name} has no tokens`)
@@ -50,16 +50,16 @@ async function logout({ terminal, client, options, name }: Invocation): Promise<
     )
 }
 
-async function credentials({ terminal, client, options, name }: Invocation): Promise<void> {
-  const body = await client.call(serverCredentials, { name })
-  if (options.json) return printJson(terminal, body)
-  printPairs(terminal, [
-    ['status', body.status],
-    ['grant', body.grant],
-    ['issuer', body.issuer ?? '-'],
-    ['scope', body.scope || '-'],
-    ['expires', timeText(body.expiresAt)],
-    ['refreshable', body.refreshable ? 'yes' : 'no'],
-    ...(body.reason ? [['reason', body.reason] as const] : []),
-  ])
+async function credentials({ terminal, client, report, name }: ServerInvocation): Promise<void> {
+  report(await client.call(serverCredentials, { name }), (body) => {
+    printPairs(terminal, [
+      ['status', body.status],
+      ['grant', body.grant],
+      ['issuer', body.issuer ?? '-'],
+      ['scope', body.scope || '-'],
+      ['expires', timeText(body.expiresAt)],
+      ['refreshable', body.refreshable ? 'yes' : 'no'],
+      ...(body.reason ? [['reason', body.reason] as const] : []),
+    ])
+  })
 }

@@ -9,7 +9,7 @@ import { isObject } from '../../std/is-object.ts'
 import { pause } from '../../std/pause.ts'
 import { withProgressLine } from '../printers/progress-line.ts'
 import { oneLine, say } from '../printers/terminal.ts'
-import type { Invocation } from './server.ts'
+import type { ServerInvocation } from './server.ts'
 
 type Entry = Readonly<Record<string, unknown>>
 type Server = View<typeof serverShow.output>
@@ -42,7 +42,7 @@ export function packageKeysOf(options: PackageOptions, current: unknown): [path:
 }
 
 /** An update to a command that cannot be a package removes the key that `server add` wrote. */
-export async function packageWithCommand({ client, terminal, name }: Invocation, patch: Entry): Promise<Entry> {
+export async function packageWithCommand({ client, terminal, name }: ServerInvocation, patch: Entry): Promise<Entry> {
   const { command, args, package: given } = patch
   if (given === false) return { package: null }
   if (command === undefined || given !== undefined) return {}
@@ -57,7 +57,7 @@ export async function packageWithCommand({ client, terminal, name }: Invocation,
 
 /** Shows the progress of an install until it has ended. Returns the server then, and the install if that has failed. */
 export async function followInstall(
-  { terminal, client, name }: Invocation,
+  { terminal, client, name }: ServerInvocation,
   first: Server,
 ): Promise<{ server: Server; failed: InstallView | null }> {
   let [server, shown] = [first, '']
@@ -80,7 +80,7 @@ export async function followInstall(
 
 /** Prints the installer's last lines, and returns the error. `consequence` says what runs now. */
 export function installFailure(
-  { terminal, name }: Invocation,
+  { terminal, name }: ServerInvocation,
   install: InstallView,
   consequence: string,
 ): OperatingError {
@@ -91,12 +91,12 @@ export function installFailure(
   )
 }
 
-export function printInstallOutput(terminal: Invocation['terminal'], { node, output }: InstallView): void {
+export function printInstallOutput(terminal: ServerInvocation['terminal'], { node, output }: InstallView): void {
   const lines = output.filter((line) => !line.startsWith('npm http '))
   if (lines.length > 0) say(terminal, `\nlast output of the install on ${node}:`)
   for (const line of lines) say(terminal, `  ${oneLine(line)}`)
 }
 
-export function sayPackage({ terminal, name }: Invocation, { package: installed }: Server): void {
+export function sayPackage({ terminal, name }: ServerInvocation, { package: installed }: Server): void {
   if (installed?.name) say(terminal, oneLine(`server ${name} has ${installed.name} ${installed.version}`))
 }

@@ -3,11 +3,10 @@ import type { View } from '../../operations/operation.ts'
 import { serverApprove, serverDiff, serverUnpin } from '../../features/servers/pinning/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { onward } from '../command.ts'
-import { printJson } from '../printers/printers.ts'
-import type { Invocation, Verb } from './server.ts'
+import type { ServerInvocation, ServerVerb } from './server.ts'
 import { say, warn, type Terminal } from '../printers/terminal.ts'
 
-export function addPinVerbs(verb: Verb): void {
+export function addPinVerbs(verb: ServerVerb): void {
   verb('diff <name>', "show how a pinned server's tools differ from the approved ones", diff)
   verb('approve <name> [ids...]', 'approve changes by the IDs from "server diff"', approve).option(
     '--all',
@@ -16,18 +15,18 @@ export function addPinVerbs(verb: Verb): void {
   verb('unpin <name>', "forget a server's approvals and trust its next listing", unpin)
 }
 
-async function diff({ terminal, client, options, name }: Invocation): Promise<void> {
-  const body = await client.call(serverDiff, { name })
-  if (options.json) return printJson(terminal, body)
-  if (body.unreachable.length > 0) warn(terminal, `no listing from ${body.unreachable.join(', ')}`)
-  if (body.changes.length === 0) return say(terminal, `no changes; approved definitions: ${body.pinned}`)
-  printChanges(terminal, body.changes)
-  if (body.pinning === 'withhold') say(terminal, 'added and changed tools are withheld from clients')
-  const ids = body.changes.map(({ id }) => id).join(' ')
-  say(terminal, `to approve: ${onward(terminal, options, `server approve ${name} ${ids}`)}`)
+async function diff({ terminal, client, options, report, name }: ServerInvocation): Promise<void> {
+  report(await client.call(serverDiff, { name }), (body) => {
+    if (body.unreachable.length > 0) warn(terminal, `no listing from ${body.unreachable.join(', ')}`)
+    if (body.changes.length === 0) return say(terminal, `no changes; approved definitions: ${body.pinned}`)
+    printChanges(terminal, body.changes)
+    if (body.pinning === 'withhold') say(terminal, 'added and changed tools are withheld from clients')
+    const ids = body.changes.map(({ id }) => id).join(' ')
+    say(terminal, `to approve: ${onward(terminal, options, `server approve ${name} ${ids}`)}`)
+  })
 }
 
-async function approve({ terminal, client, options, name, target }: Invocation): Promise<void> {
+async function approve({ terminal, client, options, report, name, target }: ServerInvocation): Promise<void> {
   const hasIds = target.length > 0
   if (hasIds === (options.all === true))
     throw new OperatingError(
@@ -36,15 +35,15 @@ async function approve({ terminal, client, options, name, target }: Invocation):
     )
   const ids = hasIds ? [...target] : (await client.call(serverDiff, { name })).changes.map(({ id }) => id)
   const body = ids.length === 0 ? { name, approved: [] } : await client.call(serverApprove, { name, ids })
-  if (options.json) return printJson(terminal, body)
-  printChanges(terminal, body.approved)
-  say(terminal, `approved changes: ${body.approved.length}`)
+  report(body, () => {
+    printChanges(terminal, body.approved)
+    say(terminal, `approved changes: ${body.approved.length}`)
+  })
 }
 
-async function unpin({ terminal, client, options, name }: Invocation): Promise<void> {
+async function unpin({ client, report, name }: ServerInvocation): Promise<void> {
   const body = await client.call(serverUnpin, { name })
-  if (options.json) printJson(terminal, body)
-  else say(terminal, body.removed ? `forgot the approvals of server ${name}` : `server ${name} has no approvals`)
+  report(body, body.removed ? `forgot the approvals of server ${name}` : `server ${name} has no approvals`)
 }
 
 function printChanges({ stdout }: Terminal, changes: View<typeof serverDiff.output>['changes']): void {

@@ -10,9 +10,9 @@ import { printHistory, printPlan } from '../printers/rollout-printers.ts'
 import { printServers, warnOfRefusals } from '../printers/server-printers.ts'
 import { oneLine, say, warn } from '../printers/terminal.ts'
 import { followInstall, printInstallOutput, sayPackage } from './server-package.ts'
-import type { Invocation, Verb } from './server.ts'
+import type { ServerInvocation, ServerVerb } from './server.ts'
 
-export function addRolloutVerbs(verb: Verb): void {
+export function addRolloutVerbs(verb: ServerVerb): void {
   verb('history <name>', 'list the last ten versions of a registered server', history)
   verb('rollback <name>', 'return a registered server to an earlier version', rollback)
     .argument('[version]', 'a version from "server history" (default: the last healthy one)')
@@ -28,19 +28,18 @@ type Started = { readonly rolloutId: number; readonly version: number | null }
 const pollMs = 200
 const settleWaitMs = 120_000
 
-async function history({ terminal, client, options, name }: Invocation): Promise<void> {
-  return (options.json ? printJson : printHistory)(terminal, await client.call(serverHistory, { name }))
+async function history({ terminal, client, report, name }: ServerInvocation): Promise<void> {
+  report(await client.call(serverHistory, { name }), (body) => printHistory(terminal, body))
 }
 
-async function rollback(invocation: Invocation): Promise<void> {
-  const { terminal, client, options, name, target } = invocation
+async function rollback(invocation: ServerInvocation): Promise<void> {
+  const { terminal, client, options, report, name, target } = invocation
   const version = target[0] === undefined ? undefined : wholeNumberOption('the version', target[0], 1)
   const changed = await client.call(serverRollback, { name, version, dryRun: options.dryRun })
   const { restored, rolloutId, plan } = changed
   for (const warning of changed.warnings) warn(terminal, warning)
   if (plan !== undefined) {
-    if (options.json) printJson(terminal, changed)
-    else printPlan(terminal, plan)
+    report(changed, () => printPlan(terminal, plan))
     if (plan.problem !== null) throw new OperatingError('conflict', `server ${name} could not run: ${plan.problem}`)
     return say(terminal, `dry run: server ${name} would return to version ${restored}`)
   }
@@ -55,7 +54,7 @@ async function rollback(invocation: Invocation): Promise<void> {
 }
 
 /** Prints the rollout's progress until it ends, and throws unless it completes. The cluster bounds each step. */
-export async function followRollout(invocation: Invocation, started: Started): Promise<void> {
+export async function followRollout(invocation: ServerInvocation, started: Started): Promise<void> {
   const { terminal, client, name } = invocation
   let { server } = await followInstall(invocation, await client.call(serverShow, { name }))
   let shown = ''
@@ -92,7 +91,7 @@ function isBehind({ rollout, version }: Server, started: Started): boolean {
 }
 
 /** After a rollback, an exclusive server has to start again. */
-async function settled({ terminal, client, name }: Invocation): Promise<Server> {
+async function settled({ terminal, client, name }: ServerInvocation): Promise<Server> {
   const deadline = performance.now() + settleWaitMs
   for (;;) {
     const server = await client.call(serverShow, { name })
@@ -101,12 +100,15 @@ async function settled({ terminal, client, name }: Invocation): Promise<Server> 
   }
 }
 
-function print({ terminal, options }: Invocation, server: Server): void {
-  if (options.json) printJson(terminal, server)
-  else printServers(terminal, [server])
+function print({ terminal, report }: ServerInvocation, server: Server): void {
+  report(server, () => printServers(terminal, [server]))
 }
 
-function failureMessage({ terminal, options, name }: Invocation, rollout: RolloutView, current: number | null): string {
+function failureMessage(
+  { terminal, options, name }: ServerInvocation,
+  rollout: RolloutView,
+  current: number | null,
+): string {
   const { status, version, reason } = rollout
   const command = (text: string): string => onward(terminal, options, `server ${text}`)
   // Only the current definition can be logged in to.

@@ -13,7 +13,7 @@ import { programsOf, uploadLimits } from '../../model/upload.ts'
 import { isObject } from '../../std/is-object.ts'
 import { withProgressLine } from '../printers/progress-line.ts'
 import { say, warn } from '../printers/terminal.ts'
-import type { Invocation } from './server.ts'
+import type { ServerInvocation } from './server.ts'
 import { percentages, transfer } from './transfer.ts'
 
 export type UploadOptions = { readonly upload?: string; readonly include?: readonly string[] }
@@ -30,7 +30,7 @@ export function takesUpload(command: Command): Command {
 
 /** Uploads what `--upload` names, and returns the entry or patch with its digest. */
 export async function withUpload<Given extends Entry>(
-  invocation: Invocation,
+  invocation: ServerInvocation,
   given: Given,
   verb: 'add' | 'update',
 ): Promise<Given> {
@@ -57,7 +57,7 @@ export async function withUpload<Given extends Entry>(
 }
 
 /** The archive is a file, so that the client can send it again to another node. */
-async function packAndSend(invocation: Invocation, directory: string, entry: Entry): Promise<string> {
+async function packAndSend(invocation: ServerInvocation, directory: string, entry: Entry): Promise<string> {
   const { terminal } = invocation
   const { include = [] } = invocation.options as UploadOptions
   const { packForUpload } = await import('./upload-directory.ts')
@@ -75,7 +75,7 @@ async function packAndSend(invocation: Invocation, directory: string, entry: Ent
   }
 }
 
-async function send({ terminal, client }: Invocation, file: string, entry: Entry): Promise<string> {
+async function send({ terminal, client }: ServerInvocation, file: string, entry: Entry): Promise<string> {
   const { size } = await stat(file)
   const { digest, bytes, files, warnings } = await withProgressLine(terminal, (show) => {
     async function* read(): AsyncGenerator<Uint8Array> {

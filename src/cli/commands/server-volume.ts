@@ -2,7 +2,6 @@
 import { createReadStream } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import type { Command } from 'commander'
-import type { ApiClient } from '../../api/client/client.ts'
 import { clusterStatus } from '../../features/observability/status/operations.ts'
 import { serverShow } from '../../features/servers/management/operations.ts'
 import { sizeText } from '../../features/servers/volumes/core/image.ts'
@@ -10,27 +9,19 @@ import { volumeDelete, volumeExport, volumeImport, volumeList } from '../../feat
 import { OperatingError } from '../../model/operating-error.ts'
 import { defaultVolume } from '../../model/server-defaults.ts'
 import { isObject } from '../../std/is-object.ts'
-import { talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
-import { printJson, printRows, timeText } from '../printers/printers.ts'
+import type { CommandContext, NodeOptions } from '../command.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
+import { allPages } from '../pages.ts'
+import { printRows, timeText } from '../printers/printers.ts'
 import { withProgressLine } from '../printers/progress-line.ts'
-import { say, type Terminal } from '../printers/terminal.ts'
+import { say } from '../printers/terminal.ts'
 import type { EntryOptions } from './server-entry.ts'
 import { counted, saveDownload, transfer } from './transfer.ts'
 
 type Options = NodeOptions & { readonly force?: boolean }
-type Invocation = { terminal: Terminal; client: ApiClient; options: Options; name: string; file: string }
 
 export function addVolumeVerbs(server: Command, context: CommandContext): void {
-  const volume = server.command('volume').description('manage the volumes of servers')
-  const verb = (usage: string, description: string, work: (invocation: Invocation) => Promise<void>): Command => {
-    const command = talksToNode(volume.command(usage).description(description))
-    return command.action(() => {
-      const options = command.opts<Options>()
-      const [name = '', file = '-'] = command.args
-      const { terminal } = context
-      context.run(() => withClient(context, options, (client) => work({ terminal, client, options, name, file })))
-    })
-  }
+  const verb = verbsOf(server.command('volume').description('manage the volumes of servers'), context)
   verb('list', 'list volumes, including those of removed servers', list)
   verb('export <name> [file]', 'save a volume as a tar file (default: stdout)', exportTo).option(
     '--force',
@@ -40,33 +31,32 @@ export function addVolumeVerbs(server: Command, context: CommandContext): void {
   verb('delete <name>', 'delete the volume of a removed or disabled server', remove)
 }
 
-async function list({ terminal, client, options }: Invocation): Promise<void> {
-  let page = await client.call(volumeList, {})
-  const volumes = [...page.volumes]
-  while (page.next !== undefined) {
-    page = await client.call(volumeList, { after: page.next })
-    volumes.push(...page.volumes)
-  }
-  if (options.json) return printJson(terminal, { volumes })
-  printRows(terminal, volumes, [
-    { title: 'SERVER', text: ({ name }) => name },
-    { title: 'SIZE', text: ({ bytes }) => sizeText(bytes) },
-    { title: 'LIMIT', text: ({ bytesMax }) => (bytesMax === null ? 'unused' : sizeText(bytesMax)) },
-    { title: 'ENTRIES', text: ({ entries }) => String(entries) },
-    { title: 'CHECKPOINT', text: ({ checkpointAt }) => timeText(checkpointAt) },
-    { title: 'PROBLEM', text: ({ problem }) => problem ?? '-', max: 80 },
-  ])
-  if (volumes.length === 0) say(terminal, 'no volumes: set "volume: true" for a server with a command')
+async function list({ terminal, client, report }: Invocation): Promise<void> {
+  const { volumes } = await allPages('volumes', ({ after }) => client.call(volumeList, { after }))
+  report({ volumes }, () => {
+    printRows(terminal, volumes, [
+      { title: 'SERVER', text: ({ name }) => name },
+      { title: 'SIZE', text: ({ bytes }) => sizeText(bytes) },
+      { title: 'LIMIT', text: ({ bytesMax }) => (bytesMax === null ? 'unused' : sizeText(bytesMax)) },
+      { title: 'ENTRIES', text: ({ entries }) => String(entries) },
+      { title: 'CHECKPOINT', text: ({ checkpointAt }) => timeText(checkpointAt) },
+      { title: 'PROBLEM', text: ({ problem }) => problem ?? '-', max: 80 },
+    ])
+    if (volumes.length === 0) say(terminal, 'no volumes: set "volume: true" for a server with a command')
+  })
 }
 
-async function exportTo({ terminal, client, options, name, file }: Invocation): Promise<void> {
+async function exportTo(
+  { terminal, client, options, report }: Invocation<Options>,
+  name: string,
+  file = '-',
+): Promise<void> {
   const bytes = await saveDownload(client.download(volumeExport, { name }, transfer), file, { terminal, options })
   if (file === '-') return
-  if (options.json) printJson(terminal, { name, file, bytes })
-  else say(terminal, `saved the volume of server ${name} to ${file}`)
+  report({ name, file, bytes }, `saved the volume of server ${name} to ${file}`)
 }
 
-async function importFrom({ terminal, client, options, name, file }: Invocation): Promise<void> {
+async function importFrom({ terminal, client, report }: Invocation, name: string, file = '-'): Promise<void> {
   if (file !== '-' && (await stat(file).catch(() => null))?.isDirectory() !== false)
     throw new OperatingError(
       'bad-request',
@@ -83,23 +73,19 @@ async function importFrom({ terminal, client, options, name, file }: Invocation)
   const volume = await withProgressLine(terminal, (show) =>
     client.call(volumeImport, { name, archive: { [Symbol.asyncIterator]: () => counted(read(), show) } }, transfer),
   )
-  if (options.json) printJson(terminal, volume)
-  else
-    say(
-      terminal,
-      `the volume of server ${name} now holds ${sizeText(volume.bytes)} in ${volume.entries} ${volume.entries === 1 ? 'entry' : 'entries'}`,
-    )
+  report(
+    volume,
+    `the volume of server ${name} now holds ${sizeText(volume.bytes)} in ${volume.entries} ${volume.entries === 1 ? 'entry' : 'entries'}`,
+  )
 }
 
-async function remove({ terminal, client, options, name }: Invocation): Promise<void> {
-  const body = await client.call(volumeDelete, { name })
-  if (options.json) printJson(terminal, body)
-  else say(terminal, `deleted the volume of server ${name}`)
+async function remove({ client, report }: Invocation, name: string): Promise<void> {
+  report(await client.call(volumeDelete, { name }), `deleted the volume of server ${name}`)
 }
 
 /** The entry or patch with the key that `--volume` stands for. Settings that the volume already has are kept. */
 export async function withVolumeKey<Entry extends Readonly<Record<string, unknown>>>(
-  { client, terminal, name, options }: Pick<Invocation, 'client' | 'terminal' | 'name' | 'options'>,
+  { client, terminal, name, options }: Invocation & { readonly name: string },
   entry: Entry,
   verb: 'add' | 'update',
 ): Promise<Entry> {

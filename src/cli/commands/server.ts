@@ -1,6 +1,5 @@
 /** `quorate server`: inspect and change the MCP servers of the cluster. */
 import { Option, type Command } from 'commander'
-import type { ApiClient } from '../../api/client/client.ts'
 import type { View } from '../../operations/operation.ts'
 import { serverHeadroom } from '../../features/servers/placement/operations.ts'
 import {
@@ -10,28 +9,20 @@ import {
   serverRemove,
   serverRestart,
   serverUpdate,
-} from '../../features/servers/management/operations.ts'
-import {
   serverFollow,
   serverList,
   serverLogs,
   serverMatrix,
   serverShow,
+  type LogLine,
 } from '../../features/servers/management/operations.ts'
-import type { LogLine } from '../../features/servers/management/operations.ts'
 import { namesLoopback } from '../../model/hosts.ts'
 import { serverFreeNames } from '../../features/security/trust/operations.ts'
 import { isEditWarning } from '../../model/managed.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { pause } from '../../std/pause.ts'
-import {
-  onward,
-  talksToNode,
-  wholeNumberOption,
-  withClient,
-  type CommandContext,
-  type NodeOptions,
-} from '../command.ts'
+import { onward, wholeNumberOption, type CommandContext, type NodeOptions } from '../command.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
 import { printJson, printJsonText } from '../printers/printers.ts'
 import { addWithDefaults, bundleEntryFor, isolationWithVolume, namedHostsFlag, withAnswer } from './server-defaults.ts'
 import { entryFrom, takesEntry, type EntryOptions } from './server-entry.ts'
@@ -45,7 +36,7 @@ import {
   warnOfRefusals,
   warningsOf,
 } from '../printers/server-printers.ts'
-import { say, warn, type Terminal } from '../printers/terminal.ts'
+import { say, warn } from '../printers/terminal.ts'
 import { followInstall, installFailure, packageWithCommand, sayPackage } from './server-package.ts'
 import { takesAllowances, type SandboxOptions } from './server-sandbox.ts'
 import { addLoginVerbs } from './server-login.ts'
@@ -57,15 +48,11 @@ import { printPlan } from '../printers/rollout-printers.ts'
 
 export function addServer(program: Command, context: CommandContext): void {
   const server = program.command('server').description('manage MCP servers')
-  const verb: Verb = (usage, description, work) => {
-    const command = talksToNode(server.command(usage).description(description))
-    return command.action(() => {
-      const options = command.opts<Options>()
-      const [name = '', ...target] = command.args
-      const { terminal } = context
-      context.run(() => withClient(context, options, (client) => work({ terminal, client, options, name, target })))
-    })
-  }
+  const nodeVerb = verbsOf(server, context)
+  const verb: ServerVerb = (usage, description, handler) =>
+    nodeVerb(usage, description, (invocation, name: string = '', rest: string | string[] = []) =>
+      handler({ ...invocation, name, target: [rest].flat() }),
+    )
   const waits = (command: Command): Command => command.option('--no-wait', 'do not wait for the server to start')
 
   verb('list', 'list servers and where they run', list)
@@ -103,7 +90,11 @@ export function addServer(program: Command, context: CommandContext): void {
   addVolumeVerbs(server, context)
 }
 
-export type Verb = (usage: string, description: string, work: (invocation: Invocation) => Promise<void>) => Command
+export type ServerVerb = (
+  usage: string,
+  description: string,
+  handler: (invocation: ServerInvocation) => Promise<void>,
+) => Command
 
 type Options = NodeOptions &
   Readonly<
@@ -126,38 +117,33 @@ type Options = NodeOptions &
     >
   >
 
-export type Invocation = {
-  readonly terminal: Terminal
-  readonly client: ApiClient
-  readonly options: Options
-  readonly name: string
-  readonly target: readonly string[]
-}
+/** `target` holds the arguments after the server's name. */
+export type ServerInvocation = Invocation<Options> & { readonly name: string; readonly target: readonly string[] }
 
 const healthStates = serverList.input.shape.health.unwrap().options
 const pollMs = 200
 const startWaitMs = 120_000
 
-async function list({ terminal, client, options }: Invocation): Promise<void> {
-  if (options.matrix) return (options.json ? printJson : printMatrix)(terminal, await client.call(serverMatrix, {}))
+async function list({ terminal, client, options, report }: ServerInvocation): Promise<void> {
+  if (options.matrix) return report(await client.call(serverMatrix, {}), (body) => printMatrix(terminal, body))
   const { tool, domain, capability, health, all } = options as View<typeof serverList.input>
-  const body = await client.call(serverList, { tool, domain, capability, health, all })
-  if (options.json) return printJson(terminal, body)
-  printServers(terminal, body.servers)
-  if (body.servers.length > 0) return
-  if ((tool ?? domain ?? capability ?? health) !== undefined) say(terminal, 'no server matches')
-  else say(terminal, `no servers: add them under mcpServers in a node's configuration, or with "server add"`)
+  report(await client.call(serverList, { tool, domain, capability, health, all }), (body) => {
+    printServers(terminal, body.servers)
+    if (body.servers.length > 0) return
+    if ((tool ?? domain ?? capability ?? health) !== undefined) say(terminal, 'no server matches')
+    else say(terminal, `no servers: add them under mcpServers in a node's configuration, or with "server add"`)
+  })
 }
 
-async function show({ terminal, client, options, name }: Invocation): Promise<void> {
-  return (options.json ? printJson : printServer)(terminal, await client.call(serverShow, { name }))
+async function show({ terminal, client, report, name }: ServerInvocation): Promise<void> {
+  report(await client.call(serverShow, { name }), (body) => printServer(terminal, body))
 }
 
-async function headroom({ terminal, client, options }: Invocation): Promise<void> {
-  return (options.json ? printJson : printHeadroom)(terminal, await client.call(serverHeadroom, {}))
+async function headroom({ terminal, client, report }: ServerInvocation): Promise<void> {
+  report(await client.call(serverHeadroom, {}), (body) => printHeadroom(terminal, body))
 }
 
-async function add(invocation: Invocation): Promise<void> {
+async function add(invocation: ServerInvocation): Promise<void> {
   const { terminal } = invocation
   const input = await withVolumeKey(invocation, await inputOf(invocation, 'add'), 'add')
   const { defaults, ...added } = await addWithDefaults(invocation, input)
@@ -165,8 +151,8 @@ async function add(invocation: Invocation): Promise<void> {
   await awaitStart(invocation, 'registered', added)
 }
 
-async function update(invocation: Invocation): Promise<void> {
-  const { terminal, client, options, name } = invocation
+async function update(invocation: ServerInvocation): Promise<void> {
+  const { terminal, client, options, report, name } = invocation
   const { dryRun, force } = options
   const input = await withAnswer(
     invocation,
@@ -181,29 +167,28 @@ async function update(invocation: Invocation): Promise<void> {
   if (plan === undefined && rolloutId === null) return awaitStart(invocation, 'updated', changed)
   for (const warning of changed.warnings) warn(terminal, warning)
   if (plan !== undefined) {
-    if (options.json) printJson(terminal, changed)
-    else printPlan(terminal, plan)
+    report(changed, () => printPlan(terminal, plan))
     if (plan.problem !== null) throw new OperatingError('conflict', `server ${name} could not run: ${plan.problem}`)
     return say(terminal, `dry run: server ${name} is unchanged`)
   }
-  if (!options.wait || rolloutId === null) return report(invocation, 'updating', changed)
+  if (!options.wait || rolloutId === null) return reportState(invocation, 'updating', changed)
   say(terminal, `rolling out version ${changed.rollout.version} of server ${name}`)
   await followRollout(invocation, { rolloutId, version })
 }
 
-async function allow(invocation: Invocation): Promise<void> {
+async function allow(invocation: ServerInvocation): Promise<void> {
   const { terminal, client, options, name, target } = invocation
   const { read, write, deny } = options as SandboxOptions
   const changed = await client.call(serverAllow, { name, hosts: [...target], denyHosts: deny, read, write })
   const { rolloutId, version } = changed
   if (rolloutId === null) return awaitStart(invocation, 'updated', changed)
   for (const warning of changed.warnings) warn(terminal, warning)
-  if (!options.wait) return report(invocation, 'updating', changed)
+  if (!options.wait) return reportState(invocation, 'updating', changed)
   say(terminal, `rolling out version ${changed.rollout.version} of server ${name}`)
   await followRollout(invocation, { rolloutId, version })
 }
 
-async function inputOf(invocation: Invocation, verb: 'add' | 'update'): Promise<{ name: string }> {
+async function inputOf(invocation: ServerInvocation, verb: 'add' | 'update'): Promise<{ name: string }> {
   const { terminal, client, name, target } = invocation
   const options = invocation.options as EntryOptions
   const bundle = options.file !== undefined && (await isBundleFile(options.file)) ? options.file : undefined
@@ -216,18 +201,18 @@ async function inputOf(invocation: Invocation, verb: 'add' | 'update'): Promise<
   return { ...(await withUpload(uploading, entry, verb)), name }
 }
 
-async function enable(invocation: Invocation): Promise<void> {
+async function enable(invocation: ServerInvocation): Promise<void> {
   const { client, name } = invocation
   await awaitStart(invocation, 'enabled', await client.call(serverUpdate, { name, disabled: false }))
 }
 
-async function disable(invocation: Invocation): Promise<void> {
+async function disable(invocation: ServerInvocation): Promise<void> {
   const disabled = await invocation.client.call(serverUpdate, { name: invocation.name, disabled: true })
   for (const warning of disabled.warnings?.filter(isEditWarning) ?? []) warn(invocation.terminal, warning)
-  report(invocation, 'disabled', disabled)
+  reportState(invocation, 'disabled', disabled)
 }
 
-async function restart(invocation: Invocation): Promise<void> {
+async function restart(invocation: ServerInvocation): Promise<void> {
   const { terminal, client, options, name } = invocation
   const restarted = await client.call(serverRestart, { name, rolling: options.rolling })
   const { rolloutId = null } = restarted
@@ -236,38 +221,36 @@ async function restart(invocation: Invocation): Promise<void> {
     const server = await client.call(serverShow, { name })
     return awaitStart(invocation, 'restarting', { ...server, warnings: [] }, rolloutId)
   }
-  if (rolloutId === null || !options.wait) return report(invocation, 'restarting', restarted)
+  if (rolloutId === null || !options.wait) return reportState(invocation, 'restarting', restarted)
   say(terminal, `server ${name} is restarting, replica by replica`)
   await followRollout(invocation, { rolloutId, version: null })
 }
 
-async function remove(invocation: Invocation): Promise<void> {
+async function remove(invocation: ServerInvocation): Promise<void> {
   const removed = await invocation.client.call(serverRemove, { name: invocation.name })
   for (const warning of removed.warnings ?? []) warn(invocation.terminal, warning)
-  report(invocation, 'removed', removed)
+  reportState(invocation, 'removed', removed)
 }
 
-async function freeNames({ terminal, client, options, name }: Invocation): Promise<void> {
+async function freeNames({ client, report, name }: ServerInvocation): Promise<void> {
   const body = await client.call(serverFreeNames, { name })
-  if (options.json) printJson(terminal, body)
-  else say(terminal, body.freed === 0 ? `no name is reserved for server ${name}` : `freed the names of server ${name}`)
+  report(body, body.freed === 0 ? `no name is reserved for server ${name}` : `freed the names of server ${name}`)
 }
 
-function report({ terminal, options, name }: Invocation, state: string, body: unknown): void {
-  if (options.json) printJson(terminal, body)
-  else say(terminal, `server ${name} is ${state}`)
+function reportState({ report, name }: ServerInvocation, state: string, body: unknown): void {
+  report(body, `server ${name} is ${state}`)
 }
 
 /** `rolloutId` is that of a rolling restart. */
 export async function awaitStart(
-  invocation: Invocation,
+  invocation: ServerInvocation,
   state: string,
   changed: View<typeof serverShow.output>,
   rolloutId: number | null = null,
 ): Promise<void> {
   const { terminal, client, options, name } = invocation
   for (const warning of changed.warnings) warn(terminal, warning)
-  if (!options.wait || changed.disabled) return report(invocation, state, changed)
+  if (!options.wait || changed.disabled) return reportState(invocation, state, changed)
   say(terminal, `server ${name} is ${state}; waiting for it to start`)
   const { server: installed, failed } = await followInstall(invocation, changed)
   if (failed !== null) {
@@ -286,8 +269,7 @@ export async function awaitStart(
     await pause(pollMs, { signal: terminal.interrupted })
     server = await client.call(serverShow, { name })
   } while ((server.updating || !isSettled(server)) && performance.now() < deadline)
-  if (options.json) printJson(terminal, server)
-  else printServers(terminal, [server])
+  invocation.report(server, () => printServers(terminal, [server]))
   for (const warning of warningsOf(server)) if (!changed.warnings.includes(warning)) warn(terminal, warning)
   sayPackage(invocation, server)
   warnOfRefusals(terminal, server)
@@ -301,7 +283,7 @@ export async function awaitStart(
   warn(terminal, isBlocked ? `server ${name} is ${state}, but runs nowhere: ${server.pending?.reason}` : message)
 }
 
-async function logs({ terminal, client, options, name }: Invocation): Promise<void> {
+async function logs({ terminal, client, options, report, name }: ServerInvocation): Promise<void> {
   const query = { name, node: options.node, limit: wholeNumberOption('--limit', options.limit ?? '', 0) }
   if (options.follow) {
     for await (const { event, data } of client.stream(serverFollow, { ...query, follow: true })) {
@@ -311,9 +293,9 @@ async function logs({ terminal, client, options, name }: Invocation): Promise<vo
     }
     throw new OperatingError('timeout', `${client.url} ended the stream; try another node`)
   }
-  const body = await client.call(serverLogs, query)
-  if (options.json) return printJson(terminal, body)
-  for (const line of body.lines) printLogLine(terminal, line)
-  if (body.unreachable.length > 0) warn(terminal, `no answer from ${body.unreachable.join(', ')}`)
-  else if (body.lines.length === 0) say(terminal, `server ${name} has written nothing to stderr`)
+  report(await client.call(serverLogs, query), (body) => {
+    for (const line of body.lines) printLogLine(terminal, line)
+    if (body.unreachable.length > 0) warn(terminal, `no answer from ${body.unreachable.join(', ')}`)
+    else if (body.lines.length === 0) say(terminal, `server ${name} has written nothing to stderr`)
+  })
 }

@@ -1,39 +1,35 @@
 /** `quorate session`: list and end the sessions of MCP clients. */
 import type { Command } from 'commander'
-import { sessionList, sessionClose, sessionMount, sessionUnmount } from '../../features/clients/sessions/operations.ts'
-import type { SessionView } from '../../features/clients/sessions/operations.ts'
+import {
+  sessionList,
+  sessionClose,
+  sessionMount,
+  sessionUnmount,
+  type SessionView,
+} from '../../features/clients/sessions/operations.ts'
 import { fieldText } from '../client.ts'
-import { talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
-import type { ExitCode } from '../exit-codes.ts'
-import { printJson, printRows, timeText, type Column } from '../printers/printers.ts'
+import type { CommandContext } from '../command.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
+import { printRows, timeText, type Column } from '../printers/printers.ts'
 import { say } from '../printers/terminal.ts'
 
 export function addSession(program: Command, context: CommandContext): void {
-  const session = program.command('session').description('list and close MCP client sessions')
-  talksToNode(session.command('list').description('list all sessions in the cluster, oldest first')).action(
-    (options: NodeOptions) => context.run(() => list(context, options)),
-  )
-  talksToNode(session.command('close <id>').description('close a session and cancel its calls')).action(
-    (id: string, options: NodeOptions) => context.run(() => close(context, id, options)),
-  )
-  for (const [verb, operation] of Object.entries({ unmount: sessionUnmount, mount: sessionMount }))
-    talksToNode(session.command(`${verb} <id> <server>`).description(operation.summary.toLowerCase())).action(
-      (id: string, server: string, options: NodeOptions) =>
-        context.run(() =>
-          withClient(context, options, async (client) => {
-            const body = await client.call(operation, { id, server })
-            if (options.json === true) return printJson(context.terminal, body)
-            say(context.terminal, `servers unmounted in session ${id}: ${body.unmounted.join(', ') || 'none'}`)
-          }),
-        ),
+  const verb = verbsOf(program.command('session').description('list and close MCP client sessions'), context)
+  verb('list', 'list all sessions in the cluster, oldest first', list)
+  verb('close <id>', 'close a session and cancel its calls', close)
+  for (const [name, operation] of Object.entries({ unmount: sessionUnmount, mount: sessionMount }))
+    verb(
+      `${name} <id> <server>`,
+      operation.summary.toLowerCase(),
+      async ({ client, report }, id: string, server: string) => {
+        const body = await client.call(operation, { id, server })
+        report(body, `servers unmounted in session ${id}: ${body.unmounted.join(', ') || 'none'}`)
+      },
     )
 }
 
-function list(context: CommandContext, options: NodeOptions): Promise<ExitCode> {
-  const { terminal } = context
-  return withClient(context, options, async (client) => {
-    const body = await client.call(sessionList, {})
-    if (options.json === true) return printJson(terminal, body)
+async function list({ terminal, client, report }: Invocation): Promise<void> {
+  report(await client.call(sessionList, {}), (body) => {
     const rows = body.sessions
     printRows(terminal, rows, columns)
     if (rows.length === 0) say(terminal, `no sessions: point an MCP client at ${client.url}/mcp`)
@@ -49,11 +45,7 @@ const columns: readonly Column<SessionView>[] = [
   { title: 'LAST USED', text: (row) => timeText(row.lastUsedAt) },
 ]
 
-function close(context: CommandContext, id: string, options: NodeOptions): Promise<ExitCode> {
-  const { terminal } = context
-  return withClient(context, options, async (client) => {
-    const body = await client.call(sessionClose, { id })
-    if (options.json === true) return printJson(terminal, body)
-    say(terminal, `session ${id} is closed on every node; its client must initialize again`)
-  })
+async function close({ client, report }: Invocation, id: string): Promise<void> {
+  const body = await client.call(sessionClose, { id })
+  report(body, `session ${id} is closed on every node; its client must initialize again`)
 }

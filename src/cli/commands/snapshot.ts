@@ -4,10 +4,11 @@ import { isNodeId, type ClusterId, type NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { SnapshotFacts } from '../../features/cluster/backup/snapshot-file.ts'
 import { snapshotSave } from '../../features/cluster/backup/operations.ts'
-import { printsJson, talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
+import { printsJson, type CommandContext, type NodeOptions } from '../command.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
 import { printJson, printPairs } from '../printers/printers.ts'
-import { say, shellWord } from '../printers/terminal.ts'
+import { say, shellWord, type Terminal } from '../printers/terminal.ts'
 import { itemsOf } from '../lists.ts'
 
 type SaveOptions = NodeOptions & { readonly stale?: boolean; readonly force?: boolean }
@@ -24,10 +25,10 @@ type RestoreOptions = {
 
 export function addSnapshot(program: Command, context: CommandContext): void {
   const snapshot = program.command('snapshot').description('back up and restore cluster state')
-  talksToNode(snapshot.command('save <file>').description('save a consistent snapshot to a file and verify it'))
+  const verb = verbsOf(snapshot, context)
+  verb('save <file>', 'save a consistent snapshot to a file and verify it', save)
     .option('--stale', "save this node's possibly outdated state (works without a quorum)")
     .option('--force', 'overwrite an existing file')
-    .action((file: string, options: SaveOptions) => context.run(() => save(context, file, options)))
   printsJson(snapshot.command('inspect <file>').description('verify and summarize a snapshot file (offline)'))
     .option('--secret-file <file>', "verify that this cluster secret decrypts the snapshot's stored secrets")
     .action((file: string, options: InspectOptions) => context.run(() => inspect(context, file, options)))
@@ -48,23 +49,20 @@ export function addSnapshot(program: Command, context: CommandContext): void {
     .action((file: string, options: RestoreOptions) => context.run(() => restore(context, file, options)))
 }
 
-function save(context: CommandContext, file: string, options: SaveOptions): Promise<ExitCode> {
-  const { terminal } = context
+async function save({ terminal, client, options }: Invocation<SaveOptions>, file: string): Promise<void> {
   const consistency = options.stale === true ? 'stale' : undefined
-  return withClient(context, options, async (client) => {
-    const { writeSnapshotFile } = await import('../../features/cluster/backup/snapshot-file.ts')
-    const parts = client.download(snapshotSave, { consistency }, { waitMs: encodeMsMax, silenceMs })
-    const facts = await writeSnapshotFile({ file, parts, replace: options.force === true }).catch((error: unknown) => {
-      const isLeaderless = error instanceof OperatingError && withoutQuorum.has(error.code) && options.stale !== true
-      if (isLeaderless) say(terminal, "no quorum: --stale saves this node's state, which may lack the newest writes")
-      throw error
-    })
-    print(context, options, { file, ...facts })
-    say(
-      terminal,
-      `saved and verified; copy it to another machine; next: ${terminal.self} snapshot inspect ${shellWord(file)}`,
-    )
+  const { writeSnapshotFile } = await import('../../features/cluster/backup/snapshot-file.ts')
+  const parts = client.download(snapshotSave, { consistency }, { waitMs: encodeMsMax, silenceMs })
+  const facts = await writeSnapshotFile({ file, parts, replace: options.force === true }).catch((error: unknown) => {
+    const isLeaderless = error instanceof OperatingError && withoutQuorum.has(error.code) && options.stale !== true
+    if (isLeaderless) say(terminal, "no quorum: --stale saves this node's state, which may lack the newest writes")
+    throw error
   })
+  print(terminal, options, { file, ...facts })
+  say(
+    terminal,
+    `saved and verified; copy it to another machine; next: ${terminal.self} snapshot inspect ${shellWord(file)}`,
+  )
 }
 
 /** A node encodes its whole state before it sends the first byte. */
@@ -75,7 +73,7 @@ const withoutQuorum: ReadonlySet<string> = new Set(['no-leader', 'no-quorum'])
 async function inspect(context: CommandContext, file: string, options: InspectOptions): Promise<ExitCode> {
   const { readSnapshotFile } = await import('../../features/cluster/backup/snapshot-file.ts')
   const { facts, image } = await readSnapshotFile(file)
-  print(context, options, { file, ...facts })
+  print(context.terminal, options, { file, ...facts })
   if (options.secretFile === undefined) return exitCodes.done
   const { verifySecret } = await import('../../features/cluster/backup/restore.ts')
   await verifySecret(image, options.secretFile)
@@ -83,7 +81,7 @@ async function inspect(context: CommandContext, file: string, options: InspectOp
   return exitCodes.done
 }
 
-function print({ terminal }: CommandContext, options: NodeOptions, told: SnapshotFacts & { file: string }): void {
+function print(terminal: Terminal, options: NodeOptions, told: SnapshotFacts & { file: string }): void {
   if (options.json === true) return printJson(terminal, told)
   const { time, voters, learners, ...others } = told
   const pairs = Object.entries({

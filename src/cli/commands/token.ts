@@ -1,6 +1,5 @@
 /** `quorate token`: create, list and revoke join tokens. */
-import { open, rm } from 'node:fs/promises'
-import type { FileHandle } from 'node:fs/promises'
+import { open, rm, type FileHandle } from 'node:fs/promises'
 import type { Command } from 'commander'
 import { isLoopbackHost, parseAddress } from '../../model/addresses.ts'
 import { joinTokenLifetimeMaxMs, joinTokenLifetimeMinMs } from '../../model/join-token-limits.ts'
@@ -8,15 +7,8 @@ import { OperatingError } from '../../model/operating-error.ts'
 import type { ApiClient } from '../../api/client/client.ts'
 import { nodeList, tokenList, tokenCreate, tokenRevoke } from '../../features/cluster/membership/operations.ts'
 import { fieldText, objectOf } from '../client.ts'
-import {
-  onward,
-  talksToNode,
-  wholeNumberOption,
-  withClient,
-  type CommandContext,
-  type NodeOptions,
-} from '../command.ts'
-import type { ExitCode } from '../exit-codes.ts'
+import { onward, wholeNumberOption, type CommandContext, type NodeOptions } from '../command.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
 import { printJson, printRows, timeText, type Column } from '../printers/printers.ts'
 import { say, shellWord, type Terminal } from '../printers/terminal.ts'
 import { parseDuration } from '../../std/duration.ts'
@@ -30,41 +22,33 @@ type CreateOptions = NodeOptions & {
 }
 
 export function addToken(program: Command, context: CommandContext): void {
-  const token = program.command('token').description('create, list and revoke join tokens')
-  talksToNode(token.command('create').description('create a join token (shown only once)'))
+  const verb = verbsOf(program.command('token').description('create, list and revoke join tokens'), context)
+  verb('create', 'create a join token (shown only once)', create)
     .option('--expires <duration>', 'token lifetime, such as 90s, 30m, 12h or 7d (default: 1h)')
     .option('--uses <n>', 'number of nodes that can join with the token (default: 1)')
     .option('--note <text>', 'note to store with the token')
     .option('--out <file>', 'write the token to a new file (mode 0600) instead of stdout')
-    .action((options: CreateOptions) => context.run(() => create(context, options)))
-  talksToNode(token.command('list').description('list join tokens and the nodes that used them')).action(
-    (options: NodeOptions) => context.run(() => list(context, options)),
-  )
-  talksToNode(token.command('revoke <id>').description('revoke a join token')).action(
-    (id: string, options: NodeOptions) => context.run(() => revoke(context, id, options)),
-  )
+  verb('list', 'list join tokens and the nodes that used them', list)
+  verb('revoke <id>', 'revoke a join token', revoke)
 }
 
-function create(context: CommandContext, options: CreateOptions): Promise<ExitCode> {
-  const { terminal } = context
+async function create({ terminal, client, options }: Invocation<CreateOptions>): Promise<void> {
   const { expires, uses, note, out } = options
   const input = {
     expiresInMs: expires === undefined ? undefined : durationOption('--expires', expires),
     uses: uses === undefined ? undefined : wholeNumberOption('--uses', uses, 1),
     note,
   }
-  return withClient(context, options, async (client) => {
-    const addresses = await joinAddresses(client)
-    const make = async (): Promise<Made> => madeOf(client, await client.call(tokenCreate, input))
-    const made = out === undefined ? await make() : await intoFile(out, make)
-    print(terminal, made, options)
-    sayNext(terminal, made, { addresses, file: out ?? null })
-    if (client.url.startsWith('https:'))
-      say(
-        terminal,
-        `a token brings no certificate and no settings; a node directory with both comes from: ${terminal.self} init DIR --add-node HOST`,
-      )
-  })
+  const addresses = await joinAddresses(client)
+  const make = async (): Promise<Made> => madeOf(client, await client.call(tokenCreate, input))
+  const made = out === undefined ? await make() : await intoFile(out, make)
+  print(terminal, made, options)
+  sayNext(terminal, made, { addresses, file: out ?? null })
+  if (client.url.startsWith('https:'))
+    say(
+      terminal,
+      `a token brings no certificate and no settings; a node directory with both comes from: ${terminal.self} init DIR --add-node HOST`,
+    )
 }
 
 type Made = { readonly token: string; readonly answer: Row }
@@ -137,11 +121,8 @@ async function joinAddresses(client: ApiClient): Promise<readonly string[]> {
 /** More addresses would not make the join more reliable. */
 const addressesMax = 3
 
-function list(context: CommandContext, options: NodeOptions): Promise<ExitCode> {
-  const { terminal } = context
-  return withClient(context, options, async (client) => {
-    const body = await client.call(tokenList, {})
-    if (options.json === true) return printJson(terminal, body)
+async function list({ terminal, client, options, report }: Invocation): Promise<void> {
+  report(await client.call(tokenList, {}), (body) => {
     const tokens = body.tokens
     printRows(terminal, tokens, columns)
     if (tokens.length === 0)
@@ -159,16 +140,12 @@ const columns: readonly Column<Row>[] = [
   { title: 'NOTE', text: (row) => fieldText(row, 'note') },
 ]
 
-function revoke(context: CommandContext, id: string, options: NodeOptions): Promise<ExitCode> {
-  const { terminal } = context
-  return withClient(context, options, async (client) => {
-    const body = await client.call(tokenRevoke, { id })
-    if (options.json === true) return printJson(terminal, body)
-    say(
-      terminal,
-      `token ${id} is revoked; nodes that used it remain members; see: ${onward(terminal, options, 'token list')}`,
-    )
-  })
+async function revoke({ terminal, client, options, report }: Invocation, id: string): Promise<void> {
+  const body = await client.call(tokenRevoke, { id })
+  report(
+    body,
+    `token ${id} is revoked; nodes that used it remain members; see: ${onward(terminal, options, 'token list')}`,
+  )
 }
 
 function durationOption(name: string, text: string): number {

@@ -6,9 +6,9 @@ import { OperatingError } from '../../model/operating-error.ts'
 import { RawJson } from '../../operations/raw-json.ts'
 import { toolList, toolCall } from '../../features/clients/tools/operations.ts'
 import { fieldText, listOf, objectOf } from '../client.ts'
-import { argumentText, onward, talksToNode, wholeNumberOption, withClient } from '../command.ts'
-import type { CommandContext, NodeOptions } from '../command.ts'
+import { argumentText, onward, wholeNumberOption, type CommandContext, type NodeOptions } from '../command.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
 import { printJson, printJsonText, printRows } from '../printers/printers.ts'
 import { harmless, say, type Terminal } from '../printers/terminal.ts'
 import { ofServer } from './server-filter.ts'
@@ -19,24 +19,19 @@ type ListOptions = NodeOptions & { readonly server?: string }
 type CallOptions = NodeOptions & { readonly args: string; readonly timeout?: string; readonly idempotencyKey?: string }
 
 export function addTool(program: Command, context: CommandContext): void {
-  const tool = program.command('tool').description('list, search and call tools')
-  talksToNode(tool.command('list').description('list the tools of all servers'))
-    .option('--server <name>', 'only the tools of this server')
-    .action((options: ListOptions) => context.run(() => list(context, options)))
-  addToolDiscovery(tool, context)
-  talksToNode(tool.command('call <name>').description('call a tool and print its result'))
+  const verb = verbsOf(program.command('tool').description('list, search and call tools'), context)
+  verb('list', 'list the tools of all servers', list).option('--server <name>', 'only the tools of this server')
+  addToolDiscovery(verb)
+  verb('call <name>', 'call a tool and print its result', call)
     .option('--args <json>', 'arguments as a JSON object (- reads stdin)', '{}')
     .option('--timeout <ms>', "call timeout in milliseconds (default: the server's timeoutMs)")
     .option('--idempotency-key <key>', 'run the call once, however often it is repeated with this key')
-    .action((name: string, options: CallOptions) => context.run(() => call(context, name, options)))
 }
 
-function list(context: CommandContext, options: ListOptions): Promise<ExitCode> {
-  const { terminal } = context
-  return withClient(context, options, async (client) => {
-    const body = await client.call(toolList, {})
-    const rows = await ofServer(client, body.tools, options.server)
-    if (options.json === true) return printJson(terminal, { ...body, tools: rows })
+async function list({ terminal, client, options, report }: Invocation<ListOptions>): Promise<void> {
+  const body = await client.call(toolList, {})
+  const rows = await ofServer(client, body.tools, options.server)
+  report({ ...body, tools: rows }, () => {
     printRows(terminal, rows, [
       { title: 'TOOL', text: (row) => row.name, max: 64 },
       { title: 'SERVER', text: (row) => row.server },
@@ -50,8 +45,7 @@ function list(context: CommandContext, options: ListOptions): Promise<ExitCode> 
   })
 }
 
-async function call(context: CommandContext, name: string, options: CallOptions): Promise<ExitCode> {
-  const { terminal } = context
+async function call({ terminal, client, options }: Invocation<CallOptions>, name: string): Promise<ExitCode> {
   const args = await argumentText(terminal, options.args)
   if (!isJson(args) || jsonKind(args) !== 'object')
     throw new OperatingError(
@@ -59,18 +53,15 @@ async function call(context: CommandContext, name: string, options: CallOptions)
       `--args must be a JSON object, for example: ${terminal.self} tool call ${name} --args '{"name":"value"}'`,
     )
   const timeoutMs = options.timeout === undefined ? undefined : wholeNumberOption('--timeout', options.timeout, 1)
-  let failed = false
-  const exit = await withClient(context, options, async (client) => {
-    const input = { name, arguments: new RawJson(asJsonText(args)), timeoutMs, idempotencyKey: options.idempotencyKey }
-    const answer = client.callWithText(toolCall, input, { waitMs: 0 })
-    const { body, text } = await whileHeld(client, { terminal, options, tool: name, argumentsText: args }, answer)
-    const result = objectOf(body.result)
-    failed = result['isError'] === true
-    if (options.json === true) printJsonText(terminal, text.trim())
-    else printResult(terminal, result)
-    if (failed) say(terminal, `${name} returned an error`)
-  })
-  return failed ? exitCodes.failed : exit
+  const input = { name, arguments: new RawJson(asJsonText(args)), timeoutMs, idempotencyKey: options.idempotencyKey }
+  const answer = client.callWithText(toolCall, input, { waitMs: 0 })
+  const { body, text } = await whileHeld(client, { terminal, options, tool: name, argumentsText: args }, answer)
+  const result = objectOf(body.result)
+  if (options.json === true) printJsonText(terminal, text.trim())
+  else printResult(terminal, result)
+  if (result['isError'] !== true) return exitCodes.done
+  say(terminal, `${name} returned an error`)
+  return exitCodes.failed
 }
 
 /** Prints text unchanged, or structured content if there is no text. Other content is noted on stderr. */

@@ -1,26 +1,23 @@
 /** `quorate upgrade`: inspect and raise the cluster's feature level. */
 import type { Command } from 'commander'
 import { upgradeFinalize, upgradeStatus } from '../../features/cluster/upgrades/operations.ts'
-import { talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
-import type { ExitCode } from '../exit-codes.ts'
-import { printJson, printRows } from '../printers/printers.ts'
+import type { CommandContext } from '../command.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
+import { printRows } from '../printers/printers.ts'
 import { say } from '../printers/terminal.ts'
 
 export function addUpgrade(program: Command, context: CommandContext): void {
-  const upgrade = program.command('upgrade').description('track and finalize a rolling upgrade')
-  talksToNode(
-    upgrade.command('status').description('show the feature level and the nodes that still need an upgrade'),
-  ).action((options: NodeOptions) => context.run(() => run(context, upgradeStatus, options)))
-  talksToNode(
-    upgrade.command('finalize').description('raise a held feature level; nodes cannot be downgraded afterwards'),
-  ).action((options: NodeOptions) => context.run(() => run(context, upgradeFinalize, options)))
+  const verb = verbsOf(program.command('upgrade').description('track and finalize a rolling upgrade'), context)
+  verb('status', 'show the feature level and the nodes that still need an upgrade', (invocation) =>
+    run(invocation, upgradeStatus),
+  )
+  verb('finalize', 'raise a held feature level; nodes cannot be downgraded afterwards', (invocation) =>
+    run(invocation, upgradeFinalize),
+  )
 }
 
-function run(context: CommandContext, operation: typeof upgradeStatus, options: NodeOptions): Promise<ExitCode> {
-  const { terminal } = context
-  return withClient(context, options, async (client) => {
-    const status = await client.call(operation, {})
-    if (options.json === true) return printJson(terminal, status)
+async function run({ terminal, client, report }: Invocation, operation: typeof upgradeStatus): Promise<void> {
+  report(await client.call(operation, {}), (status) => {
     printRows(terminal, status.nodes, [
       { title: 'NODE', text: ({ id }) => id },
       { title: 'VERSION', text: ({ version }) => version ?? '-' },

@@ -9,9 +9,9 @@ import {
   usageCsv,
   usageWarnings,
 } from '../../features/observability/usage/report.ts'
-import { talksToNode, wholeNumberOption, withClient, type CommandContext, type NodeOptions } from '../command.ts'
-import type { ExitCode } from '../exit-codes.ts'
-import { printJson, printRows } from '../printers/printers.ts'
+import { wholeNumberOption, type CommandContext, type NodeOptions } from '../command.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
+import { printRows } from '../printers/printers.ts'
 import { durationText } from '../printers/run-printers.ts'
 import { say, warn, type Terminal } from '../printers/terminal.ts'
 
@@ -27,7 +27,7 @@ const unusedLists = { server: 'servers', tool: 'tools', principal: 'keys' } as c
 const rowsMax = 100_000
 
 export function addUsage(program: Command, context: CommandContext): void {
-  talksToNode(program.command('usage').description('sum up calls by principal, server or tool'))
+  verbsOf(program, context)('usage', 'sum up calls by principal, server or tool', show)
     .addOption(new Option('--by <group>', 'one row for each (default: principal)').choices(Object.keys(unusedLists)))
     .option('--since <time>', 'an age such as 7d, or a date; whole days in UTC count (default: 30d)')
     .option('--until <time>', 'the last day (default: today)')
@@ -37,18 +37,15 @@ export function addUsage(program: Command, context: CommandContext): void {
     .option('--limit <n>', 'maximum number of rows')
     .option('--unused', 'list the servers, tools and keys without a call; --by selects one kind')
     .addOption(new Option('--csv', 'print CSV with a header').conflicts('json'))
-    .action((options: Options) => context.run(() => show(context, options)))
 }
 
-function show(context: CommandContext, options: Options): Promise<ExitCode> {
-  const { terminal } = context
+async function show({ terminal, client, options, report }: Invocation<Options>): Promise<void> {
   const { by, since, until, principal, server, unused, sort = 'calls' } = options
   const limit = options.limit === undefined ? rowsMax : wholeNumberOption('--limit', options.limit, 1)
-  return withClient(context, options, async (client) => {
-    const input = { by, since, until, principal, server, unused, sort: sortFields[sort] }
-    const view = await client.call(usageShow, { ...input, limit: Math.min(limit, rowsMax) })
-    for (const warning of usageWarnings(view)) warn(terminal, warning)
-    if (options.json === true) return printJson(terminal, view)
+  const input = { by, since, until, principal, server, unused, sort: sortFields[sort] }
+  const view = await client.call(usageShow, { ...input, limit: Math.min(limit, rowsMax) })
+  for (const warning of usageWarnings(view)) warn(terminal, warning)
+  report(view, () => {
     const period = `from ${firstDate(view)} to ${dateText(view.to - 1)} (UTC)`
     if (view.unused !== undefined)
       return printUnused(terminal, view.unused, options, `${unusedBy(view.isOwn, principal)} ${period}`)

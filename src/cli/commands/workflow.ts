@@ -5,8 +5,10 @@ import * as operations from '../../features/workflows/operations.ts'
 import { runExecute, workflowDraft } from '../../features/workflows/planning/operations.ts'
 import type { PlanView, RunSummary, WorkflowView } from '../../features/workflows/schemas.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { onward, printsJson, talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
+import { onward, printsJson, type CommandContext, type NodeOptions } from '../command.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
+import { verbsOf, type Invocation } from '../node-command.ts'
+import { allPages } from '../pages.ts'
 import { printJson, printRows, timeText } from '../printers/printers.ts'
 import { followStarted, startsRun, type StartingOptions } from './run-start.ts'
 import { harmless, say, warn, type Terminal } from '../printers/terminal.ts'
@@ -18,86 +20,70 @@ type PlanOptions = NodeOptions & { readonly mermaid?: boolean }
 type RunOptions = StartingOptions & { readonly once?: boolean }
 
 export function addWorkflow(program: Command, context: CommandContext): void {
-  const { terminal } = context
   const workflow = program.command('workflow').description('define, check, plan and run workflows')
-  const command = (usage: string, description: string): Command =>
-    talksToNode(workflow.command(usage).description(description))
-  const remote = (options: NodeOptions, work: (client: ApiClient) => Promise<void>): void =>
-    context.run(() => withClient(context, options, work))
-
-  command('apply <file...>', 'create or replace workflows from YAML or JSON files (- reads stdin)').action(
-    (files: string[], options: NodeOptions) =>
-      remote(options, async (client) => {
-        for (const file of files) {
-          const applied = await apply(terminal, client, file)
-          if (options.json === true) printJson(terminal, applied)
-          else printWorkflows(terminal, [applied])
-        }
-      }),
-  )
-  command('list', 'list workflows').action((options: NodeOptions) =>
-    remote(options, (client) => list(terminal, client, options)),
-  )
-  command('show <name>', 'print the definition of a workflow').action((name: string, options: NodeOptions) =>
-    remote(options, async (client) => {
-      const shown = await client.call(operations.workflowShow, { name })
-      if (options.json === true) return printJson(terminal, shown)
-      const { printDefinition } = await import('../../features/workflows/definition/print.ts')
-      terminal.stdout.write(harmless(terminal.stdout, printDefinition(shown.definition)))
-    }),
-  )
-  command('delete <name>', 'delete a workflow and its schedule; its runs continue').action(
-    (name: string, options: NodeOptions) =>
-      remote(options, async (client) => {
-        const result = await client.call(operations.workflowDelete, { name })
-        for (const warning of result.warnings ?? []) warn(terminal, warning)
-        if (options.json === true) printJson(terminal, result)
-        else say(terminal, `deleted workflow ${name}`)
-      }),
-  )
-  for (const [verb, operation] of Object.entries({
-    pause: operations.workflowPause,
-    resume: operations.workflowResume,
-  }))
-    command(`${verb} <name>`, `${verb} the schedule of a workflow`).action((name: string, options: NodeOptions) =>
-      remote(options, async (client) => {
-        const changed = await client.call(operation, { name })
-        if (options.json === true) printJson(terminal, changed)
-        else printWorkflows(terminal, [changed])
-      }),
+  const verb = verbsOf(workflow, context)
+  verb('apply <file...>', 'create or replace workflows from YAML or JSON files (- reads stdin)', applyFiles)
+  verb('list', 'list workflows', list)
+  verb('show <name>', 'print the definition of a workflow', show)
+  verb('delete <name>', 'delete a workflow and its schedule; its runs continue', remove)
+  const { workflowPause: pause, workflowResume: resume } = operations
+  for (const [action, operation] of Object.entries({ pause, resume }))
+    verb(
+      `${action} <name>`,
+      `${action} the schedule of a workflow`,
+      async ({ terminal, client, report }, name: string) =>
+        report(await client.call(operation, { name }), (changed) => printWorkflows(terminal, [changed])),
     )
-  command('plan <name|file>', 'show the stages, critical path and estimated duration; a file needs no node')
-    .option('--mermaid', 'print a Mermaid diagram')
-    .action((target: string, options: PlanOptions) =>
-      remote(options, (client) => plan(terminal, client, target, options)),
-    )
-  command('draft', 'print a workflow that calls a tool after the tools that it requires')
-    .requiredOption('--goal <tool>', 'the tool to reach')
-    .action((options: NodeOptions & { goal: string }) =>
-      remote(options, async (client) => {
-        const drafted = await client.call(workflowDraft, { goal: options.goal })
-        if (options.json === true) return printJson(terminal, drafted)
-        const { printDefinition } = await import('../../features/workflows/definition/print.ts')
-        terminal.stdout.write(harmless(terminal.stdout, printDefinition(drafted.definition)))
-        for (const warning of drafted.warnings) warn(terminal, warning)
-      }),
-    )
-  startsRun(command('run <name|file>', 'start a run and show its progress; a file is applied first'))
-    .option('--once', 'run the file without storing it')
-    .action((target: string, options: RunOptions) => context.run(() => run(context, target, options)))
-  command('lint <file...>', 'check workflow files; needs no node').action((files: string[], options: NodeOptions) =>
-    context.run(() => lint(terminal, files, options)),
+  verb('plan <name|file>', 'show the stages, critical path and estimated duration; a file needs no node', plan).option(
+    '--mermaid',
+    'print a Mermaid diagram',
   )
-  command('validate <file...>', "check workflow files against the cluster's tools, and store nothing").action(
-    (files: string[], options: NodeOptions) => remote(options, (client) => validate(terminal, client, files, options)),
+  verb('draft', 'print a workflow that calls a tool after the tools that it requires', draft).requiredOption(
+    '--goal <tool>',
+    'the tool to reach',
   )
+  startsRun(verb('run <name|file>', 'start a run and show its progress; a file is applied first', run)).option(
+    '--once',
+    'run the file without storing it',
+  )
+  verb('lint <file...>', 'check workflow files; needs no node', lint)
+  verb('validate <file...>', "check workflow files against the cluster's tools, and store nothing", validate)
   printsJson(workflow.command('schema').description('print the JSON Schema of workflow files; needs no node')).action(
     () =>
       context.run(async () => {
-        printJson(terminal, (await import('../../features/workflows/definition/schema.ts')).definitionJsonSchema())
+        printJson(
+          context.terminal,
+          (await import('../../features/workflows/definition/schema.ts')).definitionJsonSchema(),
+        )
         return exitCodes.done
       }),
   )
+}
+
+async function show({ terminal, client, options }: Invocation, name: string): Promise<void> {
+  const shown = await client.call(operations.workflowShow, { name })
+  if (options.json === true) return printJson(terminal, shown)
+  const { printDefinition } = await import('../../features/workflows/definition/print.ts')
+  terminal.stdout.write(harmless(terminal.stdout, printDefinition(shown.definition)))
+}
+
+async function remove({ terminal, client, report }: Invocation, name: string): Promise<void> {
+  const result = await client.call(operations.workflowDelete, { name })
+  for (const warning of result.warnings ?? []) warn(terminal, warning)
+  report(result, `deleted workflow ${name}`)
+}
+
+async function draft({ terminal, client, options }: Invocation<NodeOptions & { goal: string }>): Promise<void> {
+  const drafted = await client.call(workflowDraft, { goal: options.goal })
+  if (options.json === true) return printJson(terminal, drafted)
+  const { printDefinition } = await import('../../features/workflows/definition/print.ts')
+  terminal.stdout.write(harmless(terminal.stdout, printDefinition(drafted.definition)))
+  for (const warning of drafted.warnings) warn(terminal, warning)
+}
+
+async function applyFiles({ terminal, client, report }: Invocation, files: readonly string[]): Promise<void> {
+  for (const file of files)
+    report(await apply(terminal, client, file), (applied) => printWorkflows(terminal, [applied]))
 }
 
 async function apply(terminal: Terminal, client: ApiClient, file: string): Promise<WorkflowView> {
@@ -109,14 +95,8 @@ async function apply(terminal: Terminal, client: ApiClient, file: string): Promi
   return applied
 }
 
-async function list(terminal: Terminal, client: ApiClient, options: NodeOptions): Promise<void> {
-  const workflows: WorkflowView[] = []
-  let after: string | undefined
-  do {
-    const page = await client.call(operations.workflowList, { limit: 1000, after })
-    workflows.push(...page.workflows)
-    after = page.next
-  } while (after !== undefined)
+async function list({ terminal, client, options }: Invocation): Promise<void> {
+  const { workflows } = await allPages('workflows', (page) => client.call(operations.workflowList, page))
   if (options.json === true) printJson(terminal, { workflows })
   else if (workflows.length > 0) printWorkflows(terminal, workflows)
   else say(terminal, `no workflows; add one with: ${onward(terminal, options, 'workflow apply FILE')}`)
@@ -136,24 +116,20 @@ function printWorkflows(terminal: Terminal, workflows: readonly WorkflowView[]):
   ])
 }
 
-async function lint(terminal: Terminal, files: readonly string[], options: NodeOptions): Promise<ExitCode> {
+async function lint({ terminal, report }: Invocation, files: readonly string[]): Promise<void> {
   for (const file of files) {
     const { workflow, findWarnings } = await readWorkflowFile(terminal, file)
     const { definition, steps } = workflow
     const warnings = findWarnings()
     for (const warning of warnings) warn(terminal, `${file}: ${warning}`)
-    if (options.json === true) printJson(terminal, { valid: true, definition, warnings })
-    else say(terminal, `${file}: workflow ${definition.name} is valid (steps: ${steps.size})`)
+    report(
+      { valid: true, definition, warnings },
+      `${file}: workflow ${definition.name} is valid (steps: ${steps.size})`,
+    )
   }
-  return exitCodes.done
 }
 
-async function validate(
-  terminal: Terminal,
-  client: ApiClient,
-  files: readonly string[],
-  options: NodeOptions,
-): Promise<void> {
+async function validate({ terminal, client, options }: Invocation, files: readonly string[]): Promise<void> {
   for (const file of files) {
     const { text, workflow } = await readWorkflowFile(terminal, file)
     const { name } = workflow.definition
@@ -166,14 +142,15 @@ async function validate(
   }
 }
 
-async function plan(terminal: Terminal, client: ApiClient, target: string, options: PlanOptions): Promise<void> {
+async function plan({ terminal, client, options, report }: Invocation<PlanOptions>, target: string): Promise<void> {
   const planned = isFileArgument(target)
     ? await planFile(terminal, target)
     : await client.call(operations.workflowPlan, { name: target })
-  if (options.json === true) return printJson(terminal, planned)
-  if (options.mermaid === true) terminal.stdout.write(toMermaid(planned))
-  else printPlan(terminal, planned)
-  for (const warning of planned.warnings) warn(terminal, warning)
+  report(planned, () => {
+    if (options.mermaid === true) terminal.stdout.write(toMermaid(planned))
+    else printPlan(terminal, planned)
+    for (const warning of planned.warnings) warn(terminal, warning)
+  })
 }
 
 async function planFile(terminal: Terminal, file: string): Promise<PlanView> {
@@ -214,16 +191,8 @@ async function startOnce(
   return started
 }
 
-async function run(context: CommandContext, target: string, options: RunOptions): Promise<ExitCode> {
-  const { terminal } = context
+async function run({ terminal, client, options }: Invocation<RunOptions>, target: string): Promise<ExitCode> {
   const given = await readInputs(terminal, options)
-  let exit: ExitCode = exitCodes.done
-  await withClient(context, options, async (client) => {
-    const started = await (options.once === true ? startOnce : startStored)(terminal, client, target, {
-      ...options,
-      given,
-    })
-    exit = await followStarted(terminal, client, started, options)
-  })
-  return exit
+  const start = options.once === true ? startOnce : startStored
+  return followStarted(terminal, client, await start(terminal, client, target, { ...options, given }), options)
 }

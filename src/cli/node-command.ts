@@ -1,0 +1,68 @@
+/**
+ * The frame of every command that talks to a node. It adds `--url` and `--json`, opens and closes the client, and chooses
+ * between JSON and text. A command supplies its usage, its own options and a function of the invocation and its arguments.
+ */
+import type { Command } from 'commander'
+import type { ApiClient } from '../api/client/client.ts'
+import { makeClient } from './client.ts'
+import { printsJson, urlOption, type CommandContext, type NodeOptions } from './command.ts'
+import { exitCodes, type ExitCode } from './exit-codes.ts'
+import { withExamples } from './help/examples.ts'
+import { printJson } from './printers/printers.ts'
+import { say, type Terminal } from './printers/terminal.ts'
+
+export type Invocation<Options extends NodeOptions = NodeOptions> = {
+  readonly terminal: Terminal
+  /** Opened on first use, because some commands need no node. */
+  readonly client: ApiClient
+  readonly options: Options
+  /** Prints `body` if `--json` is set. Otherwise it writes the message to stderr, or calls the function. */
+  readonly report: <Body>(body: Body, otherwise: string | ((body: Body) => void)) => void
+}
+
+/** The command's declaration decides the types of its options and arguments. Without an exit code, it has succeeded. */
+type Handler = (invocation: Invocation<never>, ...args: never[]) => Promise<ExitCode | void>
+
+/** Adds a subcommand, and returns it for further options. */
+export type Verb = (usage: string, description: string, handler: Handler, ...examples: string[]) => Command
+
+export function verbsOf(parent: Command, context: CommandContext): Verb {
+  return (usage, description, handler, ...examples) =>
+    withExamples(talksToNode(parent.command(usage).description(description), context, handler), ...examples)
+}
+
+export function talksToNode(command: Command, context: CommandContext, handler: Handler): Command {
+  const { terminal } = context
+  async function run(): Promise<ExitCode> {
+    const options = command.opts<NodeOptions>()
+    let client: ApiClient | undefined
+    const invocation = invocationOf(terminal, options, () => (client ??= makeClient(terminal, options.url)))
+    try {
+      return (await handler(invocation as Invocation<never>, ...(command.processedArgs as never[]))) ?? exitCodes.done
+    } finally {
+      await client?.close()
+    }
+  }
+  return printsJson(command)
+    .addOption(urlOption())
+    .action(() => context.run(run))
+}
+
+export function invocationOf<Options extends NodeOptions>(
+  terminal: Terminal,
+  options: Options,
+  client: () => ApiClient,
+): Invocation<Options> {
+  return {
+    terminal,
+    options,
+    get client() {
+      return client()
+    },
+    report(body, otherwise) {
+      if (options.json === true) printJson(terminal, body)
+      else if (typeof otherwise === 'string') say(terminal, otherwise)
+      else otherwise(body)
+    },
+  }
+}
