@@ -1,5 +1,6 @@
 /** Where a configuration may refer to stored credentials. */
 import { credentialNamePattern, credentialNameRule, referencesIn } from '../model/credential-references.ts'
+import { hasSharedVolume } from '../model/volume.ts'
 import type { Path } from './document/tree.ts'
 import type { ServerConfig } from './server-schema.ts'
 import type { Source } from './source.ts'
@@ -26,8 +27,11 @@ export function checkPersonalServer(path: readonly string[], server: ServerConfi
     reject(['headers', header], "each user's account comes either from this header or from oauth; remove one")
   if (oauth !== null && hasPersonal([url ?? '', ...endpoints.map((each) => each.url)]))
     reject(['oauth'], 'cannot be used with ${personal:NAME} in the URL; put that credential into a header')
-  if (volume !== null && hasPersonal([...args, ...Object.values(env)]))
-    reject(['volume'], 'a server with ${personal:NAME} runs one process for each user, and they cannot share a volume')
+  if (hasSharedVolume({ volume }) && hasPersonal([...args, ...Object.values(env)]))
+    reject(
+      ['volume'],
+      'a server with ${personal:NAME} runs one process for each user, and they cannot share a volume; set volume.per: principal',
+    )
   // A sandbox shows the script that the arguments name, so such a value could name any file of the host.
   const option = sandbox === null ? -1 : args.findIndex((arg) => !arg.startsWith('-') && hasPersonal([arg]))
   if (option !== -1)

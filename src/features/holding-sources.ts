@@ -12,6 +12,7 @@ import { grantHoldings } from './security/authorization-server/holdings.ts'
 import { accountHoldings, credentialHoldings } from './security/credentials/holdings.ts'
 import { processHoldings } from './servers/bindings/holdings.ts'
 import { serverHoldings, uploadHoldings } from './servers/registry/holdings.ts'
+import { userVolumeHoldings } from './servers/volumes/users/holdings.ts'
 import { settingHoldings } from './settings/holdings.ts'
 import {
   activeRunHoldings,
@@ -24,6 +25,7 @@ import {
 /** In the order in which they are shown. */
 export const holdingSources: readonly HoldingSource[] = [
   processHoldings,
+  userVolumeHoldings,
   accountHoldings,
   grantHoldings,
   invitationHoldings,

@@ -24,12 +24,14 @@ import { settingsState } from './settings/state.ts'
 import { managedState } from './managed/state.ts'
 import { usageState } from './observability/usage/state.ts'
 import { volumesState } from './servers/volumes/state.ts'
+import { userVolumesState } from './servers/volumes/users/state.ts'
 
 /** The state modules of all features. Nodes, `snapshot restore` and `raft recover` all use this list. */
 export const stateModules: readonly StateModule[] = [
   // The order has no meaning.
   workflowState,
   volumesState,
+  userVolumesState,
   packagesState,
   accessState,
   affinityState,

@@ -133,6 +133,8 @@ export const levelOf = {
   closedAuditChains: 6,
   /** The authorization server accepts identity assertions. */
   assertions: 6,
+  /** `volume.per`, and the volumes of users. */
+  userVolumes: 6,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

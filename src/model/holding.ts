@@ -1,6 +1,7 @@
 /** The things that the cluster holds for a principal, or that a principal has made. */
 export const holdingKinds = [
   'files',
+  'volumes',
   'accounts',
   'grants',
   'invitations',

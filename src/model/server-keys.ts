@@ -46,7 +46,17 @@ export const serverKeys = {
     level: 3,
     members: alike('read', 'write', 'denyRead', 'denyWrite', 'network', 'allowHosts', 'denyHosts', 'memory'),
   },
-  volume: { ...code, level: 3, members: { bytesMax: live, home: { level: 4 }, exclude: { level: 4 } } },
+  volume: {
+    ...code,
+    level: 3,
+    members: {
+      bytesMax: live,
+      home: { level: 4 },
+      exclude: { level: 4 },
+      per: { level: 6 },
+      totalBytesMax: { ...live, level: 6 },
+    },
+  },
   package: { ...code, level: 4, members: { ...alike('upload', 'recipe'), installHosts: live, timeoutMs: live } },
   forwardHeaders: { ...code, level: 3, newerValues: { level: 4, match: isObject } },
   identityHeaders: { ...code, level: 3 },

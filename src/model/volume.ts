@@ -1,10 +1,35 @@
-/** A server's volume: a directory that follows it from node to node. */
+import { OperatingError } from './operating-error.ts'
+
+/** A server's volume: a directory that follows it from node to node. With `per: principal`, each user has one. */
 export type VolumeSettings = {
   readonly bytesMax: number
+  /** Unset means `server`. */
+  readonly per?: VolumeOwner
+  /** The limit on all users' volumes together. Set exactly with `per: principal`. */
+  readonly totalBytesMax?: number
   /** The volume is the server's `$HOME`. */
   readonly home?: true
   /** Patterns of paths that are not stored. */
   readonly exclude?: readonly string[]
+}
+
+export const volumeOwners = ['server', 'principal'] as const
+export type VolumeOwner = (typeof volumeOwners)[number]
+
+type Definition = { readonly volume?: VolumeSettings | null } | undefined
+
+/** Whether the server has one volume, which all its callers share. */
+export function hasSharedVolume(server: Definition): boolean {
+  return Boolean(server?.volume) && !hasUserVolumes(server)
+}
+
+export function hasUserVolumes(server: Definition): boolean {
+  return server?.volume?.per === 'principal'
+}
+
+export function lacksUsers(server: string): OperatingError {
+  const message = `server ${server} would keep a volume for each user, but without authentication there are no users; turn authentication on, or give it one volume for everybody with --volume`
+  return new OperatingError('bad-request', message)
 }
 
 export const volumeVariable = 'QUORATE_VOLUME'

@@ -5,6 +5,7 @@ import type { LocalMachine } from '../features/servers/packages/machine.ts'
 import { ownsBlobGroup, packagesState } from '../features/servers/registry/state/packages.ts'
 import { handleUploads } from '../features/servers/packages/upload/handlers.ts'
 import { readFilesBesideCode, readProgress } from '../features/servers/packages/views.ts'
+import type { EarlierFileParts } from '../features/servers/volumes/users/earlier-files.ts'
 import type { NodeId } from '../model/ids.ts'
 import type { ServerFeatures } from '../features/servers/local-servers.ts'
 import type { Parts } from './parts.ts'
@@ -14,7 +15,7 @@ type PackageParts = Parts<
 >
 type Loaded = { readonly machine: LocalMachine; readonly agent: PackageAgent }
 
-export function wirePackages(parts: PackageParts): ServerFeatures['packages'] {
+export function wirePackages(parts: PackageParts): ServerFeatures['packages'] & EarlierFileParts['packages'] {
   const { config, blobs, cluster, consensus, peers, revocations, operations, stops, clock, log } = parts
   const { registry } = parts.servers
   const state = cluster.module(packagesState)
@@ -51,7 +52,11 @@ export function wirePackages(parts: PackageParts): ServerFeatures['packages'] {
     reserveBytes: config.consensus.reserveBytes,
     clock,
   })
-  return { prepare: async (server, stopped) => (await load()).machine.prepare(server, stopped) }
+  return {
+    prepare: async (server, stopped) => (await load()).machine.prepare(server, stopped),
+    writersOf: async (server) => (await load()).machine.writersOf(server),
+    bringFiles: async (owner, directory) => (await load()).machine.bringFiles(owner, directory),
+  }
 }
 
 async function start(parts: PackageParts): Promise<Loaded> {
@@ -75,7 +80,7 @@ async function start(parts: PackageParts): Promise<Loaded> {
     blobs,
     sandboxHost,
     replicas: upstreams,
-    volumeOf: ({ name }) => volumeDirectory(dataDir, name),
+    volumeOf: ({ name }, owner) => volumeDirectory(dataDir, name, owner),
     onCopied: () => agent.recheck(),
   })
   const generationOf = (id: string): number | undefined =>

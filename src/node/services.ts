@@ -271,7 +271,8 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const { noteAuthors } = wirePeople(parts, () => certificates?.chain ?? null)
   const builtin = wireBuiltinServer(parts)
   const { serveBuiltinTools } = builtin
-  const { volumes, stage: storeVolumeChanges } = wireVolumes(parts)
+  const packages = wirePackages(parts)
+  const { volumes, stage: storeVolumeChanges } = wireVolumes(parts, packages)
   const watchManaged = wireManaged(parts)
   declarePipelines(parts, {
     audit,
@@ -287,7 +288,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const features: ServerFeatures = {
     volumes,
     otherNodes,
-    packages: wirePackages(parts),
+    packages,
     rootsOf: attach?.(parts, http)?.rootsOf,
     ...wireCredentials(parts),
     pins: wirePinning(parts),

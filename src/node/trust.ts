@@ -8,6 +8,7 @@ import type { Trust, TrustPorts, TrustSubject } from '../features/security/trust
 import { coalescingMs } from '../features/servers/registry/coalescing.ts'
 import type { ChangeAuthority } from '../features/servers/registry/credentials-port.ts'
 import { volumesState } from '../features/servers/volumes/state.ts'
+import { userVolumesState } from '../features/servers/volumes/users/state.ts'
 import { namesUsedBy } from '../features/workflows/definition/uses.ts'
 import { workflowState } from '../features/workflows/state/module.ts'
 import type { Outcome } from '../mcp/calls/call.ts'
@@ -118,6 +119,7 @@ function portsOf(parts: TrustParts, names: ServedNames): TrustPorts {
   const { tables } = workflows
   const { grants } = cluster.module(credentialsState).tables
   const { volumes } = cluster.module(volumesState).tables
+  const userVolumes = cluster.module(userVolumesState)
   const parsed = new Map<string, Uses>()
   workflows.watch(({ keys }) => keys.workflows.size + keys.definitions.size > 0 && parsed.clear())
   const usesIn = (digest = ''): Uses | undefined => {
@@ -139,6 +141,7 @@ function portsOf(parts: TrustParts, names: ServedNames): TrustPorts {
     barrier: (timeoutMs) => workflows.barrier(timeoutMs),
     state: cluster.module(trustState),
     volumeWriter: (server) => volumes.get(server)?.writer,
+    storesUserVolumes: (server) => userVolumes.tables.volumes.keys({ prefix: `${server}/`, limit: 1 }).length > 0,
     hasLogin: (server) =>
       grants.keys({ prefix: `${server}/`, limit: 1 }).length > 0 ||
       personal.state.tables.logins.keys().some((key) => key.endsWith(`/${server}`)),

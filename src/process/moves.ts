@@ -56,7 +56,11 @@ export function nextMoves(bindings: readonly Binding[], proven: Proven, nowMs: n
   for (const binding of bindings)
     if (canLeave(binding)) companions.set(binding.route, [...(companions.get(binding.route) ?? []), binding])
   // Owners who have found no room follow one by one, in the room that the others' old processes leave.
-  let isRoomChanging = bindings.some(({ next }) => isAt(next, proven.here) && next.state !== 'no-room')
+  // One who waits for a gap between calls may do so for long, and holds up nobody.
+  let isRoomChanging = bindings.some(
+    ({ next, activity }) =>
+      isAt(next, proven.here) && (next.state === 'starting' || (next.state !== 'no-room' && activity !== 'busy')),
+  )
 
   const moveOf = (binding: Binding): Move | null => {
     const { owner, at, next, activity, isSession, keptUntil, route } = binding

@@ -23,6 +23,8 @@ export type Quota = {
   readonly isProgram: boolean
   /** The memory budget binds it even if `node.processMemory` is not written. */
   readonly isSpread: boolean
+  /** An owner's process holds the owner's volume, so it cannot run beside that of another version. */
+  readonly isExclusive: boolean
 }
 
 /** `any`: a call needs the room, and may evict for it. `free`: it takes only room that nobody would miss. */
@@ -86,8 +88,14 @@ export class Pool {
     return { running: sizes.length, memoryBytes: sum(sizes), evictions: isolatedMax + processMemory }
   }
 
-  hasSeat(server: string, key: string): boolean {
-    return [...this.#seats].some((seat) => seat.key === key && seat.quota.server === server)
+  /** In all versions of the server, also those that are leaving. */
+  seatsOf(server: string, key: string): Seat[] {
+    return [...this.#seats].filter((seat) => seat.key === key && seat.quota.server === server)
+  }
+
+  /** Ends the owner's processes of the server once their calls have ended, or with `now` at once. Resolves when they have exited. */
+  async end(server: string, key: string, when?: { readonly now: boolean }): Promise<void> {
+    await Promise.all(this.seatsOf(server, key).map((seat) => (seat.evict(when), seat.stopped.promise)))
   }
 
   /** The server is no longer defined. */
@@ -142,16 +150,18 @@ export class Pool {
   exitsBefore({ quota, key }: Seat): Seat[] {
     const all = [...this.#seats]
     const stopping = all.filter(({ phase }) => phase === 'stopping')
-    if (stopping.length === 0) return []
+    // A process without a volume may still be writing the files that its owner's volume starts with.
+    const isSeeding = (seat: Seat): boolean => !seat.quota.isExclusive && seat.phase === 'leaving'
+    const seeding = quota.isExclusive ? this.seatsOf(quota.server, key).filter(isSeeding) : []
+    if (stopping.length === 0) return seeding
     const own = all.filter((seat) => seat.quota === quota)
     const isAtMax = weightOf(own) + own.filter(({ phase }) => phase === 'stopping').length > quota.max
     const isOverBudget = quota.isProgram && this.#isBound(quota) && this.usedBytes > this.budgetBytes
-    return stopping.filter(
-      (seat) =>
-        (isAtMax && seat.quota === quota) ||
-        (isOverBudget && seat.quota.isProgram) ||
-        (quota.isProgram && seat.key === key && seat.quota.server === quota.server),
-    )
+    const isAwaited = (seat: Seat): boolean =>
+      (isAtMax && seat.quota === quota) ||
+      (isOverBudget && seat.quota.isProgram) ||
+      (quota.isProgram && seat.key === key && seat.quota.server === quota.server)
+    return [...seeding, ...stopping.filter(isAwaited)]
   }
 
   /** Whom to evict so that `neededBytes` more fit. One process always fits on a node that has no other. */

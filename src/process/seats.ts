@@ -32,7 +32,7 @@ export type Seat<M extends Member = Member> = {
   readonly member: M
   readonly quota: Quota
   readonly stopped: Deferred<void>
-  readonly evict: () => void
+  readonly evict: (when?: { readonly now: boolean }) => void
   key: string
   phase: 'seated' | 'leaving' | 'stopping'
   callers: number
@@ -102,7 +102,7 @@ export class Seats<M extends Member> {
       quota,
       key,
       stopped: deferred(),
-      evict: () => this.remove(member),
+      evict: (when) => this.remove(member, when),
       phase: 'seated',
       callers: 0,
       usedAt: this.#pool.clock.monotonic(),
@@ -114,6 +114,13 @@ export class Seats<M extends Member> {
     this.#pool.add(seat)
     this.#checkAfter(member.keptMs(0), seat)
     return member
+  }
+
+  /** The seats in other versions of the server that must end before the owner can have a process in this one. */
+  rivalsOf(key: string): Seat[] {
+    const { quota } = this.#options
+    const seats = quota.isExclusive ? this.#pool.seatsOf(quota.server, key) : []
+    return seats.filter((seat) => seat.quota !== quota && seat.phase === 'seated')
   }
 
   /** Gives a member to an owner that has none. */
@@ -147,6 +154,7 @@ export class Seats<M extends Member> {
   /** Takes the member out. It stops once its calls have ended, or with `now` at once. */
   remove(member: M, { now = false } = {}): void {
     const seat = this.#seats.get(member)
+    if (seat?.phase === 'leaving' && now) this.#stop(seat)
     if (seat?.phase !== 'seated') return
     this.#byKey.delete(seat.key)
     seat.phase = 'leaving'

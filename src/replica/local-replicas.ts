@@ -201,7 +201,7 @@ export class LocalReplicas {
 
   /** Whether a process with the home or the files of this principal or account runs, starts or exits here. */
   hasProcessOf(name: ServerName, account: string): boolean {
-    return this.pool.hasSeat(name, account)
+    return this.pool.seatsOf(name, account).length > 0
   }
 
   processFigures(name: ServerName): ProcessFigures {

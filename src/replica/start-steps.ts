@@ -8,12 +8,13 @@
 import { unitVariables, type NamedUnits, type UnitNames } from '../mcp/calls/named-units.ts'
 import { SandboxRefusal, type SandboxHost } from '../process/sandbox/host.ts'
 import type { TokenSource } from '../mcp/upstream/http/token-source.ts'
-import type { AttachedVolume, VolumeProvider } from '../mcp/upstream/stdio/volume-link.ts'
+import type { ProcessVolume, VolumeProvider } from '../mcp/upstream/stdio/volume-link.ts'
 import type { Programs } from '../mcp/upstream/programs.ts'
 import type { Launch } from '../mcp/upstream/upstreams.ts'
 import type { ConfiguredServer } from '../model/configured-server.ts'
 import { isPersonal, withCredentialValues } from '../model/credential-references.ts'
 import { OperatingError } from '../model/operating-error.ts'
+import { hasUserVolumes } from '../model/volume.ts'
 import { assert } from '../std/assert.ts'
 import type { Signal } from '../std/signal.ts'
 import { asksForGpu, type ReplicaSpec } from './spec.ts'
@@ -114,15 +115,19 @@ function withLink(launch: Launch, link: ConfiguredServer['link']): Launch {
 
 /** Every process of the server first waits until its directory holds the newest checkpoint. */
 function volume(launch: Launch, context: StartContext): Launch {
-  const { name, volume: settings, sandbox: isSandboxed } = launch.server
-  const { volumes, programs } = context
+  const { server } = launch
+  const { volume: settings } = server
+  const { volumes } = context
   if (!settings) return launch
   assert(volumes !== undefined, 'a server with a volume runs only on a node')
-  // The volume replaces the sandbox's home, so it starts with what the server has stored there.
-  const seed = settings.home && isSandboxed ? programs.homeOf(launch.server) : undefined
-  const attach = (): Promise<AttachedVolume> =>
-    context.fetching('its volume', volumes.attach(name, context.latest().volume ?? settings, seed))
-  return { ...launch, volume: { directory: volumes.directoryOf(name), attach } }
+  const volumeOf = (owner: string | undefined): ProcessVolume => {
+    const { bytesMax } = context.latest().volume ?? settings
+    const own = volumes.forProcess({ ...server, volume: { ...settings, bytesMax } }, owner)
+    // One user's wait is not the replica's.
+    if (hasUserVolumes(server)) return own
+    return { ...own, attach: (cancelled) => context.fetching('its volume', own.attach(cancelled)) }
+  }
+  return { ...launch, volume: volumeOf }
 }
 
 /** Loads the sandbox's code on first use, and confines every process of the server. */

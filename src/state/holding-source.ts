@@ -19,6 +19,8 @@ export type HoldingSource = {
   readonly onRevoke: 'ends' | 'passes' | 'stays' | 'unlisted'
   /** After the removal of the person. A thing that `ends` needs an `end`, or a feature that asks whether its credential has ended. */
   readonly onRemove: 'ends' | 'pauses' | 'stays' | 'unlisted'
+  /** It does not end by itself with its key, as after an expiry. `key revoke` calls `end`. */
+  readonly outlivesExpiry?: true
   /** Stands for things that cannot be listed from the replicated state. */
   readonly text?: string
   list?(ports: HoldingPorts, principal: Principal): readonly Held[]

@@ -115,6 +115,7 @@ function memoryCopies(system, { now, later }, root, { blobs }) {
       `${root}/${folderOf(server)}/${packageId}.${launch}${account ? `@${account}` : ''}`,
     createdAt: (directory) => system.get(directory).bornMs,
     writtenFiles: () => [],
+    unstored: () => [],
     scratch: () => `${root}/.tmp`,
     confirm() {},
     touch() {},

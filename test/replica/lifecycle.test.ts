@@ -74,7 +74,9 @@ describe('a start', () => {
   it('gives an exclusive process its epoch, and is fetching while it waits for its volume', async () => {
     const t = simulatedReplica()
     const attached = deferred()
-    Object.assign(t.providers, { volumes: { directoryOf: () => '/volume', attach: () => attached.promise } })
+    Object.assign(t.providers, {
+      volumes: { forProcess: () => ({ directory: '/volume', attach: () => attached.promise }) },
+    })
     t.run('slow', { epoch: 7, server: { volume: {} } })
     const [{ launch }] = t.processes.alive
     const phase = () => phaseOf({ server: 's', ...t.state.published })

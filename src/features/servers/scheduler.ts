@@ -9,6 +9,7 @@ import { sameValue } from '../../std/same-value.ts'
 import { coalescingMs } from './registry/coalescing.ts'
 import type { Registry } from './registry/registry.ts'
 import type { ReplicaIndex } from '../../model/replica-table.ts'
+import { hasSharedVolume } from '../../model/volume.ts'
 import { RolloutController } from './rollout/controller.ts'
 import { Liveness, type Contact } from './placement/core/liveness.ts'
 import type { Assignment, PlanInput, PlanNode } from './placement/core/model.ts'
@@ -171,7 +172,7 @@ export class Scheduler {
     const { placement, registry, volumeClaim } = this.#options
     const claim =
       placement.featureLevel >= levelOf.volumeHandOver &&
-      registry.entries.get(server)?.policy.volume &&
+      hasSharedVolume(registry.entries.get(server)?.policy) &&
       volumeClaim?.(server)
     const hasReadLease = Boolean(claim && claim.node === node && claim.epoch === epoch)
     if (hasReadLease && !this.#hasAppeared(node, nodes)) return lateStartWaitMs

@@ -37,7 +37,7 @@ export type Programs = {
   /** Resolves with the `confine` of a sandboxed program. */
   confinement(settings: SandboxSettings, host: SandboxHost): Promise<Program['confine']>
   /** The directory that is the server's home in a sandbox. */
-  homeOf(server: ConfiguredServer): string
+  homeOf(server: Pick<ConfiguredServer, 'name' | 'trustDomain' | 'account'>): string
   removeEndedHomes(hasEnded: (account: string) => boolean): Promise<void>
   /** The variables that keep launchers such as npx in the node's home when a volume becomes the server's. */
   launcherHome(): Readonly<Record<string, string>>

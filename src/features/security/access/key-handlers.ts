@@ -1,7 +1,7 @@
 /** Handles the operations on API keys. A key is a person: it keeps its identity through rotations, and ends with a revocation. */
 import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
 import { levelOf } from '../../../model/feature-level.ts'
-import { OperatingError } from '../../../model/operating-error.ts'
+import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { keyNameOf, systemContext, type RequestContext } from '../../../model/principal.ts'
 import type { View } from '../../../operations/operation.ts'
 import { pageOf } from '../../../operations/paging.ts'
@@ -64,7 +64,7 @@ export function handleKeys(operations: OperationRegistry, ports: KeyPorts): void
     return {
       isActive: holders.length > 0,
       isLastAdmin: adminsBesides(access, name)?.length === 0,
-      deletes: fated('ends'),
+      deletes: holder === undefined ? viewsOf(outlivingExpiry(holdings, name)) : fated('ends'),
       leaves: heldByName(holdings, holder?.id ?? `key:${name}`),
       made: fated('stays'),
       unattributed: holder === undefined ? [] : holdings.unattributed(holder, { names: true }),
@@ -134,6 +134,7 @@ export function handleKeys(operations: OperationRegistry, ports: KeyPorts): void
     if (!policies.current.keys.some((key) => key.name === name)) throw noSuchKey()
     const admins = force || isEmbedder(request) ? null : adminsBesides(access, name)
     if (admins?.length === 0) throw lastAdmin(name)
+    const doomed = outlivingExpiry(holdings, name)
     const names = admins && admins.flatMap(({ id }) => keyNameOf(id) ?? [])
     const result = state.supports('revokeUnlessLastAdmin')
       ? await state.propose('revokeUnlessLastAdmin', { name, admins }, { timeoutMs })
@@ -142,8 +143,16 @@ export function handleKeys(operations: OperationRegistry, ports: KeyPorts): void
         : await state.propose('revokeKey', name, { timeoutMs })
     if (result === 'last-admin') throw lastAdmin(name)
     if (!result) throw noSuchKey()
+    await holdings.end(doomed).catch((error: unknown) => {
+      const message = `key ${name} is revoked, but its volumes may remain (${describeError(error)}); run "quorate person remove key:${name}"`
+      throw new OperatingError('outcome-unknown', message)
+    })
     return { name, revoked: true as const, unconfirmed: await confirmEverywhere() }
   })
+}
+
+function outlivingExpiry(holdings: KeyPorts['holdings'], name: string): Holding[] {
+  return holdings.of({ id: `key:${name}`, roles: [] }, ({ outlivesExpiry }) => outlivesExpiry === true)
 }
 
 /** Reports a failure as a warning, because the caller needs the new secret. */

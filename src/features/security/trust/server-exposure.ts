@@ -31,6 +31,8 @@ export type ServerTrustPorts = {
   readonly hasLogin: (server: string) => boolean
   /** The latest claim of the volume that is stored under this name, if there is one. */
   readonly volumeWriter: (server: string) => number | undefined
+  /** Whether any user's volume is stored under this name. */
+  readonly storesUserVolumes: (server: string) => boolean
   readonly state: ModuleHandle<typeof trustState>
 }
 
@@ -164,6 +166,8 @@ export class ServerExposure {
       return personal.reaches(use) || (!isBound(entry) && personal.isOpenTo(use))
     }
     const upload = uploadOf(entry)
+    const { volume } = entry
+    const seesVolumes = isObject(volume) && volume['per'] === 'principal' && this.#ports.storesUserVolumes(server)
     const forwarded = entry['forwardHeaders'] ?? []
     const headers = (isObject(forwarded) ? Object.entries(forwarded) : [forwarded]).flat() as string[]
     return [
@@ -171,6 +175,7 @@ export class ServerExposure {
       ...of('personal', namesOf('personal').filter(getsValues)),
       ...of('exchange', credentials?.hasTokenExchange ? [server] : []),
       ...of('upload', upload === undefined || isUploadOf(this.#ports.registry, upload, caller) ? [] : [upload]),
+      ...of('userVolumes', seesVolumes ? [server] : []),
       ...of('forwarded', headers.filter(isSecretName)),
       ...unknownSecrets(entry, writtenSecrets, reader),
     ]

@@ -5,6 +5,7 @@ import { levelOf } from '../../../model/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import { toPolicy } from '../../../model/server-policy.ts'
+import { hasSharedVolume, hasUserVolumes, lacksUsers } from '../../../model/volume.ts'
 import { firstBatch } from '../../../state/reconcile-loop.ts'
 import type { ChangeAuthority, CodeChange, ServerChange } from '../../servers/registry/credentials-port.ts'
 import { alreadyExists } from '../../servers/registry/changes.ts'
@@ -36,6 +37,7 @@ export class ServerTrust implements ChangeAuthority {
   async authorize(change: ServerChange, request: RequestContext): Promise<() => Promise<void>> {
     const { access, named } = this.#ports
     const { server, written, stored } = change
+    if (hasUserVolumes(server) && !access.policies.current.isEnabled) throw lacksUsers(server.name)
     const isAdmin = access.allows(request, 'admin')
     if (isAdmin && server.credentials === undefined) return () => Promise.resolve()
     await named.prepare()
@@ -196,7 +198,7 @@ export class ServerTrust implements ChangeAuthority {
     // A server that never had the volume says nothing about it.
     if (
       registry.entries.get(name)?.source !== 'api' ||
-      !this.#exposure.historyOf(name).some(({ entry }) => entry['volume'])
+      !this.#exposure.historyOf(name).some(({ policy }) => hasSharedVolume(policy))
     )
       return
     const only = [null, nameOf(request)].find((caller) => this.#exposure.hasNoSecretsFrom(name, caller))
@@ -222,7 +224,11 @@ export class ServerTrust implements ChangeAuthority {
     secrets.push(...received)
     const [path, storedPath] = [written, stored ?? {}].map((entry) => codeOf(entry)['healthCheck.path'])
     if (path !== undefined && path !== storedPath && hasLogin(name)) secrets.push({ kind: 'login', name })
-    if (server.volume && !history.some(({ entry }) => entry['volume']) && !this.#mayInherit(name, caller))
+    if (
+      hasSharedVolume(server) &&
+      !history.some(({ policy }) => hasSharedVolume(policy)) &&
+      !this.#mayInherit(name, caller)
+    )
       secrets.push({ kind: 'volume', name })
     const before = registry.state.tables.registered.get(name)?.policy
     const current = stored && exposure({ entry: stored, credentials: before?.credentials })

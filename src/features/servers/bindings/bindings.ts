@@ -56,9 +56,9 @@ export function makeBindings(options: BindingsOptions): Bindings {
     keepNearFiles: (next) => (call, listener, cancelled) => {
       if (call.skipsEviction !== true) return next(call, listener, cancelled)
       const { skipsEviction: _skips, ...plain } = call
-      const { sandbox, package: code } = policyOf(call.server) ?? {}
+      const { sandbox, package: code, volume } = policyOf(call.server) ?? {}
       const hasFiles =
-        (sandbox || code) && processes.nodeOf(call.server, callerKeys.process(call.context) ?? '') === node
+        (sandbox || code) && !volume && processes.nodeOf(call.server, callerKeys.process(call.context) ?? '') === node
       return next(hasFiles ? plain : call, listener, cancelled)
     },
   }

@@ -12,6 +12,7 @@ import { levelOf } from '../../../model/feature-level.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { effectiveAffinity } from '../../../model/routing-policy.ts'
+import { hasUserVolumes } from '../../../model/volume.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
 import type { OtherNodes } from '../../../replica/mover.ts'
@@ -41,8 +42,11 @@ export function reachOtherNodes({ view, pins, registry, replicas, rpc, log }: Ot
   async function start(node: NodeId, server: ServerName, user: ActiveUser, cancelled: Signal): Promise<boolean> {
     if (cancelled.aborted) return false
     const timeoutMs = (replicas.definition(server)?.startTimeoutMs ?? 0) + answerMs
+    // The new process takes the volume from the old one, so the calls must come first. The start keeps its turn after the old one has ended.
+    const takesVolume = hasUserVolumes(replicas.definition(server))
+    if (takesVolume) await pins.move(callerKeys.affinity(user.context) ?? '', server, node)
     try {
-      await rpc.request(node, startProcess, { server, user }, { timeoutMs, signal: cancelled })
+      await rpc.request(node, startProcess, { server, user }, { timeoutMs, ...(!takesVolume && { signal: cancelled }) })
       return true
     } catch (error) {
       log[error instanceof OperatingError ? 'debug' : 'error']('user-not-taken', { server, node, error })

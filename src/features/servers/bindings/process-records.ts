@@ -38,6 +38,8 @@ export class StoredProcessRecords implements ProcessRecords {
   readonly #sessionUses = new Map<string, number>()
   /** By record, the clients that have used a replaced process. */
   readonly #servedLate = new Map<string, readonly string[]>()
+  /** By record, the node of the process that this node's has replaced. */
+  readonly #formerNodes = new Map<string, string>()
   /** What to do when a client has read its notice. */
   readonly #receipts = new Map<string, () => void>()
   readonly #unsent = new Set<string>()
@@ -96,6 +98,10 @@ export class StoredProcessRecords implements ProcessRecords {
 
   nodeOf(server: string, owner: string): string | undefined {
     return this.#recordOf(`${server}/${owner}`)?.node
+  }
+
+  formerNodeOf(server: string, owner: string): string | undefined {
+    return this.#formerNodes.get(`${server}/${owner}`)
   }
 
   /** How many callers have written to a process of the server on that node. */
@@ -157,7 +163,10 @@ export class StoredProcessRecords implements ProcessRecords {
     const key = `${server}/${owner}`
     const [local, stored] = [this.#local.get(key), state.tables.records.get(key)]
     const from = local === undefined ? (stored?.process ?? null) : local.from
-    const record = withProcess(local?.record ?? stored, { node, process, client }, clock.now())
+    const before = local?.record ?? stored
+    if (before?.process !== process) this.#formerNodes.delete(key)
+    if (before !== undefined && before.node !== node) dropOldest(this.#formerNodes.set(key, before.node), receiptsMax)
+    const record = withProcess(before, { node, process, client }, clock.now())
     this.#local.set(key, { server, owner, record: { ...record, [list]: [...record[list], client] }, from })
     dropOldest(this.#local, processRecordsMax)
     this.#unsent.add(key)

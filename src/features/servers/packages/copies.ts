@@ -22,7 +22,7 @@ import { removeNoFollow } from '../../../std/no-follow.ts'
 import { readProc } from '../../../std/process-tree.ts'
 import { unpackArchive } from './archive.ts'
 import type { Placement } from './origin.ts'
-import { ownFilesOf, writtenFiles, type OwnFiles } from './own-files.ts'
+import { linkInLayer, ownFilesOf, setAside, writtenFiles, type OwnFiles } from './own-files.ts'
 import { moveMissing } from './repair.ts'
 
 export type Archive = StoredBlob & { readonly own: string | null }
@@ -101,6 +101,25 @@ export class Copies {
     return own === null || isInVolume ? [] : writtenFiles(directory, own, countMax)
   }
 
+  /** The server's copies that keep their data beside their code, and whose processes could see the same secrets. Newest first. */
+  unstored({ name, trustDomain }: { readonly name: string; readonly trustDomain?: string | undefined }): Copy[] {
+    const madeAt = ({ directory }: Copy): number => fs.statSync(`${directory}/notes.json`).mtimeMs
+    const isUnstored = ({ directory, launch }: Copy): boolean => {
+      const notes = notesOf(directory)
+      return (
+        notes.own !== null && !notes.isInVolume && notes.trustDomain === trustDomain && !launch.startsWith('spare-')
+      )
+    }
+    const copies = this.all().filter((copy) => copy.server === name && isUnstored(copy))
+    return copies.toSorted((a, b) => madeAt(b) - madeAt(a))
+  }
+
+  /** Copies what a process has written beside its code into a volume that has no code yet. Returns whether there was anything. */
+  setAside(directory: string, volume: string): Promise<boolean> {
+    const { own } = notesOf(directory)
+    return own === null ? Promise.resolve(false) : setAside(directory, own, volume)
+  }
+
   scratch(): string {
     fs.mkdirSync(path.join(this.root, '.tmp'), { recursive: true, mode: 0o700 })
     return path.join(this.root, '.tmp', randomUUID())
@@ -121,10 +140,16 @@ export class Copies {
 
   /** Makes an empty layer over `base`. */
   addLayer(directory: string, base: string): void {
-    const { own, trustDomain } = notesOf(base)
+    const { own, trustDomain, isInVolume } = notesOf(base)
     const staged = this.scratch()
     fs.mkdirSync(`${staged}/code`, { recursive: true })
-    writeNotes(staged, { own: own && { ...own, paths: [] }, trustDomain, isLayer: true })
+    if (isInVolume && own !== null) linkInLayer(staged, own)
+    writeNotes(staged, {
+      own: own && { ...own, paths: [] },
+      trustDomain,
+      isLayer: true,
+      ...(isInVolume && { isInVolume }),
+    })
     fs.renameSync(staged, directory)
   }
 

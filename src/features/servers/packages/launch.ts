@@ -10,17 +10,18 @@ import { isPersonal } from '../../../model/credential-references.ts'
 import { readLauncherCommand } from '../../../model/launcher-command.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { withPackageDirectory } from '../../../model/package.ts'
-import { volumeReference, volumeVariable } from '../../../model/volume.ts'
+import { hasUserVolumes, volumeReference, volumeVariable } from '../../../model/volume.ts'
 import { assert } from '../../../std/assert.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { baseAccount, notesOf, writeNotes, type Archive } from './copies.ts'
 import { placeCopy } from './origin.ts'
 import {
-  carryOver,
   fitsVolume,
   linkToVolume,
   placeInVolume,
+  pointAtVolume,
   putInVolume,
+  takeEarlierFiles,
   unstoredPaths,
   withLinks,
 } from './own-files.ts'
@@ -60,7 +61,9 @@ export function launchOf(
     trustDomain,
     isolation,
   ]
-  return sha256Hex(JSON.stringify([...parts, volume?.bytesMax])).slice(0, 16)
+  return sha256Hex(
+    JSON.stringify([...parts, volume?.bytesMax, ...(hasUserVolumes({ volume: volume ?? null }) ? ['users'] : [])]),
+  ).slice(0, 16)
 }
 
 /** Makes the copy of the server's shared process. A principal's copy is made when its process starts. */
@@ -77,16 +80,18 @@ export async function prepareLaunch(
   const isTold = [...written.args, ...Object.values(written.env), written.cwd].some((text) =>
     text?.includes(volumeReference),
   )
+  const isOfUsers = hasUserVolumes(given)
   const finishAs =
-    (copy: string) =>
+    (copy: string, account: string | undefined) =>
     (staged: string): void => {
       if (installed?.isPython) linkToPython(`${staged}/code`, installed.runtime)
       const { links = [], ...placement } = installed
         ? placeCopy(`${staged}/code`, `${copy}/code`, Boolean(given.sandbox))
         : {}
       const own = withLinks(notesOf(staged).own, links)
-      const isInVolume = Boolean(volume) && !isTold && own !== null && fitsVolume(own, volume?.bytesMax ?? 0)
-      if (isInVolume && own !== null) linkToVolume(staged, own, volumeOf(given))
+      const hasVolume = Boolean(volume) && isOfUsers === (account !== undefined)
+      const isInVolume = hasVolume && !isTold && own !== null && fitsVolume(own, volume?.bytesMax ?? 0)
+      if (isInVolume && own !== null) linkToVolume(staged, own, volumeOf(given, account))
       writeNotes(staged, { own, trustDomain, isInVolume, ...placement })
     }
   const copyOf = async (account: string | undefined): Promise<string> => {
@@ -94,7 +99,7 @@ export async function prepareLaunch(
     if (fs.existsSync(directory)) return directory
     await copies.ensure(directory, archive, {
       spare: spareOf(copies, server, packageId, archive),
-      finish: finishAs(directory),
+      finish: finishAs(directory, account),
     })
     onCopied()
     return directory
@@ -113,13 +118,13 @@ export async function prepareLaunch(
   }
   /** By copy. One from which a process has failed to start is repaired, but only once until the server is started anew. */
   const lastStarts = new Map<string, StartOutcome | 'repaired'>()
-  const repairIfDue = async (copy: string, outcome: StartOutcome): Promise<boolean> => {
+  const repairIfDue = async (copy: string, account: string | undefined, outcome: StartOutcome): Promise<boolean> => {
     const last = lastStarts.get(copy)
     if (last === 'repaired') return false
     lastStarts.set(copy, last?.hasFailed ? 'repaired' : outcome)
     if (!last?.hasFailed) return false
     try {
-      const files = await copies.repair(copy, archive, finishAs(copy))
+      const files = await copies.repair(copy, archive, finishAs(copy, account))
       if (files.length > 0) log.warn('package-copy-repaired', { server, files: files.slice(0, 20) })
     } catch (error) {
       log.warn('package-repair-failed', { server, reason: describeError(error) })
@@ -131,19 +136,25 @@ export async function prepareLaunch(
     server: volume
       ? { ...given, volume: { ...volume, exclude: [...(volume.exclude ?? []), ...unstoredPaths] } }
       : given,
-    async locate({ server: { account }, link }, outcome) {
-      const layer = await layerOf(account)
-      const copy = await copyOf(layer === undefined ? account : baseAccount)
-      copies.touch(layer ?? copy)
-      const isRepair = await repairIfDue(copy, outcome)
-      const { own, isInVolume = false, isRewritten, shownAt, notice, warnings } = notesOf(copy)
+    async locate({ server: { account: owner }, link }, outcome) {
       const place = link.env[volumeVariable] ?? ''
+      // The process that only lists an account's tools must not redirect the link of the one that has the account's volume.
+      const account = isOfUsers && owner !== undefined && place !== volumeOf(given, owner) ? `${owner}+lists` : owner
+      const layer = await layerOf(account)
+      const copyAccount = layer === undefined ? account : baseAccount
+      const copy = await copyOf(copyAccount)
+      copies.touch(layer ?? copy)
+      const isRepair = await repairIfDue(copy, copyAccount, outcome)
+      const { own, isInVolume = false, isRewritten, shownAt, notice, warnings } = notesOf(copy)
       if (isInVolume && own !== null) {
         // Files that name their own copy differ from node to node.
         const digest = isRewritten ? sha256Hex(archive.key + copy) : archive.key.slice(-64)
         const { isFirst, conflicts } = await putInVolume(copy, own, place, digest, isRepair)
         for (const conflict of conflicts.slice(0, 20)) log.warn('package-file-conflict', { server, ...conflict })
-        if (isFirst) await bringData(copies, given, place)
+        const shared = isFirst && !isOfUsers ? copies.unstored(given).find((each) => !each.account) : undefined
+        if (shared !== undefined) await copies.setAside(shared.directory, place)
+        await takeEarlierFiles(place)
+        pointAtVolume(layer ?? copy, own, place)
       }
       const code = `${copy}/code`
       // The node's working directory does not follow the server, so a file with a relative path would stay behind.
@@ -160,25 +171,10 @@ export async function prepareLaunch(
 
 export type LaunchPorts = {
   readonly copies: Copies
-  readonly volumeOf: (server: ConfiguredServer) => string
+  readonly volumeOf: (server: ConfiguredServer, owner: string | undefined) => string
   readonly onCopied: () => void
   readonly sandboxHost: { support(): SandboxSupport }
   readonly log: ChildOptions['log']
-}
-
-/** From the newest shared copy on this node whose process could see the same secrets. */
-async function bringData(copies: Copies, { name, trustDomain }: ConfiguredServer, volume: string): Promise<void> {
-  const [latest] = copies
-    .all()
-    .filter(({ server, account }) => server === name && account === undefined)
-    .map(({ directory }) => ({
-      directory,
-      notes: notesOf(directory),
-      at: fs.statSync(`${directory}/notes.json`).mtimeMs,
-    }))
-    .filter(({ notes }) => notes.isInVolume === false && notes.trustDomain === trustDomain)
-    .toSorted((a, b) => b.at - a.at)
-  if (latest?.notes.own) await carryOver(latest.directory, latest.notes.own, volume)
 }
 
 function installedLink(

@@ -5,6 +5,7 @@ import { isPersonal } from '../../../model/credential-references.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import { readLauncherCommand } from '../../../model/launcher-command.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
+import { hasUserVolumes } from '../../../model/volume.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
 import type { PackageProvider } from '../../../replica/start-steps.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
@@ -126,11 +127,28 @@ export class LocalMachine implements Machine, PackageProvider {
     const server = this.#ports.replicas.get(name)?.state.current?.launched.server
     const launch = server && this.#launches.get(server)
     const copies = this.#copies.all().filter((copy) => copy.server === name && copy.launch === launch)
-    const files = copies.slice(0, 16).flatMap(({ directory, account }) => {
+    // With user volumes, a process without an account serves nobody.
+    const serving = copies.filter(({ account }) => account !== undefined || !hasUserVolumes(server))
+    const files = serving.slice(0, 16).flatMap(({ directory, account }) => {
       const created = this.#copies.writtenFiles(directory, 3)
       return account === undefined ? created : created.map(() => 'files of its principals')
     })
     return [...new Set(files)].slice(0, 3)
+  }
+
+  /** The principals that have written beside the code of a copy that no volume holds. */
+  writersOf(server: Pick<ConfiguredServer, 'name' | 'trustDomain'>): Set<string> {
+    const written = ({ directory }: Copy): boolean => this.#copies.writtenFiles(directory, 1).length > 0
+    return new Set(this.#copies.unstored(server).flatMap((copy) => (copy.account && written(copy) ? copy.account : [])))
+  }
+
+  /** Copies what a principal has written beside the code into its new volume. Returns whether there was anything. */
+  async bringFiles(
+    owner: Pick<ConfiguredServer, 'name' | 'trustDomain' | 'account'>,
+    volume: string,
+  ): Promise<boolean> {
+    const latest = this.#copies.unstored(owner).find(({ account }) => account === owner.account)
+    return latest !== undefined && (await this.#copies.setAside(latest.directory, volume))
   }
 
   async removeCopiesOf(hasEnded: (account: string) => boolean): Promise<void> {

@@ -74,6 +74,23 @@ export function linkToVolume(copy: string, { directory }: OwnFiles, volume: stri
   if (directory !== '') fs.symlinkSync(placeInVolume(volume), path.join(copy, 'code', directory))
 }
 
+/** Users' layers share one copy, so each covers its link with one of its own. `pointAtVolume` gives that link its target. */
+export function linkInLayer(layer: string, { directory }: OwnFiles): void {
+  if (directory === '') return
+  const link = path.join(layer, 'code', directory)
+  fs.mkdirSync(path.dirname(link), { recursive: true })
+  fs.symlinkSync('.', link)
+}
+
+/** The link of a copy or a layer names the data directory, which may have been moved since. */
+export function pointAtVolume(copy: string, { directory }: OwnFiles, volume: string): void {
+  const [link, main] = [path.join(copy, 'code', directory), placeInVolume(fs.realpathSync(volume))]
+  if (directory === '' || !isReal(path.dirname(link))) return
+  if (!fs.lstatSync(link, { throwIfNoEntry: false })?.isSymbolicLink() || fs.readlinkSync(link) === main) return
+  fs.unlinkSync(link)
+  fs.symlinkSync(main, link)
+}
+
 /** `shipped` has the fingerprint of each path. It has several, and `digest` is null, while the code is being replaced. */
 type Stamp = { readonly digest: string | null; readonly shipped: ReadonlyMap<string, readonly string[]> }
 
@@ -101,16 +118,6 @@ export async function putInVolume(
   ] as const) {
     await removeNoFollow(Buffer.from(link))
     if (kindOf(target) === 'directory') fs.symlinkSync(target, link)
-  }
-  // The link names the data directory, which may have been moved since.
-  const link = path.join(copy, 'code', own.directory)
-  if (
-    own.directory !== '' &&
-    fs.lstatSync(link, { throwIfNoEntry: false })?.isSymbolicLink() &&
-    fs.readlinkSync(link) !== main
-  ) {
-    fs.unlinkSync(link)
-    fs.symlinkSync(main, link)
   }
   return { isFirst, conflicts }
 }
@@ -184,15 +191,41 @@ export function writtenFiles(copy: string, own: OwnFiles, countMax: number): str
   return found
 }
 
-/** A server that is given a volume brings along what it has written beside its code so far. */
-export async function carryOver(from: string, own: OwnFiles, volume: string): Promise<void> {
-  const main = placeInVolume(fs.realpathSync(volume))
-  for (const file of writtenFiles(from, own, pathsMax)) {
-    const names = file.split('/')
-    for (let depth = 1; depth < names.length; depth += 1) await makeDirectory(path.join(main, ...names.slice(0, depth)))
-    if (kindOf(path.join(main, file)) !== 'directory')
-      await copyFile(path.join(from, 'code', own.directory, file), main, file)
+/**
+ * A server that is given a volume brings along what it has written beside its code so far. Those files wait in `.package/earlier`
+ * until the volume has code, so that they can be stored before any process starts. Returns whether there were any.
+ */
+export async function setAside(from: string, own: OwnFiles, volume: string): Promise<boolean> {
+  const earlier = earlierIn(volume)
+  const files = writtenFiles(from, own, pathsMax)
+  for (const directory of files.length > 0 ? [path.dirname(earlier), earlier] : []) await makeDirectory(directory)
+  for (const file of files) {
+    await makeParents(earlier, file)
+    await copyFile(path.join(from, 'code', own.directory, file), earlier, file)
   }
+  return files.length > 0
+}
+
+/** Moves the files that were set aside to their places beside the code. It may be interrupted and repeated. */
+export async function takeEarlierFiles(volume: string): Promise<void> {
+  const [earlier, main] = [earlierIn(volume), placeInVolume(fs.realpathSync(volume))]
+  const pending = isReal(earlier) ? [''] : []
+  for (let at = pending.pop(); at !== undefined; at = pending.pop())
+    for (const entry of fs.readdirSync(path.join(earlier, at), { withFileTypes: true })) {
+      const file = at + entry.name
+      if (entry.isDirectory()) pending.push(`${file}/`)
+      if (!entry.isFile()) continue
+      await makeParents(main, file)
+      if (kindOf(path.join(main, file)) !== 'directory') fs.renameSync(path.join(earlier, file), path.join(main, file))
+    }
+  if (isReal(earlier)) await removeNoFollow(Buffer.from(earlier))
+}
+
+const earlierIn = (volume: string): string => path.join(fs.realpathSync(volume), packageDirectory, 'earlier')
+
+async function makeParents(root: string, file: string): Promise<void> {
+  const names = file.split('/')
+  for (let depth = 1; depth < names.length; depth += 1) await makeDirectory(path.join(root, ...names.slice(0, depth)))
 }
 
 /** A directory stays if the server has put something in it. */

@@ -141,7 +141,7 @@ const renewalsPerLease = 5
 export const readLeaseMs = 1000
 const renewalsPerReadLease = 3
 /** How long a call waits for a lapsed read lease: enough for an election that needs a second round. */
-const renewalWaitMs = 5000
+export const renewalWaitMs = 5000
 /** Allows for 5 % clock drift. A delay on the holder does no harm, because each call checks the lease. */
 export const readLeaseWaitMs = readLeaseMs * 1.05
 

@@ -13,6 +13,7 @@ import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { LoopPorts } from '../../../state/reconcile-loop.ts'
 import type { Registry, RegistryEntry, Runnable } from '../registry/registry.ts'
 import type { ReplicaIndex } from '../../../model/replica-table.ts'
+import { hasSharedVolume } from '../../../model/volume.ts'
 import type { Step, Turn } from '../registry/core/rollout.ts'
 import { isRolloutHost, turnOn } from '../registry/during-update.ts'
 import { boundsChange, withBoundsOf } from './core/bounds.ts'
@@ -41,7 +42,7 @@ export class Runner {
     this.#options = options
     this.leases = new Leases({
       ...options,
-      hasVolume: (name) => Boolean(options.registry.entries.get(name)?.policy.volume),
+      hasVolume: (name) => hasSharedVolume(options.registry.entries.get(name)?.policy),
       changed: (names) => this.#reconcile(names as ServerName[]),
     })
     this.#reporter = new Reporter(options)

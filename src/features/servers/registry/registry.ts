@@ -7,6 +7,7 @@ import { supportedFeatureLevel } from '../../../model/feature-level.ts'
 import { levelNeededBy } from '../../../model/key-levels.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { toPolicy, type ServerPolicy } from '../../../model/server-policy.ts'
+import { hasSharedVolume, hasUserVolumes } from '../../../model/volume.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { fileReference, standingOf, type PackageReference, type Standing } from './core/standing.ts'
 import type { packagesState } from './state/packages.ts'
@@ -209,9 +210,10 @@ export class Registry implements RegistrationContext {
     const agreed = (tables.declared.get(name) ?? [])
       .filter(({ declaration }) => !(override ?? declaration.disabled))
       .map(({ declaration }) => placementOf(declaration.policy))
-    const hasVolume = variants.some(
-      ({ declaration }) => declaration.policy.volume && !(override ?? declaration.disabled),
+    const enabled = variants.flatMap(({ declaration }) =>
+      (override ?? declaration.disabled) ? [] : declaration.policy,
     )
+    const hasVolume = [hasSharedVolume, hasUserVolumes].find((has) => enabled.some(has))
     const exclusive = [placementOf(policy), ...agreed].findLast((placement) => placement.exclusive)
     const standing = this.#standingOf(policy)
     let resolved: Runnable | OperatingError | undefined
@@ -231,7 +233,7 @@ export class Registry implements RegistrationContext {
         // No node publishes a definition that awaits an upgrade.
         if (declaration === undefined) return this.awaitedUpgrade(policy) ?? 'does not define the server'
         if (override ?? declaration.disabled) return 'disabled'
-        if (hasVolume && !declaration.policy.volume) return 'defines the server without its volume'
+        if (hasVolume?.(declaration.policy) === false) return 'defines the server without its volume'
         return (
           labelMismatch(declaration.policy, labels) ??
           this.awaitedUpgrade(declaration.policy) ??

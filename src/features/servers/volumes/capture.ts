@@ -22,7 +22,7 @@ export class VolumeFull extends OperatingError {
   readonly usage: Usage
 
   constructor(reason: string, usage: Usage) {
-    super('too-large', `the volume is full: ${reason}; delete files through the server, or raise volume.bytesMax`)
+    super('too-large', `the volume is full: ${reason}`)
     this.usage = usage
   }
 }
@@ -37,6 +37,7 @@ type CaptureOptions = {
   readonly bytesMax: number
   /** The size of the newest checkpoint. A volume whose limit was lowered may keep it, or shrink. */
   readonly storedBytes: number
+  readonly refuseGrowth?: ((bytes: number) => string | null) | undefined
   readonly allowsRawNames: boolean
   readonly clock: Clock
 }
@@ -111,10 +112,13 @@ export class Capture {
   }
 
   #checkedUsage(changes: Differences<Pick<Known, 'dataBytes'>>): Usage {
-    const { survey, bytesMax, storedBytes } = this.#options
+    const { survey, bytesMax, storedBytes, refuseGrowth } = this.#options
     const usage = survey.usageWith(changes)
     const overflow = overflowOf(usage, bytesMax)
-    if (overflow !== null && overflowOf(usage, storedBytes) !== null) throw new VolumeFull(overflow, usage)
+    if (overflow !== null && overflowOf(usage, storedBytes) !== null)
+      throw new VolumeFull(`${overflow}; delete files through the server, or raise volume.bytesMax`, usage)
+    const refusal = usage.bytes > storedBytes ? refuseGrowth?.(usage.bytes) : null
+    if (refusal) throw new VolumeFull(refusal, usage)
     return usage
   }
 

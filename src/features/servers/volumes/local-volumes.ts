@@ -1,15 +1,17 @@
-/** The volumes of the servers that run on this node. Their code is loaded when the first one is needed. */
+/** The shared volumes of the servers that run on this node; `users/` has those of users. Their code is loaded when the first one is needed. */
 import path from 'node:path'
-import type { AttachedVolume, VolumeProvider } from '../../../mcp/upstream/stdio/volume-link.ts'
+import type { AttachedVolume } from '../../../mcp/upstream/stdio/volume-link.ts'
 import { levelOf } from '../../../model/feature-level.ts'
 import { folderOf, isServerName, serverOfFolder, type NodeId, type ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { VolumeSettings } from '../../../model/volume.ts'
+import { acrossElection } from '../../../state/across-election.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { deferred } from '../../../std/deferred.ts'
 import type { Files } from '../../../std/files.ts'
+import type { Signal } from '../../../std/signal.ts'
 import type { placementState } from '../placement/state.ts'
-import { awaitHandOver, serveHandOver, type HandOverParts } from './hand-over.ts'
+import { awaitHandOver, serveHandOver, type HandOverMethod, type HandOverParts } from './hand-over.ts'
 import { mayBeCommitted, volumeOfGroup } from './state.ts'
 import type { VolumeDisk } from './volume-disk.ts'
 import type { Volume, VolumeOptions } from './volume.ts'
@@ -22,7 +24,12 @@ export type LocalVolumesOptions = Pick<VolumeOptions, 'node' | 'state' | 'blobs'
     readonly restart: (server: ServerName) => void
   }
 
-export class LocalVolumes implements VolumeProvider {
+export const userVolumesFolder = 'user-volumes'
+
+const handOver: HandOverMethod<{ server: ServerName }> = { name: 'volumes.hand-over' }
+const handOverMs = 20_000
+
+export class LocalVolumes {
   readonly #options: LocalVolumesOptions
   readonly #root: string
   readonly #volumes = new Map<string, Promise<Volume>>()
@@ -45,7 +52,7 @@ export class LocalVolumes implements VolumeProvider {
         if (record?.node !== options.node || record.writer === 0) this.#remove(server)
       }
     })
-    serveHandOver(options, async (server) => {
+    serveHandOver(options, handOver, async ({ server }) => {
       await this.#started.promise
       const volume = await this.#volumes.get(server)
       // A process that still runs has not stopped cleanly, and the claim will fence it.
@@ -66,15 +73,19 @@ export class LocalVolumes implements VolumeProvider {
     this.#started.resolve()
   }
 
-  directoryOf(server: ServerName): string {
-    return volumeDirectory(this.#options.dataDir, server)
-  }
-
-  async attach(server: ServerName, settings: VolumeSettings, seed?: string): Promise<AttachedVolume> {
+  /** A new volume starts with the files in `home`. */
+  async attach(
+    server: ServerName,
+    settings: VolumeSettings,
+    cancelled: Signal,
+    home?: string,
+  ): Promise<AttachedVolume> {
     this.#present.add(server)
     this.#kept.delete(server)
     try {
-      return await (await this.of(server)).attach(settings, seed)
+      return await (
+        await this.of(server)
+      ).attach(settings, cancelled, async (to) => home !== undefined && to.copyFrom(home))
     } catch (error) {
       if (!(error instanceof OperatingError) || error.code !== 'not-found') throw error
       throw new OperatingError(
@@ -94,27 +105,33 @@ export class LocalVolumes implements VolumeProvider {
     return volume
   }
 
-  async #load(name: ServerName): Promise<Volume> {
-    const { disk, restart, log, state } = this.#options
-    const [{ Volume }, { directoryAt, processesOf }, { NoteFile }] = await Promise.all([
-      import('./volume.ts'),
-      disk.volumes(),
-      import('./copy-note.ts'),
-    ])
-    return new Volume({
+  #load(name: ServerName): Promise<Volume> {
+    const { dataDir, restart, log } = this.#options
+    return loadVolume(volumeDirectory(dataDir, name), {
       ...this.#options,
       name,
-      directory: directoryAt(this.directoryOf(name)),
-      processesOf,
-      notes: new NoteFile(disk.files, this.directoryOf(name)),
-      awaitHandOver: (from) =>
-        state.featureLevel < levelOf.volumeHandOver
-          ? Promise.resolve()
-          : awaitHandOver(this.#options, name, from as NodeId),
-      epoch: () => this.#epochOf(name),
+      isNeeded: () => this.#epochOf(name) !== null,
+      claim: (cancelled) => this.#claim(name, cancelled),
       restart: () => restart(name),
       log: log.child({ server: name }),
     })
+  }
+
+  async #claim(name: ServerName, cancelled: Signal): Promise<number> {
+    const { state, node, clock } = this.#options
+    const from = (state.tables.volumes.get(name)?.node ?? node) as NodeId
+    if (from !== node && state.featureLevel >= levelOf.volumeHandOver)
+      await awaitHandOver(
+        this.#options,
+        { method: handOver, from, request: { server: name } },
+        { busyMs: handOverMs, silentMs: 0, cancelled },
+      )
+    if (cancelled.aborted) throw new OperatingError('cancelled', 'the server was stopped')
+    const epoch = this.#epochOf(name)
+    const writer =
+      epoch === null ? 'fenced' : await acrossElection(() => state.propose('claim', { name, node, epoch }), { clock })
+    if (writer === 'fenced') throw new OperatingError('conflict', 'the server is now placed on another node')
+    return writer
   }
 
   #epochOf(name: ServerName): number | null {
@@ -140,8 +157,25 @@ export class LocalVolumes implements VolumeProvider {
   }
 }
 
-export function volumeDirectory(dataDir: string, server: ServerName): string {
-  return path.resolve(dataDir, 'volumes', folderOf(server))
+export async function loadVolume(
+  directory: string,
+  options: Omit<VolumeOptions, 'directory' | 'processesOf' | 'notes'> & Pick<LocalVolumesOptions, 'disk'>,
+): Promise<Volume> {
+  const { disk } = options
+  const [{ Volume }, { directoryAt, processesOf }, { NoteFile }] = await Promise.all([
+    import('./volume.ts'),
+    disk.volumes(),
+    import('./copy-note.ts'),
+  ])
+  const notes = new NoteFile(disk.files, directory)
+  return new Volume({ ...options, directory: directoryAt(directory), processesOf, notes })
+}
+
+/** With an `owner`, that of a user's volume. */
+export function volumeDirectory(dataDir: string, server: ServerName, owner?: string): string {
+  return owner === undefined
+    ? path.resolve(dataDir, 'volumes', folderOf(server))
+    : path.resolve(dataDir, userVolumesFolder, `${folderOf(server)}@${owner}`)
 }
 
 /** Returns the function that reports changed keys of the `blobs` table. */
@@ -159,7 +193,7 @@ export function registerVolumeBlobs(
   })
 }
 
-function foldersIn(files: Files, root: string): string[] {
+export function foldersIn(files: Files, root: string): string[] {
   try {
     return files.readdirSync(root)
   } catch {

@@ -1,20 +1,26 @@
-/** The executing stage that holds the result of a writing call until the server's volume is stored. */
-import type { Call } from '../../../mcp/calls/call.ts'
+/** The executing stage that holds the result of a writing call until its volume is stored. */
+import type { Call, Outcome } from '../../../mcp/calls/call.ts'
 import type { Execute } from '../../../mcp/calls/stages.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import { toolNameOf } from '../../../mcp/routing/demand.ts'
 import { timeOf } from '../../../mcp/upstream/server/call-time.ts'
+import { isPassive } from '../../../mcp/upstream/server/passive-calls.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { PolicyLookup, ServerPolicy } from '../../../model/server-policy.ts'
+import { hasSharedVolume, hasUserVolumes, lacksUsers } from '../../../model/volume.ts'
+import type { LocalReplicas } from '../../../replica/local-replicas.ts'
 import { jsonScalarAt } from '../../../std/json-text.ts'
+import type { Signal } from '../../../std/signal.ts'
 import type { Stage } from '../../../std/stage.ts'
 import type { Leases } from '../placement/leases.ts'
 import type { LocalVolumes } from './local-volumes.ts'
+import type { UserVolumes } from './users/user-volumes.ts'
+import type { GatedCall } from './volume.ts'
 
 type StageParts = {
   readonly volumes: Pick<LocalVolumes, 'of'>
-  /** The definition of the running process, which differs from the policy during an update. */
-  readonly runningOf: (server: Call['server']) => Settings | undefined
+  readonly userVolumes: () => Promise<UserVolumes>
+  readonly replicas: Pick<LocalReplicas, 'get' | 'definition'>
   readonly leases: Pick<Leases, 'mayAnswer' | 'awaitReadLease'>
   readonly policyOf: PolicyLookup
   readonly catalog: () => Catalog
@@ -25,7 +31,18 @@ type Settings = Pick<ServerPolicy, 'volume' | 'tools' | 'timeoutMs' | 'timeoutMa
 /** A task writes after its call has returned, so these requests acknowledge its work. */
 const taskResults = new Set(['tasks/get', 'tasks/result'])
 
-export function storeVolumeChanges({ volumes, leases, runningOf, policyOf, catalog }: StageParts): Stage<Execute> {
+export function storeVolumeChanges(parts: StageParts): Stage<Execute> {
+  const { volumes, userVolumes, replicas, leases, policyOf, catalog } = parts
+
+  /** During an update, any of several definitions may get the call. */
+  function definitionWith(has: (server: Settings | undefined) => boolean, { server }: Call): Settings | undefined {
+    const state = replicas.get(server)?.state
+    if (has(state?.current?.spec.server)) return state?.current?.spec.server
+    if (has(policyOf(server))) return policyOf(server)
+    if (state === undefined || (state.instances.size === 1 && state.trial === null)) return undefined
+    return [state.trial?.fallback?.server, ...Array.from(state.instances, ({ spec }) => spec.server)].find(has)
+  }
+
   function isReadOnly(call: Call, { tools }: Settings): boolean {
     const name = toolNameOf(call) ?? ''
     if (Object.hasOwn(tools, name) && tools[name]?.readOnly === true) return true
@@ -33,36 +50,48 @@ export function storeVolumeChanges({ volumes, leases, runningOf, policyOf, catal
     return listed !== undefined && jsonScalarAt(listed.text, 'annotations', 'readOnlyHint') === true
   }
 
-  const store: Stage<Execute> = (next) => (call, listener, cancelled) => {
-    const running = runningOf(call.server)
-    const server = running?.volume ? running : policyOf(call.server)
-    if (!server?.volume) return next(call, listener, cancelled)
+  /** Null if the call waits for no checkpoint. */
+  function gated(call: Call, server: Settings, run: GatedCall['run'], cancelled: Signal): GatedCall | null {
     const writes = call.method === 'tools/call' && !isReadOnly(call, server)
-    if (!writes && !taskResults.has(call.method)) return next(call, listener, cancelled)
-    const tool = writes ? (toolNameOf(call) ?? '') : null
-    const { freeSlot } = listener
-    const gated = {
-      run: () => next(call, listener, cancelled),
-      tool,
-      timeoutMs: timeOf(call, server),
-      cancelled,
-      freeSlot,
-    }
-    return volumes.of(call.server).then((volume) => volume.call(gated))
+    if (!writes && !taskResults.has(call.method)) return null
+    return { run, tool: writes ? (toolNameOf(call) ?? '') : null, timeoutMs: timeOf(call, server), cancelled }
   }
 
-  // A process that starts later claims the volume first, so only a running one needs the read lease.
+  async function asUser(call: Call, server: Settings, run: GatedCall['run'], cancelled: Signal): Promise<Outcome> {
+    const principal = call.context?.principal
+    if (!principal) return isPassive(call) ? run() : { kind: 'rejected', error: lacksUsers(call.server) }
+    const users = await userVolumes()
+    const { claims } = users
+    const isCurrent =
+      isPassive(call) || claims.mayAnswer() || (await claims.awaitReadLease(timeOf(call, server), cancelled))
+    if (!isCurrent) return mayHaveMoved(call, cancelled)
+    return users.call(call.server, principal, gated(call, server, run, cancelled), run)
+  }
+
   return (next) => {
-    const execute = store(next)
+    const store: Execute = (call, listener, cancelled) => {
+      const [shared, ofUsers] = [definitionWith(hasSharedVolume, call), definitionWith(hasUserVolumes, call)]
+      if (shared === undefined && ofUsers === undefined) return next(call, listener, cancelled)
+      const send = (): Promise<Outcome> => next(call, listener, cancelled)
+      const run = ofUsers === undefined ? send : (): Promise<Outcome> => asUser(call, ofUsers, send, cancelled)
+      const writing = shared && gated(call, shared, run, cancelled)
+      return writing ? volumes.of(call.server).then((volume) => volume.call(writing)) : run()
+    }
+
+    // A process that starts later claims the volume first, so only a running one needs the read lease.
     return (call, listener, cancelled) => {
-      const running = runningOf(call.server)
-      if (!running?.volume || leases.mayAnswer(call.server)) return execute(call, listener, cancelled)
-      return leases.awaitReadLease(call.server, timeOf(call, running), cancelled).then((isHeld) => {
-        if (isHeld) return execute(call, listener, cancelled)
-        if (cancelled.aborted) return { kind: 'cancelled' }
-        const message = `server ${call.server} may have moved: its node cannot confirm that its volume is current`
-        return { kind: 'not-sent', error: new OperatingError('server-unavailable', message, { retry: 'elsewhere' }) }
-      })
+      const running = replicas.definition(call.server)
+      if (!running || !hasSharedVolume(running) || leases.mayAnswer(call.server))
+        return store(call, listener, cancelled)
+      return leases
+        .awaitReadLease(call.server, timeOf(call, running), cancelled)
+        .then((isHeld) => (isHeld ? store(call, listener, cancelled) : mayHaveMoved(call, cancelled)))
     }
   }
+}
+
+function mayHaveMoved({ server }: Call, cancelled: Signal): Outcome {
+  if (cancelled.aborted) return { kind: 'cancelled' }
+  const message = `server ${server} may have moved: its node cannot confirm that its volume is current`
+  return { kind: 'not-sent', error: new OperatingError('server-unavailable', message, { retry: 'elsewhere' }) }
 }

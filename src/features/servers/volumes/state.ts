@@ -22,11 +22,16 @@ export type VolumeRecord = Usage & {
   readonly changedAt: number | null
   /** Why the writer cannot take checkpoints. */
   readonly problem: VolumeProblem | null
+  /** Only in a user's volume: the id of its principal, and the log time of its creation. */
+  readonly user?: { readonly principal: string; readonly since: number }
 }
 
 export type VolumeProblem = { readonly isFull: boolean; readonly message: string }
 
 type Named = { readonly name: string }
+/** `principal` is set for a user's volume. */
+export type Creation = Named & { readonly principal?: string | undefined }
+export type ClaimInput = Creation & { readonly node: string; readonly epoch: number }
 type Written = Named & { readonly writer: number }
 export type Commit = Written & {
   readonly sequence: number
@@ -50,12 +55,12 @@ export const volumesState = defineModule({
   tables: specs,
   commands: {
     /** Returns the id of the volume. */
-    create({ tables, index }, { name }: Named): number {
+    create({ tables, index }, { name }: Creation): number {
       if (!tables.volumes.has(name)) tables.volumes.set(name, emptyVolume(index))
       return tables.volumes.get(name)?.id ?? index
     },
     /** Returns the writer's token. */
-    claim({ tables, index }, { name, node, epoch }: Named & { node: string; epoch: number }): number | 'fenced' {
+    claim({ tables, index }, { name, node, epoch }: ClaimInput): number | 'fenced' {
       const record = tables.volumes.get(name) ?? emptyVolume(index)
       if (epoch < record.epoch) return 'fenced'
       tables.volumes.set(name, { ...record, node, epoch, writer: index, problem: null })
@@ -93,7 +98,7 @@ export const volumesState = defineModule({
   },
 })
 
-function emptyVolume(id: number): VolumeRecord {
+export function emptyVolume(id: number): VolumeRecord {
   const unclaimed = { node: null, epoch: 0, writer: 0, problem: null }
   return { id, ...unclaimed, sequence: 0, layers: [], bytes: 0, entries: 0, changedAt: null }
 }
@@ -106,14 +111,15 @@ function setLayers(tables: Tables<typeof specs>, name: string, record: VolumeRec
 
 /** The start of a new layer's blob key. Its tag names the only sequence at which the layer can be committed. */
 export function layerPrefix(name: string, { id, sequence }: { id: number; sequence: number }, nonce: number): string {
-  return `volume-${name}-${id}/${sequence.toString(16).padStart(10, '0')}${nonce.toString(16).padStart(6, '0')}-`
+  return `volume-${name.replace('/', '__')}-${id}/${sequence.toString(16).padStart(10, '0')}${nonce.toString(16).padStart(6, '0')}-`
 }
 
 export const nonceLimit = 2 ** 24
 
 export function volumeOfGroup({ volumes }: ReadonlyTables<typeof specs>, group: string): VolumeRecord | undefined {
   const [, name = '', id] = /^volume-(.+)-(\d+)$/.exec(group) ?? []
-  const record = volumes.get(name)
+  // No server's name has two underscores in a row.
+  const record = volumes.get(name.replace(/__(?=[^_]+$)/, '/'))
   return record?.id === Number(id) ? record : undefined
 }
 

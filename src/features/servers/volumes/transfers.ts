@@ -6,7 +6,7 @@ import { fromArchive, toArchive } from './archive.ts'
 import { usageOf } from './core/image.ts'
 import { hasRawBytes } from './core/names.ts'
 import { ChunkReader, loadImage, replicateLayer, writeLayer } from './layers.ts'
-import { layerPrefix, nonceLimit, type VolumeRecord } from './state.ts'
+import { layerPrefix, nonceLimit, type Creation, type VolumeRecord } from './state.ts'
 import type { CopyOptions } from './working-copy.ts'
 
 type TransferParts = Pick<CopyOptions, 'state' | 'blobs' | 'random'>
@@ -26,9 +26,10 @@ export async function exportVolume({ blobs }: TransferParts, { layers, changedAt
 /** Replaces the whole content in one command, after the archive was read to its end. */
 export async function importVolume(
   { state, blobs, random }: TransferParts,
-  { name, archive, bytesMax }: { name: string; archive: AsyncIterable<Uint8Array>; bytesMax: number },
+  { archive, bytesMax, ...volume }: Creation & { archive: AsyncIterable<Uint8Array>; bytesMax: number },
 ): Promise<void> {
-  const id = await state.propose('create', { name })
+  const { name } = volume
+  const id = await state.propose('create', volume)
   // An import can be committed at any sequence, so its layer relies on the time for which the store keeps a new blob.
   const prefix = layerPrefix(name, { id, sequence: 0 }, random.below(nonceLimit))
   const { layer, index } = await writeLayer(blobs, prefix, fromArchive(archive, bytesMax))
@@ -39,7 +40,7 @@ export async function importVolume(
     await replicateLayer(blobs, layer)
     const usage = usageOf(index.changes.flatMap(([, entry]) => entry ?? []))
     if ((await state.propose('replace', { name, id, layer, usage })) === 'not-found')
-      throw new OperatingError('conflict', `the volume of server "${name}" was deleted during the import; try again`)
+      throw new OperatingError('conflict', `the volume was deleted during the import; try again`)
   } finally {
     unpin()
   }

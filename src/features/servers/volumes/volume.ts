@@ -13,7 +13,6 @@ import type { FreeSlot, Outcome } from '../../../mcp/calls/call.ts'
 import type { AttachedVolume } from '../../../mcp/upstream/stdio/volume-link.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { VolumeSettings } from '../../../model/volume.ts'
-import { acrossElection } from '../../../state/across-election.ts'
 import { deferred, type Deferred } from '../../../std/deferred.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
@@ -25,11 +24,14 @@ import { WriteGate } from './write-gate.ts'
 
 export type VolumeOptions = SessionOptions & {
   readonly processesOf: (pid: number) => Processes
-  /** The placement epoch of this node's replica; null if the server is not placed here. */
-  readonly epoch: () => number | null
-  /** Lets the node that used the volume last store what it still holds. Never rejects. */
-  readonly awaitHandOver: (from: string) => Promise<void>
+  /** Whether a process on this node uses the directory, or is about to. */
+  readonly isNeeded: () => boolean
+  /** Takes the volume from the node that used it last. Returns the writer's token, or null if it must be tried again. */
+  readonly claim: (cancelled: Signal) => Promise<number | null>
 }
+
+/** Copies files into the directory of a new volume. Returns whether there were any. */
+export type Seed = (directory: VolumeOptions['directory']) => Promise<boolean>
 
 export type GatedCall = {
   readonly run: () => Promise<Outcome>
@@ -71,11 +73,10 @@ export class Volume {
     return this.#session?.isRunning === true
   }
 
-  /** `seed` is a directory whose files a new volume starts with. */
-  async attach(settings: VolumeSettings, seed?: string): Promise<AttachedVolume> {
+  async attach(settings: VolumeSettings, cancelled: Signal, seed?: Seed): Promise<AttachedVolume> {
     const released = await this.#acquire()
     try {
-      const session = new Session(this.#options, await this.#claim(settings, seed), this.#gate)
+      const session = new Session(this.#options, await this.#claim(settings, cancelled, seed), this.#gate)
       this.#session = session
       void session.detached.promise.then(released.resolve)
       return {
@@ -100,12 +101,12 @@ export class Volume {
     await this.#storeKept().finally(released.resolve)
   }
 
-  /** Deletes the directory once no process uses it, unless the server is placed here again by then. Rejects if it must be kept. */
+  /** Deletes the directory once no process uses it, unless it is needed again by then. Rejects if it must be kept. */
   async removeDirectory(): Promise<void> {
-    const { epoch, directory, notes } = this.#options
+    const { isNeeded, directory, notes } = this.#options
     const released = await this.#acquire()
     try {
-      if (epoch() !== null) return
+      if (isNeeded()) return
       await this.#storeKept()
       this.#copy = null
       this.#withdrawNote()
@@ -234,18 +235,12 @@ export class Volume {
   }
 
   /** The claim precedes the restore, so the directory includes everything that any earlier process will ever commit. */
-  async #claim(settings: VolumeSettings, seed?: string): Promise<Claim> {
-    const { state, name, node, awaitHandOver, clock } = this.#options
+  async #claim(settings: VolumeSettings, cancelled: Signal, seed?: Seed): Promise<Claim> {
     for (;;) {
-      const holder = this.#record?.node ?? null
-      if (holder !== node) this.#withdrawNote()
-      if (holder !== node && holder !== null) await awaitHandOver(holder)
-      const epoch = this.#options.epoch()
-      const writer =
-        epoch === null ? 'fenced' : await acrossElection(() => state.propose('claim', { name, node, epoch }), { clock })
-      if (writer === 'fenced') throw new OperatingError('conflict', 'the server is now placed on another node')
+      if (this.#record?.node !== this.#options.node) this.#withdrawNote()
+      const writer = await this.#options.claim(cancelled)
       const record = this.#record
-      if (record?.writer !== writer) continue
+      if (record === undefined || record.writer !== writer) continue
       const claim = await this.#prepare(record, settings, seed)
       this.#copy = claim.copy
       // An import may have arrived meanwhile.
@@ -253,7 +248,7 @@ export class Volume {
     }
   }
 
-  async #prepare(record: VolumeRecord, settings: VolumeSettings, seed?: string): Promise<Claim> {
+  async #prepare(record: VolumeRecord, settings: VolumeSettings, seed?: Seed): Promise<Claim> {
     const { writer } = record
     const { directory, notes, log } = this.#options
     let copy = this.#copy
@@ -270,7 +265,7 @@ export class Volume {
       epoch: record.epoch,
     })
     copy.configure(settings)
-    const isSeeded = !isKept && record.sequence === 0 && seed !== undefined && (await directory.copyFrom(seed))
+    const isSeeded = !isKept && record.sequence === 0 && seed !== undefined && (await seed(directory))
     try {
       // Otherwise a crash in the first call would discard these files.
       if (isKept || isSeeded) await copy.checkpoint(writer)

@@ -28,6 +28,8 @@ export type CopyOptions = {
   readonly notes: Notes
   readonly state: ModuleHandle<typeof volumesState>
   readonly blobs: BlobStore
+  /** Why the volume may not grow to that size, although its own limit allows it. */
+  readonly refuseGrowth?: (bytes: number) => string | null
   readonly clock: Clock
   readonly random: Random
   readonly log: Log
@@ -189,6 +191,7 @@ export class WorkingCopy {
       processes: this.#processes,
       bytesMax: this.#settings.bytesMax,
       storedBytes: Math.max(this.#storedBytes, this.#survey.usageWith(new Map()).bytes),
+      refuseGrowth: this.#options.refuseGrowth,
       allowsRawNames: state.featureLevel >= levelOf.rawFileNames,
       clock,
     })

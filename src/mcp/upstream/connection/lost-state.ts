@@ -10,6 +10,8 @@ import { callerKeys, type Revocations } from '../../../model/caller.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { isGuardCall } from '../../../model/principal.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import type { FixedDefinition } from '../../../model/server-keys.ts'
+import { hasUserVolumes } from '../../../model/volume.ts'
 import { jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
 import { isOfTask } from '../../calls/affinity.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
@@ -31,6 +33,8 @@ export type ClientBinding = {
   /** Records that the client now uses this process. Returns whether it is owed a notice, which stays so until `told`. */
   follow(process: string): boolean
   told(process: string): void
+  /** The node of the previous process, if that was another. */
+  formerNode?(): string | undefined
 }
 
 /** One client's use of the process that belongs to `owner`. */
@@ -48,6 +52,7 @@ export type ProcessRecords = Pick<Revocations, 'onRevoked'> & {
   isBroken(use: ProcessUse): boolean
   follow(use: ProcessUse): boolean
   told(use: ProcessUse): void
+  formerNodeOf(server: string, owner: string): string | undefined
   /** Calls the listener when the client with this `receiptKeyOf` has read a notice. It replaces an earlier one. */
   onReceipt(key: string, listener: () => void): void
   /** The owner whose process the client has used, if any. */
@@ -91,6 +96,7 @@ export function callerBinding(
     isBroken: (process) => records.isBroken({ ...use, process }),
     follow: (process) => records.follow({ ...use, process }),
     told: (process) => records.told({ ...use, process }),
+    formerNode: () => records.formerNodeOf(use.server, use.owner),
   }
 }
 
@@ -126,10 +132,19 @@ export function sessionKeyOf(session: string): string {
   return session.slice(0, 13)
 }
 
+/** The sentence that a notice has on the user's files, if there is anything to say. */
+export function noteOnFiles(server: FixedDefinition, binding: ClientBinding): string {
+  if (hasUserVolumes(server)) return 'Your files were kept.'
+  const node = server.link.kind === 'stdio' && server.isolation === 'principal' ? binding.formerNode?.() : undefined
+  if (node === undefined) return ''
+  return `Any files that it saved for you are still on node ${node}; with --user-volumes, an admin can make files follow their user.`
+}
+
 /** The notice. It is `unknown` because no client or node retries that kind by itself. */
-export function lostState(server: string): Outcome {
+export function lostState(server: string, files = ''): Outcome {
   const what = "lost this session's state when its process or node stopped"
-  return withLoss(`server ${server} ${what}; this call was not sent, and the next call starts with fresh state`, false)
+  const message = `server ${server} ${what}; this call was not sent, and the next call starts with fresh state`
+  return withLoss(files === '' ? message : `${message}. ${files}`, false)
 }
 
 /** A workflow step, an approved call and a policy's check have nobody who would read a notice in their result. */
@@ -155,9 +170,9 @@ export function forCall(
     : binding
 }
 
-export function withNotice(result: JsonText, call: Call): { result: JsonText; isTold: boolean } {
+export function withNotice(result: JsonText, call: Call, files = ''): { result: JsonText; isTold: boolean } {
   const text = `Note: server ${call.server} was restarted before this call. The call ran, but what the server remembered from your earlier calls may be gone.`
-  return withNote(result, call, { member: noticeMember, text })
+  return withNote(result, call, { member: noticeMember, text: `${text} ${files}`.trimEnd() })
 }
 
 /** The notice for a call that was in flight when the process ended. */

@@ -5,7 +5,7 @@ import type { HttpServerOptions } from '../http/http-server.ts'
 import { makeMask } from '../mask.ts'
 import type { StderrTail } from '../../../process/child/stderr-tail.ts'
 import type { Program, Programs } from '../programs.ts'
-import { withVolume, type ServerVolume } from '../stdio/volume-link.ts'
+import { withVolume, type ProcessVolume } from '../stdio/volume-link.ts'
 import type { ConnectionCredentials } from './accounts.ts'
 import type { ServerOptions } from './server-upstreams.ts'
 
@@ -16,7 +16,8 @@ export type ConnectionOptions = Pick<ServerOptions, 'server' | 'links' | 'linksW
 export type ConnectionHost = Omit<HttpServerOptions, 'server' | 'link' | 'tokens'> &
   Pick<Program, 'confine' | 'locate'> & {
     readonly programs: Programs
-    readonly volume?: ServerVolume | undefined
+    /** `owner` is set for the process that takes a principal's calls. */
+    readonly volume?: ((owner: string | undefined) => ProcessVolume) | undefined
     readonly stderr: readonly StderrTail[]
     /** Every process runs with one principal's credentials. */
     readonly isOwnAccount?: boolean
@@ -39,22 +40,16 @@ export function connectionOptions(
     (isOfOne: boolean) =>
     (text: string, isPrivate = false) =>
       stderr.forEach((tail) => tail.add(text, host.clock.now(), mask, isOfOne || isPrivate))
-  const onStderr = recorder(isOwnAccount)
-  let links = given
-  if (link.kind === 'stdio')
-    links = withVolume(
-      server,
-      link,
-      volume,
-      (filled) => programs.stdio({ ...common, link: filled, onStderr }),
-      programs,
-    )
-  if (link.kind === 'http') links = programs.http({ ...common, link })
+  const linksOf = (owner?: string): LinkSource => {
+    assert(link.kind === 'stdio', 'only a command has processes')
+    const own = owner === undefined ? server : { ...server, account: owner }
+    const onStderr = recorder(isOwnAccount || owner !== undefined)
+    const start = (filled: typeof link): LinkSource =>
+      programs.stdio({ ...common, server: own, link: filled, onStderr })
+    return withVolume(server, link, volume && (() => volume(owner)), start, programs)
+  }
+  const links = link.kind === 'stdio' ? linksOf() : link.kind === 'http' ? programs.http({ ...common, link }) : given
   assert(links !== undefined, 'an in-process server comes with its links')
-  const own = links
-  const linksWith = (account: string): LinkSource =>
-    link.kind === 'stdio'
-      ? programs.stdio({ ...common, server: { ...server, account }, link, onStderr: recorder(true) })
-      : own
+  const linksWith = link.kind === 'stdio' ? linksOf : (): LinkSource => links
   return { server, links, linksWith, mask, tokens }
 }

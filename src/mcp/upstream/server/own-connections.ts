@@ -67,6 +67,7 @@ export class OwnConnections implements Users {
   }
 
   call(owner: Owner, call: Call, sending: Sending): Promise<Outcome> {
+    if (this.#seats.get(owner.key) === undefined) for (const rival of this.#seats.rivalsOf(owner.key)) rival.evict()
     const own = this.#use(owner, call.origin?.isContinued === true, claimOf(call))
     if (own instanceof OperatingError)
       return Promise.resolve({ kind: own.code === 'overloaded' ? 'rejected' : 'not-sent', error: own })
@@ -132,6 +133,7 @@ export class OwnConnections implements Users {
     return pool.advanceStarts.run(async () => {
       const isKnown = (owner === undefined) === (server.isolation === 'principal')
       if (cancelled.aborted || !isKnown) return notSent(server.name, 'does not need the process').error
+      if (this.#seats.rivalsOf(key).length > 0) return volumeInUse(server.name)
       const own = this.#use(owner ? { ...owner, key } : callerOwner(server, key, version), true, 'free')
       if (own instanceof OperatingError) return own
       own.actFor(context?.principal)
@@ -157,9 +159,9 @@ export class OwnConnections implements Users {
   /** Opens the connection that a subscribed session needs. If there is no room, `retry` is called later. */
   adopt(owner: Owner, session: SessionId, retry: () => void): void {
     if (this.#isStopped) return
-    const { clock, limits } = this.#options
+    const { clock, limits, server } = this.#options
     const isKnown = this.#seats.get(owner.key) !== undefined
-    const own = this.#use(owner, true, 'any')
+    const own = this.#seats.rivalsOf(owner.key).length > 0 ? volumeInUse(server.name) : this.#use(owner, true, 'any')
     this.#cancelAdoption(session)
     if (own instanceof OperatingError)
       return void this.#adoptions.set(session, clock.after(limits.isolatedRetryAfterMs, retry))
@@ -287,4 +289,9 @@ export class OwnConnections implements Users {
     this.#adoptions.get(session)?.cancel()
     this.#adoptions.delete(session)
   }
+}
+
+/** It counts as a lack of room, so the owners of a replaced version follow one by one, each after its old process has ended. */
+function volumeInUse(server: string): OperatingError {
+  return new OperatingError('overloaded', `the user's volume is in use by another version of server ${server}`)
 }

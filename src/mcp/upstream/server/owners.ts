@@ -15,6 +15,7 @@ import { isPersonal } from '../../../model/credential-references.ts'
 import type { SessionId } from '../../../model/ids.ts'
 import type { Principal, RequestContext } from '../../../model/principal.ts'
 import type { FixedDefinition } from '../../../model/server-keys.ts'
+import { hasUserVolumes } from '../../../model/volume.ts'
 import type { Claim, Quota } from '../../../process/pool.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { toJsonText } from '../../../std/json-text.ts'
@@ -62,11 +63,10 @@ export function spareOwner(server: FixedDefinition, version: string): Owner {
 
 export const spareKey = 'spare'
 
-/** A sandbox and a package bind a user's home or files to a process when it is spawned. */
+/** A sandbox, a package and a volume bind a user's home or files to a process when it is spawned. */
 export function keepsSpare(server: ConfiguredServer): boolean {
-  return (
-    spreadsUsers(server) && server.link.kind === 'stdio' && !server.sandbox && !server.package && !isPersonal(server)
-  )
+  const bindsFiles = server.sandbox ?? server.package ?? server.volume
+  return spreadsUsers(server) && server.link.kind === 'stdio' && !bindsFiles && !isPersonal(server)
 }
 
 export function quotaOf(latest: () => ConfiguredServer): Quota {
@@ -74,6 +74,7 @@ export function quotaOf(latest: () => ConfiguredServer): Quota {
   return {
     server: name,
     isProgram: link.kind === 'stdio',
+    isExclusive: hasUserVolumes(latest()),
     get max() {
       return latest().isolatedMax
     },

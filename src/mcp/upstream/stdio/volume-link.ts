@@ -8,8 +8,9 @@
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import { describeError } from '../../../model/operating-error.ts'
-import { volumeReference, volumeVariable, type VolumeSettings } from '../../../model/volume.ts'
+import { volumeReference, volumeVariable } from '../../../model/volume.ts'
 import { jsonScalarAt } from '../../../std/json-text.ts'
+import { LightSignal, type Signal } from '../../../std/signal.ts'
 import { readServerMessages } from '../../protocol/server-messages.ts'
 import type { Link, LinkEvents, LinkSource } from '../connection/link.ts'
 import { notSent } from '../connection/unanswered.ts'
@@ -17,11 +18,17 @@ import type { Programs } from '../programs.ts'
 import { outlineOf, type RawMessage } from '../../../std/large-json.ts'
 
 export type VolumeProvider = {
-  directoryOf(server: ServerName): string
-  /** Resolves once the previous process has detached, and the directory holds the newest checkpoint. A new volume starts with the files in `seed`. */
-  attach(server: ServerName, settings: VolumeSettings, seed?: string): Promise<AttachedVolume>
-  /** Changes the limit of an attached volume. */
+  /** `server` is the definition in force. With user volumes, a process without an `owner` gets a directory that is not stored. */
+  forProcess(server: ConfiguredServer, owner: string | undefined): ProcessVolume
+  /** Changes the limit of the server's attached volumes. */
   resize(server: ServerName, bytesMax: number): void
+}
+
+/** The volume of one process. */
+export type ProcessVolume = {
+  readonly directory: string
+  /** Resolves once the previous process has detached, and the directory holds the newest checkpoint. */
+  readonly attach: (cancelled: Signal) => Promise<AttachedVolume>
 }
 
 export type AttachedVolume = {
@@ -43,33 +50,30 @@ export type SentCall = {
 
 type StdioDefinition = Extract<ConfiguredServer['link'], { kind: 'stdio' }>
 
-/** The volume of one server. */
-export type ServerVolume = { readonly directory: string; readonly attach: () => Promise<AttachedVolume> }
-
 /** `linksOf` gets the definition with the volume's directory filled in. */
 export function withVolume(
   { name, sandbox, volume: settings }: ConfiguredServer,
   link: StdioDefinition,
-  volume: ServerVolume | undefined,
+  volumeOf: (() => ProcessVolume) | undefined,
   linksOf: (link: StdioDefinition) => LinkSource,
   programs: Pick<Programs, 'launcherHome'>,
 ): LinkSource {
-  if (volume === undefined) return linksOf(link)
-  const { directory, attach } = volume
-  const fill = (text: string): string => text.replaceAll(volumeReference, () => directory)
-  const env = Object.fromEntries(Object.entries(link.env).map(([variable, value]) => [variable, fill(value)]))
-  // A sandbox has its own place for what launchers download.
-  const home = settings?.home && { ...(!sandbox && programs.launcherHome()), HOME: directory }
-  const links = linksOf({
-    ...link,
-    args: link.args.map(fill),
-    env: { ...home, ...env, [volumeVariable]: directory },
-    cwd: link.cwd && fill(link.cwd),
-  })
-  return {
-    open: (events) => new VolumeLink(name, attach(), links, events),
-    close: () => links.close(),
+  if (volumeOf === undefined) return linksOf(link)
+  const open = (events: LinkEvents): Link => {
+    const { directory, attach } = volumeOf()
+    const fill = (text: string): string => text.replaceAll(volumeReference, () => directory)
+    const env = Object.fromEntries(Object.entries(link.env).map(([variable, value]) => [variable, fill(value)]))
+    // A sandbox has its own place for what launchers download.
+    const home = settings?.home && { ...(!sandbox && programs.launcherHome()), HOME: directory }
+    const links = linksOf({
+      ...link,
+      args: link.args.map(fill),
+      env: { ...home, ...env, [volumeVariable]: directory },
+      cwd: link.cwd && fill(link.cwd),
+    })
+    return new VolumeLink(name, attach, links, events)
   }
+  return { open, close: () => Promise.resolve() }
 }
 
 class VolumeLink implements Link {
@@ -83,12 +87,12 @@ class VolumeLink implements Link {
   readonly #calls = new Map<number, SentCall>()
   #volume: AttachedVolume | null = null
   #process: Link | null = null
-  #hasEnded = false
+  readonly #ended = new LightSignal()
 
-  constructor(server: ServerName, attaching: Promise<AttachedVolume>, links: LinkSource, events: LinkEvents) {
+  constructor(server: ServerName, attach: ProcessVolume['attach'], links: LinkSource, events: LinkEvents) {
     this.#server = server
     this.#events = events
-    this.#attaching = attaching.then(
+    this.#attaching = attach(this.#ended).then(
       (volume) => this.#start(volume, links),
       (error: unknown) => this.#endUnstarted(`cannot get its volume: ${describeError(error)}`),
     )
@@ -96,7 +100,7 @@ class VolumeLink implements Link {
 
   request(id: number, text: RawMessage): void {
     if (this.#process !== null) this.#send(this.#process, id, text)
-    else if (this.#hasEnded) this.#events.failed(id, notSent(this.#server, 'stopped before the call was sent'))
+    else if (this.#ended.aborted) this.#events.failed(id, notSent(this.#server, 'stopped before the call was sent'))
     else this.#waiting.set(id, text)
   }
 
@@ -150,7 +154,7 @@ class VolumeLink implements Link {
 
   #start(volume: AttachedVolume, links: LinkSource): void {
     this.#volume = volume
-    if (this.#hasEnded) return
+    if (this.#ended.aborted) return
     const events = this.#events
     this.#process = links.open({
       message: (text, requestId) => {
@@ -191,8 +195,8 @@ class VolumeLink implements Link {
   }
 
   #endUnstarted(reason: string): void {
-    if (this.#hasEnded) return
-    this.#hasEnded = true
+    if (this.#ended.aborted) return
+    this.#ended.abort()
     this.#events.ended({ kind: 'dead', reason })
     for (const id of this.#waiting.keys()) this.#events.failed(id, notSent(this.#server, reason))
     this.#waiting.clear()

@@ -3,9 +3,10 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeEach, expect, it, vi } from 'vitest'
 import {
-  carryOver,
   placeInVolume,
   putInVolume,
+  setAside,
+  takeEarlierFiles,
   writtenFiles,
 } from '../../../../src/features/servers/packages/own-files.ts'
 
@@ -102,7 +103,8 @@ it('reports a shipped file that the server has changed in its copy, and brings i
   fs.utimesSync(`${copy}/code/data`, new Date(), new Date(Date.now() + 1000))
   expect(writtenFiles(copy, own, 3)).toEqual(['data'])
   await start({ main: '2', data: 'seed' })
-  await carryOver(copy, own, volume)
+  await setAside(copy, own, volume)
+  await takeEarlierFiles(volume)
   expect(content()).toEqual({ main: '2', data: 'mine' })
 })
 

@@ -95,10 +95,10 @@ it("makes the volume the home, and leaves launchers' downloads where they were",
     withVolume(
       { name: 's', volume },
       { args: [], env: { UV_CACHE_DIR: '/own' } },
-      { directory: '/v' },
+      () => ({ directory: '/v', attach: () => new Promise(() => undefined) }),
       linksOf,
       realPrograms(null),
-    )
+    ).open({})
     return linksOf.mock.calls[0][0].env
   }
   expect(envOf({})).toEqual({ QUORATE_VOLUME: '/v', UV_CACHE_DIR: '/own' })

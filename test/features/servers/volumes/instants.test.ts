@@ -55,7 +55,7 @@ describe('a call whose client has given up', () => {
     const source = withVolume(
       { name: 's' },
       { args: [], env: {} },
-      { directory: '/v', attach: async () => attached },
+      () => ({ directory: '/v', attach: async () => attached }),
       () => ({
         open: (events) => (opened.resolve(events), inner),
       }),

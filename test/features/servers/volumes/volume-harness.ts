@@ -40,7 +40,11 @@ export function setUp() {
       restart,
       file: (name) => path.join(dir, name),
       async attach(settings = {}, seed?) {
-        server.attached = await server.volume.attach({ bytesMax: 64 * MiB, ...settings }, seed)
+        server.attached = await server.volume.attach(
+          { bytesMax: 64 * MiB, ...settings },
+          new LightSignal(),
+          seed && ((to) => to.copyFrom(seed)),
+        )
         return server
       },
       /** If `work` returns an outcome, the server has not answered, and `server.sent` is the call. */
@@ -73,7 +77,12 @@ export function setUp() {
         return child
       },
     }
-    const placement = { epoch: () => server.epoch, restart, awaitHandOver: async () => undefined }
+    async function claim() {
+      const writer = await state.propose('claim', { name: 's', node, epoch: server.epoch })
+      if (writer === 'fenced') throw new Error('the server is now placed on another node')
+      return writer
+    }
+    const placement = { isNeeded: () => server.epoch !== null, restart, claim }
     const notes = new NoteFile(realFiles, dir)
     server.volume = new Volume({
       ...ports,

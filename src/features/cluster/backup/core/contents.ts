@@ -7,7 +7,7 @@ export type BackupContents = { readonly [Name in keyof typeof tablesOf]?: number
 /** An object that is in several of its tables counts once. */
 const tablesOf = {
   servers: ['servers.registered', 'servers.declared'],
-  volumes: ['volumes.volumes'],
+  volumes: ['volumes.volumes', 'user-volumes.volumes'],
   apiKeys: ['access.keys'],
   workflows: ['workflows.workflows'],
   runs: ['workflows.runs'],

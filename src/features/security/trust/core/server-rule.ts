@@ -17,6 +17,7 @@ export type Secret = {
     | 'checked'
     | 'fallback'
     | 'volume'
+    | 'userVolumes'
     | 'file'
   readonly name: string
 }
@@ -90,6 +91,7 @@ export function describeRefusal(server: string, { kind, name }: Secret): string 
     checked: `sees the calls that policy "${name}" checks; only an admin can add it or change what it runs`,
     upload: `has or would get the files of upload ${name.slice(0, 12)}, which another principal sent; only an admin or a principal that has uploaded the same files can add it or change what it runs`,
     fallback: `gets the calls of server "${name}" as its fallback; only a principal that may change what "${name}" runs can add it or change what it runs`,
+    userVolumes: `has or would get its users' volumes ${anew}; only an admin can make this change`,
     file: 'is defined in a file, and may see secrets; only an admin can make this change',
     volume: `would take over the stored volume of an earlier server of that name, which may hold secrets; ask an admin to make this change or to delete the volume, or choose another name`,
   }
@@ -109,6 +111,7 @@ export function describeWidening(server: string, { kind, name }: Secret, action:
     upload: 'runs files that another principal sent',
     fallback: `gets the calls of server "${name}" as its fallback`,
     volume: 'has the volume of an earlier server',
+    userVolumes: "has its users' volumes",
     file: 'is defined in a file, and may see secrets',
   }
   const who = kind === 'credential' ? 'an admin or the principal that set the credential' : 'an admin'

@@ -1,0 +1,20 @@
+import { tablesOf, type HoldingSource } from '../../../../state/holding-source.ts'
+import { readUserVolumeKey, userVolumesState } from './state.ts'
+
+/** They are found by the principal's name, so those of its expired keys are listed and deleted with the others. */
+export const userVolumeHoldings: HoldingSource = {
+  kind: 'volumes',
+  noun: 'volume',
+  tables: tablesOf(userVolumesState, 'volumes', 'blobs'),
+  onLeak: 'stays',
+  onRevoke: 'ends',
+  onRemove: 'ends',
+  outlivesExpiry: true,
+  list: ({ module }, { id: principal }) =>
+    module(userVolumesState)
+      .tables.volumes.entries()
+      .flatMap(([id, { user }]) =>
+        user?.principal === principal ? [{ id, name: readUserVolumeKey(id).server, origin: { at: user.since } }] : [],
+      ),
+  end: ({ module }, { id }) => module(userVolumesState).propose('delete', { name: id }),
+}

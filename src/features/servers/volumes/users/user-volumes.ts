@@ -1,0 +1,320 @@
+/**
+ * The volumes of users on this node. Each is an ordinary `Volume`, with the same checkpoints, layers and blobs as a server's.
+ *
+ * A server's volume belongs to the node on which the server is placed. A user's belongs to whichever node runs that user's process:
+ * routing follows the user's binding, and the process claims the volume as it starts (`claims.ts`). So a failure, a drain, an eviction
+ * and an update need no code here. A user without a process has only a record; the directory is deleted a minute after the process.
+ *
+ * The files that users had before become their volumes (`earlier-files.ts`): with the first process, or else as soon as no process
+ * without a volume is left on this node.
+ */
+import path from 'node:path'
+import pLimit from 'p-limit'
+import type { Outcome } from '../../../../mcp/calls/call.ts'
+import type { AttachedVolume } from '../../../../mcp/upstream/stdio/volume-link.ts'
+import { credentialKey } from '../../../../model/caller.ts'
+import { serverOfFolder, type ServerName } from '../../../../model/ids.ts'
+import { OperatingError } from '../../../../model/operating-error.ts'
+import type { Principal } from '../../../../model/principal.ts'
+import type { VolumeSettings } from '../../../../model/volume.ts'
+import type { Pool } from '../../../../process/pool.ts'
+import type { Timer } from '../../../../std/clock.ts'
+import type { Log } from '../../../../std/log/log.ts'
+import { pause } from '../../../../std/pause.ts'
+import { LightSignal, type Signal } from '../../../../std/signal.ts'
+import { sizeText } from '../core/image.ts'
+import { foldersIn, loadVolume, userVolumesFolder, volumeDirectory } from '../local-volumes.ts'
+import type { LocalVolumesOptions } from '../local-volumes.ts'
+import { isLocal } from '../session.ts'
+import type { GatedCall, Seed, Volume } from '../volume.ts'
+import { Claims, type ClaimParts } from './claims.ts'
+import { readEarlierNote, seedOf, withEarlierFiles, writeEarlierNote } from './earlier-files.ts'
+import type { EarlierFileParts, FileOwner } from './earlier-files.ts'
+import { readUserVolumeKey, scratchPrefix, userVolumeKey } from './state.ts'
+
+/** A definition with user volumes. */
+export type VolumeServer = Omit<FileOwner, 'account'> & { readonly volume: VolumeSettings }
+
+export type UserVolumesOptions = Omit<LocalVolumesOptions, 'placement' | 'restart'> &
+  ClaimParts &
+  EarlierFileParts & {
+    readonly pool: Pick<Pool, 'end' | 'seatsOf'>
+    /** The server's newest definition, if that has user volumes. */
+    readonly definitionOf: (server: ServerName) => VolumeServer | undefined
+    /** The id of each known user, by the key of their credential. */
+    readonly principals: () => ReadonlyMap<string, string>
+    /** The node of the user's last process. */
+    readonly nodeOf: (server: ServerName, owner: string) => string | undefined
+  }
+
+type Entry = {
+  readonly volume: Promise<Volume>
+  loaded: Volume | null
+  /** The processes and calls that use it. */
+  holds: number
+  removal: Timer | null
+  principal: string | undefined
+  /** Until then, the node that has asked for the volume has the next claim. */
+  yieldsUntil: number
+}
+
+export class UserVolumes {
+  readonly claims: Claims
+  readonly #options: UserVolumesOptions
+  readonly #entries = new Map<string, Entry>()
+  /** The writer and the size of every volume in the cluster, as last seen. */
+  readonly #records = new Map<string, { readonly writer: number; readonly bytes: number }>()
+  readonly #bytesByServer = new Map<string, number>()
+  /** For work that no call waits for. */
+  readonly #inBackground = pLimit(4)
+  readonly #stopped = new LightSignal()
+  readonly #unwatch: () => void
+
+  /** The stored state must be loaded, and no process of an earlier run may be left. */
+  constructor(options: UserVolumesOptions) {
+    const { state, files, dataDir } = options
+    this.#options = options
+    this.claims = new Claims(options)
+    for (const name of state.tables.volumes.keys()) this.#follow(name)
+    this.#unwatch = state.watch(({ keys }) => keys.volumes.forEach((name) => this.#recordChanged(name)))
+    for (const folder of foldersIn(files, path.resolve(dataDir, userVolumesFolder))) {
+      const [, server = '', owner] = /^([^.@]+)@(.+)$/.exec(folder) ?? []
+      if (owner === undefined) continue
+      if (owner.startsWith(scratchPrefix)) void this.#removeScratch(path.resolve(dataDir, userVolumesFolder, folder))
+      else this.#removeAfter(0, userVolumeKey(serverOfFolder(server), owner))
+    }
+  }
+
+  stop(): void {
+    this.#stopped.abort()
+    this.#unwatch()
+    for (const { removal } of this.#entries.values()) removal?.cancel()
+  }
+
+  async attach(server: VolumeServer, account: string, cancelled: Signal): Promise<AttachedVolume> {
+    const { state, clock } = this.#options
+    const [name, owner] = [userVolumeKey(server.name, account), { ...server, account }]
+    const { entry, release } = this.#hold(name)
+    let isSeeded = false
+    const seed: Seed = async (directory) => (isSeeded = await seedOf(this.#options, owner)(directory))
+    const attaching = entry.volume.then((volume) => volume.attach(server.volume, cancelled, seed))
+    const attached = await new Promise<AttachedVolume>((resolve, reject) => {
+      // It may be waiting for another version's process, which has no reason to end.
+      cancelled.addEventListener('abort', () => reject(new OperatingError('cancelled', 'the process was stopped')))
+      attaching.then(resolve, reject)
+    }).catch((error: unknown) => {
+      void attaching.then((late) => late.detach(), ignore).finally(release)
+      throw withRemedy(error)
+    })
+    // Files that did not fit are stored later, if at all, and must then seed the volume again.
+    const note = (): void => {
+      if (!isSeeded || !state.tables.volumes.get(name)?.sequence) return
+      isSeeded = false
+      this.#note(owner, { wereTaken: true, at: clock.now() })
+    }
+    note()
+    return { ...attached, detach: () => attached.detach().then(note).finally(release) }
+  }
+
+  /** For a process that serves no user, and only supplies listings and health. */
+  async attachScratch(directory: string): Promise<AttachedVolume> {
+    const { directoryAt } = await this.#options.disk.volumes()
+    await directoryAt(directory).replace([], () => [])
+    const detach = (): Promise<void> => this.#removeScratch(directory)
+    return { processStarted: ignore, callSent: () => null, processEnded: ignore, detach }
+  }
+
+  /** Holds the result of a call until the user's volume is stored. */
+  async call(
+    server: ServerName,
+    principal: Principal,
+    call: GatedCall | null,
+    run: GatedCall['run'],
+  ): Promise<Outcome> {
+    const { entry, release } = this.#hold(userVolumeKey(server, credentialKey(principal)))
+    entry.principal = principal.id
+    try {
+      return await (call === null ? run() : (entry.loaded ?? (await entry.volume)).call(call))
+    } finally {
+      release()
+    }
+  }
+
+  resize(server: ServerName, bytesMax: number): void {
+    for (const [name, { loaded }] of this.#entries) if (name.startsWith(`${server}/`)) loaded?.resize(bytesMax)
+  }
+
+  /** Another node is about to claim the volume. Resolves once the user's process has ended here, and its files are stored. */
+  async release(name: string): Promise<void> {
+    const { pool, state, clock, definitionOf } = this.#options
+    const { server, owner } = readUserVolumeKey(name)
+    const { entry, release } = this.#hold(name)
+    try {
+      const volume = entry.loaded ?? (await entry.volume)
+      const stored = volume.handOver().catch((error: unknown) => {
+        // No acknowledged write is among changes that do not fit.
+        if (!isLocal(error)) throw error
+      })
+      const yielded = stored.finally(() => (entry.yieldsUntil = clock.monotonic() + yieldMs))
+      await Promise.all([pool.end(server, owner), yielded])
+      const definition = definitionOf(server)
+      if (definition && !state.tables.volumes.has(name)) await this.storeEarlierFiles(definition, [owner])
+    } finally {
+      release()
+    }
+  }
+
+  /** Makes volumes of the files that users without a process have on this node, unless their last process ran on another. */
+  async storeEarlierFiles(server: VolumeServer, accounts?: readonly string[]): Promise<void> {
+    const { state, node, nodeOf, pool, principals, clock } = this.#options
+    const known = principals()
+    const store = async (account: string): Promise<void> => {
+      const name = userVolumeKey(server.name, account)
+      const record = state.tables.volumes.get(name)
+      if (pool.seatsOf(server.name, account).length > 0 || !known.has(account)) return
+      if (record?.sequence) return this.#note({ ...server, account }, { wereTaken: false, at: clock.now() })
+      // An empty volume may be in use, and its user has seen that it is empty.
+      if ((record?.node ?? nodeOf(server.name, account) ?? node) !== node) return
+      await (await this.attach(server, account, this.#stopped)).detach()
+    }
+    const waiting = await withEarlierFiles(this.#options, server, accounts ?? known.keys())
+    await Promise.all(waiting.map((each) => (accounts ? store(each) : this.#inBackground(() => store(each)))))
+  }
+
+  #note(owner: FileOwner, note: Parameters<typeof writeEarlierNote>[2]): void {
+    try {
+      if (note.wereTaken || readEarlierNote(this.#options, owner.name, owner.account) === null)
+        writeEarlierNote(this.#options, owner, note)
+    } catch (error) {
+      this.#options.log.warn('volume-note-not-written', { server: owner.name, error })
+    }
+  }
+
+  #hold(name: string): { readonly entry: Entry; readonly release: () => void } {
+    const entry = this.#entryOf(name)
+    entry.holds += 1
+    entry.removal?.cancel()
+    entry.removal = null
+    const release = (): void => {
+      entry.holds -= 1
+      if (entry.holds === 0) this.#removeAfter(this.#isHeldHere(name) ? restMs : 0, name)
+    }
+    return { entry, release }
+  }
+
+  #entryOf(name: string): Entry {
+    const known = this.#entries.get(name)
+    if (known !== undefined) return known
+    const { dataDir, pool, log } = this.#options
+    const { server, owner } = readUserVolumeKey(name)
+    const volume = loadVolume(volumeDirectory(dataDir, server, owner), {
+      ...this.#options,
+      name,
+      isNeeded: () => entry.holds > 0,
+      claim: (cancelled) => this.#claim(name, entry, cancelled),
+      refuseGrowth: (bytes) => this.#refuseGrowth(name, bytes),
+      restart: () => void pool.end(server, owner, { now: true }),
+      log: withoutPaths(log.child({ server, caller: owner.slice(0, 8) })),
+    }).then((loaded) => (entry.loaded = loaded))
+    const entry: Entry = { volume, loaded: null, holds: 0, removal: null, principal: undefined, yieldsUntil: 0 }
+    this.#entries.set(name, entry)
+    return entry
+  }
+
+  async #claim(name: string, entry: Entry, cancelled: Signal): Promise<number | null> {
+    const { state, principals, nodeOf, clock } = this.#options
+    const { server, owner } = readUserVolumeKey(name)
+    const yieldsMs = entry.yieldsUntil - clock.monotonic()
+    if (yieldsMs > 0) return pause(yieldsMs, { clock }).then(() => null)
+    const isNew = !state.tables.volumes.has(name)
+    const principal = isNew ? (entry.principal ?? principals().get(owner)) : undefined
+    return this.claims.claim({ name, principal, formerNode: nodeOf(server, owner), cancelled })
+  }
+
+  /** Checkpoints that are read at the same time may exceed the limit together. */
+  #refuseGrowth(name: string, bytes: number): string | null {
+    const { server } = readUserVolumeKey(name)
+    const { totalBytesMax = Infinity } = this.#options.definitionOf(server)?.volume ?? {}
+    const others = (this.#bytesByServer.get(server) ?? 0) - (this.#records.get(name)?.bytes ?? 0)
+    if (others + bytes <= totalBytesMax) return null
+    return `the volumes of all users of server ${server} would exceed ${sizeText(totalBytesMax)}; delete files through the server, or ask an admin to raise volume.totalBytesMax`
+  }
+
+  #recordChanged(name: string): void {
+    if (!this.#follow(name)) return
+    this.claims.noteChange(name)
+    const entry = this.#entries.get(name)
+    entry?.loaded?.recordChanged()
+    if (entry?.holds === 0 && !this.#isHeldHere(name)) this.#removeAfter(0, name)
+  }
+
+  /** Returns whether the volume has another writer. */
+  #follow(name: string): boolean {
+    const [before, after] = [this.#records.get(name), this.#options.state.tables.volumes.get(name)]
+    const { server } = readUserVolumeKey(name)
+    const total = (this.#bytesByServer.get(server) ?? 0) + (after?.bytes ?? 0) - (before?.bytes ?? 0)
+    if (total === 0) this.#bytesByServer.delete(server)
+    else this.#bytesByServer.set(server, total)
+    if (after === undefined) this.#records.delete(name)
+    else this.#records.set(name, after)
+    return before?.writer !== after?.writer
+  }
+
+  #isHeldHere(name: string): boolean {
+    const record = this.#options.state.tables.volumes.get(name)
+    return record?.node === this.#options.node && record.writer !== 0
+  }
+
+  #removeAfter(delayMs: number, name: string): void {
+    const { clock, log } = this.#options
+    const entry = this.#entryOf(name)
+    const remove = async (): Promise<void> => {
+      try {
+        await (await entry.volume).removeDirectory()
+        if (entry.holds === 0 && entry.removal === null) this.#entries.delete(name)
+      } catch (error) {
+        log.debug('volume-directory-not-removed', { server: readUserVolumeKey(name).server, error })
+        // Changes that do not fit stay until the user's next process makes room for them.
+        if (entry.holds === 0 && !isLocal(error)) this.#removeAfter(retryMs, name)
+      }
+    }
+    entry.removal?.cancel()
+    if (this.#stopped.aborted) return
+    entry.removal = clock.after(delayMs, () => {
+      entry.removal = null
+      void this.#inBackground(() => (this.#entries.get(name) === entry ? remove() : undefined))
+    })
+  }
+
+  async #removeScratch(directory: string): Promise<void> {
+    const { disk, log } = this.#options
+    const { directoryAt } = await disk.volumes()
+    await directoryAt(directory)
+      .remove()
+      .catch((error: unknown) => log.warn('volume-directory-not-removed', { error }))
+  }
+}
+
+function withRemedy(error: unknown): unknown {
+  if (!(error instanceof OperatingError) || error.code !== 'not-found') return error
+  return new OperatingError(error.code, `${error.message}; try again, or ask an admin to import or delete your volume`)
+}
+
+/** Operators read the log, and the names of a user's files are private. Messages put them in quotes. */
+function withoutPaths(log: Log): Log {
+  const warn: Log['warn'] = (event, { reason, ...fields } = {}) =>
+    log.warn(event, { ...fields, reason: typeof reason === 'string' ? reason.replace(/".*"/s, 'of a file') : reason })
+  return {
+    debug: (event, fields) => log.debug(event, fields),
+    info: (event, fields) => log.info(event, fields),
+    warn,
+    error: (event, fields) => log.error(event, fields),
+    child: (fields) => withoutPaths(log.child(fields)),
+  }
+}
+
+const ignore = (): void => undefined
+/** How long a directory outlives its process, so that the next one need not restore it. */
+const restMs = 60_000
+const retryMs = 5000
+const yieldMs = 250

@@ -1,0 +1,313 @@
+/** Each user of a server has a volume, which follows that user. The server keeps a list of notes in one file. */
+import { describe, expect, it } from 'vitest'
+import {
+  adminKey,
+  isolate,
+  newestParts,
+  onCommand,
+  restoreBackup,
+  simulate,
+  userVolumesState,
+} from '../world/cluster.ts'
+
+const scripts = {
+  async notes(process) {
+    const { machine, link, options } = process
+    if (link.env.BAD) throw new Error('no such module')
+    await process.sleep(200)
+    const home = `${machine.dataDir}/homes/s/${options.server.account}/notes`
+    const { system } = machine.disk
+    const files = process.files ?? {
+      read: () => system.find(home)?.content.toString(),
+      write: (_, text) => system.put(home, text),
+    }
+    const read = () => files.read('notes') ?? ''
+    async function add({ note, ms = 0 }) {
+      await process.sleep(ms)
+      files.write('notes', `${read()} ${note}`.trim())
+      return read()
+    }
+    return {
+      tools: { add, read, clear: () => (files.remove('notes'), ''), where: () => `${machine.id} ${link.env.VERSION}` },
+      listings: Object.fromEntries(['read', 'where'].map((tool) => [tool, { annotations: { readOnlyHint: true } }])),
+      onStop: () => link.env.SAVES_AT_EXIT && read() !== '' && files.write('notes', `${read()} bye`),
+    }
+  },
+}
+
+const ofUsers = { home: true, per: 'principal' }
+const plain = {
+  command: 'notes',
+  env: { VERSION: '1' },
+  isolation: 'principal',
+  lostState: 'notify',
+  placement: { users: 'spread', replicas: 1 },
+  rollout: { healthyMs: 200 },
+}
+
+function scenario(entry, play, options = {}) {
+  return simulate({ scripts, ...options }, async (cluster) => {
+    await cluster.admin('POST /servers', { name: 's', ...plain, volume: ofUsers, ...entry })
+    await cluster.serverWhen('s', ({ replicas }) => replicas.filter(({ isServing }) => isServing).length === 3)
+    async function hire(name, more = {}) {
+      const { key } = await cluster.admin('POST /keys', { name, roles: ['client'], ...more })
+      await cluster.time.sleep(300)
+      const send = async (tool, input = {}, through?) =>
+        (await cluster.send(key, `POST /tools/s__${tool}/call`, { arguments: input }, through)).body
+      const call = async (...request) => {
+        const { result, error } = await send(...request)
+        return error ? `${error.code}: ${error.message}` : result.content[0].text
+      }
+      const host = async () => cluster.machine((await call('where')).split(' ')[0])
+      return { key, send, call, host, add: (note) => call('add', { note }) }
+    }
+    async function update(patch, status = 'complete') {
+      const { rolloutId } = await cluster.admin('PATCH /servers/s', patch)
+      await cluster.serverWhen('s', ({ rollout, updating }) => {
+        return rollout.id === rolloutId && rollout.status === status && !updating
+      })
+    }
+    const parts = newestParts(cluster)
+    const records = () => parts().cluster.module(userVolumesState).tables.volumes.values()
+    await play({ cluster, hire, update, records, owners: () => records().map(({ user }) => user.principal) })
+    expect(cluster.lines.filter(({ event }) => event === 'volume-failed')).toEqual([])
+  })
+}
+
+/** Each user adds notes, one after another, until the work is done. Returns the answers that are not the user's whole list. */
+async function whileWriting(cluster, users, work) {
+  const state = { isOver: false }
+  const wrong = []
+  const loops = users.map(async (user, index) => {
+    const notes = (await user.call('read')).split(' ').filter(Boolean)
+    while (!state.isOver) {
+      notes.push(`${index}.${notes.length}`)
+      const answer = await user.call('add', { note: notes.at(-1), ms: 100 })
+      if (answer !== notes.join(' ')) wrong.push(answer)
+      await cluster.time.sleep(150)
+    }
+  })
+  await cluster.time.sleep(1500)
+  await work()
+  await cluster.time.sleep(2000)
+  state.isOver = true
+  await Promise.all(loops)
+  return wrong
+}
+
+const team = (hire, count) => Promise.all(Array.from({ length: count }, (_, index) => hire(`user${index}`)))
+
+describe('a volume follows its user', () => {
+  it('through a kill, with a notice that says so, and stays apart from the others', () =>
+    scenario({}, async ({ cluster, hire }) => {
+      const [ada, bob] = [await hire('ada'), await hire('bob')]
+      expect([await ada.add('a1'), await bob.add('b1')]).toEqual(['a1', 'b1'])
+      const first = await ada.host()
+      first.kill()
+      await cluster.time.sleep(8000)
+      const { result } = await ada.send('add', { note: 'a2' })
+      expect(result.content.map(({ text }) => text)).toEqual(['a1 a2', expect.stringMatching(/files were kept\.$/)])
+      await first.start()
+      await cluster.time.sleep(5000)
+      expect([await ada.call('read'), await bob.call('read')]).toEqual(['a1 a2', 'b1'])
+    }))
+
+  it('through an update, a failed update and a drain during an update, and no call fails', () =>
+    scenario({}, async ({ cluster, hire, update }) => {
+      const users = await team(hire, 6)
+      const wrong = await whileWriting(cluster, users, async () => {
+        await update({ env: { VERSION: '2' } })
+        await update({ env: { BAD: '1' } }, 'rolled-back')
+        await Promise.all([update({ env: { VERSION: '3' } }), cluster.admin('POST /nodes/n2/drain', {})])
+        await cluster.waitFor(
+          'the drain',
+          async () => (await cluster.admin('GET /members')).members[1].draining === 'drained',
+          30_000,
+        )
+      })
+      expect(wrong).toEqual([])
+      for (const user of users) expect(await user.call('where')).toMatch(/^n[13] 3$/)
+    }))
+
+  it('through a drain that meets a long call', () =>
+    scenario({}, async ({ cluster, hire }) => {
+      const ada = await hire('ada')
+      const { id } = await ada.host()
+      const long = ada.call('add', { note: 'slow', ms: 25_000 })
+      await cluster.time.sleep(500)
+      await cluster.admin(`POST /nodes/${id}/drain`, {})
+      await cluster.time.sleep(2000)
+      expect(await Promise.all([long, ada.add('next')])).toEqual(['slow', 'slow next'])
+    }))
+
+  it('through evictions', () =>
+    scenario({ isolatedMax: 1 }, async ({ cluster, hire }) => {
+      const users = await team(hire, 7)
+      for (const round of ['x', 'y']) for (const [index, user] of users.entries()) await user.add(round + index)
+      for (const [index, user] of users.entries()) expect(await user.call('read')).toBe(`x${index} y${index}`)
+      expect(cluster.lines.some(({ event }) => event === 'process-evicted')).toBe(true)
+    }))
+
+  it('through a restore', () =>
+    scenario({}, async ({ cluster, hire }) => {
+      const ada = await hire('ada')
+      await ada.add('a1')
+      await restoreBackup(cluster)
+      await cluster.serverWhen('s', ({ isServing }) => isServing)
+      expect(await ada.add('a2')).toBe('a1 a2')
+    }))
+
+  it('through a stop of all nodes, with what its process saved last, even if its node starts late', () =>
+    scenario({ env: { SAVES_AT_EXIT: '1' } }, async ({ cluster, hire }) => {
+      const ada = await hire('ada')
+      await ada.add('a1')
+      const host = await ada.host()
+      const repairs = cluster.machines.map(({ id }) => isolate(cluster, id))
+      await Promise.all(cluster.machines.map((machine) => machine.terminate()))
+      for (const repair of repairs) repair()
+      for (const machine of cluster.machines) machine.cutPower()
+      await Promise.all(cluster.machines.map((machine) => machine !== host && machine.start()))
+      await cluster.serverWhen('s', ({ isServing }) => isServing)
+      cluster.time.after(10_000, () => host.start())
+      expect(await ada.call('read')).toBe('a1 bye')
+    }))
+
+  it('with a personal account and a package', () =>
+    scenario(
+      { command: 'npx', args: ['-y', 'notes'], package: true, env: { VERSION: '1', KEY: '${personal:token}' } },
+      async ({ cluster, hire, update }) => {
+        const users = await team(hire, 3)
+        for (const { key } of users) await cluster.must(key, 'PUT /credentials/token?personal=true', { value: key })
+        expect(await whileWriting(cluster, users, () => update({ env: { VERSION: '2' } }))).toEqual([])
+        const before = await users[0].call('read')
+        await cluster.must(users[0].key, 'PUT /credentials/token?personal=true', { value: 'another-token' })
+        expect(await users[0].call('read')).toBe(before)
+      },
+    ))
+})
+
+it('lets a node that is cut off neither commit nor answer from old files', () =>
+  scenario({}, async ({ cluster, hire }) => {
+    const ada = await hire('ada')
+    await ada.add('a1')
+    const host = await ada.host()
+    const other = cluster.machines.find((machine) => machine !== host)
+    const repair = isolate(cluster, host.id)
+    await cluster.waitFor(
+      'a write',
+      async () => (await ada.call('add', { note: 'a2' }, { machine: other })) === 'a1 a2',
+    )
+    expect(await ada.call('read', {}, { machine: host })).toMatch(/^server-unavailable/)
+    expect(await ada.call('add', { note: 'lost' }, { machine: host })).toMatch(/^server-unavailable/)
+    repair()
+    await cluster.time.sleep(10_000)
+    for (const machine of cluster.machines) expect(await ada.call('read', {}, { machine })).toBe('a1 a2')
+    expect(cluster.processesOf('s').filter(({ options }) => options.server.account)).toHaveLength(1)
+  }))
+
+describe('turning user volumes on', () => {
+  const before = { volume: false, sandbox: true }
+
+  it("stores each user's files, also of those who make no further call", () =>
+    scenario(before, async ({ cluster, hire, update, records }) => {
+      const [resting, ...working] = await team(hire, 4)
+      await resting.add('old')
+      const host = await resting.host()
+      await cluster.time.sleep(1000)
+      expect(await whileWriting(cluster, working, () => update({ volume: ofUsers }))).toEqual([])
+      await cluster.waitFor('four volumes', () => records().filter(({ bytes }) => bytes > 0).length === 4)
+      host.kill()
+      await cluster.time.sleep(8000)
+      expect(await resting.call('read')).toBe('old')
+    }))
+
+  it('stores those of a user whose process has ended long ago', () =>
+    scenario(
+      { ...before, placement: { ...plain.placement, idleMs: 5000 } },
+      async ({ cluster, hire, update, owners }) => {
+        await (await hire('ada')).add('old')
+        await hire('bob')
+        await cluster.waitFor('sleep', () => cluster.processesOf('s').length === 0)
+        await update({ volume: ofUsers })
+        await cluster.waitFor('her volume', () => owners().length > 0)
+        expect(owners()).toEqual(['key:ada'])
+      },
+    ))
+
+  it('is what the notice advises a user who has left files on another node', () =>
+    scenario(before, async ({ cluster, hire }) => {
+      const ada = await hire('ada')
+      await ada.add('old')
+      const host = await ada.host()
+      await cluster.time.sleep(500)
+      host.kill()
+      await cluster.time.sleep(8000)
+      const { result } = await ada.send('read')
+      expect(result.content.at(-1).text).toContain(`still on node ${host.id}; with --user-volumes`)
+    }))
+
+  it('is refused without authentication', () =>
+    simulate({ nodes: 1, scripts, config: { auth: {} } }, async (cluster) => {
+      const { status, text } = await cluster.send(null, 'POST /servers', { name: 's', ...plain, volume: ofUsers })
+      expect([status, text]).toEqual([400, expect.stringContaining('without authentication there are no users')])
+    }))
+})
+
+describe("a volume is its user's own", () => {
+  it('goes with a revocation or a removal, and stays after an expiry or a change of the definition', () =>
+    scenario({}, async ({ cluster, hire, update, owners }) => {
+      const users = [await hire('ada'), await hire('bob'), await hire('eve', { expiresInMs: 20_000 })]
+      for (const user of users) await user.add('note')
+      expect((await cluster.admin('GET /keys/ada/holdings')).deletes).toContainEqual({
+        kind: 'volumes',
+        text: '1 volume (s)',
+      })
+      await cluster.admin('DELETE /keys/ada')
+      await cluster.time.sleep(25_000)
+      await update({ volume: false })
+      await update({ volume: ofUsers })
+      expect(await users[1].call('read')).toBe('note')
+      expect(owners().toSorted()).toEqual(['key:bob', 'key:eve'])
+      await cluster.admin('DELETE /people/key:eve')
+      expect(owners()).toEqual(['key:bob'])
+      expect(await (await hire('ada')).call('read')).toBe('')
+    }))
+
+  it('keeps an operator from running other code on it, also under the name of a removed server', () =>
+    scenario({}, async ({ cluster, hire }) => {
+      const { key } = await hire('olga', { roles: ['operator'] })
+      await (await hire('ada')).add('secret')
+      const refusalOf = async (...request) => (await cluster.send(key, ...request)).body.error?.message
+      expect(await refusalOf('PATCH /servers/s', { args: ['--dump'] })).toMatch(/its users' volumes/)
+      expect(await refusalOf('PATCH /servers/s', { timeoutMs: 9000 })).toBeUndefined()
+      await cluster.send(adminKey, 'DELETE /servers/s')
+      expect(await refusalOf('POST /servers', { name: 's', ...plain, volume: ofUsers })).toMatch(/its users' volumes/)
+    }))
+
+  it('refuses only the writes of the user who exceeds a limit, and says what to do', () =>
+    scenario({ volume: { ...ofUsers, bytesMax: 2048, totalBytesMax: 3072 } }, async ({ cluster, hire }) => {
+      const [ada, bob] = [await hire('ada'), await hire('bob')]
+      expect(await ada.add('a'.repeat(3000))).toMatch(/the volume is full: .*raise volume\.bytesMax/)
+      expect(await bob.add('b'.repeat(2000))).toHaveLength(2000)
+      await ada.call('clear')
+      expect(await ada.add('a'.repeat(2000))).toMatch(/all users of server s .*raise volume\.totalBytesMax/)
+      await cluster.admin('PATCH /servers/s', { volume: { totalBytesMax: 8192 } })
+      await cluster.time.sleep(1000)
+      expect(await ada.add('a')).toHaveLength(2002)
+    }))
+})
+
+it('costs a user at rest no command, and without a process no directory', () =>
+  scenario({ placement: { ...plain.placement, idleMs: 40_000 } }, async ({ cluster, hire }) => {
+    const ada = await hire('ada')
+    await ada.add('a1')
+    const { disk, dataDir } = await ada.host()
+    const commands = []
+    await cluster.time.sleep(1000)
+    onCommand(cluster, userVolumesState, ({ name }) => commands.push(name))
+    const directories = () => disk.system.names(`${dataDir}/user-volumes`)
+    expect(directories()).not.toEqual([])
+    await cluster.waitFor('an empty folder', () => directories().length === 0, 120_000)
+    expect(commands).toEqual([])
+    expect(await ada.call('read')).toBe('a1')
+  }))
