@@ -1,8 +1,11 @@
-/** Writes the generated pages of the manual. A page that cannot be generated does not hold up the others. */
+/** Writes the generated pages of the manual, and the dashboard's routes. A page that cannot be generated does not hold up the others. */
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { repositoryRoot } from './lib/node-process.ts'
+import { dashboardRoutes, routesFile } from './lib/references/dashboard-routes.ts'
 import { currentPage, generators } from './lib/references/pages.ts'
+
+writeFileSync(path.join(repositoryRoot, routesFile), await dashboardRoutes())
 
 for (const file of Object.keys(generators)) {
   try {

@@ -5,6 +5,7 @@ import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
 import { cliReference } from '../scripts/lib/references/cli.ts'
 import { configurationReference } from '../scripts/lib/references/configuration.ts'
+import { dashboardRoutes, routesFile } from '../scripts/lib/references/dashboard-routes.ts'
 import { declaredOperations, routeOf } from '../scripts/lib/references/http-api.ts'
 import { currentPage, generators } from '../scripts/lib/references/pages.ts'
 import { filled, flag, requiredText, structure } from '../src/config/keys.ts'
@@ -16,6 +17,10 @@ const lines = (text: string) => text.replaceAll('\\', '').replaceAll(/ +/g, ' ')
 it.each(Object.keys(generators))('%s matches the source; update it with "npm run docs"', async (file) => {
   const text = readFileSync(path.join(import.meta.dirname, '..', file), 'utf8')
   expect(lines(text)).toEqual(lines(await currentPage(file)))
+})
+
+it('the routes of the dashboard match the operations; update them with "npm run docs"', async () => {
+  expect(readFileSync(path.join(import.meta.dirname, '..', routesFile), 'utf8')).toBe(await dashboardRoutes())
 })
 
 describe('the configuration reference', () => {

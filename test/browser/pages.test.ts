@@ -4,7 +4,7 @@ import path from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
-import { operations } from '../../src/dashboard/client/operations.ts'
+import { routes } from '../../src/dashboard/client/routes.ts'
 import { act, button, card, expectAccessible, expectText, link, open, signIn, stat } from './browser.ts'
 import { files, keyOf, report, request, sandbox, serversReady, sql } from './cluster.ts'
 
@@ -41,9 +41,9 @@ const startReport = async (file) =>
 describe('access', () => {
   it('uses only operations and routes of the public API', async () => {
     const { paths } = await request(`${url}/v1/openapi.json`)
-    expect(Object.values(operations).filter(({ method, path }) => !paths[path]?.[method.toLowerCase()])).toEqual([])
+    expect(Object.values(routes).filter(([method, path]) => !paths[path]?.[method.toLowerCase()])).toEqual([])
     const known = (await request(`${url}/v1/whoami`)).operations
-    expect(Object.keys(operations).filter((name) => !known.includes(name))).toEqual([])
+    expect(Object.keys(routes).filter((name) => !known.includes(name))).toEqual([])
   })
 
   it('refuses a wrong key, keeps the deep link, survives a reload and forgets the key on sign-out', async () => {

@@ -38,7 +38,7 @@ export async function declaredOperations(): Promise<Operation[]> {
   return [...found]
 }
 
-const isOperation = (value: unknown): value is Operation =>
+export const isOperation = (value: unknown): value is Operation =>
   isObject(value) && ['name', 'method', 'path', 'permission'].every((key) => typeof value[key] === 'string')
 
 export function routeOf(operation: Operation): string {

@@ -1,6 +1,7 @@
 /** Calls the HTTP API of the node that served the page. */
 import { parseJson, type JsonObject } from '../core/json.ts'
-import { isPublic, operations, type Input, type OperationName, type Output } from './operations.ts'
+import { isPublic, type Input, type OperationName, type Output } from './operations.ts'
+import { routes } from './routes.ts'
 import { apiKey, keepTokens, renewal, signInReason, signOut } from './session.ts'
 import { basePath } from './storage.ts'
 
@@ -43,14 +44,13 @@ export async function call<Name extends OperationName>(
 
 /** The URL of an operation, without a query. */
 export function urlOf(name: OperationName, values: Record<string, string | undefined>): URL {
-  const target = operations[name].path.replaceAll(/\{(\w+)\}/g, (_, field: string) =>
-    encodeURIComponent(values[field] ?? ''),
-  )
+  const [, path] = routes[name]
+  const target = path.replaceAll(/\{(\w+)\}/g, (_, field: string) => encodeURIComponent(values[field] ?? ''))
   return new URL(location.origin + basePath + target)
 }
 
 export async function send(name: OperationName, input: object, signal?: AbortSignal): Promise<Response> {
-  const { method, path, query = [], text, ifMatch } = operations[name]
+  const [method, path, { query = [], text, ifMatch } = {}] = routes[name]
   const values = input as Record<string, string | undefined>
   const url = urlOf(name, values)
   const fields = Object.entries(values).filter(([field, value]) => value !== undefined && !path.includes(`{${field}}`))
@@ -136,9 +136,8 @@ async function renewIfDue(): Promise<void> {
 }
 
 function noAnswer(name: OperationName, detail = ''): ApiError {
+  const [method] = routes[name]
   const advice =
-    operations[name].method === 'GET' || isPublic(name)
-      ? ''
-      : ' The request may have been applied; check before repeating it.'
+    method === 'GET' || isPublic(name) ? '' : ' The request may have been applied; check before repeating it.'
   return new ApiError({ code: 'disconnected', message: `No answer from the node${detail}.${advice}` })
 }

@@ -1,0 +1,15 @@
+/** The fields that do not travel where the method suggests. */
+type Locations = {
+  readonly query?: readonly string[]
+  /** The field whose text or file is the whole body. The other fields then travel in the query. */
+  readonly text?: string
+  readonly ifMatch?: string
+}
+
+/** `declaration` is never set. It only gives the route the types of its operation. */
+export type Route<Declaration> = readonly [
+  method: string,
+  path: string,
+  locations?: Locations,
+  declaration?: Declaration,
+]
