@@ -1,7 +1,7 @@
 /**
  * Tests the simulation with mutants (test/simulation/mutants): bugs that are inserted one at a time into a copy of the
  * source. Prints which invariant caught each, and how soon. `--only NAME,NAME` selects mutants, and `--markdown` prints
- * the table as Markdown. Exits with 1 if a mutant survives its budget.
+ * the table as Markdown. Exits with 1 unless every mutant is caught.
  */
 import { availableParallelism } from 'node:os'
 import { parseArgs } from 'node:util'
@@ -21,21 +21,17 @@ const { values } = parseArgs({
 })
 
 const mutants = [...raftMutants, ...gossipMutants, ...autopilotMutants]
-const names = values.only?.split(',')
-const chosen = names === undefined ? mutants : mutants.filter(({ name }) => names.includes(name))
-if (chosen.length === 0 || (names !== undefined && chosen.length !== names.length)) {
-  console.error(
-    `usage: mutants [--only NAME,NAME] [--markdown] [--at-once 2]; names: ${mutants.map(({ name }) => name).join(', ')}`,
-  )
-  process.exit(2)
-}
+const names = mutants.map(({ name }) => name)
+const chosen = (values.only?.split(',') ?? names).map(
+  (wanted) =>
+    mutants.find(({ name }) => name === wanted) ??
+    refuse(`There is no mutant "${wanted}". Choose from: ${names.join(' ')}`),
+)
+if (!/^[1-9]\d*$/.test(values['at-once'])) refuse('--at-once takes a whole number from 1')
 
 const hunts = await huntAll(chosen, {
   atOnce: Number(values['at-once']),
-  hunted: ({ mutant, caught, seconds }) =>
-    console.error(
-      `${mutant.name}: ${caught === null ? 'SURVIVES' : `${caught.after}, ${caught.by}`} (${seconds.toFixed(1)} s)`,
-    ),
+  hunted: (hunt) => console.error(`${hunt.mutant.name}: ${verdictOf(hunt)} (${hunt.seconds.toFixed(1)} s)`),
 })
 
 const head = ['mutant', 'what is wrong', 'caught by', 'after', 'budget']
@@ -46,9 +42,26 @@ const survivors = hunts.filter(({ caught }) => caught === null)
 console.log(`${hunts.length - survivors.length} of ${hunts.length} caught`)
 process.exitCode = survivors.length === 0 ? 0 : 1
 
-function rowOf({ mutant, caught }: Hunt): string[] {
+function refuse(message: string): never {
+  console.error(message)
+  process.exit(2)
+}
+
+function verdictOf({ caught, undecided }: Hunt): string {
+  if (caught !== null) return `${caught.after}, ${caught.by}`
+  return undecided === undefined ? 'SURVIVES' : `UNDECIDED, ${undecided}`
+}
+
+function rowOf({ mutant, caught, undecided }: Hunt): string[] {
   const { name, what, within } = mutant
-  const budget =
-    typeof within === 'string' ? within : `${typeof within === 'number' ? within : within.clusterSeeds} seeds`
-  return [name, what, caught?.by ?? 'nobody', caught?.after ?? 'survives', budget]
+  const limit =
+    typeof within !== 'object' ? within : 'joiningSeeds' in within ? within.joiningSeeds : within.clusterSeeds
+  const budget = typeof limit === 'string' ? limit : `${limit} seeds`
+  return [
+    name,
+    what,
+    caught?.by ?? 'nobody',
+    caught?.after ?? (undecided === undefined ? 'survives' : 'undecided'),
+    budget,
+  ]
 }

@@ -1,7 +1,7 @@
 import type { Mutant } from './mutant.ts'
 
 /** Bugs in the choice of voters, for runs in which nodes join, crash and stay down. */
-const joining = 'test/simulation/joining.test.ts'
+const joining = { joiningSeeds: 120 }
 
 export const joiningMutants: readonly Mutant[] = [
   {

@@ -9,5 +9,9 @@ export type Mutant = {
   readonly search: string
   readonly replace: string
   /** The number of seeds allowed, counted from the first, or the plan or test file that must fail. To save time, the cluster simulator skips the seeds that lack an option or event in `with`. */
-  readonly within: number | { readonly clusterSeeds: number; readonly with: string } | string
+  readonly within:
+    | number
+    | { readonly joiningSeeds: number }
+    | { readonly clusterSeeds: number; readonly with: string }
+    | string
 }
