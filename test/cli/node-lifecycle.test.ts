@@ -11,7 +11,10 @@ beforeAll(async () => {
   otherUrl = await other.open()
 })
 afterAll(() => Promise.all([node.close(), other.close()]))
-beforeEach(() => void node.answers.set('GET /v1/servers', { body: { servers: [] } }))
+beforeEach(() => {
+  node.answers.set('GET /v1/servers', { body: { servers: [] } })
+  node.answers.set('GET /v1/settings', { body: { departures: [] } })
+})
 afterEach(() => {
   for (const each of [node, other]) {
     each.answers.clear()
