@@ -89,7 +89,6 @@ describe('a silent node', () => {
         transport: {
           livenessMs: 60_000,
           livenessMsOf: (peer) => (lost.has(peer) ? 400 : 60_000),
-          handshakeTimeoutMs: 300,
         },
         limits: { linkWaitMs: (node) => (lost.has(node) ? 100 : 60_000) },
       })

@@ -117,6 +117,8 @@ export async function rawTcp(address: string, bytes: Uint8Array | string, end = 
 export class Relay {
   readonly #server: Server
   readonly #sockets = new Set<Socket>()
+  /** The connections that began while it swallowed. */
+  readonly #unanswered = new Set<Socket>()
   #swallow = false
   /** The chunks received from the dialer. */
   readonly dialled: Buffer[] = []
@@ -125,6 +127,7 @@ export class Relay {
     const [host, port] = target.split(':')
     this.#server = createServer((near) => {
       const far = connect({ host: host ?? '', port: Number(port) })
+      if (this.#swallow) this.#unanswered.add(near)
       near.on('data', (data) => this.dialled.push(data))
       for (const [from, to] of [
         [near, far],
@@ -149,8 +152,12 @@ export class Relay {
     return { relay, address: `127.0.0.1:${bound.port}` }
   }
 
+  /** At its end, the connections that began meanwhile are reset, so that no test waits for a handshake to time out. */
   swallow(on: boolean): void {
     this.#swallow = on
+    if (on) return
+    for (const socket of this.#unanswered) socket.destroy()
+    this.#unanswered.clear()
   }
 
   async close(): Promise<void> {

@@ -227,7 +227,7 @@ describe('a silent connection', () => {
   }
 
   it('is closed by both sides, and reopened when the network recovers', async () => {
-    const a = await station('a', {}, { handshakeTimeoutMs: 300 })
+    const a = await station('a')
     const b = await station('b')
     const { relay, address } = await Relay.to(b.address)
     try {
