@@ -1,5 +1,5 @@
 /**
- * Runs the parts of the soak suite that the arguments name, or all of them. `seeds` also names `seeds-1`, `seeds-2` and so on, and
+ * Builds, and runs the parts of the soak suite that the arguments name, or all of them. `seeds` also names `seeds-1`, `seeds-2` and so on, and
  * `--list` prints the names. A failed part does not stop the others, and makes the exit code 1.
  */
 import { spawnSync } from 'node:child_process'
@@ -20,6 +20,9 @@ if (unknown !== undefined) {
   console.error(`There is no part "${unknown}". Choose from: ${names.join(' ')}`)
   process.exit(2)
 }
+
+if (spawnSync('npm', ['run', '--silent', 'build'], { cwd: repositoryRoot, stdio: 'inherit' }).status !== 0)
+  process.exit(1)
 
 function run({ name, command: [program = '', ...args], shard = '1/1' }: SoakPart): string[] {
   console.log(`Running ${name}`)

@@ -14,11 +14,13 @@ const slowest = files
 console.log('Slowest test files:')
 for (const { name, seconds } of slowest) console.log(`${seconds.toFixed(0).padStart(5)} s  ${name}`)
 
+// Vitest's report has this placeholder for the message of a timeout.
+const readable = (text) => text.replace('STACK_TRACE_ERROR', 'timed out')
 // The failures are repeated here, because a CI service may keep only the end of the log.
 for (const { name, message, assertionResults } of files.filter((file) => file.status === 'failed')) {
   console.log(`Failed: ${path.relative('.', name)}\n${message.slice(0, 1000)}`)
   for (const { fullName, failureMessages } of assertionResults.filter((test) => test.status === 'failed'))
-    console.log(`  ${fullName}\n${failureMessages.join('\n').slice(0, 1000)}`)
+    console.log(`  ${fullName}\n${failureMessages.map(readable).join('\n').slice(0, 1000)}`)
 }
 // An error outside any test fails a run too, and only the log has it.
 for (const log of textsOf('.log').map(stripVTControlCharacters)) {

@@ -1,3 +1,5 @@
+import { readdirSync } from 'node:fs'
+import path from 'node:path'
 import { describe, expect, it, vi } from 'vitest'
 import { captures } from './markdown.ts'
 import { soakParts } from './soak-parts.ts'
@@ -19,8 +21,18 @@ describe('the tiers', () => {
     expect(names.filter((name) => !testFiles.some((file) => isAt(file, name)))).toEqual([])
   })
 
-  it('run every file in the soak suite', () => {
-    expect([...new Set(soakParts.flatMap(({ files }) => files))].sort()).toEqual(testFiles)
+  it('miss no test because of its name or place', () => {
+    const named = ['src', 'scripts', 'test'].flatMap((folder) =>
+      readdirSync(path.join(import.meta.dirname, '..', folder), { recursive: true, encoding: 'utf8' })
+        .map((file) => `${folder}/${file.replaceAll(path.sep, '/')}`)
+        .filter((file) => /\.(?:test|spec)\.[cm]?[jt]sx?$/.test(file) && !file.includes('/node_modules/')),
+    )
+    expect(named.sort(), 'only test/**/*.test.ts runs').toEqual(testFiles)
+  })
+
+  it('run every file in one part of the soak suite, or in all shards of one', () => {
+    const parts = soakParts.filter(({ shard: which = '1/1' }) => which.startsWith('1/'))
+    expect(parts.flatMap(({ files }) => files).sort()).toEqual(testFiles)
   })
 
   it('have a part of .ci/run, and a job of the workflow, for each suite', () => {
