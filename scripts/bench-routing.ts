@@ -1,5 +1,5 @@
 /**
- * Measures routing against its targets: `npm run bench:routing -- [balance] [failover] [kill] [update] [volume] [choice] [sleep]`.
+ * Measures routing against its targets: `npm run bench:routing -- [balance] [failover] [kill] [update] [volume] [writes] [choice] [sleep]`.
  * Options: --servers N, --calls N, --seconds N (load after the kill) and --stdio (a process for each replica in
  * `kill`, instead of a connection to one HTTP server). For the cost per call, run `bench:calls -- --released`.
  * Exits with 1 if an unmarked call ran twice.
@@ -15,7 +15,7 @@ import { choiceTimer } from './lib/routing-cost.ts'
 import { median, printTable, quantile } from './lib/table.ts'
 import { callTool, replicasOf, UnreliableServers, untilHealthy } from './lib/unreliable-servers.ts'
 import { updatesUnderLoad } from './lib/update-under-load.ts'
-import { volumeCost } from './lib/volume-cost.ts'
+import { volumeCost, writeCost } from './lib/volume-cost.ts'
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
@@ -34,6 +34,7 @@ const parts: Record<string, () => Row[] | Promise<Row[]>> = {
   kill,
   update,
   volume: volumeCost,
+  writes: writeCost,
   choice,
   sleep: sleeping,
 }

@@ -64,6 +64,57 @@ export async function volumeCost(): Promise<Row[]> {
   return [...(await addedTime()), ...(await cpuPerWrite())]
 }
 
+/** Compares a lone write with a key write, and the rate of a server that takes one call at a time with that of an unlimited one. */
+export async function writeCost(): Promise<Row[]> {
+  const servers = { free: { ...server, volume: true }, serial: { ...server, volume: true, concurrencyMax: 1 } }
+  const cluster = await startLocalCluster({ nodes: 3, servers })
+  const node = cluster.node('n1')
+  const write = (name: string) => (): Promise<unknown> => timed(node, name, smallWrite)
+  try {
+    for (const name of Object.keys(servers)) await untilHealthy(node, name, 1)
+    const pids = cluster.nodes.flatMap(({ pid }) => [pid, ...descendantsOf(pid).map((child) => child.pid)])
+    const totalMs = (): number => pids.reduce((sum, pid) => sum + (cpuMs(pid) ?? 0), 0)
+    const kinds = {
+      key: { clients: 1, calls: 50, act: () => api(node, 'PUT /v1/kv/key', { value: Math.random() }) },
+      lone: { clients: 1, calls: 50, act: write('free') },
+      free: { clients: 32, calls: 8, act: write('free') },
+      serial: { clients: 32, calls: 8, act: write('serial') },
+    }
+    const sums = new Map(Object.values(kinds).map((kind) => [kind, { times: [] as number[], ms: 0, cpuMs: 0 }]))
+    // The first two rounds warm up.
+    for (let round = 0; round < 6; round++)
+      for (const [{ clients, calls, act }, sum] of sums) {
+        if (round === 2) Object.assign(sum, { times: [], ms: 0, cpuMs: 0 })
+        const [startedAt, before] = [performance.now(), totalMs()]
+        const client = async (): Promise<void> => {
+          for (let count = 0; count < calls; count++) {
+            const sentAt = performance.now()
+            await act()
+            sum.times.push(performance.now() - sentAt)
+          }
+        }
+        await Promise.all(Array.from({ length: clients }, client))
+        sum.ms += performance.now() - startedAt
+        sum.cpuMs += totalMs() - before
+      }
+    const [key, lone, free, serial] = Array.from(sums.values(), (sum) => ({
+      ms: median(sum.times),
+      cpuMs: sum.cpuMs / sum.times.length,
+      rate: (1000 * sum.times.length) / sum.ms,
+    }))
+    if (!key || !lone || !free || !serial) throw new Error('a kind of write was not measured')
+    const ratio = (ours: number, base: number, unit: string): string =>
+      `${(ours / base).toFixed(2)} (${ours.toFixed(1)} to ${base.toFixed(1)} ${unit})`
+    return [
+      ['a lone small write to a volume, in key writes', ratio(lone.ms, key.ms, 'ms'), '<= 3'],
+      ['  by the CPU time of all nodes and servers', ratio(lone.cpuMs, key.cpuMs, 'ms'), ''],
+      ['32 writers with concurrencyMax: 1, against no limit', ratio(serial.rate, free.rate, 'a second'), '>= 0.5'],
+    ]
+  } finally {
+    await cluster.stop()
+  }
+}
+
 export async function cpuPerWrite(): Promise<Row[]> {
   const stored = { ...server, volume: true, timeoutMs: 120_000 }
   const cluster = await startLocalCluster({ nodes: 3, servers: { empty: stored, files: stored, large: stored } })

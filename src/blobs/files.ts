@@ -9,12 +9,16 @@ import type { BlobKey, Parts, StoredBlob } from './keys.ts'
 /** The most that one step of a stream or a transfer holds in memory. */
 export const partBytes = 256 * 1024
 
+const durableFoldersMax = 4096
+
 export class BlobFiles {
   readonly #files: Files
   readonly #dataDir: string
   readonly #root: string
   /** Temporary files of writes in progress. */
   readonly #writing = new Set<string>()
+  /** Folders whose own entries this process has synced. */
+  readonly #durable = new Set<string>()
 
   constructor(files: Files, dataDir: string) {
     this.#files = files
@@ -32,11 +36,16 @@ export class BlobFiles {
     const failed = (cause: unknown): never => {
       throw new OperatingError('storage-failed', `cannot write to ${folder}; check the disk's free space`, { cause })
     }
+    const open = (): Promise<OpenFile> => this.#files.open(temporary, 'wx', 0o600)
+    let isDurable = this.#durable.has(folder)
+    const openInNewFolder = async (): Promise<OpenFile> => {
+      isDurable = false
+      this.#durable.delete(folder)
+      await this.#files.mkdir(folder, { recursive: true, mode: 0o700 })
+      return open()
+    }
     const create = (): Promise<OpenFile> =>
-      this.#files
-        .mkdir(folder, { recursive: true, mode: 0o700 })
-        .then(() => this.#files.open(temporary, 'wx', 0o600))
-        .catch(failed)
+      (isDurable ? open().catch(openInNewFolder) : openInNewFolder()).catch(failed)
     const hash = createHash('sha256')
     let handle: OpenFile | undefined
     let bytes = 0
@@ -54,8 +63,11 @@ export class BlobFiles {
       await handle.sync().catch(failed)
       await this.#files.rename(temporary, this.#pathOf(key)).catch(failed)
       this.#writing.delete(temporary)
-      const folders = [...new Set([folder, path.dirname(folder), this.#dataDir])]
+      isDurable &&= this.#durable.has(folder)
+      const folders = isDurable ? [folder] : [...new Set([folder, path.dirname(folder), this.#dataDir])]
       await Promise.all(folders.map((each) => syncFolder(this.#files, each))).catch(failed)
+      if (this.#durable.size === durableFoldersMax) this.#durable.clear()
+      this.#durable.add(folder)
       return { key, bytes }
     } finally {
       await handle?.close().catch(() => undefined)
@@ -133,6 +145,7 @@ export class BlobFiles {
   async removeGroup(group: string): Promise<void> {
     const folder = this.#folderOf(group)
     if ([...this.#writing].some((file) => path.dirname(file) === folder)) return
+    this.#durable.delete(folder)
     await this.#files.rm(folder, { recursive: true, force: true })
   }
 

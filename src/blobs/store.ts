@@ -1,7 +1,7 @@
 /**
  * Content-addressed data across the cluster, for what is too large for the Raft log. A feature writes a blob, replicates it to
- * a majority, and only then commits a command that refers to it. Nodes pull blobs from each other in parts and verify them. Every
- * member, also a learner, fetches all referenced blobs (upkeep.ts), and a change of the voters waits for them (copies.ts).
+ * a majority, and only then commits a command that refers to it. Nodes pull blobs from each other in parts and verify them; a
+ * small one can be sent instead. Every member, also a learner, fetches all referenced blobs (upkeep.ts), and a change of the voters waits for them (copies.ts).
  */
 import { createHash } from 'node:crypto'
 import pLimit from 'p-limit'
@@ -10,7 +10,7 @@ import { OperatingError } from '../model/operating-error.ts'
 import type { Rpc, RpcMethod } from '../net/peers/rpc.ts'
 import type { LoopPorts } from '../state/reconcile-loop.ts'
 import { partBytes, type BlobFiles } from './files.ts'
-import { prefixOf, type BlobKey, type Parts, type StoredBlob } from './keys.ts'
+import { hashOf, prefixOf, type BlobKey, type Parts, type StoredBlob } from './keys.ts'
 import { WriteQuorums, type Members } from './quorums.ts'
 import { BlobUpkeep, type BlobSource, type MissingBlobs } from './upkeep.ts'
 
@@ -23,6 +23,8 @@ export type BlobStoreOptions = LoopPorts & {
   readonly nodes: () => readonly NodeId[]
   /** Resolves once this node's state includes every committed command. */
   readonly barrier: () => Promise<unknown>
+  /** Whether every node accepts a blob that is sent to it. */
+  readonly sendsContent: () => boolean
   /** Called about twice a second while this node lacks blobs, and once more afterwards. */
   readonly onMissing?: (missing: MissingBlobs) => void
 }
@@ -33,6 +35,11 @@ export const readBlob: RpcMethod<{ key: string; offset: number; length: number }
 }
 /** Asks a node to fetch a blob from the requester. */
 export const copyBlob: RpcMethod<StoredBlob, null> = { name: 'workflows.copy-blob' }
+/** The key, a line feed and the content. */
+const storeBlob: RpcMethod<Uint8Array, null> = { name: 'blobs.store' }
+
+/** The copies that were under way before `replicate` was called. */
+export type SentCopies = ReadonlyMap<NodeId, Promise<unknown>>
 
 const largeBytes = 32 * 1024 * 1024
 /** Two minutes, and a second for each megabyte. */
@@ -59,6 +66,7 @@ export class BlobStore {
     })
     rpc.handle(readBlob, ({ key, offset, length }) => files.readRange(key, offset, length))
     rpc.handle(copyBlob, (blob, { from }) => this.fetch(blob, from).then(() => null))
+    rpc.handle(storeBlob, (message) => this.#receive(message))
   }
 
   /**
@@ -99,11 +107,28 @@ export class BlobStore {
     return blob
   }
 
+  /** Like `write`, for up to about `partBytes`. The voters write their copies at the same time; pass `sent` to `replicate`. */
+  async writeAndSend(
+    prefix: string,
+    data: Uint8Array,
+    timeoutMs: number,
+  ): Promise<{ blob: StoredBlob; sent: SentCopies }> {
+    const { rpc, node, members, sendsContent } = this.#options
+    const peers = sendsContent() ? members().voters.filter((voter) => voter !== node) : []
+    const sent = new Map<NodeId, Promise<unknown>>()
+    if (peers.length > 0) {
+      const message = Buffer.concat([Buffer.from(`${prefix}${hashOf(data)}\n`), data])
+      for (const peer of peers) sent.set(peer, rpc.request(peer, storeBlob, message, { timeoutMs }))
+      void Promise.allSettled(sent.values())
+    }
+    return { blob: await this.write(prefix, data), sent }
+  }
+
   /**
    * Resolves once a majority of the voters has a blob of this node on disk. While the voters change, that holds for both the old
    * and the new ones. Rejects with `no-quorum`.
    */
-  replicate({ key, bytes }: StoredBlob, timeoutMs = copyTimeoutMs(bytes)): Promise<void> {
+  replicate({ key, bytes }: StoredBlob, timeoutMs = copyTimeoutMs(bytes), sent?: SentCopies): Promise<void> {
     const { rpc, node } = this.#options
     const quorums = this.quorums.begin({ key, bytes })
     return new Promise((resolve, reject) => {
@@ -111,7 +136,7 @@ export class BlobStore {
       const countIn = (voters: readonly NodeId[]): number => voters.filter((voter) => stored.has(voter)).length
       const isShort = (voters: readonly NodeId[]): boolean => countIn(voters) <= voters.length / 2
       const copies = [...new Set(quorums.flat())].map(async (voter) => {
-        if (voter !== node) await rpc.request(voter, copyBlob, { key, bytes }, { timeoutMs })
+        if (voter !== node) await (sent?.get(voter) ?? rpc.request(voter, copyBlob, { key, bytes }, { timeoutMs }))
         stored.add(voter)
         if (!quorums.some(isShort)) resolve()
       })
@@ -174,6 +199,16 @@ export class BlobStore {
 
   stop(): void {
     this.#upkeep.stop()
+  }
+
+  async #receive(message: Uint8Array): Promise<null> {
+    const end = message.indexOf(0x0a)
+    const key = new TextDecoder().decode(message.subarray(0, end))
+    this.#upkeep.stored(key)
+    const blob = await this.#limits.small(() => this.files.add(prefixOf(key), [message.subarray(end + 1)], key))
+    if (blob === null) throw new OperatingError('storage-failed', `the value ${key} was damaged on its way`)
+    this.#upkeep.fetched(key)
+    return null
   }
 
   async #download(blob: StoredBlob, source: NodeId | undefined): Promise<void> {

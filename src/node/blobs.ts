@@ -32,6 +32,7 @@ export function startBlobs(base: NodeBase, peers: PeerNetwork): BlobParts {
     members,
     nodes: () => cluster.state.members().map((member) => member.node),
     barrier: () => cluster.barrier(5000),
+    sendsContent: () => cluster.state.featureLevel >= levelOf.sentBlobs,
     onMissing(missing) {
       const text = encodeMissing(missing)
       if (text !== published && cluster.state.featureLevel >= levelOf.blobInventory)

@@ -32,6 +32,7 @@ export function blobCluster(ids = ['n1', 'n2', 'n3']) {
       members: () => ({ voters: [...ids], votersOutgoing: [], learners: [] }),
       nodes: () => ids,
       barrier: async () => undefined,
+      sendsContent: () => true,
     }
     const ports = { clock, random: new Random(1), log: silentLog }
     const store = new BlobStore({ node, files: new BlobFiles(realFiles, dataDir), rpc, ...members, ...ports })

@@ -49,6 +49,28 @@ describe('the blob store', () => {
     await expect(nodes[0].store.replicate(second)).rejects.toMatchObject({ code: 'no-quorum' })
   })
 
+  it('sends a small blob with one request to each voter, and counts only those that stored it', async () => {
+    const { nodes, down, replies } = blobCluster()
+    const { store } = nodes[0]
+    async function send(text) {
+      const { blob, sent } = await store.writeAndSend('g/', Buffer.from(text), 1000)
+      await store.replicate(blob, 1000, sent)
+      return blob
+    }
+    down.add('n3')
+    const blob = await send('a\nb')
+    expect(nodes.slice(0, 2).map(({ fileOf }) => readFileSync(fileOf(blob), 'utf8'))).toEqual(['a\nb', 'a\nb'])
+    expect(replies).toHaveLength(1)
+    down.add('n2')
+    await expect(send('c')).rejects.toMatchObject({ code: 'no-quorum' })
+  })
+
+  it('writes to a folder that has been removed since its last write', async () => {
+    const [{ store, fileOf }] = blobCluster().nodes
+    rmSync(path.dirname(fileOf(await store.write('g/', 'a'))), { recursive: true })
+    expect(readFileSync(fileOf(await store.write('g/', 'b')), 'utf8')).toBe('b')
+  })
+
   it('replicates to the new voters if one leaves during the write', async () => {
     const voters = ['n1', 'n2']
     const { nodes } = blobCluster(voters)

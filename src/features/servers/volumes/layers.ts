@@ -1,7 +1,7 @@
 /** Writes and reads the layers of a volume in the blob store. */
 import { createHash } from 'node:crypto'
 import { partBytes } from '../../../blobs/files.ts'
-import type { BlobStore } from '../../../blobs/store.ts'
+import type { BlobStore, SentCopies } from '../../../blobs/store.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { chunkBytes, holeHash, Image, type ChunkPlace, type Layer, type LayerIndex } from './core/image.ts'
 
@@ -10,11 +10,14 @@ export type Chunk = { readonly hash: string; readonly data: Uint8Array }
 /** Yields the chunks of a new layer, and returns its changes. A chunk's data is valid until the next one is requested. */
 export type LayerSource = AsyncGenerator<Chunk, LayerIndex['changes'], void>
 
-export type WrittenLayer = { readonly layer: Layer; readonly index: LayerIndex }
+export type WrittenLayer = { readonly layer: Layer; readonly index: LayerIndex; readonly sent?: SentCopies }
 
 export const chunkHash = (data: Uint8Array): string => createHash('sha256').update(data).digest('base64url')
 
-/** Streams a layer to this node's disk. With `skipsEmpty`, a layer that holds nothing is not written. */
+/** Ten seconds, and one more for each megabyte. */
+const copyTimeoutMs = (bytes: number): number => 10_000 + Math.ceil(bytes / 1000)
+
+/** Streams a layer to this node's disk, and sends a small one to the voters meanwhile. With `skipsEmpty`, a layer that holds nothing is not written. */
 export async function writeLayer(blobs: BlobStore, prefix: string, source: LayerSource): Promise<WrittenLayer>
 export async function writeLayer(
   blobs: BlobStore,
@@ -32,27 +35,33 @@ export async function writeLayer(
   if (skipsEmpty && next.done === true && next.value.length === 0) return null
   const index = { chunks: [] as [string, number][], changes: [] as LayerIndex['changes'] }
   let indexBytes = 0
-  async function* parts(): AsyncGenerator<Uint8Array> {
-    // Small chunks are gathered, so that each does not cost a write of its own.
-    const buffer = Buffer.allocUnsafe(partBytes)
-    let length = 0
-    for (; next.done !== true; next = await source.next()) {
+  /** Gathers small chunks, so that each does not cost a write of its own. The last part ends with the index. */
+  async function nextPart(): Promise<Uint8Array> {
+    const gathered: Uint8Array[] = []
+    for (let length = 0; next.done !== true; next = await source.next()) {
       const { hash, data } = next.value
-      if (length + data.length > buffer.length) {
-        yield buffer.subarray(0, length)
-        length = 0
-      }
-      buffer.set(data, length)
+      if (length + data.length > partBytes) return Buffer.concat(gathered)
+      gathered.push(Buffer.from(data))
       length += data.length
       index.chunks.push([hash, data.length])
     }
     index.changes = next.value
     const text = Buffer.from(JSON.stringify(index))
     indexBytes = text.length
-    yield Buffer.concat([buffer.subarray(0, length), text])
+    return Buffer.concat([...gathered, text])
+  }
+  const isRead = (): boolean => indexBytes > 0
+  async function* parts(first: Uint8Array): AsyncGenerator<Uint8Array> {
+    yield first
+    while (!isRead()) yield await nextPart()
   }
   try {
-    const blob = await blobs.write(prefix, parts())
+    const first = await nextPart()
+    if (isRead() && first.length <= partBytes) {
+      const { blob, sent } = await blobs.writeAndSend(prefix, first, copyTimeoutMs(first.length))
+      return { layer: { ...blob, indexBytes }, index, sent }
+    }
+    const blob = await blobs.write(prefix, parts(first))
     return { layer: { ...blob, indexBytes }, index }
   } finally {
     await source.return([])
@@ -60,10 +69,9 @@ export async function writeLayer(
 }
 
 /** Resolves once a majority has the layer. Otherwise deletes it, since nothing else can have the same key. */
-export async function replicateLayer(blobs: BlobStore, layer: Layer): Promise<void> {
+export async function replicateLayer(blobs: BlobStore, layer: Layer, sent?: SentCopies): Promise<void> {
   try {
-    // Ten seconds, and one more for each megabyte.
-    await blobs.replicate(layer, 10_000 + Math.ceil(layer.bytes / 1000))
+    await blobs.replicate(layer, copyTimeoutMs(layer.bytes), sent)
   } catch (error) {
     await blobs.files.remove(layer.key)
     throw error
