@@ -84,7 +84,7 @@ export class VolumeDirectory {
           if (performance.now() > this.#turnEndsAt) await this.#yield()
           const entry = inspect(directory, name, prefix + name)
           if (entry !== null) found.push(entry)
-          if (isFile(entry)) tracker?.foundFile(entry.path, entry.inode)
+          if (isFile(entry)) tracker?.foundFile(entry.path, entry)
           if (entry?.kind !== 'directory' || (only !== undefined && !scope?.trees.has(entry.path))) continue
           const child = openDirectory(`${directory.path}/${name}`, entry.path)
           if (child !== null) await visit(child, `${entry.path}/`)

@@ -1,18 +1,11 @@
-/**
- * The processes of one running server, as a checkpoint needs them: it freezes them, and asks which files they hold.
- *
- * A frozen process cannot notice that its node has died. Before the first freeze, the node therefore starts a shell that waits for
- * the end of its input and then lets the processes continue. If that shell cannot run, nothing is frozen.
- */
-import type { ChildProcess } from 'node:child_process'
+/** The processes of one running server, as a checkpoint needs them: it freezes them, and asks which files they hold. */
 import fs from 'node:fs'
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
-import { spawnIsolated } from '../../../process/child/spawn-isolated.ts'
 import { processTree, readProc, threadsOf } from '../../../std/process-tree.ts'
+import { guard, unguard } from './thaw-watchdog.ts'
 
 export type Processes = Pick<ServerProcesses, keyof ServerProcesses>
 
-const watchdogScript = 'while read -r line; do targets=$line; done; kill -s CONT -- $targets'
 /** A thread stops when its system call ends, which a slow disk delays. */
 const stopWaitMs = 1000
 /** These programs have another process run the server. */
@@ -21,10 +14,11 @@ const launchesElsewhere = /^(?:docker|podman|nerdctl|ctr|systemd-run)/
 export class ServerProcesses {
   /** The leader of the server's process group. */
   readonly #root: number
-  #watchdog: ChildProcess | null = null
   /** What the watchdog would continue. A negative number is a process group. */
-  #guarded = ''
+  readonly #guarded = new Set<number>()
   #stopped: number[] = []
+  /** The tree while all of it is frozen, and so cannot change. */
+  #frozenTree: number[] | null = null
   #isReleased = false
 
   constructor(root: number) {
@@ -36,8 +30,9 @@ export class ServerProcesses {
     if (this.#stopped.length > 0 || !this.#stop([-this.#root])) return
     const deadline = performance.now() + stopWaitMs
     for (let round = 0; this.#stopped.length > 0 && performance.now() < deadline; round++) {
-      const running = processTree(this.#root).filter((pid) => !isStopped(pid))
-      if (running.length === 0) return
+      const tree = processTree(this.#root)
+      const running = tree.filter((pid) => !isStopped(pid))
+      if (running.length === 0) return void (this.#frozenTree = tree)
       // A descendant may have left the group, as the server in a sandbox can.
       const strays = running.filter((pid) => groupOf(pid) !== this.#root && !this.#stopped.includes(pid))
       if (strays.length > 0 && !this.#stop(strays)) return
@@ -46,19 +41,23 @@ export class ServerProcesses {
   }
 
   thaw(): void {
-    for (const target of this.#stopped.splice(0).toReversed()) signal(target, 'SIGCONT')
+    const stopped = this.#stopped.splice(0)
+    this.#frozenTree = null
+    for (const target of stopped.toReversed()) signal(target, 'SIGCONT')
+    // A descendant that this freeze did not meet has probably ended.
+    if (stopped.length > 0) this.#unguard([...this.#guarded].filter((target) => !stopped.includes(target)))
   }
 
   /** Thaws the processes for good, so that they can end. */
   release(): void {
     this.#isReleased = true
     this.thaw()
-    this.#watchdog?.kill('SIGKILL')
+    this.#unguard([...this.#guarded])
   }
 
   /** The inodes of files that are mapped so that a write to memory changes them. Other file systems may share a number. */
   mappedInodes(): Set<bigint> {
-    return new Set(processTree(this.#root).flatMap((pid) => mappedIn(readProc(`${pid}/maps`))))
+    return new Set((this.#frozenTree ?? processTree(this.#root)).flatMap((pid) => mappedIn(readProc(`${pid}/maps`))))
   }
 
   /** The inodes of everything that is open or mapped. Null if they cannot all be known. */
@@ -81,24 +80,19 @@ export class ServerProcesses {
     return inodes
   }
 
+  #unguard(targets: readonly number[]): void {
+    for (const target of targets) this.#guarded.delete(target)
+    unguard(targets)
+  }
+
   #stop(targets: readonly number[]): boolean {
     if (this.#isReleased) return false
-    const watchdog = (this.#watchdog ??= startWatchdog())
-    if (watchdog.pid === undefined || watchdog.exitCode !== null || watchdog.signalCode !== null) return false
+    for (const target of targets) this.#guarded.add(target)
+    if (!guard(targets)) return false
     this.#stopped.push(...targets)
-    const guarded = this.#stopped.join(' ')
-    // A short write to a pipe with room is synchronous, so the watchdog has the line before anything stops.
-    if (!`${this.#guarded} `.startsWith(`${guarded} `)) watchdog.stdin?.write(`${(this.#guarded = guarded)}\n`)
     for (const target of targets) signal(target, 'SIGSTOP')
     return true
   }
-}
-
-function startWatchdog(): ChildProcess {
-  const options = { cwd: '/', env: {}, stdio: ['pipe', 'ignore', 'ignore'] } as const
-  const watchdog = spawnIsolated('/bin/sh', ['-c', watchdogScript, 'quorate-thaw'], options)
-  watchdog.on('error', () => undefined).stdin?.on('error', () => undefined)
-  return watchdog
 }
 
 /** With `orReadable`, also shared mappings that are read-only now, since they may have been writable a moment ago. */

@@ -1,6 +1,7 @@
 /**
  * One process of a server, from its claim of the volume to its last checkpoint. The session decides when a checkpoint may be read:
- * only while no writing call is in the process, including calls whose clients have given up.
+ * only while no writing call is in the process, including calls whose clients have given up. Between calls it checks the directory
+ * periodically, until the volume is idle and its changes can be watched for.
  */
 import pLimit from 'p-limit'
 import type { SentCall } from '../../../mcp/upstream/stdio/volume-link.ts'
@@ -11,6 +12,7 @@ import { sameValue } from '../../../std/same-value.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import { VolumeFull } from './capture.ts'
+import { idlePollMs } from './change-tracker.ts'
 import { limits } from './core/image.ts'
 import type { VolumeProblem } from './state.ts'
 import { DirectoryLost } from './survey.ts'
@@ -64,6 +66,8 @@ export class Session {
   #sharing: Deferred<void> | null = null
   #isFinished = false
   #timer: Timer | null = null
+  /** Whether a writing call has ended since the last periodic check. */
+  #wasCalled = false
   #problem: VolumeProblem | null = null
   /** Why the directory's changes must not be kept. */
   #ruin: string | null = null
@@ -75,7 +79,7 @@ export class Session {
     this.#gate = gate
     copy.vouch(true)
     if (failure !== undefined) this.#failed(failure)
-    this.#scheduleCheckpoint()
+    this.#scheduleCheck(checkpointIntervalMs)
   }
 
   get isRunning(): boolean {
@@ -104,6 +108,7 @@ export class Session {
   /** Resolves once everything written so far is committed, or the session is detached. `queued` ends with the calls that follow. */
   async flush(queued: Promise<void> | null): Promise<void> {
     const next = this.#next
+    this.#wasCalled = true
     if (queued !== null && this.#sharing === null) {
       const sharing = (this.#sharing = deferred<void>())
       void within(queued, { clock: this.#options.clock, ms: sharingMs, cancelled: this.#ending }).then(() =>
@@ -242,17 +247,30 @@ export class Session {
       .catch((error: unknown) => this.#options.log.warn('volume-merge-failed', { error }))
   }
 
-  #scheduleCheckpoint(): void {
-    const check = async (): Promise<void> => {
-      if (this.#gate.hasWriters) return
-      if (await this.copy.isClean().catch(() => false)) this.#report(null)
-      else if (!this.#gate.hasWriters) await this.#checkpoint()
-    }
+  #scheduleCheck(ms: number): void {
+    this.#timer?.cancel()
     if (!this.isRunning) return
-    this.#timer = this.#options.clock.after(checkpointIntervalMs, () => {
+    this.#timer = this.#options.clock.after(ms, () => {
       // A failed checkpoint has reported its cause.
-      void Promise.allSettled([check()]).then(() => this.#scheduleCheckpoint())
+      void this.#check()
+        .catch(() => false)
+        .then((isIdle) => isIdle || this.#scheduleCheck(checkpointIntervalMs))
     })
+  }
+
+  /** Stores what the server has written in the background. Resolves to true if no check is needed until the directory changes. */
+  async #check(): Promise<boolean> {
+    const { state, name } = this.#options
+    const wasCalled = this.#wasCalled
+    this.#wasCalled = false
+    if (this.#gate.hasWriters) return false
+    if (!(await this.copy.isClean().catch(() => false))) {
+      if (!this.#gate.hasWriters) await this.#checkpoint()
+      return false
+    }
+    this.#report(null)
+    if (wasCalled || state.tables.volumes.get(name)?.problem) return false
+    return this.copy.watchIdle(() => this.#scheduleCheck(checkpointIntervalMs - idlePollMs))
   }
 
   #isOverdrawn(error: unknown): boolean {

@@ -1,7 +1,7 @@
 /**
  * Knows how a volume's directory differs from the newest checkpoint, without reading any file: each path has a stamp that changes
  * whenever its entry does. A small volume is scanned in full each time. In a large one, a tracker narrows the scan, and a full scan
- * checks the tracker once a minute.
+ * checks the tracker once a minute. An idle volume of any size is left to the tracker, and not scanned at all.
  */
 import pLimit from 'p-limit'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -48,8 +48,10 @@ export class Survey {
   #processes: Processes | null = null
   /** Undefined until one was tried for the current process. */
   #tracker: ChangeTracker | null | undefined
-  /** When the last full scan ended. Null if the next scan must be a full one. */
+  /** When the last full scan with the tracker ended. Null if the next scan must be a full one. */
   #scannedAt: number | null = null
+  /** When the tracker last declined to watch the idle directory. */
+  #declinedAt = -Infinity
 
   constructor(options: SurveyOptions) {
     this.#options = options
@@ -80,6 +82,7 @@ export class Survey {
       this.#pending.add(path)
     }
     this.#revision += 1
+    this.#tracker?.wake()
   }
 
   /** Makes every path count as changed. */
@@ -102,23 +105,41 @@ export class Survey {
   differences(): Promise<Differences> {
     return (this.#next ??= this.#serially(async () => {
       this.#next = null
+      this.#tracker?.wake()
       for (;;) {
         const revision = this.#revision
-        const differences = await this.#scan()
-        for (const path of differences.keys()) this.#pending.add(path)
+        const differences = await this.#scan(this.#known.size > untrackedEntriesMax ? this.#track() : null)
         if (revision === this.#revision) return differences
       }
     }))
   }
 
-  async #scan(): Promise<Differences> {
-    const { directory, clock } = this.#options
-    const isLarge = this.#known.size > untrackedEntriesMax
-    if (this.#tracker === undefined && this.#processes !== null && isLarge) {
-      this.#tracker = directory.track(this.#processes)
+  /** Resolves to true if there are no differences, and `wake` will be called once before there can be any that go unnoticed. */
+  watchIdle(wake: () => void): Promise<boolean> {
+    const { clock } = this.#options
+    return this.#serially(async () => {
+      const tracker = clock.monotonic() - this.#declinedAt < auditIntervalMs ? null : this.#track()
+      if (tracker === null || tracker.hasStopped) return false
+      const revision = this.#revision
+      if ((await this.#scan(tracker)).size > 0 || revision !== this.#revision) return false
+      if (tracker.watchIdle(this.#isExcluded, wake)) return true
+      this.#declinedAt = clock.monotonic()
+      return false
+    })
+  }
+
+  #track(): ChangeTracker | null {
+    if (this.#tracker === undefined && this.#processes !== null) {
+      this.#tracker = this.#options.directory.track(this.#processes)
       this.#scannedAt = null
     }
-    const [tracker, scannedAt, pending] = [this.#tracker ?? null, this.#scannedAt, this.#pending]
+    return this.#tracker ?? null
+  }
+
+  async #scan(tracker: ChangeTracker | null): Promise<Differences> {
+    const { directory, clock } = this.#options
+    if (tracker === null) this.#tracker?.clear()
+    const [scannedAt, pending] = [this.#scannedAt, this.#pending]
     // A scan that fails has used up its events.
     this.#scannedAt = null
     this.#pending = new Set()
@@ -130,7 +151,8 @@ export class Survey {
     if (found === null) throw new DirectoryLost()
     const differences = this.#compare(found, scope)
     if (tracker !== null && scope === null && narrow !== null) await this.#audit(tracker, narrow, differences)
-    else this.#scannedAt = scope === null ? clock.monotonic() : scannedAt
+    else if (tracker !== null) this.#scannedAt = scope === null ? clock.monotonic() : scannedAt
+    for (const path of differences.keys()) this.#pending.add(path)
     return differences
   }
 

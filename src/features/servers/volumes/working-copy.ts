@@ -155,12 +155,21 @@ export class WorkingCopy {
   }
 
   /** Whether the directory matches the newest checkpoint. It may be called at any time. */
-  async isClean(): Promise<boolean> {
+  isClean(): Promise<boolean> {
+    return this.#whileSettled(async () => (await this.#survey.differences()).size === 0)
+  }
+
+  /** Resolves to true if the directory is clean, and needs no check until `wake` is called. */
+  watchIdle(wake: () => void): Promise<boolean> {
+    return this.#whileSettled(() => this.#survey.watchIdle(wake))
+  }
+
+  async #whileSettled(check: () => Promise<boolean>): Promise<boolean> {
     const { revision } = this.#survey
     // Deleting a file that a commit in progress has just added would look like no change.
     const isSettled = (): boolean =>
       !this.#isCapturing && (this.#proposed?.usage ?? null) === null && this.#survey.revision === revision
-    return isSettled() && (await this.#survey.differences()).size === 0 && isSettled()
+    return isSettled() && (await check()) && isSettled()
   }
 
   /** Returns a function that tells whether the directory has certainly not changed since. It may be called at any time. */
@@ -242,7 +251,7 @@ export class WorkingCopy {
   }
 
   async #commit(proposal: Proposal): Promise<void> {
-    await replicateLayer(this.#options.blobs, proposal.layer)
+    await replicateLayer(this.#options.blobs, proposal.layer, proposal.sent)
     this.#proposed = proposal
     if (this.#noted !== 'not') this.#writeNote()
     await this.settle()

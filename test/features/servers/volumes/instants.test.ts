@@ -147,13 +147,14 @@ describe.runIf(process.platform === 'linux')('a background writer', () => {
     await vi.waitFor(() => expect(record().problem?.message).toContain('keeps changing'), 30_000)
   })
 
-  it('goes on if its node dies while it is frozen', async () => {
-    const server = spawn('sleep', ['600'], { detached: true, stdio: 'ignore' })
-    onTestFinished(() => void server.kill('SIGKILL'))
+  it('goes on if its node dies while it is frozen, through one watchdog for all servers', async () => {
+    const servers = [1, 2, 3].map(() => spawn('sleep', ['600'], { detached: true, stdio: 'ignore' }))
+    onTestFinished(() => servers.forEach((server) => server.kill('SIGKILL')))
     const { outputFiles } = await build({
       stdin: {
         contents: `import { ServerProcesses } from './server-processes.ts'
-          new ServerProcesses(${server.pid}).freeze().then(() => console.log('frozen'))`,
+          const all = [${servers.map(({ pid }) => pid).join()}].map((pid) => new ServerProcesses(pid))
+          Promise.all(all.map((each) => each.freeze())).then(() => (all[1].release(), console.log('frozen')))`,
         resolveDir: path.resolve('src/features/servers/volumes'),
       },
       bundle: true,
@@ -163,9 +164,10 @@ describe.runIf(process.platform === 'linux')('a background writer', () => {
     const node = spawn(process.execPath, ['-e', outputFiles[0].text], { stdio: ['ignore', 'pipe', 'inherit'] })
     onTestFinished(() => void node.kill('SIGKILL'))
     await once(node.stdout, 'data')
-    const isStopped = () => readProc(`${server.pid}/stat`).includes(') T ')
-    expect(isStopped()).toBe(true)
+    const stopped = () => servers.map(({ pid }) => readProc(`${pid}/stat`).includes(') T '))
+    expect(stopped()).toEqual([true, false, true])
+    expect(readProc(`${node.pid}/task/${node.pid}/children`).match(/\d+/g)).toHaveLength(1)
     node.kill('SIGKILL')
-    await waitFor('the server to go on', () => !isStopped())
+    await waitFor('the servers to go on', () => !stopped().includes(true))
   })
 })

@@ -4,11 +4,14 @@ import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import fs from 'node:fs'
 import path from 'node:path'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { ChunkHashes } from '../../../../src/features/servers/volumes/chunk-hashes.ts'
 import { spanBytes } from '../../../../src/features/servers/volumes/core/image.ts'
+import { checkpointIntervalMs } from '../../../../src/features/servers/volumes/session.ts'
 import { auditIntervalMs } from '../../../../src/features/servers/volumes/survey.ts'
-import { readProc } from '../../../../src/std/process-tree.ts'
+import { WorkingCopy } from '../../../../src/features/servers/volumes/working-copy.ts'
+import { processTree, readProc } from '../../../../src/std/process-tree.ts'
 import { Random } from '../../../../src/std/random.ts'
 import { contentOf, result, setUp } from './volume-harness.ts'
 
@@ -114,6 +117,69 @@ describe.runIf(has('perl'))('a large volume', () => {
     expect(await server.write('d/1', 'next')).toBe(result)
     expect(inspected()).toBeGreaterThan(files)
     await expectStored()
+  })
+})
+
+describe.runIf(has('perl'))('an idle volume', () => {
+  const sleeper = ['sh', '-c', 'echo; exec sleep 600']
+
+  /** Resolves once its checks have ended. */
+  async function idle({ command = sleeper, entries = 3 } = {}) {
+    const cluster = setUp()
+    const server = await cluster.start()
+    await server.call(() => {
+      fs.mkdirSync(server.file('d'))
+      for (let count = 0; count < entries; count++) fs.writeFileSync(server.file(`d/${count}`), 'text')
+    })
+    const child = await server.spawn(...command)
+    const watchIdle = vi.spyOn(WorkingCopy.prototype, 'watchIdle')
+    onTestFinished(() => watchIdle.mockRestore())
+    async function untilIdle() {
+      watchIdle.mockClear()
+      await cluster.until(() => expect(watchIdle).toHaveResolvedWith(true))
+    }
+    async function untilStored(change) {
+      const { sequence } = cluster.record()
+      await change()
+      await cluster.until(() => expect(cluster.record().sequence).toBeGreaterThan(sequence))
+    }
+    await untilIdle()
+    return { ...cluster, server, child, untilIdle, untilStored }
+  }
+
+  it.each([3, files])('of %i files is not scanned until something is written', async (entries) => {
+    const { server, clock, untilStored, moved } = await idle({ entries })
+    const scan = vi.spyOn(server.directory, 'scan')
+    for (let round = 0; round < 30; round++) await (clock.advance(checkpointIntervalMs), nextTurn())
+    expect(scan).not.toHaveBeenCalled()
+    await untilStored(() => fs.appendFileSync(server.file('d/1'), ' and more'))
+    expect(await moved()).toEqual(contentOf(server.dir))
+  })
+
+  it('is watched again after a call', async () => {
+    const { server, untilIdle, untilStored, moved } = await idle()
+    await server.call(() => fs.mkdirSync(server.file('new')))
+    await untilIdle()
+    await untilStored(() => fs.writeFileSync(server.file('new/file'), 'text'))
+    expect(await moved()).toEqual(contentOf(server.dir))
+  })
+
+  it.runIf(has('python3')).each([
+    ['was open before', "f = open('d/1', 'r+b')", ''],
+    ['is opened later', '', "f = open('d/1', 'r+b')"],
+  ])('stores a write through a memory map of a file that %s', async (_, before, later) => {
+    const script = `import mmap\n${before}\nprint(flush=True)\ninput()\n${later}\nm = mmap.mmap(f.fileno(), 0)\nm[0] = 110\ninput()`
+    const { child, untilStored, moved } = await idle({ command: ['python3', '-c', script] })
+    await untilStored(() => child.stdin.write('\n'))
+    expect((await moved())['d/1']).toMatch(/ next$/)
+  })
+
+  it('shares one helper with the others, and is scanned again if that ends', async () => {
+    const volumes = [await idle(), await idle()]
+    const helpers = processTree(process.pid).filter((pid) => readProc(`${pid}/comm`) === 'perl\n')
+    expect(helpers).toHaveLength(1)
+    process.kill(helpers[0], 'SIGKILL')
+    for (const { server, untilStored } of volumes) await untilStored(() => fs.writeFileSync(server.file('a'), '1'))
   })
 })
 
