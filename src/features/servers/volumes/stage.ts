@@ -28,6 +28,8 @@ type StageParts = {
 
 type Settings = Pick<ServerPolicy, 'volume' | 'tools' | 'timeoutMs' | 'timeoutMaxMs'>
 
+type Attempt = Pick<GatedCall, 'run' | 'cancelled' | 'freeSlot'>
+
 /** A task writes after its call has returned, so these requests acknowledge its work. */
 const taskResults = new Set(['tasks/get', 'tasks/result'])
 
@@ -51,13 +53,14 @@ export function storeVolumeChanges(parts: StageParts): Stage<Execute> {
   }
 
   /** Null if the call waits for no checkpoint. */
-  function gated(call: Call, server: Settings, run: GatedCall['run'], cancelled: Signal): GatedCall | null {
+  function gated(call: Call, server: Settings, attempt: Attempt): GatedCall | null {
     const writes = call.method === 'tools/call' && !isReadOnly(call, server)
     if (!writes && !taskResults.has(call.method)) return null
-    return { run, tool: writes ? (toolNameOf(call) ?? '') : null, timeoutMs: timeOf(call, server), cancelled }
+    return { ...attempt, tool: writes ? (toolNameOf(call) ?? '') : null, timeoutMs: timeOf(call, server) }
   }
 
-  async function asUser(call: Call, server: Settings, run: GatedCall['run'], cancelled: Signal): Promise<Outcome> {
+  async function asUser(call: Call, server: Settings, attempt: Attempt): Promise<Outcome> {
+    const { run, cancelled } = attempt
     const principal = call.context?.principal
     if (!principal) return isPassive(call) ? run() : { kind: 'rejected', error: lacksUsers(call.server) }
     const users = await userVolumes()
@@ -65,16 +68,18 @@ export function storeVolumeChanges(parts: StageParts): Stage<Execute> {
     const isCurrent =
       isPassive(call) || claims.mayAnswer() || (await claims.awaitReadLease(timeOf(call, server), cancelled))
     if (!isCurrent) return mayHaveMoved(call, cancelled)
-    return users.call(call.server, principal, gated(call, server, run, cancelled), run)
+    return users.call(call.server, principal, gated(call, server, attempt), run)
   }
 
   return (next) => {
     const store: Execute = (call, listener, cancelled) => {
       const [shared, ofUsers] = [definitionWith(hasSharedVolume, call), definitionWith(hasUserVolumes, call)]
       if (shared === undefined && ofUsers === undefined) return next(call, listener, cancelled)
+      const { freeSlot } = listener
       const send = (): Promise<Outcome> => next(call, listener, cancelled)
-      const run = ofUsers === undefined ? send : (): Promise<Outcome> => asUser(call, ofUsers, send, cancelled)
-      const writing = shared && gated(call, shared, run, cancelled)
+      const run =
+        ofUsers === undefined ? send : (): Promise<Outcome> => asUser(call, ofUsers, { run: send, cancelled, freeSlot })
+      const writing = shared && gated(call, shared, { run, cancelled, freeSlot })
       return writing ? volumes.of(call.server).then((volume) => volume.call(writing)) : run()
     }
 
