@@ -52,8 +52,12 @@ function scenario(entry, play, options = {}) {
     async function hire(name, more = {}) {
       const { key } = await cluster.admin('POST /keys', { name, roles: ['client'], ...more })
       await cluster.time.sleep(300)
-      const send = async (tool, input = {}, through?) =>
-        (await cluster.send(key, `POST /tools/s__${tool}/call`, { arguments: input }, through)).body
+      async function send(tool, input = {}, through?) {
+        const { body } = await cluster.send(key, `POST /tools/s__${tool}/call`, { arguments: input }, through)
+        // A drained node sends its clients to another.
+        const isSentOn = through === undefined && /is drained; send the request/.test(body.error?.message)
+        return isSentOn ? send(tool, input) : body
+      }
       const call = async (...request) => {
         const { result, error } = await send(...request)
         return error ? `${error.code}: ${error.message}` : result.content[0].text

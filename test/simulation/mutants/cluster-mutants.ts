@@ -66,8 +66,8 @@ export const clusterMutants: readonly Mutant[] = [
     name: 'volume-is-read-without-its-lease',
     what: 'a node that is cut off answers from old data',
     file: 'src/features/servers/volumes/stage.ts',
-    search: 'if (!running?.volume || leases.mayAnswer(call.server)) return',
-    replace: 'if (!running?.volume || leases) return',
+    search: '!hasSharedVolume(running) || leases.mayAnswer(call.server))',
+    replace: '!hasSharedVolume(running) || leases)',
     within: inCi('volume,partition'),
   },
   {
