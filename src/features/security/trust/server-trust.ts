@@ -8,7 +8,7 @@ import { toPolicy } from '../../../model/server-policy.ts'
 import { hasSharedVolume, hasUserVolumes, lacksUsers } from '../../../model/volume.ts'
 import { firstBatch } from '../../../state/reconcile-loop.ts'
 import type { ChangeAuthority, CodeChange, ServerChange } from '../../servers/registry/credentials-port.ts'
-import { alreadyExists } from '../../servers/registry/changes.ts'
+import { alreadyExists } from '../../servers/registry/errors.ts'
 import { checkExchange } from '../identity/registration.ts'
 import { widening, type Version } from './core/server-access.ts'
 import {

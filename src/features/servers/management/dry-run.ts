@@ -1,6 +1,6 @@
 import { planServers, replicaFacts, withFixedReplicas } from '../placement/plan-input.ts'
 import { runsAlike } from '../../../replica/spec.ts'
-import type { Revision } from '../registry/changes.ts'
+import type { Revision } from '../registry/revisions.ts'
 import { maskDefinition } from '../registry/masking.ts'
 import type { ServerViewParts } from './views.ts'
 import { subjectOf } from '../rollout/controller.ts'

@@ -10,7 +10,8 @@ import { historyView } from '../rollout/history.ts'
 import { serverHistory } from '../rollout/operations.ts'
 import { besideCode } from './data-warnings.ts'
 import type { RequestContext } from '../../../model/principal.ts'
-import { notFound, type RegistryChanges } from '../registry/changes.ts'
+import type { RegistryChanges } from '../registry/changes.ts'
+import { notFound } from '../registry/errors.ts'
 import { isSettled, serverAdd, serverRemove, serverRestart, serverUpdate, type ServerView } from './operations.ts'
 import {
   serverAllow,

@@ -1,0 +1,21 @@
+/** The refusals that name a server which is missing, taken or not the API's to change. */
+import { OperatingError } from '../../../model/operating-error.ts'
+import { quoted } from '../../../operations/validation.ts'
+
+export function notFound(name: string): OperatingError {
+  return new OperatingError('not-found', `server ${quoted(name)} not found`)
+}
+
+export function alreadyExists(name: string): OperatingError {
+  return new OperatingError(
+    'conflict',
+    `server "${name}" already exists; update it or choose another name; "quorate server update ${name}" takes the same arguments`,
+  )
+}
+
+export function notRegistered(name: string): OperatingError {
+  return new OperatingError(
+    'conflict',
+    `server "${name}" is defined by a node's own configuration, so the API can only enable, disable and restart it; edit the file and run "config reload"`,
+  )
+}

@@ -1,0 +1,146 @@
+import { spreadsUsers, type ConfiguredServer } from '../../../model/configured-server.ts'
+import { levelNeededBy } from '../../../model/key-levels.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { ReplicaIndex } from '../../../model/replica-table.ts'
+import { withNamedHosts } from '../../../model/server-defaults.ts'
+import { isObject } from '../../../std/is-object.ts'
+import { lostAllowances } from './allowances.ts'
+import { redirectedCredentials } from './core/redirected-credentials.ts'
+import { patchWithinLimit } from './entry-patch.ts'
+import { notFound, notRegistered } from './errors.ts'
+import { checkEntry, openEntry, toRegistration } from './registration.ts'
+import type { Registry, RegistryEntry } from './registry.ts'
+import type { Registration } from './state/registry.ts'
+import { historyOf, type Version } from './state/versions.ts'
+import { homeWarnings } from './trust-domain.ts'
+
+/** Builds and validates the next version of a server's definition. It neither authorizes nor commits; changes.ts does both. */
+export class Revisions {
+  readonly #registry: Registry
+  readonly #replicas: ReplicaIndex
+
+  constructor(registry: Registry, replicas: ReplicaIndex) {
+    this.#registry = registry
+    this.#replicas = replicas
+  }
+
+  /** Throws unless the API defines the server, and its definition has `ifRevision`. */
+  registered(name: string, ifRevision?: number): RegistryEntry {
+    const entry = this.#registry.entries.get(name)
+    if (entry === undefined) throw notFound(name)
+    if (entry.source !== 'api') throw notRegistered(name)
+    const { revision } = entry
+    if (ifRevision !== undefined && ifRevision !== revision) {
+      const message = `server "${name}" was changed after it was read; review the current definition and repeat the change`
+      throw new OperatingError('revision-mismatch', message, { details: { revision } })
+    }
+    return entry
+  }
+
+  /** `disabled` is stored apart from the entry, so a disabled entry is validated in full too. */
+  async prepare(name: string, { disabled, package: packaged, ...rest }: Entry): Promise<Prepared> {
+    // An older node could not read an entry with `package: false`.
+    const entry = (packaged ?? false) === false ? rest : { ...rest, package: packaged }
+    const checked = checkEntry(name, entry, this.#registry)
+    const needed = levelNeededBy(checked.server)
+    if (needed !== null)
+      await this.#registry.state.requireLevel(needed.level, `server "${name}": ${needed.keys.join(', ')}`)
+    const registration = await toRegistration(checked, this.#registry)
+    const { config, warnings, written, server } = checked
+    return { registration, disabled: disabled === true || config.disabled, warnings, written, server }
+  }
+
+  async patched(name: string, given: Entry, flags: Flags): Promise<Revision> {
+    const entry = this.registered(name, flags.ifRevision)
+    const patch = spreadsUsers(entry.policy) ? withoutSpread(given) : given
+    const notes = patch === given ? [] : [endOfSpread]
+    const edit = (stored: Entry): Entry => {
+      const patched = patchWithinLimit(stored, patch)
+      if (flags.allowNamedHosts !== true || !patched['sandbox']) return patched
+      const hosts = withNamedHosts(patched, this.#registry.config.registry, stored['sandbox'] ? stored : {})
+      notes.push(...hosts.notes.map((note) => `this version ${note}`))
+      return { ...patched, ...(hosts.sandbox && { sandbox: hosts.sandbox }) }
+    }
+    const revision = await this.revise(entry, edit, flags)
+    const redirected = redirectedCredentials(revision.stored, revision.written, patch)
+    const warnings = [...revision.warnings, ...notes]
+    if (redirected.length === 0) return { ...revision, patch, warnings }
+    throw new OperatingError(
+      'bad-request',
+      `${redirected.join(', ')}: stored credentials are not sent to a new origin or issuer; repeat each value in this update, or set it to null`,
+    )
+  }
+
+  /** An earlier version as the next one, with the package that it had. */
+  async restored(entry: RegistryEntry, { registration: earlier }: Version): Promise<Revision> {
+    const revision = await this.revise(entry, () => openEntry(entry.name, earlier, this.#registry), {})
+    const reference = earlier.package && { request: earlier.package.request }
+    return { ...revision, registration: withReference(revision.registration, reference) }
+  }
+
+  async revise(entry: RegistryEntry, edit: (stored: Entry) => Entry, { disabled, force }: Flags): Promise<Revision> {
+    const { name } = entry
+    const { state } = this.#registry
+    const current = state.tables.registered.get(name)
+    if (current === undefined) throw notFound(name)
+    const stored = openEntry(name, current, this.#registry)
+    const prepared = await this.prepare(name, edit(stored))
+    const isDisabled = disabled ?? entry.disabled
+    const isGated = state.supports('change') && force !== true && !isDisabled && this.hasFallback(entry)
+    const warnings = [
+      ...prepared.warnings,
+      ...lostAllowances(name, stored, prepared.written),
+      ...homeWarnings({ ...current.policy, written: stored }, { ...prepared.server, written: prepared.written }),
+    ]
+    const { incarnation } = current
+    const registration = { ...prepared.registration, ...(incarnation !== undefined && { incarnation }) }
+    return { ...prepared, registration, warnings, entry, stored, disabled: disabled ?? null, isDisabled, isGated }
+  }
+
+  /** Whether there is a working version to protect. The repair of a broken or disabled server takes effect at once. */
+  hasFallback({ name, version, update, disabled }: RegistryEntry): boolean {
+    const replicas = [...(this.#replicas().get(name)?.values() ?? [])]
+    if (update !== undefined) return true
+    if (disabled || (replicas.length > 0 && replicas.every(({ status }) => status === 'failed'))) return false
+    const history = historyOf(this.#registry.state.tables, name)
+    const wasHealthy = history.some((each) => each.version === version && each.status === 'healthy')
+    return wasHealthy || replicas.some(({ offer }) => offer !== null)
+  }
+}
+
+export type Entry = Readonly<Record<string, unknown>>
+export type Condition = { readonly ifRevision?: number | undefined }
+export type Flags = Condition & { readonly [Flag in 'disabled' | 'force' | 'allowNamedHosts']?: boolean | undefined }
+
+/** A validated next version of `entry`. `stored` and `written` are the definitions before and after. */
+export type Revision = Omit<Prepared, 'disabled'> & {
+  readonly entry: RegistryEntry
+  readonly stored: Entry
+  readonly patch?: Entry
+  /** Null leaves the server as it is. */
+  readonly disabled: boolean | null
+  readonly isDisabled: boolean
+  readonly isGated: boolean
+}
+
+type Prepared = {
+  registration: Registration
+  disabled: boolean
+  warnings: readonly string[]
+  written: Entry
+  server: ConfiguredServer
+}
+
+/** Spread users would override a number of replicas, so a patch that asks for one ends the spread, unless it names both. */
+function withoutSpread(patch: Entry): Entry {
+  const { placement } = patch
+  const asksForCount = isObject(placement) && typeof placement['replicas'] === 'number' && !('users' in placement)
+  return asksForCount ? { ...patch, placement: { ...placement, users: null } } : patch
+}
+
+const endOfSpread =
+  "its users' processes now run only on the nodes of its replicas, at most isolatedMax on each; to spread them again, set placement.users to spread"
+
+export function withReference(registration: Registration, reference: Registration['package']): Registration {
+  return reference === undefined ? registration : { ...registration, package: reference }
+}
