@@ -18,7 +18,7 @@ export type Host = {
 }
 
 /** The work that one or several expressions may still do. */
-export class Budget {
+export class CostBudget {
   readonly host: Host
   readonly #max: number
   #left: number

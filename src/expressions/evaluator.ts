@@ -5,13 +5,13 @@
 import { Optional, type ASTNode } from '@marcbachmann/cel-js'
 import { isObject } from '../std/is-object.ts'
 import { ExactNumber } from '../std/exact-json.ts'
-import { Budget, ValueError } from './budget.ts'
+import { CostBudget, ValueError } from './budget.ts'
 import { findOverload, libraryCosts, Namespace } from './functions/table.ts'
 import { applyOperator, keyIn } from './operators.ts'
 import { checkKey, checkLength, isMap, keysOf, newMap, valueAt } from './value.ts'
 
 /** The budget of the evaluation in progress. Evaluation is synchronous, so nodes in one process can share it. */
-export const meter = { budget: new Budget() }
+export const meter = { budget: new CostBudget() }
 
 export type Evaluator = {
   run(node: ASTNode, context: unknown): unknown
@@ -47,7 +47,7 @@ const keepsDigits = new Set(['dyn', 'of', 'toJson'])
 
 const toOperand = (value: unknown): unknown => (value instanceof ExactNumber ? value.computable : value)
 
-function asMap(object: Record<string, unknown>, budget: Budget): unknown {
+function asMap(object: Record<string, unknown>, budget: CostBudget): unknown {
   return budget.once(object, () =>
     newMap(
       keysOf(object, budget).map((key) => [key, valueAt(object, key)]),

@@ -1,7 +1,7 @@
 /** Compiles a CEL expression. This is the entry point for features; docs/reference/expressions.md describes the language. */
 import type { ASTNode } from '@marcbachmann/cel-js'
 import { isObject } from '../std/is-object.ts'
-import { Budget, ValueError } from './budget.ts'
+import { CostBudget, ValueError } from './budget.ts'
 import { checkProgram, environment } from './environment.ts'
 import { meter } from './evaluator.ts'
 import { namespaces } from './functions/table.ts'
@@ -15,7 +15,7 @@ export type Expression = {
   /** The names of the functions that it calls. A conversion of a known type is also listed with it, as in `int(uint)`. */
   readonly calls: ReadonlySet<string>
   /** Returns a JSON value, which may share parts with the variables. Throws ValueError. */
-  evaluate(variables: Variables, budget?: Budget): unknown
+  evaluate(variables: Variables, budget?: CostBudget): unknown
 }
 
 /**
@@ -43,7 +43,7 @@ export function compileExpression(source: string, checkReference?: ReferenceChec
     return {
       variables,
       calls: callsOf(program.ast, new Set()),
-      evaluate(given, budget = new Budget()) {
+      evaluate(given, budget = new CostBudget()) {
         const outer = meter.budget
         meter.budget = budget
         try {

@@ -8,7 +8,7 @@ import { RE2JS } from 're2js'
 import { isObject } from '../std/is-object.ts'
 import { jsonIdentity } from '../std/json-identity.ts'
 import { hasExactNumber, restoreExactNumbers } from '../std/exact-json.ts'
-import { Budget, costMax, ValueError } from './budget.ts'
+import { CostBudget, costMax, ValueError } from './budget.ts'
 import { compileRegExp, matches } from './regexp.ts'
 import { keysOf } from './value.ts'
 
@@ -23,7 +23,7 @@ const costKeyword = 'x-quorate-cost'
 
 /** `name` is what messages call the value. Throws if the schema is invalid. */
 export function compileSchema(schema: Readonly<Record<string, unknown>>, name: string): SchemaCheck {
-  let budget = new Budget()
+  let budget = new CostBudget()
   const ajv = createAjv(schema, () => budget)
   const unknown = Object.keys(schema).find((key) => !(key in ajv.RULES.keywords) && !key.startsWith('x-'))
   if (unknown !== undefined) throw new ValueError(`unknown keyword "${unknown}"; list the ${name} under "properties"`)
@@ -36,7 +36,7 @@ export function compileSchema(schema: Readonly<Record<string, unknown>>, name: s
     // The validator knows only doubles.
     const isExact = hasExactNumber(value)
     const copy: unknown = isExact || (hasDefaults && isContainer(value)) ? JSON.parse(JSON.stringify(value)) : value
-    budget = new Budget(validationCostMax)
+    budget = new CostBudget(validationCostMax)
     try {
       if (validate(copy)) return isExact ? restoreExactNumbers(copy, value) : copy
     } catch (error) {
@@ -60,7 +60,7 @@ export function schemaSize(schema: unknown): number {
   return Math.ceil(size)
 }
 
-function createAjv(schema: Readonly<Record<string, unknown>>, budget: () => Budget): Ajv {
+function createAjv(schema: Readonly<Record<string, unknown>>, budget: () => CostBudget): Ajv {
   /** Callers choose the text that a `pattern` sees, so patterns run on a linear-time engine. */
   function linearRegExp(pattern: string): { test(text: string): boolean; toString(): string } {
     const translated = RE2JS.translateRegExp(pattern)
@@ -105,7 +105,7 @@ function createAjv(schema: Readonly<Record<string, unknown>>, budget: () => Budg
   return ajv
 }
 
-function findDuplicate(list: readonly unknown[], budget: Budget): [number, number] | null {
+function findDuplicate(list: readonly unknown[], budget: CostBudget): [number, number] | null {
   const seen = new Map<string, number>()
   const visit = (part: unknown): void => budget.charge(2 + (typeof part === 'string' ? part.length / 16 : 0))
   budget.charge(4 * list.length)
@@ -150,7 +150,7 @@ function costOf(schema: Readonly<Record<string, unknown>>, hasReferences: boolea
   }
 }
 
-function charge(budget: Budget, cost: Cost, data: unknown): true {
+function charge(budget: CostBudget, cost: Cost, data: unknown): true {
   budget.charge(cost.base)
   if (typeof data === 'string') budget.charge(cost.character * data.length)
   else if (Array.isArray(data)) budget.charge((cost.item + cost.pair * data.length) * data.length)

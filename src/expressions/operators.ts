@@ -1,6 +1,6 @@
 /** The binary operators whose work depends on their operands, or that the library gets wrong. */
 import { Duration } from '@marcbachmann/cel-js/evaluator'
-import { costPerCharacter, costPerElement, ValueError, type Budget } from './budget.ts'
+import { costPerCharacter, costPerElement, ValueError, type CostBudget } from './budget.ts'
 import { durationOf, millisecond, nanosOf } from './duration.ts'
 import { checkKey, checkLength, equals, isLargeInteger, isMap, isNumber, valueAt } from './value.ts'
 
@@ -12,7 +12,7 @@ export const keyIn = (target: unknown, key: unknown): unknown =>
   target instanceof Map && typeof key !== 'string' ? String(key) : key
 
 /** Charges for the operator. Returns undefined if the library is to apply it. */
-export function applyOperator(op: string, left: unknown, right: unknown, budget: Budget): unknown {
+export function applyOperator(op: string, left: unknown, right: unknown, budget: CostBudget): unknown {
   if (isNumber(left) && isNumber(right)) return applyToLargeIntegers(op, left, right)
   if (op === 'in') {
     if (Array.isArray(right)) return right.some((element) => equals(left, element, budget))
@@ -56,7 +56,7 @@ function applyToLargeIntegers(op: string, left: number | bigint, right: number |
   throw new ValueError(`integer overflow: ${result}`)
 }
 
-function applyToTimes(op: string, left: Date | Duration, right: unknown, budget: Budget): unknown {
+function applyToTimes(op: string, left: Date | Duration, right: unknown, budget: CostBudget): unknown {
   budget.charge(3)
   if (left instanceof Date)
     return op === '-' && right instanceof Date

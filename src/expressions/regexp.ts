@@ -1,6 +1,6 @@
 /** Regular expressions on RE2, which matches in linear time. Compiling is charged first, from the text of the pattern. */
 import { RE2JS } from 're2js'
-import { ValueError, type Budget } from './budget.ts'
+import { ValueError, type CostBudget } from './budget.ts'
 
 const patternLengthMax = 10_000
 const instructionsMax = 50_000
@@ -10,14 +10,14 @@ const cachedMax = 128
 const cachedCostMax = 20_000
 
 /** Whether the pattern matches any part of the text. Throws ValueError. */
-export function matches(text: string, pattern: string, budget: Budget): boolean {
+export function matches(text: string, pattern: string, budget: CostBudget): boolean {
   const program = compileRegExp(pattern, budget)
   budget.charge(5 + (program.programSize() * (1 + text.length)) / 8)
   return program.matcher(text).find()
 }
 
 /** A budget pays once for each pattern, whether or not this process has compiled it before. Throws ValueError. */
-export function compileRegExp(pattern: string, budget: Budget): RE2JS {
+export function compileRegExp(pattern: string, budget: CostBudget): RE2JS {
   if (pattern.length > patternLengthMax)
     throw new ValueError(`the pattern exceeds the limit of ${patternLengthMax} characters`)
   budget.charge(pattern.length / 32)

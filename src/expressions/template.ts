@@ -1,12 +1,12 @@
 /** Compiles a JSON value whose strings contain `${{ }}` expressions. */
 import { isObject } from '../std/is-object.ts'
-import { ValueError, type Budget } from './budget.ts'
+import { ValueError, type CostBudget } from './budget.ts'
 import type { Variables } from './expression.ts'
 import { joinText, textOf } from './functions/strings.ts'
 import { isInterpolated, splitTemplate } from './template-syntax.ts'
 
 /** Throws ValueError. */
-export type Render = (variables: Variables, budget: Budget) => unknown
+export type Render = (variables: Variables, budget: CostBudget) => unknown
 
 type Path = readonly (string | number)[]
 

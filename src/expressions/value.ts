@@ -3,7 +3,7 @@ import { Optional } from '@marcbachmann/cel-js'
 import { Duration, UnsignedInt } from '@marcbachmann/cel-js/evaluator'
 import { jsonBudget, JsonLimitError, nameLengthMax, stringifyJson } from '../std/json-budget.ts'
 import { ExactNumber } from '../std/exact-json.ts'
-import { costPerCharacter, costPerElement, ValueError, type Budget } from './budget.ts'
+import { costPerCharacter, costPerElement, ValueError, type CostBudget } from './budget.ts'
 import { durationText, nanosOf } from './duration.ts'
 
 export type CelMap = ReadonlyMap<unknown, unknown> | Readonly<Record<string, unknown>>
@@ -36,7 +36,7 @@ export function kindOf(value: unknown): string {
 }
 
 /** The keys of a large object are in a hash table, and listing them in order takes a sort. */
-export function keysOf(map: CelMap, budget: Budget): readonly unknown[] {
+export function keysOf(map: CelMap, budget: CostBudget): readonly unknown[] {
   const keys = map instanceof Map ? [...map.keys()] : Object.keys(map)
   budget.charge(keys.length * (keys.length < 128 ? 1 / 8 : 2))
   return keys
@@ -48,7 +48,7 @@ export function valueAt(map: CelMap, key: unknown): unknown {
 }
 
 /** JavaScript would turn any other key into text, at a cost that nothing bounds. */
-export function checkKey(key: unknown, budget: Budget): void {
+export function checkKey(key: unknown, budget: CostBudget): void {
   if (key instanceof ExactNumber) return checkKey(key.text, budget)
   if (typeof key === 'string') {
     if (key.length > nameLengthMax) throw new ValueError(`a key exceeds the limit of ${nameLengthMax} characters`)
@@ -58,7 +58,7 @@ export function checkKey(key: unknown, budget: Budget): void {
 }
 
 /** A Map, because each new sequence of keys in an object makes V8 build a layout, which is slow and large. */
-export function newMap(entries: readonly (readonly [unknown, unknown])[], budget: Budget): CelMap {
+export function newMap(entries: readonly (readonly [unknown, unknown])[], budget: CostBudget): CelMap {
   budget.charge(4 + entries.length * (entries.length < 128 ? 1 / 2 : 2))
   const map = new Map<unknown, unknown>()
   for (const [key, value] of entries) {
@@ -88,7 +88,7 @@ export function withinBudget<Value>(work: () => Value): Value {
 }
 
 /** Numbers are equal across their types. Values of other different types are unequal. */
-export function equals(left: unknown, right: unknown, budget: Budget, depth = 0): boolean {
+export function equals(left: unknown, right: unknown, budget: CostBudget, depth = 0): boolean {
   checkDepth(depth)
   budget.charge(costPerElement + (typeof left === 'string' ? left.length * costPerCharacter : 0))
   if (left === right) return true
@@ -135,7 +135,7 @@ function exactNumber(value: bigint): number | ExactNumber {
 }
 
 /** Parts that are JSON already are shared with the result, not copied. */
-export function toJson(value: unknown, budget: Budget, depth = 0): unknown {
+export function toJson(value: unknown, budget: CostBudget, depth = 0): unknown {
   checkDepth(depth)
   budget.charge(costPerElement + (typeof value === 'string' ? value.length * costPerCharacter : 0))
   if (typeof value === 'bigint') return exactNumber(value)
@@ -159,7 +159,7 @@ export function toJson(value: unknown, budget: Budget, depth = 0): unknown {
   return value instanceof Duration ? durationText(value) : (value as { toString(): string }).toString()
 }
 
-function listToJson(list: readonly unknown[], budget: Budget, depth: number): unknown {
+function listToJson(list: readonly unknown[], budget: CostBudget, depth: number): unknown {
   let copy: unknown[] | undefined
   for (let index = 0; index < list.length; index++) {
     const converted = toJson(list[index], budget, depth + 1)
@@ -171,7 +171,7 @@ function listToJson(list: readonly unknown[], budget: Budget, depth: number): un
   return copy ?? list
 }
 
-function mapToJson(map: CelMap, budget: Budget, depth: number): unknown {
+function mapToJson(map: CelMap, budget: CostBudget, depth: number): unknown {
   const keys = keysOf(map, budget)
   let isChanged = map instanceof Map
   const values = keys.map((key) => {

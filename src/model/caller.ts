@@ -16,7 +16,7 @@ import type { HeaderValues } from './caller-headers.ts'
 import type { Principal, RequestContext } from './principal.ts'
 import { isSecretName } from './secrets.ts'
 
-export type Caller = {
+export type CallerIdentity = {
   /** Null if authentication is off. */
   readonly principal: Principal | null
   /** The headers that the server receives from this caller. */
@@ -27,7 +27,7 @@ export type Caller = {
 export function callerOf(call: {
   readonly context?: RequestContext | undefined
   readonly forwardedHeaders?: HeaderValues | undefined
-}): Caller {
+}): CallerIdentity {
   return { principal: call.context?.principal ?? null, forwardedHeaders: call.forwardedHeaders }
 }
 
@@ -46,7 +46,7 @@ export const callerKeys = {
   connection: keyWithHeadersOf,
   heldCall: keyWithHeadersOf,
   /** A token may be renewed between a call and its retry, and must not make the retry a second call. */
-  storedAnswer: (caller: Caller | undefined) => keyWithHeadersOf(caller, (name) => !isSecretName(name)),
+  storedAnswer: (caller: CallerIdentity | undefined) => keyWithHeadersOf(caller, (name) => !isSecretName(name)),
 
   /** Sessions, and the tickets that stand in for one. */
   session: nameOf,
@@ -58,17 +58,17 @@ export const callerKeys = {
 } as const
 
 /** Who is charged in a `Budget`. Without authentication all callers are one holder. */
-export function holderOf(caller: Caller | undefined): string {
+export function holderOf(caller: CallerIdentity | undefined): string {
   return nameOf(caller) ?? ''
 }
 
 /** The caller as records and messages name it. Releases before feature level 4 also keyed held calls and answers by it. */
-export function nameOf(caller: Caller | undefined): string | null {
+export function nameOf(caller: CallerIdentity | undefined): string | null {
   return caller?.principal?.id ?? null
 }
 
 /** An opaque key of 33 characters for the caller's credential. It is the same on every node, and safe in a file name. */
-export function credentialKeyOf(caller: Caller | undefined): string | null {
+export function credentialKeyOf(caller: CallerIdentity | undefined): string | null {
   const principal = caller?.principal
   if (!principal) return null
   let key = credentialKeys.get(principal)
@@ -119,7 +119,10 @@ const perRequestHeader =
   /(?:^|-)(?:request|correlation|trace|span)-?id$|^(?:traceparent|tracestate|baggage|b3|sentry-trace|x-cloud-trace-context)$|^x-b3-/
 
 /** A server may answer each tenant differently, so one credential with other headers gets another key. */
-function keyWithHeadersOf(caller: Caller | undefined, counts = (_header: string): boolean => true): string | null {
+function keyWithHeadersOf(
+  caller: CallerIdentity | undefined,
+  counts = (_header: string): boolean => true,
+): string | null {
   const credential = credentialKeyOf(caller)
   const headers = Object.entries(caller?.forwardedHeaders ?? {})
     .filter(([name]) => !perRequestHeader.test(name) && counts(name))

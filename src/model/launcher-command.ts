@@ -27,7 +27,7 @@ export function readLauncherCommand(command: string, args: readonly string[]): L
 const noLauncher = 'needs npx or uvx as the command, or an upload'
 
 /** Whether resolving the command again could not give another version of a package that it names. */
-export function isPinned({ installer, specs }: LauncherCommand): boolean {
+export function hasExactVersions({ installer, specs }: LauncherCommand): boolean {
   const exact = installer === 'npm' ? /.@v?\d+\.\d+\.\d+(?:[-+][\w.+-]+)?$/ : /^[^,;]+==[\w.!+-]+$/
   return specs.every((spec) => exact.test(spec))
 }

@@ -171,7 +171,7 @@ export async function openConsensus(options: ConsensusHandleOptions): Promise<Co
     electionTimeoutMs: consensus.electionTimeoutMs,
     raft: () => status.raft,
     state: cluster.state,
-    handOver: (to) => thread.transfer(to),
+    transferLeadership: (to) => thread.transfer(to),
     clock,
   })
   const checks = new StateChecks({

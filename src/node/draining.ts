@@ -22,7 +22,7 @@ export function wireDraining(
 ): Draining {
   const { node, config, traffic, cluster, catchUp, drainingMembers, events, clock, log } = base
   const { leadership } = base.consensus
-  // Without a leader nobody starts a replacement, but an election or this node's own handover is worth waiting for.
+  // Without a leader nobody starts a replacement, but an election or this node's own leadership transfer is worth waiting for.
   const electionWaitMs = 3 * config.consensus.electionTimeoutMs
   let leaderlessSince = -Infinity
   const trackLeader = (): void => {
@@ -63,7 +63,7 @@ export function wireDraining(
       return drain === 'leave' && !catchUp.isDone ? 'drain' : drain
     },
     successors: () => leadership.successors((other) => drainingMembers.has(other)),
-    handOver: (to) => leadership.transfer(to, changeMs),
+    transferLeadership: (to) => leadership.transfer(to, changeMs),
     publish(how) {
       publishLeaveBlocker('')
       parts().selfReport.draining(how)

@@ -35,7 +35,7 @@ import type { NewDisk } from '../features/settings/new-disk.ts'
 import type { StoredSettings } from '../features/settings/stored-settings.ts'
 import type { Stops } from './shutdown.ts'
 import type { ToolCalls } from '../features/clients/tools/tool-calls.ts'
-import type { Traffic } from '../features/cluster/drain/traffic.ts'
+import type { ActiveWork } from '../features/cluster/drain/traffic.ts'
 import type { ConsensusHandle } from './consensus.ts'
 import type { PeerNetwork } from './peer-network.ts'
 import type { LocalServers } from '../features/servers/local-servers.ts'
@@ -78,7 +78,7 @@ export type NodeBase = {
   readonly sessions: ClientSessions
   readonly nextCallId: () => CallId
   readonly waiting: WaitingCalls
-  readonly traffic: Traffic
+  readonly traffic: ActiveWork
   readonly shedder: LoadShedder
   readonly transit: Transit
   readonly drainingMembers: DrainingMembers

@@ -35,7 +35,7 @@ import { levelOf, refuseOutdated } from '../model/feature-level.ts'
 import type { PeerFigures } from '../features/observability/metrics/mcp-metrics.ts'
 import type { Network } from './network.ts'
 import type { Transit } from '../std/transit.ts'
-import type { Traffic } from '../features/cluster/drain/traffic.ts'
+import type { ActiveWork } from '../features/cluster/drain/traffic.ts'
 
 /**
  * Wires the main thread's links to other nodes. It finds peers through `cluster.join` and the member directory, passes
@@ -278,7 +278,7 @@ export type PeerNetworkOptions = {
   /** The advertised address of the HTTP listener. */
   readonly http: string
   readonly transit: Transit
-  readonly traffic: Traffic
+  readonly traffic: ActiveWork
   readonly network: Network
   readonly clock: Clock
   readonly random: Random

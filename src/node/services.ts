@@ -13,7 +13,7 @@ import type { HttpListener } from '../api/http/http-listener.ts'
 import { makeLocalServers, type ServerFeatures } from '../features/servers/local-servers.ts'
 import { openPeerNetwork } from './peer-network.ts'
 import { Reloader } from '../features/cluster/reload/reloader.ts'
-import { Traffic } from '../features/cluster/drain/traffic.ts'
+import { ActiveWork } from '../features/cluster/drain/traffic.ts'
 import type { NodeBase, NodeNetwork, NodeParts } from './parts.ts'
 import { startBlobs } from './blobs.ts'
 import { wireDraining } from './draining.ts'
@@ -97,7 +97,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   stops.add('sessions', () => sessions.stop())
   const nextCallId = makeCallIds(node, generation)
   const waiting = new WaitingCalls()
-  const traffic = new Traffic(clock)
+  const traffic = new ActiveWork(clock)
   const drainingMembers = new DrainingMembers(() => cluster.state.drains())
   const operations = new OperationRegistry()
   const newDisk = await openNewDisk(foundation.disk.files, config.node.dataDir, consensus.hadState)

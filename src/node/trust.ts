@@ -145,7 +145,7 @@ function portsOf(parts: TrustParts, names: ServedNames): TrustPorts {
     hasLogin: (server) =>
       grants.keys({ prefix: `${server}/`, limit: 1 }).length > 0 ||
       personal.state.tables.logins.keys().some((key) => key.endsWith(`/${server}`)),
-    *standingWork() {
+    *ongoingWork() {
       for (const [name, { context }] of tables.schedules.entries())
         yield { subject: `the schedule of workflow "${name}"`, context, uses: usesOf(name) }
       for (const id of tables.unfinished.keys()) {

@@ -2,7 +2,7 @@
  * A limit that callers share: bytes, slots or records, each charged to a holder. Anyone may use what is free. What happens when
  * the budget is full depends on what it counts:
  *
- * - What can be taken back, such as a waiting call or an idle session, is taken from `yielderTo(holder)`.
+ * - What can be taken back, such as a waiting call or an idle session, is taken from `victimFor(holder)`.
  * - What must be kept, such as an idempotency key, is charged only if `admits` says so. That holds back a reserve, which the
  *   largest holders cannot use.
  *
@@ -56,7 +56,7 @@ export class Budget {
   }
 
   /** The largest holder, if it would still hold at least as much as `holder` after giving `amount` to it. */
-  yielderTo(holder: string, amount = 1): string | undefined {
+  victimFor(holder: string, amount = 1): string | undefined {
     const [largest] = this.largest(1)
     return largest && largest.held - amount >= this.heldBy(holder) + amount ? largest.holder : undefined
   }

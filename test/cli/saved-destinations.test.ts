@@ -10,7 +10,7 @@ import { afterEach, beforeEach, expect, it, onTestFinished } from 'vitest'
 import { makeClient } from '../../src/cli/client.ts'
 import { authWhoami } from '../../src/features/security/access/operations.ts'
 import { SavedLogins, type SavedLogin, type Secrets } from '../../src/cli/saved-logins.ts'
-import { pinOf } from '../../src/features/security/invitations/pins.ts'
+import { caFingerprint } from '../../src/features/security/invitations/certificates.ts'
 import { createAuthority, type Authority } from '../../src/features/security/tls/authority.ts'
 import { formatLink, type ClusterLink } from '../../src/model/cluster-link.ts'
 import { runAgainst } from './fake-node.ts'
@@ -34,7 +34,7 @@ async function host(authority: Authority) {
       '/v1/invitation/accept': { principal: 'key:new', key: 'qk1.invited' },
       '/v1/keys/ada/rotate': { name: 'ada', key: 'qk1.rotated' },
       '/v1/login/refresh': { token: 'renewed', session, expiresInMs: 600_000 },
-      [`/v1/invitation/ca/${pinOf(authority.cert)}`]: { ca: authority.cert },
+      [`/v1/invitation/ca/${caFingerprint(authority.cert)}`]: { ca: authority.cert },
     }
     const answer = answers[route] ?? answers['*'] ?? usual[route] ?? (route.includes('/ca/') ? 404 : {})
     const code = answer === 504 ? 'outcome-unknown' : answer === 404 ? 'not-found' : 'no-leader'
@@ -64,10 +64,10 @@ const run = (line: string, env = {}, stdin = '') =>
     stdin: ReadableStream.from([stdin]),
   })
 const link = (urls: string[], ca: Authority | null, more: Partial<ClusterLink> = {}) =>
-  formatLink({ urls, token: null, pin: ca && pinOf(ca.cert), isPublic: false, ...more })
+  formatLink({ urls, token: null, pin: ca && caFingerprint(ca.cert), isPublic: false, ...more })
 
 function fileOf({ cert }: Authority): string {
-  const file = path.join(home, `${pinOf(cert)}.pem`)
+  const file = path.join(home, `${caFingerprint(cert)}.pem`)
   writeFileSync(file, cert)
   return file
 }
@@ -147,7 +147,7 @@ it('the holder of another CA at a saved address gets no saved secret, even with 
 it('a CA that the cluster confirms under the saved one keeps the key', async () => {
   const ours = await connected()
   const both = { ...ourCa, cert: ourCa.cert + otherCa.cert }
-  ours.answers[`/v1/invitation/ca/${pinOf(both.cert)}`] = { ca: both.cert }
+  ours.answers[`/v1/invitation/ca/${caFingerprint(both.cert)}`] = { ca: both.cert }
   expect((await run(`connect ${link([ours.url], both)} --no-clients`)).stderr).toContain('add --force')
   expect(await run(`connect ${link([ours.url], both)} --no-clients --force`)).toMatchObject({ code: 0 })
   await ours.changeCa(otherCa)

@@ -9,7 +9,7 @@ import type { PackageDisk } from '../../src/features/servers/packages/package-di
 import { packagePrefix } from '../../src/features/servers/registry/state/packages.ts'
 import { isPersonal } from '../../src/model/credential-references.ts'
 import { folderOf, serverOfFolder } from '../../src/model/ids.ts'
-import { isPinned, readLauncherCommand } from '../../src/model/launcher-command.ts'
+import { hasExactVersions, readLauncherCommand } from '../../src/model/launcher-command.ts'
 import { OperatingError } from '../../src/model/operating-error.ts'
 import { pause } from '../../src/std/pause.ts'
 import type { Access, MemoryFileSystem } from './memory-files.ts'
@@ -46,7 +46,7 @@ export function memoryPackages(system: MemoryFileSystem, access: Access, { regis
       if (server instanceof OperatingError) throw server
       const command = readLauncherCommand(server.link.command, server.link.args)
       const [name, asked] = command.specs[0].split(/(?<=.)@|==/)
-      const version = builds?.version ?? (isPinned(command) ? asked : String(registry.latest))
+      const version = builds?.version ?? (hasExactVersions(command) ? asked : String(registry.latest))
       const kind = kindOf()
       const lock = `${name}@${version}`
       const failed = (error) => ({ kind: 'failed', error, output: [] })

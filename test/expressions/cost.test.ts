@@ -3,7 +3,7 @@ import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { Budget, ValueError } from '../../src/expressions/budget.ts'
+import { CostBudget, ValueError } from '../../src/expressions/budget.ts'
 import { environment } from '../../src/expressions/environment.ts'
 import { compileExpression } from '../../src/expressions/expression.ts'
 import { libraryCosts, overloads } from '../../src/expressions/functions/table.ts'
@@ -25,7 +25,9 @@ describe('the cost of expressions', () => {
   })
 
   it.each(Object.entries(expensiveExpressions))('stops %s at a limit', (_, source) => {
-    expect(() => compileExpression(source).evaluate({ x }, new Budget(bySuite(400_000, undefined)))).toThrow(/limit of/)
+    expect(() => compileExpression(source).evaluate({ x }, new CostBudget(bySuite(400_000, undefined)))).toThrow(
+      /limit of/,
+    )
   })
 
   it('keeps no variable alive after an evaluation', async () => {
@@ -124,7 +126,7 @@ describe('properties of expressions', () => {
         const target = ['math', 'lists', 'base64'].includes(receiver) ? receiver : `dyn(${first})`
         const operands = rest.slice(0, parameters.length).map((each) => `dyn(${each})`)
         const expression = compileExpression(`${receiver ? `${target}.` : ''}${name}(${operands.join()})`)
-        const [once, again] = [new Budget(), new Budget()].map((budget) => {
+        const [once, again] = [new CostBudget(), new CostBudget()].map((budget) => {
           try {
             const value = expression.evaluate({ a, b }, budget)
             const text = stringifyExact(value)

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
 import { parseServerEntry } from '../../src/config/server-entry.ts'
 import { levelNeededBy } from '../../src/model/key-levels.ts'
-import { isPinned, readLauncherCommand } from '../../src/model/launcher-command.ts'
+import { hasExactVersions, readLauncherCommand } from '../../src/model/launcher-command.ts'
 import { newServerDefaults } from '../../src/model/server-defaults.ts'
 
 const entryOf = (line: string) => ({ command: line.split(' ')[0], args: line.split(' ').slice(1) })
@@ -57,7 +57,7 @@ it.each([
   ['uvx p@1.2', true],
   ['uvx p==1.*', false],
 ])('knows whether %s is pinned', (line, expected) => {
-  expect(isPinned(read(line))).toBe(expected)
+  expect(hasExactVersions(read(line))).toBe(expected)
 })
 
 it('writes the key only at level 4, and not for code on the disk', () => {

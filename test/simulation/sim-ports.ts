@@ -84,7 +84,7 @@ export class SimRecordsPort implements Records {
     })
   }
 
-  removeAside(): Promise<void> {
+  removeOldCopies(): Promise<void> {
     return this.#io.told(undefined)
   }
 

@@ -32,7 +32,7 @@ it('takes from the largest holder only while that keeps at least as much', () =>
   const budget = new Budget(5)
   budget.charge('a', 3)
   budget.charge('b', 2)
-  expect(['a', 'b', 'c'].map((holder) => budget.yielderTo(holder))).toEqual([undefined, undefined, 'a'])
+  expect(['a', 'b', 'c'].map((holder) => budget.victimFor(holder))).toEqual([undefined, undefined, 'a'])
 })
 
 it('counts two bytes for each character of a text with one beyond Latin-1', () => {

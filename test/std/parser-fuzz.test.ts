@@ -3,7 +3,7 @@ import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { stringify as toYaml } from 'yaml'
 import { parseDocument } from '../../src/config/document/parse.ts'
-import { Budget, ValueError } from '../../src/expressions/budget.ts'
+import { CostBudget, ValueError } from '../../src/expressions/budget.ts'
 import { parseDuration } from '../../src/expressions/duration.ts'
 import { compileExpression } from '../../src/expressions/expression.ts'
 import { compileRegExp } from '../../src/expressions/regexp.ts'
@@ -116,7 +116,7 @@ describe('damaged input', { timeout: 600_000 }, () => {
 
   it('never makes a pattern larger than it was charged for', () => {
     const compile = (pattern) => {
-      const budget = new Budget()
+      const budget = new CostBudget()
       if (compileRegExp(pattern, budget).programSize() * 15 > budget.spent) throw new Error('undercharged')
     }
     expect(crashes(['^(?:a{2,30}|[)(\\]b]{9}){3}\\Q(\\E(x(?i)y*){20}\\x{41}{7}$'], compile, ValueError)).toEqual([])

@@ -1,6 +1,6 @@
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
 import type { Draining } from '../../features/cluster/drain/draining.ts'
-import type { Traffic } from '../../features/cluster/drain/traffic.ts'
+import type { ActiveWork } from '../../features/cluster/drain/traffic.ts'
 import type { RequestContext } from '../../model/principal.ts'
 import { authenticated, contextOf, type AuthenticationOptions } from './authentication.ts'
 import { listenMethod } from '../../mcp/protocol/modern.ts'
@@ -21,7 +21,7 @@ export type HttpFrontOptions = {
   readonly shedder: LoadShedder
   readonly admin: RequestListener
   readonly draining: Pick<Draining, 'phase'>
-  readonly traffic: Pick<Traffic, 'beginUntilClosed'>
+  readonly traffic: Pick<ActiveWork, 'beginUntilClosed'>
 }
 
 export function makeHttpFront({

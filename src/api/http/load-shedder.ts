@@ -139,7 +139,7 @@ export class LoadShedder {
     const name = queueOf(request)
     if (this.#shed.has(name) && this.#waiting.heldBy(name) >= this.#keptMax) return this.#refuse(name, request)
     if (!this.#waiting.hasRoom()) {
-      const longest = this.#waiting.yielderTo(name)
+      const longest = this.#waiting.victimFor(name)
       if (longest === undefined) return this.#refuse(name, request)
       this.#shorten(longest, Math.min(this.#keptMax, this.#waiting.heldBy(longest) - 1))
     }

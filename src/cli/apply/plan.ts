@@ -41,7 +41,7 @@ export type Plan = Intent & {
   readonly settingsRevision: number
 }
 
-const handOver =
+const takeOverAdvice =
   'if these are its files, pass --owner; to move objects here, remove them from its files and pass --take-over'
 
 /** Throws all problems together. With `onlyCompares`, another owner's object is no problem as long as it is equal. */
@@ -61,11 +61,13 @@ export async function makePlan(
   const isTolerated = (claim: Claim): boolean => intent.onlyCompares && !changes.has(managedKey(claim))
   for (const claim of foreign.filter((each) => !isTolerated(each)))
     findings.reject(
-      `${declarations.get(managedKey(claim))?.place}: ${claim.kind} ${claim.name} is managed by "${claim.owner}", not by "${owner}"; ${handOver}`,
+      `${declarations.get(managedKey(claim))?.place}: ${claim.kind} ${claim.name} is managed by "${claim.owner}", not by "${owner}"; ${takeOverAdvice}`,
       'conflict',
     )
   for (const other of new Set(foreign.filter(isTolerated).map((claim) => claim.owner)))
-    findings.warn(`"${other}" manages objects of these files, so an apply as "${owner}" would be refused; ${handOver}`)
+    findings.warn(
+      `"${other}" manages objects of these files, so an apply as "${owner}" would be refused; ${takeOverAdvice}`,
+    )
   for (const name of conflictsWithIssuer(survey))
     findings.reject(
       `auth.jwt and server ${name} both change who reaches what, and either order could let someone in for a moment; apply one of the two changes first`,

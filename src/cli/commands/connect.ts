@@ -11,7 +11,7 @@ import { Option, type Command } from 'commander'
 import type { ApiClient } from '../../api/client/client.ts'
 import { authWhoami } from '../../features/security/access/operations.ts'
 import { clientSetup, invitationAccept, invitationCa } from '../../features/security/invitations/operations.ts'
-import { pinOf } from '../../features/security/invitations/pins.ts'
+import { caFingerprint } from '../../features/security/invitations/certificates.ts'
 import { loginShow } from '../../features/security/sign-in/operations.ts'
 import { formatLink, parseLink, type ClusterLink } from '../../model/cluster-link.ts'
 import { OperatingError } from '../../model/operating-error.ts'
@@ -188,7 +188,7 @@ async function saveLogin(terminal: Terminal, store: SavedLogins, link: ClusterLi
 /** Whether the cluster, asked under the saved CA, knows the new one, which must also fit its nodes. */
 async function confirmsCa(terminal: Terminal, saved: Destination, to: Destination): Promise<boolean> {
   if (to.ca === null) return false
-  const known = await callOnce(terminal, saved, invitationCa, { pin: pinOf(to.ca) }).catch(() => null)
+  const known = await callOnce(terminal, saved, invitationCa, { pin: caFingerprint(to.ca) }).catch(() => null)
   return known?.result.ca === to.ca && answers(terminal, to)
 }
 
@@ -239,7 +239,7 @@ async function pinnedCa(terminal: Terminal, { urls, pin, isPublic }: ClusterLink
     try {
       const response = await fetchOnce(url + invitationCa.path.replace('{pin}', pin), request)
       const { ca } = objectOf(await response.json().catch(() => null))
-      if (typeof ca === 'string' && pinOf(ca) === pin) return ca
+      if (typeof ca === 'string' && caFingerprint(ca) === pin) return ca
       // Nothing else of an unverified response is shown.
       failure = [200, 404].includes(response.status)
         ? new OperatingError(

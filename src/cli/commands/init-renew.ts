@@ -1,7 +1,7 @@
 /** `quorate init --renew`: new certificates for all nodes in the directory, from the same CA or from a new one. */
 import { existsSync } from 'node:fs'
 import path from 'node:path'
-import { pinOf } from '../../features/security/invitations/pins.ts'
+import { caFingerprint } from '../../features/security/invitations/certificates.ts'
 import type { Member } from '../../features/security/tls/added-node.ts'
 import { dayOf } from '../../features/security/tls/expiry.ts'
 import type { Renewal } from '../../features/security/tls/renewal.ts'
@@ -70,5 +70,5 @@ function setupLink(members: readonly Member[], ca: string): string {
   const publicUrl = String(members[0]?.document.getIn(['http', 'publicUrl']))
   const isPublic = URL.canParse(publicUrl)
   const urls = isPublic ? [publicUrl.replace(/\/+$/, '')] : members.map(({ http }) => `https://${formatAddress(http)}`)
-  return formatLink({ urls, token: null, pin: pinOf(ca), isPublic })
+  return formatLink({ urls, token: null, pin: caFingerprint(ca), isPublic })
 }

@@ -6,7 +6,7 @@ import {
   invitationList,
   invitationRevoke,
 } from '../../features/security/invitations/operations.ts'
-import { certificatesIn } from '../../features/security/invitations/pins.ts'
+import { certificatesIn } from '../../features/security/invitations/certificates.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { trustedCa, urlsOf } from '../cluster-address.ts'
 import { durationOption, type CommandContext } from '../command.ts'

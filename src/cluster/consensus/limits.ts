@@ -93,7 +93,7 @@ export const heldEntriesMax = 1024
 /** Maximum unanswered read requests to the thread. */
 export const portReadsMax = 8192
 /** A stopping leader waits for its successor for this fraction of the election timeout, up to the maximum. */
-export const handoverShare = 0.5
-export const handoverMsMax = 2000
+export const successorWaitShare = 0.5
+export const successorWaitMsMax = 2000
 /** The thread is terminated if it has not exited by then. */
 export const stopDeadlineMs = 5000

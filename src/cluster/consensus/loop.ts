@@ -12,7 +12,7 @@ import { admitPeer } from './admission.ts'
 import type { Consensus, ConsensusEvents, ConsensusOptions } from './consensus.ts'
 import { DiskSpace } from './disk-space.ts'
 import { BootstrapDriver } from './bootstrap-driver.ts'
-import { Handover } from './handover.ts'
+import { SuccessorWait } from './successor-wait.ts'
 import * as limits from './limits.ts'
 import { LogWriter } from './log-writer.ts'
 import { PeerLinks } from './peer-links.ts'
@@ -44,7 +44,7 @@ export class ConsensusLoop implements Consensus {
   readonly #time: ClusterTime
   readonly #report: StatusReport
   readonly #bootstrap: BootstrapDriver
-  readonly #handover: Handover
+  readonly #successorWait: SuccessorWait
   readonly #removals: Removals
   readonly #denials: Denials
   readonly #disk: DiskSpace
@@ -150,8 +150,8 @@ export class ConsensusLoop implements Consensus {
     const tickMs = options.heartbeatMs / limits.heartbeatTicks
     this.#ticker = new Ticker({ clock, afterIo, tickMs, tick: () => this.#guard(() => this.#tick()) })
     this.#report = new StatusReport({ clock, push: () => this.#guard(() => this.#pushStatus()) })
-    const handoverMs = Math.min(options.electionTimeoutMs * limits.handoverShare, limits.handoverMsMax)
-    this.#handover = new Handover({ clock, timeoutMs: handoverMs })
+    const successorWaitMs = Math.min(options.electionTimeoutMs * limits.successorWaitShare, limits.successorWaitMsMax)
+    this.#successorWait = new SuccessorWait({ clock, timeoutMs: successorWaitMs })
   }
 
   /** Resolves to the listener's advertised address. */
@@ -299,7 +299,7 @@ export class ConsensusLoop implements Consensus {
     const { role, term, leader } = status
     if (term > (before?.term ?? term) && (role === 'candidate' || role === 'leader')) this.#counters.elections += 1
     if (before?.role !== role || before.leader !== leader) this.#events.log('info', 'raft-role', { role, term, leader })
-    this.#handover.raftChanged(status)
+    this.#successorWait.raftChanged(status)
     this.#stalls.raftChanged(before, status)
     this.#quarantine.raftChanged(status)
     this.#raft?.rollbacks.raftChanged(status)
@@ -409,7 +409,7 @@ export class ConsensusLoop implements Consensus {
   #fail(reason: unknown): void {
     if (this.#ending !== undefined) return
     this.#ending = this.#end()
-    this.#handover.end()
+    this.#successorWait.end()
     const error =
       reason instanceof OperatingError
         ? reason
@@ -425,7 +425,7 @@ export class ConsensusLoop implements Consensus {
     const isLeader = this.#ending === undefined && this.#raftStatus?.role === 'leader'
     if (isLeader && this.#configuration()?.voters.some((voter) => voter !== self)) {
       this.transfer(null)
-      await this.#handover.begin()
+      await this.#successorWait.begin()
     }
     this.#ending ??= this.#end()
     await this.#ending

@@ -94,13 +94,13 @@ export class LevelRecords implements Records {
     return this.#scrub.next()
   }
 
-  async replace(aside: string, records: Iterable<Row>): Promise<void> {
+  async replace(copyName: string, records: Iterable<Row>): Promise<void> {
     await this.close()
     await rm(this.#newFolder, { recursive: true, force: true })
     await fill(this.#newFolder, records)
     await syncFolder(realFiles, this.#newFolder)
     await syncFolder(realFiles, this.#dataDir)
-    const kept = path.join(this.#asideFolder, aside)
+    const kept = path.join(this.#asideFolder, copyName)
     await rm(kept, { recursive: true, force: true })
     await mkdir(kept, { recursive: true })
     if ((await namesIn(this.#folder)).length > 0) await rename(this.#folder, path.join(kept, 'raft'))
@@ -109,11 +109,11 @@ export class LevelRecords implements Records {
     await rename(this.#newFolder, this.#folder)
     await syncFolder(realFiles, this.#dataDir)
     for (const name of await readdir(this.#asideFolder))
-      if (name !== aside) await rm(path.join(this.#asideFolder, name), { recursive: true })
+      if (name !== copyName) await rm(path.join(this.#asideFolder, name), { recursive: true })
     this.#db = await openDatabase(this.#folder)
   }
 
-  async removeAside(): Promise<void> {
+  async removeOldCopies(): Promise<void> {
     await rm(this.#asideFolder, { recursive: true, force: true })
   }
 

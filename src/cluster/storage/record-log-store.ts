@@ -270,7 +270,7 @@ export class RecordLogStore implements LogStore {
     writing.put(record.headKey, record.encodeHead(this.#head))
     await writing.write({ sync: true })
     await this.#vote.saveDurably(this.#voteRecord(meta))
-    if (kept === null && !hardState.isRecovering) await this.#records.removeAside()
+    if (kept === null && !hardState.isRecovering) await this.#records.removeOldCopies()
     this.#meta = meta
     const { snapshot, entries } = log
     const { quarantine: _, ...node } = meta

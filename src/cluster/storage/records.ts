@@ -19,9 +19,9 @@ export type Records = RecordReader & {
    * Moves the current files aside under this name, deletes older such copies, and opens with only these records. Works
    * whether open or closed, and is atomic across a crash.
    */
-  replace(aside: string, records: Iterable<Row>): Promise<void>
+  replace(copyName: string, records: Iterable<Row>): Promise<void>
   /** Deletes the files that were set aside. */
-  removeAside(): Promise<void>
+  removeOldCopies(): Promise<void>
   close(): Promise<void>
 }
 

@@ -3,7 +3,7 @@ import { Optional } from '@marcbachmann/cel-js'
 import { Duration } from '@marcbachmann/cel-js/evaluator'
 import { jsonIdentity } from '../../std/json-identity.ts'
 import { jsonBudget } from '../../std/json-budget.ts'
-import { costPerCharacter, costPerElement, ValueError, type Budget } from '../budget.ts'
+import { costPerCharacter, costPerElement, ValueError, type CostBudget } from '../budget.ts'
 import { durationOf, nanosOf } from '../duration.ts'
 import { keysOf, kindOf, newMap, numberOf, toJson, valueAt, type CelMap } from '../value.ts'
 import { define, type Numeric } from './definition.ts'
@@ -30,14 +30,14 @@ function comparable(name: string, values: readonly unknown[]): Ordered[] {
   })
 }
 
-function compare(budget: Budget, left: Ordered, right: Ordered): number {
+function compare(budget: CostBudget, left: Ordered, right: Ordered): number {
   budget.charge(costPerElement + (typeof left === 'string' ? left.length * costPerCharacter : 0))
   return left < right ? -1 : left > right ? 1 : 0
 }
 
 /** The elements in the order of their keys. Equal keys keep their order. */
 export function sortByKeys(
-  budget: Budget,
+  budget: CostBudget,
   name: string,
   list: readonly unknown[],
   keys: readonly unknown[],
@@ -49,7 +49,7 @@ export function sortByKeys(
     .map((index) => list[index])
 }
 
-export function extreme(budget: Budget, name: string, sign: 1 | -1, list: readonly unknown[]): unknown {
+export function extreme(budget: CostBudget, name: string, sign: 1 | -1, list: readonly unknown[]): unknown {
   if (list.length === 0) throw new ValueError(`${name}() of an empty list has no value; check size() first`)
   budget.charge(list.length / 2)
   const ordered = comparable(name, list)
@@ -60,7 +60,7 @@ export function extreme(budget: Budget, name: string, sign: 1 | -1, list: readon
 }
 
 /** The sum is a double, so that `list.sum() / size(list)` never truncates. */
-function sum(budget: Budget, list: unknown[]): unknown {
+function sum(budget: CostBudget, list: unknown[]): unknown {
   if (list.length > 0 && list.every((element) => element instanceof Duration)) {
     budget.charge(list.length)
     return durationOf(list.reduce((total, element) => total + nanosOf(element), 0n))
@@ -74,7 +74,7 @@ function sum(budget: Budget, list: unknown[]): unknown {
   }, 0)
 }
 
-function distinct(budget: Budget, list: unknown[]): unknown[] {
+function distinct(budget: CostBudget, list: unknown[]): unknown[] {
   const seen = new Set<string>()
   const charge = (part: unknown): void => budget.charge(1 + (typeof part === 'string' ? part.length / 16 : 0))
   return list.filter((element) => {
@@ -83,7 +83,7 @@ function distinct(budget: Budget, list: unknown[]): unknown[] {
   })
 }
 
-function flatten(budget: Budget, list: unknown[], levels: Numeric = 1): unknown[] {
+function flatten(budget: CostBudget, list: unknown[], levels: Numeric = 1): unknown[] {
   if (levels < 0) throw new ValueError('flatten() takes a depth of 0 or more')
   const flat: unknown[] = []
   function add(elements: unknown[], left: number): void {
@@ -102,20 +102,20 @@ function wholeNumber(name: string, value: Numeric): number {
 }
 
 /** As in `substring`, a negative position counts from the end, and one beyond the end means the end. */
-function slice(budget: Budget, list: unknown[], start: Numeric, end: Numeric = list.length): unknown[] {
+function slice(budget: CostBudget, list: unknown[], start: Numeric, end: Numeric = list.length): unknown[] {
   const part = list.slice(wholeNumber('slice', start), wholeNumber('slice', end))
   budget.charge(part.length * costPerElement)
   return part
 }
 
-function range(budget: Budget, size: Numeric): bigint[] {
+function range(budget: CostBudget, size: Numeric): bigint[] {
   const length = wholeNumber('lists.range', size)
   if (length < 0) throw new ValueError('lists.range() takes a size of 0 or more')
   budget.charge(length)
   return Array.from({ length }, (_, index) => BigInt(index))
 }
 
-function merge(budget: Budget, left: CelMap, right: CelMap): CelMap {
+function merge(budget: CostBudget, left: CelMap, right: CelMap): CelMap {
   const entries = [left, right].flatMap((map) => keysOf(map, budget).map((key) => [key, valueAt(map, key)] as const))
   return newMap(entries, budget)
 }

@@ -1,5 +1,5 @@
 /** How a CEL function is declared. To add one, list it in a file of this folder and describe it in docs/reference/expressions.md. */
-import type { Budget } from '../budget.ts'
+import type { CostBudget } from '../budget.ts'
 
 export type CelFunction = {
   /**
@@ -11,7 +11,7 @@ export type CelFunction = {
   /** The operations to charge before it runs. The operands start with the receiver, unless that is a namespace. */
   readonly cost: (...operands: never[]) => number
   /** Work that depends on more than the size of the operands is charged to the budget as it is done. */
-  readonly run: (budget: Budget, ...operands: never[]) => unknown
+  readonly run: (budget: CostBudget, ...operands: never[]) => unknown
 }
 
 export type Numeric = number | bigint

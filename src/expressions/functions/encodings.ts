@@ -1,22 +1,22 @@
 /** JSON and base64. */
 import { measureJson, stringifyJson, valuesPerExactNumber } from '../../std/json-budget.ts'
-import { costPerCharacter, ValueError, type Budget } from '../budget.ts'
+import { costPerCharacter, ValueError, type CostBudget } from '../budget.ts'
 import { checkLength, toJson, withinBudget } from '../value.ts'
 import { parseExact } from '../../std/exact-json.ts'
 import { define } from './definition.ts'
 
-function fromJson(budget: Budget, text: string): unknown {
+function fromJson(budget: CostBudget, text: string): unknown {
   budget.charge(1.25 * withinBudget(() => measureJson(text)))
   return parseExact(text, () => budget.charge(2 * valuesPerExactNumber))
 }
 
-function encode(_: Budget, data: string | Uint8Array): string {
+function encode(_: CostBudget, data: string | Uint8Array): string {
   checkLength((Buffer.byteLength(data) * 4) / 3)
   return Buffer.from(data).toString('base64')
 }
 
 /** Accepts both alphabets, line breaks and missing padding. Buffer.from alone would skip any other character. */
-function decode(_: Budget, text: string): Uint8Array {
+function decode(_: CostBudget, text: string): Uint8Array {
   const padding = text.indexOf('=')
   if (/[^\w+/=\r\n-]/.test(text) || (padding !== -1 && !/^==?\r?\n?$/.test(text.slice(padding))))
     throw new ValueError('base64.decode(): the text is not base64')

@@ -1,5 +1,5 @@
 /** `"%s: %.2f".format([name, price])`, as in CEL's string extension. */
-import { ValueError, type Budget } from '../budget.ts'
+import { ValueError, type CostBudget } from '../budget.ts'
 import { kindOf, numberOf } from '../value.ts'
 import { ExactNumber } from '../../std/exact-json.ts'
 import { define } from './definition.ts'
@@ -7,7 +7,7 @@ import { joinText, textOf } from './strings.ts'
 
 const radixes: Record<string, number> = { d: 10, b: 2, o: 8, x: 16, X: 16 }
 
-function formatValue(budget: Budget, verb: string, precision: number, value: unknown): string {
+function formatValue(budget: CostBudget, verb: string, precision: number, value: unknown): string {
   const number = numberOf(value)
   if (verb === 's') return number === null || value instanceof ExactNumber ? textOf(budget, value) : String(number)
   if (verb.toLowerCase() === 'x' && (typeof value === 'string' || value instanceof Uint8Array)) {
@@ -25,7 +25,7 @@ function formatValue(budget: Budget, verb: string, precision: number, value: unk
   return BigInt(number).toString(radixes[verb])
 }
 
-function format(budget: Budget, template: string, values: unknown[]): string {
+function format(budget: CostBudget, template: string, values: unknown[]): string {
   const parts: string[] = []
   let used = 0
   let position = 0

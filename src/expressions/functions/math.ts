@@ -1,6 +1,6 @@
 /** CEL's math extension. */
 import type { UnsignedInt } from '@marcbachmann/cel-js/evaluator'
-import { ValueError, type Budget } from '../budget.ts'
+import { ValueError, type CostBudget } from '../budget.ts'
 import { isLargeInteger } from '../value.ts'
 import { extreme } from './collections.ts'
 import { define, type Numeric } from './definition.ts'
@@ -12,7 +12,7 @@ function shift(value: number, places: number): number {
 }
 
 /** Halves round away from zero. */
-function round(_: Budget, value: Numeric, digits: Numeric = 0): Numeric {
+function round(_: CostBudget, value: Numeric, digits: Numeric = 0): Numeric {
   const [number, places] = [Number(value), Number(digits)]
   if (!Number.isInteger(places) || Math.abs(places) > 20)
     throw new ValueError('math.round() takes a whole number of decimals from -20 to 20')

@@ -1,5 +1,5 @@
 /** CEL string functions. Positions count code points, as `size()` does, so a substring never splits a character. */
-import { costPerCharacter, costPerElement, ValueError, type Budget } from '../budget.ts'
+import { costPerCharacter, costPerElement, ValueError, type CostBudget } from '../budget.ts'
 import { matches } from '../regexp.ts'
 import { checkLength, toJson, toText } from '../value.ts'
 import { define, type Numeric } from './definition.ts'
@@ -65,7 +65,7 @@ function lastOffset(text: string, part: string, upTo: number): number {
 
 const toPosition = (text: string, offset: number): bigint => BigInt(offset === -1 ? -1 : positionOf(text, offset))
 
-function split(budget: Budget, text: string, separator: string, limit: Numeric = -1): string[] {
+function split(budget: CostBudget, text: string, separator: string, limit: Numeric = -1): string[] {
   const partsMax = limit < 0 ? Infinity : Math.trunc(Number(limit))
   if (partsMax === 0 || (text === '' && separator === '')) return []
   const parts: string[] = []
@@ -85,7 +85,7 @@ function split(budget: Budget, text: string, separator: string, limit: Numeric =
 }
 
 /** Checks the length of the result before it is built. */
-export function joinText(budget: Budget, parts: readonly string[], separator = ''): string {
+export function joinText(budget: CostBudget, parts: readonly string[], separator = ''): string {
   const length = parts.reduce((sum, part) => sum + part.length + separator.length, -separator.length)
   checkLength(length)
   budget.charge(parts.length * costPerElement + Math.max(0, length) * costPerCharacter)
@@ -93,7 +93,7 @@ export function joinText(budget: Budget, parts: readonly string[], separator = '
 }
 
 /** A string as it is, and any other value as JSON. */
-export function textOf(budget: Budget, value: unknown): string {
+export function textOf(budget: CostBudget, value: unknown): string {
   if (typeof value === 'string') return value
   const json = toJson(value, budget)
   budget.charge(1)

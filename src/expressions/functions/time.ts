@@ -1,6 +1,6 @@
 /** Timestamps and durations. Nothing here reads the host's time zone, so an expression has one value on every node. */
 import type { Duration } from '@marcbachmann/cel-js/evaluator'
-import { ValueError, type Budget } from '../budget.ts'
+import { ValueError, type CostBudget } from '../budget.ts'
 import { durationText, parseDuration } from '../duration.ts'
 import { define, type Numeric } from './definition.ts'
 
@@ -35,14 +35,14 @@ function parseTime(text: string): number {
   return time + leap - (offsetMs(zone) ?? NaN)
 }
 
-function timestampOfText(_: Budget, text: string): Date {
+function timestampOfText(_: CostBudget, text: string): Date {
   const time = text.length > textLengthMax ? NaN : parseTime(text)
   if (time >= year1 && time < year10000) return new Date(time)
   const shown = JSON.stringify(text.slice(0, textLengthMax))
   throw new ValueError(`invalid timestamp ${shown}; write it as in "2026-07-01T12:00:00Z" (RFC 3339)`)
 }
 
-function timestampOfSeconds(_: Budget, seconds: Numeric): Date {
+function timestampOfSeconds(_: CostBudget, seconds: Numeric): Date {
   const time = Math.round(Number(seconds) * 1000)
   if (time >= year1 && time < year10000) return new Date(time)
   throw new ValueError('timestamp() takes seconds; divide milliseconds by 1000')
@@ -51,7 +51,7 @@ function timestampOfSeconds(_: Budget, seconds: Numeric): Date {
 /** By lower-case name. There are only some hundred zones. */
 const zoneFormats = new Map<string, Intl.DateTimeFormat>()
 
-function zoneFormat(budget: Budget, zone: string): Intl.DateTimeFormat {
+function zoneFormat(budget: CostBudget, zone: string): Intl.DateTimeFormat {
   const name = zone.toLowerCase()
   return budget.once(`zone ${name}`, () => {
     budget.charge(2000)
@@ -67,7 +67,7 @@ function zoneFormat(budget: Budget, zone: string): Intl.DateTimeFormat {
 }
 
 /** A date whose UTC fields show the wall clock of the zone. */
-function wallClock(budget: Budget, time: Date, zone: string): Date {
+function wallClock(budget: CostBudget, time: Date, zone: string): Date {
   if (zone.length > textLengthMax) throw new ValueError(`a time zone exceeds the limit of ${textLengthMax} characters`)
   let offset = offsetMs(zone)
   if (offset === null) {

@@ -36,7 +36,7 @@ import type { Providers } from '../../replica/replica.ts'
 import { LocalReplicas } from '../../replica/local-replicas.ts'
 import type { ClientSessions } from '../clients/sessions/client-sessions.ts'
 import type { Cluster } from '../cluster-state/cluster.ts'
-import type { Traffic } from '../cluster/drain/traffic.ts'
+import type { ActiveWork } from '../cluster/drain/traffic.ts'
 import { SuspendedCalls } from '../../mcp/upstream/eras/suspended-calls.ts'
 import type { Execute } from '../../mcp/calls/stages.ts'
 import { InvariantError } from '../../std/assert.ts'
@@ -104,7 +104,7 @@ export type LocalServersOptions = {
   readonly credentials: RegistryCredentials
   readonly sessions: ClientSessions
   readonly revocations: Revocations
-  readonly traffic: Traffic
+  readonly traffic: ActiveWork
   /** Whether this node still accepts forwarded calls. */
   readonly acceptsCalls: () => boolean
   readonly awaitsSessions: RunnerOptions['awaitsSessions']

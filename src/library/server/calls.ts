@@ -8,7 +8,7 @@ import { callerErrors, ResourceError, UserError } from '../errors.ts'
 import type { Session } from '../session.ts'
 import { checkArguments, complete } from './arguments.ts'
 import { runChain } from './call-chain.ts'
-import { makeContext, type Caller, type Extra } from './context.ts'
+import { makeContext, type Requester, type Extra } from './context.ts'
 import type { Definition, Entry } from './definition.ts'
 import type { MiddlewareCall, MiddlewareResult } from './middleware.ts'
 import { findResource, ownNameOf, type FoundResource } from './resources.ts'
@@ -31,7 +31,7 @@ export function serveCalls(server: Registrar, definition: Definition, host: Host
     return entry
   }
   /** Runs the user's code. Rejects only with an RpcError that the client may see. */
-  const run = async <T>(subject: Subject, extra: Extra, work: (caller: Caller) => Promise<T>): Promise<T> => {
+  const run = async <T>(subject: Subject, extra: Extra, work: (caller: Requester) => Promise<T>): Promise<T> => {
     let client: Session | undefined
     try {
       const caller = await host.callerOf(extra)
@@ -128,7 +128,7 @@ function forwarder(
   entry: Entry<object>,
   { method, name, arguments: args }: MiddlewareCall,
   extra: Extra,
-  caller: Caller,
+  caller: Requester,
 ): (() => Promise<MiddlewareResult>) | undefined {
   const { remote } = entry.owner
   if (remote === undefined || !isRemote(entry)) return undefined

@@ -15,7 +15,7 @@ import { memoryStateOf } from './own-state.ts'
 import type { Context, OwnState } from './types.ts'
 
 /** Builds the context that a tool, resource or prompt receives. */
-export function makeContext(extra: Extra, caller: Caller, toolName: string, entry: Entry<unknown>): Context {
+export function makeContext(extra: Extra, caller: Requester, toolName: string, entry: Entry<unknown>): Context {
   const { dialect } = entry.owner
   const { client, data, isFilteredByHost = false } = caller
   const { signal } = extra
@@ -76,7 +76,7 @@ export function makeContext(extra: Extra, caller: Caller, toolName: string, entr
 
 export type Extra = RequestHandlerExtra<Request, Notification>
 
-export type Caller = {
+export type Requester = {
   readonly client: Session | undefined
   readonly data: JsonObject | undefined
   /** Of a client without a session. */

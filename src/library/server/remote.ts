@@ -1,6 +1,6 @@
 import type { JsonObject } from '../content.ts'
 import type { Session } from '../session.ts'
-import type { Caller, Extra } from './context.ts'
+import type { Requester, Extra } from './context.ts'
 
 /** The port between a proxy's definition and the server behind it. */
 export type Remote = {
@@ -12,7 +12,7 @@ export type Remote = {
   forward(
     method: string,
     params: JsonObject,
-    from: { readonly extra: Extra; readonly caller: Caller },
+    from: { readonly extra: Extra; readonly caller: Requester },
   ): Promise<JsonObject>
   /** Ends the connection that the session had for itself. */
   sessionEnded(session: Session): void

@@ -6,7 +6,7 @@ import type { JsonObject } from '../content.ts'
 import { toError } from '../emitter.ts'
 import type { Awaitable, Session } from '../session.ts'
 import { isRemote, serveCalls } from './calls.ts'
-import type { Caller, Extra } from './context.ts'
+import type { Requester, Extra } from './context.ts'
 import type { Definition, Entry, Watcher } from './definition.ts'
 import { findResource, ownNameOf } from './resources.ts'
 import { RpcError } from './rpc-error.ts'
@@ -45,7 +45,7 @@ export type Registrar = Pick<Server, 'setRequestHandler'>
 /** What differs between a node and a standalone server. */
 export type Host = {
   readonly log: Log
-  callerOf(extra: Extra): Awaitable<Caller>
+  callerOf(extra: Extra): Awaitable<Requester>
   /** Receives each error that was not meant for the client. */
   failed(error: Error, session: Session | undefined): void
   /** Whether lists omit the tools that `canAccess` refuses. A node shares one list among all callers. */

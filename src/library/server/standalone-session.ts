@@ -189,7 +189,7 @@ export type ConnectionOptions = {
   readonly data: JsonObject | undefined
   /** The session data of every request, on a transport that does not authenticate each. */
   readonly fixedData?: JsonObject | undefined
-  /** See `isLocal` and `isTrusted` of `Caller`. */
+  /** See `isLocal` and `isTrusted` of `Requester`. */
   readonly local?: 'trusted' | 'authenticated'
   readonly isListening?: boolean
   readonly isStateless?: boolean

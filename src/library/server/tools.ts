@@ -4,7 +4,7 @@ import { rpcCodes } from '../../mcp/protocol/json-rpc.ts'
 import { isObject } from '../../std/is-object.ts'
 import type { Content, JsonObject, ToolResult } from '../content.ts'
 import { UserError } from '../errors.ts'
-import type { Caller } from './context.ts'
+import type { Requester } from './context.ts'
 import type { Definition, Entry } from './definition.ts'
 import { Rejection } from './rpc-error.ts'
 import { describeIssues, validate } from './schemas.ts'
@@ -20,7 +20,7 @@ export type ToolCall = {
 
 export async function checkAccess(
   entry: Entry<Tool>,
-  { server, name, caller }: Pick<ToolCall, 'server' | 'name'> & { readonly caller: Caller },
+  { server, name, caller }: Pick<ToolCall, 'server' | 'name'> & { readonly caller: Requester },
 ): Promise<void> {
   if (await mayUse(entry, caller)) return
   throw entry.owner.dialect.rejectsBadCalls
@@ -47,7 +47,7 @@ export async function runTool(
     : structuredResult(entry, tool.outputSchema, output)
 }
 
-export async function mayUse({ item, owner }: Entry<Tool>, { data, isTrusted }: Caller): Promise<boolean> {
+export async function mayUse({ item, owner }: Entry<Tool>, { data, isTrusted }: Requester): Promise<boolean> {
   if (item.canAccess === undefined) return true
   return (data === undefined && isTrusted === true && owner.dialect.trustsLocalClients) || item.canAccess(data)
 }

@@ -17,7 +17,7 @@ export class Target implements Balanced {
   attempts = 0
 }
 
-export type PoolOptions<T> = {
+export type BalancerOptions<T> = {
   /** The replicas that are connected and ready now. */
   ready(): readonly T[]
   /** Whether the replica passes its health checks and is not draining. */
@@ -36,12 +36,14 @@ export type AttemptEnd = {
   readonly nowMs: number
 }
 
+export { Balancer as Pool }
+
 /** Balances over the replicas of one server and applies their breakers. */
-export class Pool<T extends Target> {
-  readonly #options: PoolOptions<T>
+export class Balancer<T extends Target> {
+  readonly #options: BalancerOptions<T>
   #turn = -1
 
-  constructor(options: PoolOptions<T>) {
+  constructor(options: BalancerOptions<T>) {
     this.#options = options
   }
 

@@ -8,7 +8,7 @@ import type { BreakerState } from './breaker.ts'
 import { breakerOpenError, noReplicaError, preferredNode, type Affinity } from './choose.ts'
 import { shortfallOf } from './demand.ts'
 import { healthOf, type Health } from './health.ts'
-import { Pool, Target } from './pool.ts'
+import { Balancer, Target } from './pool.ts'
 import { RetryBudget } from './retry-budget.ts'
 import { movingAverage } from './strategies.ts'
 import type { View } from './view.ts'
@@ -98,7 +98,7 @@ export class NodeTarget extends Target {
 
 /** This node's routing state for one server. */
 export class ServerRoute {
-  readonly pool: Pool<NodeTarget>
+  readonly pool: Balancer<NodeTarget>
   readonly budget = new RetryBudget()
   readonly #server: ServerName
   readonly #options: RouterOptions
@@ -111,7 +111,7 @@ export class ServerRoute {
   constructor(server: ServerName, options: RouterOptions) {
     this.#server = server
     this.#options = options
-    this.pool = new Pool({
+    this.pool = new Balancer({
       ready: () => this.#ready(),
       isInRotation: ({ node, replica }) => causeOf(replica) === null && !options.view.isDraining(node),
       breakerChanged: ({ node }, state) => options.breakerChanged(server, node, state),

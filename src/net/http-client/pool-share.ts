@@ -32,7 +32,7 @@ export type PoolKey = {
 }
 
 export class PoolShare implements Sender {
-  readonly #pool: Pool
+  readonly #pool: SharedPool
   readonly #requestsMax: () => number
   readonly #running = new ChurningMap<number, SharedRequest>()
   readonly #waiting = new Set<SharedRequest>()
@@ -142,14 +142,14 @@ class SharedRequest implements ResponseHandler {
   }
 }
 
-type Pool = { readonly sender: Sender; shares: number; leave(): Promise<void> }
+type SharedPool = { readonly sender: Sender; shares: number; leave(): Promise<void> }
 
 /** By lookup function, and then by the rest of the key. */
-const pools = new WeakMap<LookupFunction, Map<string, Pool>>()
+const pools = new WeakMap<LookupFunction, Map<string, SharedPool>>()
 
-function joinPool({ origin, host, guard, connectTimeoutMs, tls }: PoolKey): Pool {
+function joinPool({ origin, host, guard, connectTimeoutMs, tls }: PoolKey): SharedPool {
   const lookup = guard ?? sharedLookup
-  const named = pools.get(lookup) ?? new Map<string, Pool>()
+  const named = pools.get(lookup) ?? new Map<string, SharedPool>()
   const proxy = proxyFor(origin, process.env)
   const name = JSON.stringify([origin, host, connectTimeoutMs, proxy, tls && sha256Hex(JSON.stringify(tls))])
   const options = {
@@ -157,7 +157,7 @@ function joinPool({ origin, host, guard, connectTimeoutMs, tls }: PoolKey): Pool
     headersTimeout: 0,
     bodyTimeout: 0,
   }
-  const pool: Pool = named.get(name) ?? {
+  const pool: SharedPool = named.get(name) ?? {
     sender:
       proxy === null
         ? new DirectPool({ origin, host, lookup, connectTimeoutMs, ...tls })

@@ -1,6 +1,6 @@
 /** Evaluates the expressions in a tool's fixed arguments for one caller. */
 import { depthMax } from '../../../config/document/tree.ts'
-import { Budget, ValueError } from '../../../expressions/budget.ts'
+import { CostBudget, ValueError } from '../../../expressions/budget.ts'
 import { compileExpression } from '../../../expressions/expression.ts'
 import { principalVariable } from '../../../expressions/principal.ts'
 import { compileValue } from '../../../expressions/template.ts'
@@ -23,7 +23,7 @@ export function fixedArgumentsRenderer(fixed: FixedArguments): (context: Request
   })
   return ({ principal }) => {
     try {
-      return asJsonText(stringifyExact(render({ principal: principalVariable(principal) }, new Budget(costMax))))
+      return asJsonText(stringifyExact(render({ principal: principalVariable(principal) }, new CostBudget(costMax))))
     } catch (error) {
       throw error instanceof ValueError ? failure(error.message) : error
     }

@@ -88,11 +88,11 @@ export class SessionShares {
   async makeRoomFor(holder: string): Promise<boolean> {
     const { sessions, log } = this.#options
     const tally = this.#current().sessions
-    const yielder = tally.yielderTo(holder)
-    if (yielder === undefined) return false
+    const victim = tally.victimFor(holder)
+    if (victim === undefined) return false
     const ids: SessionId[] = []
     for (const { id } of sessions.all())
-      if (this.#holderOf(id) === yielder && !this.#ending.has(id) && ids.push(id) === candidatesMax) break
+      if (this.#holderOf(id) === victim && !this.#ending.has(id) && ids.push(id) === candidatesMax) break
     const uses = await this.#usesOf(ids)
     const firstWithout = (...excluded: SessionUse[]): SessionId | undefined =>
       ids.find(
@@ -101,10 +101,10 @@ export class SessionShares {
       )
     const id = firstWithout('calling', 'listening') ?? firstWithout('calling')
     if (id === undefined) return false
-    if (tally.heldBy(yielder) > 0) tally.release(yielder)
+    if (tally.heldBy(victim) > 0) tally.release(victim)
     this.#ending.add(id)
     await sessions.close(id).finally(() => this.#ending.delete(id))
-    log.info('session-gave-way', { session: id.slice(0, 8), principal: yielder })
+    log.info('session-gave-way', { session: id.slice(0, 8), principal: victim })
     return true
   }
 

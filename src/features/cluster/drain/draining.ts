@@ -9,7 +9,7 @@ import type { DrainStatus } from './draining-members.ts'
 import { initialState, nextCheckInMs, nextState } from '../membership/lifecycle.ts'
 import type { LifecycleState, Phase, Observation, DesiredState } from '../membership/lifecycle.ts'
 import type { NodeCondition } from '../../../model/replica.ts'
-import type { Traffic } from './traffic.ts'
+import type { ActiveWork } from './traffic.ts'
 
 /**
  * Drives the node's lifecycle (membership/lifecycle.ts). It observes the desired state and the work in flight,
@@ -25,7 +25,7 @@ export class Draining {
   #ignoresHolds = false
   #isHandingOver = false
   #timer: Timer | null = null
-  #handoverRetry: Timer | null = null
+  #transferRetry: Timer | null = null
   #leaveRetry: Timer | null = null
   #hasLeft = false
   /** Whether this node's removal may be in progress, or may have committed without its knowledge. */
@@ -90,7 +90,7 @@ export class Draining {
     const againMs = nextCheckInMs(this.#state, this.#observe(), limitMs)
     this.#timer = againMs === null ? null : clock.after(Math.max(1, againMs), () => this.reconcile())
     if (this.#isStopping && acceptsIn[this.phase] === 'nothing') this.#drained.resolve()
-    else if (this.phase !== 'serving') void this.#handOver()
+    else if (this.phase !== 'serving') void this.#transferLeadership()
   }
 
   /** Drains before the process exits. Resolves when it is safe to stop. */
@@ -117,7 +117,7 @@ export class Draining {
   close(): void {
     this.#isClosed = true
     this.#timer?.cancel()
-    this.#handoverRetry?.cancel()
+    this.#transferRetry?.cancel()
     this.#leaveRetry?.cancel()
     this.#options.traffic.listen(null)
     this.#drained.resolve()
@@ -181,21 +181,21 @@ export class Draining {
   }
 
   /** Runs whenever this node leads, because it may be elected while it drains. */
-  async #handOver(): Promise<void> {
-    const { successors, handOver, clock, log } = this.#options
+  async #transferLeadership(): Promise<void> {
+    const { successors, transferLeadership, clock, log } = this.#options
     const [to] = this.#isHandingOver ? [] : successors()
     if (to === undefined) return
     this.#isHandingOver = true
     try {
-      await handOver(to)
-      this.#handedOver()
+      await transferLeadership(to)
+      this.#transferEnded()
     } catch (error) {
       log.info('drain-handover-deferred', { to, error, retryMs })
-      if (!this.#isClosed) this.#handoverRetry = clock.after(retryMs, () => this.#handedOver())
+      if (!this.#isClosed) this.#transferRetry = clock.after(retryMs, () => this.#transferEnded())
     }
   }
 
-  #handedOver(): void {
+  #transferEnded(): void {
     this.#isHandingOver = false
     this.reconcile()
   }
@@ -268,7 +268,7 @@ const rejectedBeforeStart: ReadonlySet<OperatingError['code']> = new Set([
 export type DrainingOptions = {
   readonly node: NodeId
   readonly limitMs: number
-  readonly traffic: Traffic
+  readonly traffic: ActiveWork
   readonly sessions: () => number
   readonly connections?: () => number
   /** Replicas that wait for their replacements hold up the drain like calls in flight. */
@@ -279,7 +279,7 @@ export type DrainingOptions = {
   readonly wanted: () => Drain | null
   /** The voters that could take over leadership, best first. Empty unless this node leads. */
   readonly successors: () => readonly NodeId[]
-  readonly handOver: (to: NodeId) => Promise<unknown>
+  readonly transferLeadership: (to: NodeId) => Promise<unknown>
   /** Announces the status to the other nodes. */
   readonly publish: (how: DrainStatus) => void
   readonly publishClosing?: (isClosing: boolean) => void

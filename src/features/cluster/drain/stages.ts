@@ -4,9 +4,9 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { Invoke } from '../../../operations/registry.ts'
 import type { Stage } from '../../../std/stage.ts'
 import type { Draining } from './draining.ts'
-import type { Traffic } from './traffic.ts'
+import type { ActiveWork } from './traffic.ts'
 
-export function countCalls(traffic: Pick<Traffic, 'during'>): Stage<Receive> {
+export function countCalls(traffic: Pick<ActiveWork, 'during'>): Stage<Receive> {
   return (next) => (call, caller, delivery) => traffic.during(() => next(call, caller, delivery))
 }
 
@@ -14,7 +14,7 @@ export function countCalls(traffic: Pick<Traffic, 'during'>): Stage<Receive> {
 export function drainOperations(
   node: string,
   draining: Pick<Draining, 'acceptsCalls'>,
-  traffic: Pick<Traffic, 'during'>,
+  traffic: Pick<ActiveWork, 'during'>,
 ): Stage<Invoke> {
   return (next) => (invocation) => {
     const { drain } = invocation.operation

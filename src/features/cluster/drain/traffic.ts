@@ -2,7 +2,7 @@ import type { ServerResponse } from 'node:http'
 import type { Clock } from '../../../std/clock.ts'
 
 /** Counts the work in flight on this node: client requests and calls forwarded by other nodes. */
-export class Traffic {
+export class ActiveWork {
   readonly #clock: Pick<Clock, 'monotonic'>
   #active = 0
   #lastEndMs = -Infinity
@@ -51,3 +51,5 @@ export class Traffic {
     this.#listener = listener
   }
 }
+
+export { ActiveWork as Traffic }

@@ -55,7 +55,7 @@ export class Leadership {
    * still leads.
    */
   async transfer(to: NodeId | null, timeoutMs: number): Promise<NodeId> {
-    const { node, handOver } = this.#options
+    const { node, transferLeadership } = this.#options
     const { configuration, leader } = this.#requireLeader()
     if (leader !== node) throw this.#notLeader(leader)
     if (to === node) return node
@@ -66,7 +66,7 @@ export class Leadership {
         to === null ? 'transfer: there is no other voter' : `transfer: node ${to} is not a voter`,
       )
     this.#transfers += 1
-    handOver(to)
+    transferLeadership(to)
     return this.#newLeader(Math.min(timeoutMs, transferElectionTimeouts * this.#options.electionTimeoutMs))
   }
 
@@ -127,6 +127,6 @@ export type LeadershipOptions = {
   readonly raft: () => RaftStatus | null
   readonly state: StateReader
   /** Asks Raft to transfer leadership. */
-  readonly handOver: (to: NodeId | null) => void
+  readonly transferLeadership: (to: NodeId | null) => void
   readonly clock: Clock
 }

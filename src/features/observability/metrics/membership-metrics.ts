@@ -2,7 +2,7 @@
 import type { GossipDriver } from '../../../cluster/gossip-driver/gossip-driver.ts'
 import { oneOf, type Metrics } from '../../../std/metrics.ts'
 import type { Draining } from '../../cluster/drain/draining.ts'
-import type { Traffic } from '../../cluster/drain/traffic.ts'
+import type { ActiveWork } from '../../cluster/drain/traffic.ts'
 import type { AutopilotDriver } from '../../cluster/membership/autopilot.ts'
 import type { Leadership } from '../../cluster/membership/leadership.ts'
 import type { OperatorTokens } from '../../cluster/membership/tokens.ts'
@@ -94,5 +94,5 @@ type MembershipSources = {
   readonly leadership: Leadership
   readonly tokens: OperatorTokens
   readonly draining: Pick<Draining, 'phase'>
-  readonly traffic: Pick<Traffic, 'active'>
+  readonly traffic: Pick<ActiveWork, 'active'>
 }

@@ -2,7 +2,7 @@
 import type { Call } from '../../../mcp/calls/call.ts'
 import type { Delivery } from '../../../mcp/calls/stages.ts'
 import { emptyObject, objectAt } from '../../../mcp/protocol/modern.ts'
-import { callerKeys, callerOf, credentialIn, nameOf, type Caller } from '../../../model/caller.ts'
+import { callerKeys, callerOf, credentialIn, nameOf, type CallerIdentity } from '../../../model/caller.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Sealer } from '../../../state/sealer.ts'
 import { sha256Hex } from '../../../std/hash.ts'
@@ -50,17 +50,22 @@ export function callerKeyOf(sealer: Opener, approval: Approval, assumedIssuer?: 
 }
 
 /** Whether the caller made the call, with the same forwarded headers. */
-export function isCallOf(sealer: Opener, approval: Approval, caller: Caller): boolean {
+export function isCallOf(sealer: Opener, approval: Approval, caller: CallerIdentity): boolean {
   return matches(sealer, approval, caller, (key) => key === callerKeys.heldCall(caller))
 }
 
 /** Whether the caller's credential made the call, with whichever headers. */
-export function belongsTo(sealer: Opener, approval: Approval, caller: Caller): boolean {
+export function belongsTo(sealer: Opener, approval: Approval, caller: CallerIdentity): boolean {
   const credential = callerKeys.task(caller)
   return matches(sealer, approval, caller, (key) => credential === null || credentialIn(key ?? '') === credential)
 }
 
-function matches(sealer: Opener, approval: Approval, caller: Caller, test: (key: string | null) => boolean): boolean {
+function matches(
+  sealer: Opener,
+  approval: Approval,
+  caller: CallerIdentity,
+  test: (key: string | null) => boolean,
+): boolean {
   if (approval.principal !== nameOf(caller)) return false
   const key = callerKeyOf(sealer, approval, caller.principal?.issuer)
   return key === undefined || test(key)

@@ -28,7 +28,7 @@ import { isSecret } from '../access/operations.ts'
 import { invitationsMax, type AcceptRefusal, type Invitation } from '../access/state.ts'
 import { isFromInit } from '../tls/chain.ts'
 import * as declared from './operations.ts'
-import { certificatesIn, pinOf, rootOf } from './pins.ts'
+import { certificatesIn, caFingerprint, rootOf } from './certificates.ts'
 
 export type InvitationPorts = KeyPorts & {
   readonly publicUrl: string | null
@@ -115,7 +115,7 @@ export function handleInvitations(operations: OperationRegistry, ports: Invitati
     const known = (): string | undefined =>
       [...new Set([ownCa(ports), ...invitations.values().map(({ ca }) => ca)])]
         .filter((ca) => ca !== null)
-        .find((ca) => pinOf(ca) === pin)
+        .find((ca) => caFingerprint(ca) === pin)
     const ca = known() ?? (await state.barrier(timeoutMs).then(known))
     if (ca === undefined) throw new OperatingError('not-found', 'no link of this cluster has this pin')
     return { ca }
@@ -187,7 +187,7 @@ function isLoopback(url: string): boolean {
 
 function linkTo(ports: InvitationPorts, token: string | null, ca: string | null): string {
   const urls = urlsOf(ports).slice(0, linkedUrlsMax)
-  const pin = ca !== null && urls[0]?.startsWith('https:') ? pinOf(ca) : null
+  const pin = ca !== null && urls[0]?.startsWith('https:') ? caFingerprint(ca) : null
   return formatLink({ urls, token, pin, isPublic: pin !== null && ports.publicUrl !== null })
 }
 

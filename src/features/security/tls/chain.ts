@@ -1,6 +1,6 @@
 /** Reads the end dates of a certificate chain. */
 import type { X509Certificate } from 'node:crypto'
-import { certificatesIn } from '../invitations/pins.ts'
+import { certificatesIn } from '../invitations/certificates.ts'
 import type { CertificateEnd } from './expiry.ts'
 
 /** The name of a CA from `quorate init` starts with this. */

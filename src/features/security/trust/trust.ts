@@ -33,12 +33,12 @@ export type TrustPorts = Omit<ServerTrustPorts, 'guards' | 'access'> &
   GuardReachPorts & {
     readonly access: Authorizer
     /** Schedules and unfinished runs. */
-    readonly standingWork: () => Iterable<StandingWork>
+    readonly ongoingWork: () => Iterable<OngoingWork>
     readonly barrier: (timeoutMs: number) => Promise<void>
   }
 
 /** Work that will start further workflows with the rights of `context`. */
-export type StandingWork = {
+export type OngoingWork = {
   readonly subject: string
   readonly context: RequestContext
   readonly uses: Uses | undefined
@@ -84,7 +84,7 @@ export class Trust {
   }
 
   #authorizeWorkflow(name: string, request: RequestContext): void {
-    const { access, standingWork, usesOf } = this.#ports
+    const { access, ongoingWork, usesOf } = this.#ports
     const policy = this.#guards.ofWorkflow(name)
     if (policy !== undefined)
       throw new OperatingError(
@@ -93,7 +93,7 @@ export class Trust {
       )
     const own = access.grantsOf(request)
     const isHarmless = new Set<Uses>()
-    for (const { subject, context, uses } of standingWork()) {
+    for (const { subject, context, uses } of ongoingWork()) {
       if (uses === undefined || isHarmless.has(uses) || callerKeys.run(context) === callerKeys.run(request)) continue
       if (!reachOf(uses, usesOf).workflows.has(name)) isHarmless.add(uses)
       else if (!access.covers(own, access.grantsOf(context)))

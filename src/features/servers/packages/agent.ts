@@ -152,16 +152,17 @@ export class PackageAgent {
     for (const result of results) if (result.status === 'rejected') throw result.reason
   }
 
-  #tasksOf({ entry, version, standing }: Want): Task[] {
+  #tasksOf({ entry, version, packageStatus }: Want): Task[] {
     const { tables } = this.#ports.state
-    const { request, stored } = standing
+    const { request, stored } = packageStatus
     if (version.policy.package?.upload !== undefined) return []
     const basisOf = (earlier = ''): Task['basis'] => {
       const id = tables.resolutions.get(earlier)?.package ?? ''
       const found = tables.packages.get(id)
       return found && { id, package: found }
     }
-    if (stored === null) return [{ job: request, id: request, version, basis: basisOf(standing.basis), retries: true }]
+    if (stored === null)
+      return [{ job: request, id: request, version, basis: basisOf(packageStatus.basis), retries: true }]
     const tasks: Task[] = []
     const holding = this.#held.get(`${entry.name}/${stored}`)
     const { kind, isReady, problem } = holding?.holding ?? { kind: '', isReady: true }
@@ -233,14 +234,14 @@ export class PackageAgent {
     const { node, state, clock } = this.#ports
     const stored = new Map<string, Want>(
       wants.flatMap((want) =>
-        want.standing.stored === null ? [] : [[`${want.entry.name}/${want.standing.stored}`, want] as const],
+        want.packageStatus.stored === null ? [] : [[`${want.entry.name}/${want.packageStatus.stored}`, want] as const],
       ),
     )
     for (const key of this.#held.keys()) if (!stored.has(key)) this.#held.delete(key)
     const holdings = new Map<string, Holding>()
     for (const [key, want] of stored) {
-      const id = want.standing.stored ?? ''
-      const stamp = JSON.stringify([Object.keys(state.tables.packages.get(id)?.builds ?? {}), want.standing.id])
+      const id = want.packageStatus.stored ?? ''
+      const stamp = JSON.stringify([Object.keys(state.tables.packages.get(id)?.builds ?? {}), want.packageStatus.id])
       const known = this.#held.get(key)
       const held = known?.stamp === stamp ? known : { stamp, holding: null, isBusy: false, checkAt: 0 }
       this.#held.set(key, held)
@@ -269,12 +270,14 @@ export class PackageAgent {
   /** What the leader does once a package is installed. */
   #followUp(entry: RegistryEntry): Promise<unknown> | null {
     const { state, registry, changes } = this.#ports
-    const { name, package: standing, update, rollout, source } = entry
-    if (!standing?.stored || source !== 'api') return null
+    const { name, package: packageStatus, update, rollout, source } = entry
+    if (!packageStatus?.stored || source !== 'api') return null
     if (update !== undefined)
-      return standing.isForced && rollout ? registry.state.propose('skipRollout', { name, id: rollout.id }) : null
+      return packageStatus.isForced && rollout ? registry.state.propose('skipRollout', { name, id: rollout.id }) : null
     const refresh = refreshOf(state.tables, entry)
     const found = refresh && state.tables.resolutions.get(refresh.id)?.package
-    return refresh && found !== undefined && found !== standing.stored ? changes.adoptPackage(entry, refresh) : null
+    return refresh && found !== undefined && found !== packageStatus.stored
+      ? changes.adoptPackage(entry, refresh)
+      : null
   }
 }

@@ -79,7 +79,7 @@ export class LocalMachine implements Machine, PackageProvider {
     }
   }
 
-  async hold({ version, standing: { id, stored } }: Want): Promise<Holding> {
+  async hold({ version, packageStatus: { id, stored } }: Want): Promise<Holding> {
     const resolved = version.resolve()
     const server = 'server' in resolved ? resolved.server : undefined
     let kind = anyKind
@@ -187,7 +187,7 @@ export class LocalMachine implements Machine, PackageProvider {
   #sweepNow(): void {
     const { state, registry, replicas } = this.#ports
     const named = new Set(referencesIn(registry).map(({ request }) => request))
-    const wanted = new Set(this.#wants.map(({ entry, standing }) => `${entry.name}/${standing.id}`))
+    const wanted = new Set(this.#wants.map(({ entry, packageStatus }) => `${entry.name}/${packageStatus.id}`))
     const isUsed = ({ server, packageId, launch }: Copy): boolean =>
       [...(replicas.get(server as ServerName)?.state.instances ?? [])].some(
         ({ launched }) =>

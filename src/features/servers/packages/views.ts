@@ -4,7 +4,7 @@ import type { RpcMethod } from '../../../net/peers/rpc.ts'
 import type { PlanNode } from '../placement/core/model.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
 import { versionKey } from '../registry/state/versions.ts'
-import type { Standing } from '../registry/core/standing.ts'
+import type { PackageStatus } from '../registry/core/package-status.ts'
 import type { InstallStep, InstallView, PackageView } from './operations.ts'
 import type { PackageTables, Refresh } from '../registry/state/packages.ts'
 
@@ -27,9 +27,12 @@ export type PackageViewParts = {
 }
 
 /** A package with several builds shows the first. */
-export function packageViewOf({ registry, reachable }: PackageViewParts, standing?: Standing): PackageView | null {
+export function packageViewOf(
+  { registry, reachable }: PackageViewParts,
+  packageStatus?: PackageStatus,
+): PackageView | null {
   const tables = registry.packages?.tables
-  const stored = standing?.stored ?? null
+  const stored = packageStatus?.stored ?? null
   if (tables === undefined || stored === null) return null
   const { name = null, version = null, builds = {} } = tables.packages.get(stored) ?? {}
   const [{ key, bytes } = { key: stored, bytes: tables.uploads.get(stored)?.bytes ?? 0 }] = Object.values(builds)
@@ -105,8 +108,8 @@ function pendingRefresh({ resolutions }: PackageTables, { id, of }: Refresh): st
   return resolutions.get(id)?.package === resolutions.get(of)?.package ? null : id
 }
 
-function pendingJob({ jobs, uploads }: PackageTables, standing: Standing, isCurrent: boolean): string | null {
-  const { stored, request, failure } = standing
+function pendingJob({ jobs, uploads }: PackageTables, packageStatus: PackageStatus, isCurrent: boolean): string | null {
+  const { stored, request, failure } = packageStatus
   if (stored === null) return failure !== null && !jobs.has(request) ? null : request
   if (uploads.has(stored) || !isCurrent) return null
   return jobs.entries({ prefix: `${stored}/` }).find(([, job]) => job.isRunning && job.failure === null)?.[0] ?? null

@@ -1,10 +1,14 @@
 /** What the registry asks of packages: which ones this node should hold, and which ones the cluster must keep. */
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
 import type { Uses } from './core/retention.ts'
-import { fileReference, type PackageReference, type Standing } from '../registry/core/standing.ts'
+import { fileReference, type PackageReference, type PackageStatus } from '../registry/core/package-status.ts'
 
 /** A version that this node could be asked to run. */
-export type Want = { readonly entry: RegistryEntry; readonly version: RegistryEntry; readonly standing: Standing }
+export type Want = {
+  readonly entry: RegistryEntry
+  readonly version: RegistryEntry
+  readonly packageStatus: PackageStatus
+}
 
 export function wantsOf(
   { entries }: Pick<Registry, 'entries'>,
@@ -12,9 +16,11 @@ export function wantsOf(
 ): Want[] {
   return [...entries.values()].flatMap((entry) =>
     (entry.disabled ? [] : entry.update ? [entry.update.previous, entry.update.next] : [entry]).flatMap((version) => {
-      const standing = version.package
+      const packageStatus = version.package
       // The package is the last thing that can exclude a node, and only the node's own work can lift that.
-      return standing && version.exclusion(node) === standing.obstacleOn(node.id) ? [{ entry, version, standing }] : []
+      return packageStatus && version.exclusion(node) === packageStatus.obstacleOn(node.id)
+        ? [{ entry, version, packageStatus }]
+        : []
     }),
   )
 }

@@ -118,9 +118,9 @@ export class Runner {
   }
 
   /** A process that works is not given up for a package that this node lacks. Without one, a failed install is the replica's failure. */
-  #lacksPackage(entry: RegistryEntry, { package: standing }: RegistryEntry, { server }: Runnable): boolean {
+  #lacksPackage(entry: RegistryEntry, { package: packageStatus }: RegistryEntry, { server }: Runnable): boolean {
     const { node, upstreams } = this.#options
-    if (standing === undefined || standing.isReadyOn(node)) return false
+    if (packageStatus === undefined || packageStatus.isReadyOn(node)) return false
     const { name, restartedAt, placement, update } = entry
     const replica = upstreams.get(name)
     const current = replica?.state.current
@@ -128,15 +128,15 @@ export class Runner {
     const isKept =
       current?.spec.epoch === epoch &&
       current.spec.server.packageId !== null &&
-      current.spec.server.packageId !== standing.id &&
+      current.spec.server.packageId !== packageStatus.id &&
       (update !== undefined ||
         (current.offer !== null &&
           !confinesMore(current.spec.server, server) &&
           boundsChange(current.spec.server, server) !== 'narrowed'))
     const idleMs = entry.policy.placement.idleMs ?? null
     if (isKept) replica?.command({ kind: 'run', spec: { ...current.spec, restartedAt }, gate: null, idleMs })
-    else if (standing.failure !== null) this.#remove(name, entry, standing.failure)
-    return isKept || standing.failure !== null
+    else if (packageStatus.failure !== null) this.#remove(name, entry, packageStatus.failure)
+    return isKept || packageStatus.failure !== null
   }
 
   /**

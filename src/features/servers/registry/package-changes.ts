@@ -1,7 +1,7 @@
 /** What adding, updating, restarting and rolling back a server do about its package. */
 import { secretsInCommand } from '../../../mcp/upstream/mask.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
-import { isPinned, readLauncherCommand } from '../../../model/launcher-command.ts'
+import { hasExactVersions, readLauncherCommand } from '../../../model/launcher-command.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { partOf } from '../../../model/server-keys.ts'
 import { runsAlike } from '../../../replica/spec.ts'
@@ -10,7 +10,7 @@ import { sameValue } from '../../../std/same-value.ts'
 import type { Registry, RegistryEntry } from './registry.ts'
 import type { Registration } from './state/registry.ts'
 import { historyOf } from './state/versions.ts'
-import { missingUpload, nextReference, type PackageReference } from './core/standing.ts'
+import { missingUpload, nextReference, type PackageReference } from './core/package-status.ts'
 
 /** With a `seed`, a repeated request gets the same id. */
 export function newRequest({ random }: Pick<Registry, 'random'>, seed?: string | null): string {
@@ -21,7 +21,7 @@ export function newRequest({ random }: Pick<Registry, 'random'>, seed?: string |
 export function isFloating({ link, package: settings }: ConfiguredServer): boolean {
   if (link.kind !== 'stdio' || settings?.recipe === undefined) return false
   const read = readLauncherCommand(link.command, link.args)
-  return typeof read !== 'string' && !isPinned(read)
+  return typeof read !== 'string' && !hasExactVersions(read)
 }
 
 /** The reference of the server's next version. Throws if it names an upload that the cluster does not have. */
@@ -84,9 +84,9 @@ export async function requestRefresh(
   entry: RegistryEntry,
   by: string | null,
 ): Promise<void> {
-  const { name: server, revision, package: standing } = entry
-  if (standing?.stored)
-    await packages?.propose('refresh', { server, id: newRequest({ random }), of: standing.request, revision, by })
+  const { name: server, revision, package: packageStatus } = entry
+  if (packageStatus?.stored)
+    await packages?.propose('refresh', { server, id: newRequest({ random }), of: packageStatus.request, revision, by })
 }
 
 /** Whether a server from a file may be given a secret. Only the nodes whose file defines it know its command. */

@@ -9,7 +9,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { toPolicy, type ServerPolicy } from '../../../model/server-policy.ts'
 import { hasSharedVolume, hasUserVolumes } from '../../../model/volume.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
-import { fileReference, standingOf, type PackageReference, type Standing } from './core/standing.ts'
+import { fileReference, packageStatusOf, type PackageReference, type PackageStatus } from './core/package-status.ts'
 import type { packagesState } from './state/packages.ts'
 import { isActive, type Rollout } from './core/rollout.ts'
 import { duringUpdate, type Update } from './during-update.ts'
@@ -163,9 +163,9 @@ export class Registry implements RegistrationContext {
   }
 
   /** A definition from a file has no `reference`. */
-  #standingOf({ name, package: settings }: ServerPolicy, reference?: PackageReference): Standing | undefined {
+  #packageStatusOf({ name, package: settings }: ServerPolicy, reference?: PackageReference): PackageStatus | undefined {
     if (!settings || this.packages === undefined) return undefined
-    return standingOf(this.packages.tables, settings, reference ?? fileReference(name, settings))
+    return packageStatusOf(this.packages.tables, settings, reference ?? fileReference(name, settings))
   }
 
   #refresh(names: readonly string[]): void {
@@ -215,12 +215,12 @@ export class Registry implements RegistrationContext {
     )
     const hasVolume = [hasSharedVolume, hasUserVolumes].find((has) => enabled.some(has))
     const exclusive = [placementOf(policy), ...agreed].findLast((placement) => placement.exclusive)
-    const standing = this.#standingOf(policy)
+    const packageStatus = this.#packageStatusOf(policy)
     let resolved: Runnable | OperatingError | undefined
     return {
       name,
       source,
-      ...(standing && { package: standing }),
+      ...(packageStatus && { package: packageStatus }),
       revision: 0,
       version: null,
       rollout: tables.rollouts.get(name),
@@ -238,11 +238,11 @@ export class Registry implements RegistrationContext {
           labelMismatch(declaration.policy, labels) ??
           this.awaitedUpgrade(declaration.policy) ??
           (declaration.policy.sandbox ? this.#lacksSandbox(id) : null) ??
-          this.#standingOf(declaration.policy)?.obstacleOn(id) ??
+          this.#packageStatusOf(declaration.policy)?.obstacleOn(id) ??
           null
         )
       },
-      resolve: () => (resolved ??= orError(() => withPackage(this.#openOwn(name), standing))),
+      resolve: () => (resolved ??= orError(() => withPackage(this.#openOwn(name), packageStatus))),
     }
   }
 
@@ -251,12 +251,12 @@ export class Registry implements RegistrationContext {
     const { name } = policy
     const { tables } = this.state
     const defaults = this.#config.orchestration
-    const standing = this.#standingOf(policy, registration.package)
+    const packageStatus = this.#packageStatusOf(policy, registration.package)
     let resolved: Runnable | OperatingError | undefined
     return {
       name,
       source: 'api',
-      ...(standing && { package: standing }),
+      ...(packageStatus && { package: packageStatus }),
       revision: registration.revision,
       version: registration.version ?? 1,
       rollout: tables.rollouts.get(name),
@@ -278,11 +278,11 @@ export class Registry implements RegistrationContext {
           labelMismatch(policy, labels) ??
           guardViolation(requirements, guards) ??
           (isSandboxed ? this.#lacksSandbox(id) : null) ??
-          standing?.obstacleOn(id) ??
+          packageStatus?.obstacleOn(id) ??
           null
         )
       },
-      resolve: () => (resolved ??= orError(() => withPackage(this.#open(registration), standing))),
+      resolve: () => (resolved ??= orError(() => withPackage(this.#open(registration), packageStatus))),
     }
   }
 
@@ -312,9 +312,9 @@ export class Registry implements RegistrationContext {
   }
 }
 
-function withPackage(runnable: Runnable, standing: Standing | undefined): Runnable {
-  if (standing === undefined || !runnable.server.package) return runnable
-  return { ...runnable, server: { ...runnable.server, packageId: standing.id } }
+function withPackage(runnable: Runnable, packageStatus: PackageStatus | undefined): Runnable {
+  if (packageStatus === undefined || !runnable.server.package) return runnable
+  return { ...runnable, server: { ...runnable.server, packageId: packageStatus.id } }
 }
 
 function orError(open: () => Runnable): Runnable | OperatingError {
@@ -350,7 +350,7 @@ export type RegistryEntry = {
   readonly rollout: Rollout | undefined
   readonly update?: Update
   /** Set if the definition has a package. */
-  readonly package?: Standing
+  readonly package?: PackageStatus
   readonly policy: ServerPolicy
   /** The placement that the whole cluster follows. */
   readonly placement: ServerPolicy['placement']

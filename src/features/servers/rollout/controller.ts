@@ -35,9 +35,9 @@ export class RolloutController {
       if (obstacle !== null) return { kind: 'abort', failure: { node: null, reason: obstacle } }
       if (rollout.status === 'paused') return null
       const placed = (observe ??= observer(input()))(subjectOf(entry.update?.next ?? entry, rollout, replicas))
-      const standing = entry.update?.next.package
+      const packageStatus = entry.update?.next.package
       const hosts = [...(replicas().get(entry.name)?.values() ?? [])].filter(({ status }) => status === 'ready')
-      const gate = standing ? packageGate(standing, rollout, { ...placed, hosts }) : 'open'
+      const gate = packageStatus ? packageGate(packageStatus, rollout, { ...placed, hosts }) : 'open'
       if (gate !== 'open') return gate === 'wait' ? null : gate
       const key = `${entry.name}/${rollout.revision}`
       const seenAt = seenBefore.get(key) ?? clock.monotonic()
@@ -48,7 +48,7 @@ export class RolloutController {
         recheckInMs = Math.min(recheckInMs, patienceMs)
         return null
       }
-      const leftMs = seenAt + stepLimitMs(entry) + handoverMs(entry, rollout) - clock.monotonic()
+      const leftMs = seenAt + stepLimitMs(entry) + userStartsMs(entry, rollout) - clock.monotonic()
       if (leftMs > 0) recheckInMs = Math.min(recheckInMs, leftMs)
       return decide(rollout, {
         ...placed,
@@ -95,7 +95,7 @@ function stepLimitMs({ policy, update }: RegistryEntry): number {
 }
 
 /** A node reports nothing while it starts its users' new processes. */
-function handoverMs({ policy }: RegistryEntry, { steps }: Rollout): number {
+function userStartsMs({ policy }: RegistryEntry, { steps }: Rollout): number {
   const states = new Set(steps.map(({ state }) => state))
   return (policy.isolation === 'principal' || isPersonal(policy)) && states.has('draining') && !states.has('starting')
     ? 600_000

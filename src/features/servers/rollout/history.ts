@@ -19,12 +19,12 @@ export function historyView(
   const history = historyOf(registry.state.tables, name)
   const current = registry.entries.get(name)?.version
   const entries = new Map(history.map((each) => [each.version, tryOpen(registry, name, each)]))
-  const standings = new Map(history.map((each) => [each.version, registry.entryOf(each.registration).package]))
+  const packageStatuses = new Map(history.map((each) => [each.version, registry.entryOf(each.registration).package]))
   const versions = history.map(({ version, status, by, at, failure, replaces }) => {
-    const [earlier, standing] = [standings.get(replaces), standings.get(version)]
+    const [earlier, packageStatus] = [packageStatuses.get(replaces), packageStatuses.get(version)]
     const [before = null, entry = null] = [entries.get(replaces), entries.get(version)]
     const keys = before === null || entry === null ? [] : changedPaths(before, entry).map((path) => path.join('.'))
-    const isResolvedAnew = earlier?.stored && standing?.stored && earlier.stored !== standing.stored
+    const isResolvedAnew = earlier?.stored && packageStatus?.stored && earlier.stored !== packageStatus.stored
     return {
       version,
       status: version === current && status === 'unverified' && isServing ? ('healthy' as const) : status,
@@ -33,7 +33,7 @@ export function historyView(
       at,
       reason: failure === null ? '' : failureText(failure),
       changed: isResolvedAnew && !keys.some((key) => key.startsWith('package')) ? [...keys, 'package'] : keys,
-      package: packageViewOf(parts, standing),
+      package: packageViewOf(parts, packageStatus),
       definition: entry && maskDefinition(name, entry),
     }
   })

@@ -1,5 +1,5 @@
 /** Evaluates a template in a run. Only the values that it mentions are read. */
-import { Budget, costMax, ValueError } from '../../../expressions/budget.ts'
+import { CostBudget, costMax, ValueError } from '../../../expressions/budget.ts'
 import type { Variables } from '../../../expressions/expression.ts'
 import { withinBudget } from '../../../expressions/value.ts'
 import { checkValue } from '../../../std/json-budget.ts'
@@ -20,7 +20,7 @@ export function evaluate(draft: Draft, template: Template, ref: TaskRef | null, 
   for (const name of template.steps)
     steps.set(name, stepVariable(draft, name, name === ref?.step.name ? ref.item : null))
   variables.steps = steps
-  const budget = new Budget(costMax, draft.ports.host)
+  const budget = new CostBudget(costMax, draft.ports.host)
   try {
     const value = template.render(variables, budget)
     withinBudget(() => checkValue(value))

@@ -1,5 +1,5 @@
 /** JSON values with `${{ }}` expressions. Only the definition is scanned, so text in inputs and results stays text. */
-import { Budget } from '../../../expressions/budget.ts'
+import { CostBudget } from '../../../expressions/budget.ts'
 import type { Variables } from '../../../expressions/expression.ts'
 import { compileValue } from '../../../expressions/template.ts'
 import { limits } from '../limits.ts'
@@ -10,7 +10,7 @@ export type Template = {
   readonly steps: ReadonlySet<string>
   readonly variables: ReadonlySet<string>
   /** Throws ValueError. */
-  render(variables: Variables, budget?: Budget): unknown
+  render(variables: Variables, budget?: CostBudget): unknown
 }
 
 type TemplateChecks = {
@@ -35,7 +35,7 @@ export function compileTemplate(root: unknown, rootPath: Path, checks: TemplateC
     report: (path, message) => checks.report(path, message),
     depthMax: limits.valueDepth,
   })
-  return { steps, variables, render: (given, budget = new Budget()) => render(given, budget) }
+  return { steps, variables, render: (given, budget = new CostBudget()) => render(given, budget) }
 }
 
 /** CEL would read `steps.load-data` as a subtraction. String literals are matched only to skip them. */

@@ -2,7 +2,7 @@
 import path from 'node:path'
 import { partBytes } from '../../../blobs/files.ts'
 import type { Parts } from '../../../blobs/keys.ts'
-import type { Caller } from '../../../model/caller.ts'
+import type { CallerIdentity } from '../../../model/caller.ts'
 import { stepsDirectory } from '../../../model/step-directory.ts'
 import type { Files, OpenFile } from '../../../std/files.ts'
 import { noFollowReadFlags } from '../../../std/no-follow.ts'
@@ -19,7 +19,7 @@ export class FileError extends Error {
 }
 
 /** The account whose own sandbox serves the caller, or null if callers share the server's files. */
-type AccountOf = (server: string, caller: Caller | undefined) => string | null
+type AccountOf = (server: string, caller: CallerIdentity | undefined) => string | null
 
 export class StepDirectories {
   readonly #files: Files
@@ -35,7 +35,7 @@ export class StepDirectories {
     this.#leftoversRemoved = this.#removeLeftovers()
   }
 
-  async create(id: string, server: string, caller?: Caller): Promise<StepDirectory> {
+  async create(id: string, server: string, caller?: CallerIdentity): Promise<StepDirectory> {
     await this.#leftoversRemoved
     const directory = path.join(stepsDirectory(this.#dataDir, server, this.#accountOf(server, caller)), id)
     await this.#files.mkdir(directory, { recursive: true, mode: 0o700 })

@@ -1,6 +1,6 @@
 /** The files of one attempt on its executing node: a directory, a URL or both. The polls of a step share one workspace. */
 import { groupOf, type Parts, type StoredBlob } from '../../../blobs/keys.ts'
-import type { Caller } from '../../../model/caller.ts'
+import type { CallerIdentity } from '../../../model/caller.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { pause } from '../../../std/pause.ts'
@@ -17,7 +17,7 @@ export type WorkspaceSetup = FileRequest & {
   readonly run: string
   readonly task: string
   readonly server: string
-  readonly caller: Caller
+  readonly caller: CallerIdentity
 }
 
 const replicationRetryMs = 1000

@@ -1,5 +1,5 @@
 /** Surrounds the calls of this node's attempts with their files. */
-import type { Caller } from '../../../model/caller.ts'
+import type { CallerIdentity } from '../../../model/caller.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import type { Signal } from '../../../std/signal.ts'
@@ -14,7 +14,7 @@ export type FileAttempt = {
   readonly task: string
   /** A log index at which this was the task's current attempt. */
   readonly index: number
-  readonly caller: Caller
+  readonly caller: CallerIdentity
   readonly files: CallFiles
   readonly isPolled: boolean
   readonly argumentsText: string

@@ -167,7 +167,7 @@ export class ClientCalls {
     const traceId = this.#options.nextCallId()
     if (this.#refuses(at, traceId)) return
     const cancelled = new LightSignal()
-    const inFlight = this.#inFlight(at, { call: traceId }, { cancelled, handOver: () => false })
+    const inFlight = this.#inFlight(at, { call: traceId }, { cancelled, askToResume: () => false })
     const origin: CallOrigin = { session: session.id, requestId: id.text, isKept: false, isContinued: false }
     const caller: Caller = { onEvent: () => undefined, cancelled, left: null }
     const callServer: CallServer = (call) =>
@@ -198,7 +198,7 @@ export class ClientCalls {
   /** Waits for `ready` before a request starts. Returns false if the request was cancelled or ended in the meantime. */
   async isWantedAfter(at: ClientRequest, ready: Promise<unknown>): Promise<boolean> {
     const cancelled = new LightSignal()
-    const inFlight = this.#inFlight(at, { call: this.#options.nextCallId() }, { cancelled, handOver: () => false })
+    const inFlight = this.#inFlight(at, { call: this.#options.nextCallId() }, { cancelled, askToResume: () => false })
     at.session.begin(inFlight)
     try {
       await ready
@@ -243,13 +243,13 @@ export class ClientCalls {
       else this.counters.clientsLeft += 1
       left.abort()
     })
-    const handOver = (): boolean => {
+    const askToResume = (): boolean => {
       // A call that runs on this node cannot outlive it.
       const isHandedOver = route.node !== null && route.node !== this.#options.node && reply.release()
       if (isHandedOver) left.abort()
       return isHandedOver
     }
-    const inFlight = this.#inFlight(at, route, { cancelled, handOver })
+    const inFlight = this.#inFlight(at, route, { cancelled, askToResume })
     const caller: Caller = {
       onEvent: ({ seq, message }, flow) =>
         reply.onEvent(
@@ -275,11 +275,11 @@ export class ClientCalls {
     return this.#during(at, inFlight, route, { reply, wait })
   }
 
-  /** `handOver` tells the client to resume on another node, and returns false if it cannot. */
+  /** `askToResume` tells the client to resume on another node, and returns false if it cannot. */
   #inFlight(
     { context, id, reply }: ClientRequest,
     route: Pick<Route, 'call'>,
-    { cancelled, handOver }: { readonly cancelled: LightSignal; readonly handOver: () => boolean },
+    { cancelled, askToResume }: { readonly cancelled: LightSignal; readonly askToResume: () => boolean },
   ): InFlightRequest {
     const fail = (error: OperatingError): void => {
       reply.finish(errorMessage(id, outcomeError('unknown', error, traceIdOf(context) ?? route.call)))
@@ -297,7 +297,7 @@ export class ClientCalls {
         fail(sessionEndedError)
       },
       abandon: () => {
-        if (!handOver()) fail(abandonedError)
+        if (!askToResume()) fail(abandonedError)
       },
     }
   }

@@ -2,7 +2,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import { describe, expect, it } from 'vitest'
 import { silentLog } from '../../../../src/std/log/log.ts'
 import { Draining } from '../../../../src/features/cluster/drain/draining.ts'
-import { Traffic } from '../../../../src/features/cluster/drain/traffic.ts'
+import { ActiveWork } from '../../../../src/features/cluster/drain/traffic.ts'
 import type { Drain } from '../../../../src/model/member.ts'
 import type { NodeId } from '../../../../src/model/ids.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
@@ -14,7 +14,7 @@ const n2 = 'n2' as NodeId
 /** A drain under the test's control. `did` lists its actions in order. */
 function makeDraining() {
   const clock = new ManualClock()
-  const traffic = new Traffic(clock)
+  const traffic = new ActiveWork(clock)
   const world = {
     wanted: null as Drain | null,
     sessions: 0,
@@ -33,7 +33,7 @@ function makeDraining() {
     wanted: () => world.wanted,
     isHeld: () => world.isHeld,
     successors: () => world.successors,
-    handOver: async (to) => {
+    transferLeadership: async (to) => {
       did.push(`hand over to ${to}`)
       if (world.transferFails) throw new OperatingError('timeout', 'nobody took over')
       world.successors = []

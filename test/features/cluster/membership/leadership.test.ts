@@ -31,7 +31,7 @@ function makeLeadership(first: RaftStatus | null): {
     electionTimeoutMs: 20,
     raft: () => status,
     state,
-    handOver: (to) => handed.push(to),
+    transferLeadership: (to) => handed.push(to),
     clock: realClock,
   })
   return {

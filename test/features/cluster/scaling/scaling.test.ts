@@ -154,8 +154,8 @@ it.each([
     'cancel-leave',
   ],
   ['a pod that an operator has drained', false, { role: 'voter', listedGeneration: 4, drain: 'drain' }, 'none'],
-])('the admission of %s', (_, isEmpty, standing, step) => {
-  expect(admissionStep({ node: 'q-1', generation: 5, isEmpty }, standing)).toBe(step)
+])('the admission of %s', (_, isEmpty, membership, step) => {
+  expect(admissionStep({ node: 'q-1', generation: 5, isEmpty }, membership)).toBe(step)
 })
 
 it.each([

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { garbageOf } from '../../../../src/features/servers/packages/core/retention.ts'
-import { fileReference } from '../../../../src/features/servers/registry/core/standing.ts'
+import { fileReference } from '../../../../src/features/servers/registry/core/package-status.ts'
 import { packagesState } from '../../../../src/features/servers/registry/state/packages.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
 

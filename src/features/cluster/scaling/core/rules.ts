@@ -39,7 +39,7 @@ export type Applicant = {
   readonly isEmpty: boolean
 }
 
-export type Standing = {
+export type Membership = {
   readonly role: 'voter' | 'learner' | 'none'
   /** The generation of its entry in the member directory, if it has one. */
   readonly listedGeneration: number | undefined
@@ -49,7 +49,7 @@ export type Standing = {
 export type AdmissionStep = 'add' | 'remove' | 'cancel-leave' | 'wait' | 'none'
 
 /** The next step for a pod that has started and not caught up. It asks again until it has. */
-export function admissionStep(applicant: Applicant, { role, listedGeneration, drain }: Standing): AdmissionStep {
+export function admissionStep(applicant: Applicant, { role, listedGeneration, drain }: Membership): AdmissionStep {
   // The leader deletes the entry of a removed member, together with its replicas and its drain.
   if (role === 'none') return listedGeneration === undefined ? 'add' : 'wait'
   // A voter that has lost its disk could vote twice. If this very process is listed, its request is merely old.

@@ -1,5 +1,5 @@
 /** Finds JSON that a server could read differently from a policy. Each function returns the reason, or null. */
-import { Budget, costPerCharacter } from '../../../../expressions/budget.ts'
+import { CostBudget, costPerCharacter } from '../../../../expressions/budget.ts'
 import { ExactNumber } from '../../../../std/exact-json.ts'
 import { isObject } from '../../../../std/is-object.ts'
 import { JsonLimitError } from '../../../../std/json-budget.ts'
@@ -63,7 +63,7 @@ export function caseAmbiguity(object: object, expected: readonly string[]): stri
 export class ReadAmbiguities {
   readonly #arguments: unknown
   readonly #shape: SchemaShape
-  readonly #budget = new Budget()
+  readonly #budget = new CostBudget()
   readonly #byPath = new Map<string, string | null>()
 
   /** `given` must be free of `textAmbiguity`. */

@@ -1,6 +1,6 @@
 /** Applies the policies of a tool to one call. */
 import type { PolicyConfig } from '../../../../config/sections/policies.ts'
-import { Budget, ValueError } from '../../../../expressions/budget.ts'
+import { CostBudget, ValueError } from '../../../../expressions/budget.ts'
 import type { Variables } from '../../../../expressions/expression.ts'
 import { principalVariable } from '../../../../expressions/principal.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
@@ -19,7 +19,7 @@ export type Finding = { readonly policy: PolicyConfig } & (
 )
 
 /** What the policies of one mode share while they judge a call. */
-type Work = { readonly budget: Budget; readonly ambiguities: ReadAmbiguities }
+type Work = { readonly budget: CostBudget; readonly ambiguities: ReadAmbiguities }
 
 /** One finding per policy. A policy that cannot judge the call denies it, whatever its action. */
 export function judge(rules: ToolRules, params: JsonText, principal: Principal | null | undefined): Finding[] {
@@ -32,7 +32,7 @@ export function judge(rules: ToolRules, params: JsonText, principal: Principal |
   // A policy that only reports must not use up the budget of those that enforce.
   const works: Partial<Record<PolicyConfig['mode'], Work>> = {}
   const newWork = (): Work => ({
-    budget: new Budget(),
+    budget: new CostBudget(),
     ambiguities: new ReadAmbiguities(readings[0], rules.inputSchema),
   })
   return rules.rules.map((rule): Finding => {

@@ -1,6 +1,6 @@
 /** Which records of packages nothing needs any more. */
 import type { Garbage, PackageTables } from '../../registry/state/packages.ts'
-import { fileServerOf, type PackageReference } from '../../registry/core/standing.ts'
+import { fileServerOf, type PackageReference } from '../../registry/core/package-status.ts'
 
 export type Uses = {
   /** Of all kept versions, and of what the nodes' files declare. */

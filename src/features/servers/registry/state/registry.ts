@@ -1,7 +1,7 @@
 import type { ServerPolicy } from '../../../../model/server-policy.ts'
 import { defineModule, table, type Tables } from '../../../../state/machine/module.ts'
 import { sameValue } from '../../../../std/same-value.ts'
-import type { PackageReference } from '../core/standing.ts'
+import type { PackageReference } from '../core/package-status.ts'
 import type { Guards, Requirements } from '../core/guards.ts'
 import {
   applyDecision,

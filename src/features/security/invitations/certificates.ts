@@ -3,7 +3,7 @@ import { X509Certificate } from 'node:crypto'
 import { pinLength } from '../../../model/cluster-link.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 
-export function pinOf(ca: string): string {
+export function caFingerprint(ca: string): string {
   return sha256Hex(ca).slice(0, pinLength)
 }
 

@@ -11,7 +11,7 @@ export type PackageReference = {
   readonly isForced?: true | undefined
 }
 
-export type Standing = PackageReference & {
+export type PackageStatus = PackageReference & {
   /** The key of the installed package, or the digest of the upload. Null while there is none. */
   readonly stored: string | null
   /** Differs between two definitions whose processes must not share a copy. Null while nothing is stored. */
@@ -32,7 +32,11 @@ export function fileReference(server: string, { recipe, upload }: PackageSetting
 /** Undefined for the request of a registered server. */
 export const fileServerOf = (request: string): string | undefined => /^file-(.+)-\w*$/.exec(request)?.[1]
 
-export function standingOf(tables: PackageTables, { upload }: PackageSettings, reference: PackageReference): Standing {
+export function packageStatusOf(
+  tables: PackageTables,
+  { upload }: PackageSettings,
+  reference: PackageReference,
+): PackageStatus {
   const { request } = reference
   const answer = tables.resolutions.get(request)?.package ?? null
   const stored = upload === undefined ? answer : tables.uploads.has(upload) ? upload : null

@@ -4,7 +4,7 @@ import type { Deferred } from '../../std/deferred.ts'
 import type { RaftStatus } from '../raft/effects.ts'
 
 /** A stopping leader's wait for its successor. It ends when another node leads, or on timeout. */
-export class Handover {
+export class SuccessorWait {
   readonly #options: { readonly clock: Clock; readonly timeoutMs: number }
   #waiting: { readonly over: Deferred<void>; readonly timer: Timer } | null = null
 
