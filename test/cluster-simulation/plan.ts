@@ -36,8 +36,10 @@ export const serverOptions = {
   results: ['small', 'large'],
   // `false`: the tool that writes claims `readOnlyHint`.
   hint: ['true', 'false'],
+  userVolumes: [false, true],
 }
 
+const drawnOptions = Object.keys(serverOptions).filter((name) => name !== 'userVolumes')
 /** They cost nothing, so no seed switches them off. */
 const basicOptions = ['isolation', 'lostState', 'users', 'replicas', 'start', 'stop', 'room', 'hint']
 /** Each of these leaves users no process of their own. So most seeds give them only to the second server. */
@@ -59,13 +61,15 @@ export function drawPlan(seed: number) {
   // The level of the last release, or the last one at which nodes could not start a user's process for each other.
   const heldAt = oneIn(5) ? random.pick([supportedFeatureLevel - 1, levelOf.userProcesses - 1]) : null
   const isCrowd = oneIn(40)
-  const switchedOn = Object.keys(serverOptions).filter(
+  const switchedOn = drawnOptions.filter(
     (name) => (basicOptions.includes(name) || random.below(5) < 2) && !(isCrowd && name === 'room'),
   )
   const ofFirst = oneIn(4) ? switchedOn : switchedOn.filter((name) => !singleProcessOptions.includes(name))
+  // It follows from the seed's number, so that half of the seeds keep users' state in memory alone.
+  const userVolumes = seed % 2 === 1
   const servers = [
-    { name: 'a', ...drawOptions(random, ofFirst, heldAt) },
-    { name: 'b', ...drawOptions(random, switchedOn, heldAt) },
+    { name: 'a', ...allowed({ ...drawOptions(random, ofFirst), userVolumes }, heldAt) },
+    { name: 'b', ...allowed({ ...drawOptions(random, switchedOn), userVolumes: false }, heldAt) },
   ]
   const users = drawUsers(random, servers, isCrowd ? random.between(20, 50) : random.pick([3, 3, 4]))
   const { planned, mixed } = drawEvents(random, heldAt !== null)
@@ -102,12 +106,12 @@ function drawEvents(random: SeededRandom, isHeld: boolean) {
   return { planned: timed(planned), mixed: timed(mixed) }
 }
 
-function drawOptions(random: SeededRandom, switchedOn: readonly string[], heldAt: number | null) {
+function drawOptions(random: SeededRandom, switchedOn: readonly string[]) {
   const drawn = Object.entries(serverOptions).map(([name, values]) => [
     name,
     switchedOn.includes(name) ? random.pick<unknown>(values) : values[0],
   ])
-  return allowed(Object.fromEntries(drawn), heldAt)
+  return Object.fromEntries(drawn)
 }
 
 /** Whether the cluster begins below the level that has `lostState` and `placement.users`. */
@@ -128,7 +132,8 @@ export function allowed(given, heldAt: number | null) {
   }
   if (options.code === 'upload') plain('source')
   if (lacksUserProcesses(heldAt) || options.isolation !== 'principal') plain('lostState', 'users', 'room')
-  if (options.lostState === 'unset') plain('hint')
+  if (heldAt !== null || options.isolation !== 'principal') plain('userVolumes')
+  if (options.lostState === 'unset' || options.userVolumes) plain('hint')
   // A stand-in must have the same state, or none that is promised.
   options.fallback &&= options.transport === 'http' || stateOf(options, 'editor') === 'shared'
   return options
@@ -138,8 +143,8 @@ export function allowed(given, heldAt: number | null) {
  * What the manual promises a caller about the server's state. It is `durable`, or lives in a process of the `principal` or of
  * this one `client`, or is `shared` by everybody and may be lost without notice.
  */
-export function stateOf({ transport, volume, isolation, credential }, kind: string) {
-  if (transport === 'http' || volume) return 'durable'
+export function stateOf({ transport, volume, userVolumes, isolation, credential }, kind: string) {
+  if (transport === 'http' || volume || userVolumes) return 'durable'
   if (isolation === 'principal' || credential === 'personal') return 'principal'
   if (isolation === 'session' && ['session', 'editor', 'stateless'].includes(kind)) return 'client'
   return isolation === 'auto' && kind === 'editor' ? 'client' : 'shared'

@@ -35,7 +35,7 @@ export function boxes(stage: Stage) {
       throw new Error('unknown version')
     if (options.start === 'one-machine' && !installedOn.has(name)) installedOn.set(name, machine.id)
     if ((installedOn.get(name) ?? machine.id) !== machine.id) throw new Error('this machine lacks the program')
-    if (process.server === name && (options.exclusive || options.volume)) requireAlone(stage, process)
+    if (process.server === name && (options.exclusive || options.volume || options.userVolumes)) requireAlone(stage, process)
     await process.sleep(options.start === 'slow' ? slowStartMs : 100)
 
     const memory = link.kind === 'http' ? remote : new Map()
@@ -77,10 +77,14 @@ function hasRetriedInstall({ cluster }: Stage, server: string): boolean {
   return jobsWith('package-install-ended').some((job) => jobsWith('package-install-failed').includes(job))
 }
 
+const directoryOf = ({ link }: ScriptedProcess) => link.env.QUORATE_VOLUME?.split('/').at(-1)
+
 /** A frozen node cannot stop its server. One that is cut off may keep a volume's server, whose commits are fenced. */
 function requireAlone({ cluster, troubles }: Stage, process: ScriptedProcess): void {
   const other = cluster
     .processesOf(process.server)
+    // Users' volumes, and the directories of processes that serve nobody, have names of their own.
+    .filter((each) => directoryOf(each) === directoryOf(process))
     .find(
       (each) =>
         each !== process && !troubles.within(5000, process.files ? ['freeze', 'cut'] : ['freeze'], each.machine.id),

@@ -238,7 +238,7 @@ function entryOf(options, version: string, digest: string) {
     isolation,
     ...(lostState !== 'unset' && { lostState }),
     ...(options.room === 'tight' && { isolatedMax: tightRoom }),
-    volume: volume === 'home' ? { home: true } : volume,
+    volume: options.userVolumes ? { home: true, per: 'principal' } : volume === 'home' ? { home: true } : volume,
     sandbox,
   }
 }

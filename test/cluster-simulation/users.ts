@@ -21,7 +21,7 @@ export function startUsers(stage: Stage): () => Promise<unknown> {
   const loops = seats.map((seat, index) => repeat(everyMs(seat), () => callNext(stage, clientAt(stage, seat, index))))
   loops.push(repeat(1000, () => decide(stage)))
   const tours = []
-  for (const { name } of plan.servers.filter(({ volume }) => volume))
+  for (const { name } of plan.servers.filter(({ volume, userVolumes }) => volume || userVolumes))
     loops.push(repeat(1500, () => stage.troubles.within(0, outages) && tours.push(tour(stage, name, tours.length))))
   return () => ((state.isOver = true), Promise.all(loops).then(() => Promise.all(tours)))
 }
@@ -40,7 +40,7 @@ async function callNext(stage: Stage, client): Promise<void> {
   if (stage.isIdle) return
   const { person, state, calls, index, place, server, kind } = client
   const tool = calls.length % 2 === 0 ? 'put' : 'get'
-  const isOwn = state === 'principal' || state === 'client'
+  const isOwn = state === 'principal' || state === 'client' || stage.server(server).userVolumes
   const input = {
     // Where the product keeps users apart, all use the same box, and their keyed reads are identical.
     box: isOwn ? 'mine' : person.mark.replaceAll('~', ''),

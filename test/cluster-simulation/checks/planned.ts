@@ -42,11 +42,11 @@ function failureOf(stage: Stage, call, previous): string | null {
   return `a call failed with ${call.error.code} (${call.error.message})`
 }
 
-/** A server that is exclusive or holds a device must stop before it starts, and a first call, a waking one or that of an evicted user starts a process. */
+/** A server that is exclusive, or holds a device or a user's volume, must stop before it starts, and a first call, a waking one or that of an evicted user starts a process. */
 function waitOf(stage: Stage, call, previous): string | null {
-  const { exclusive, volume, device, sleep, start, replicas, room } = stage.server(call.client.server)
+  const { exclusive, volume, userVolumes, device, sleep, start, replicas, room } = stage.server(call.client.server)
   const isActive = previous !== undefined && call.began - previous.ended < (sleep ? 4000 : 30_000)
-  if (exclusive || volume || device || room === 'tight' || start !== 'slow' || !isActive) return null
+  if (exclusive || volume || userVolumes || device || room === 'tight' || start !== 'slow' || !isActive) return null
   if (!stage.troubles.between(0, call.began + 500, replacements)) return null
   // Older nodes cannot be asked to start a user's process.
   if (lacksUserProcesses(stage.plan.heldAt) && stage.troubles.between(call.began - 30_000, call.ended, moves))

@@ -85,7 +85,8 @@ export function callsOnDrainedNodes({ calls, troubles }: Stage): string[] {
 export function needlessProcess(stage: Stage): string | undefined {
   const holders = new Map<string, ScriptedProcess>()
   for (const { client, process } of stage.calls) {
-    if (!process?.isAlive || !['principal', 'client'].includes(client.state)) continue
+    const isOwn = ['principal', 'client'].includes(client.state) || isPerUser(stage, client.server)
+    if (!process?.isAlive || !isOwn) continue
     if (client.person.revokedAt !== undefined) return `${describe(process)} outlives its user's key`
     const key = `${client.server} ${client.person.mark}`
     if (isPerUser(stage, client.server) && (holders.get(key) ?? process) !== process)

@@ -82,8 +82,8 @@ export const clusterMutants: readonly Mutant[] = [
     name: 'process-starts-before-the-last-has-exited',
     what: "a user's new process does not wait for the exit of the old one",
     file: 'src/process/pool.ts',
-    search: 'if (stopping.length === 0) return []',
-    replace: 'if (stopping.length >= 0) return []',
+    search: 'if (stopping.length === 0) return seeding',
+    replace: 'if (stopping.length >= 0) return seeding',
     within: inCi('isolation=principal,stop'),
   },
   {
