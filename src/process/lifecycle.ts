@@ -45,7 +45,7 @@ export type LifecycleOptions = {
   readonly random: Random
 }
 
-export class Lifecycle {
+export class ProcessLifecycle {
   phase: Phase = 'closed'
   wakeAt = Infinity
   readonly #options: LifecycleOptions

@@ -1,25 +1,25 @@
 /**
- * The one pool of a node. Every process and connection that belongs to a single owner has a seat in it (`seats.ts`), and gets room
+ * The one pool of a node. Every process and connection that belongs to a single owner is in it (`pooled-process.ts`), and gets room
  * here before it starts. The pool keeps two limits: each server's `isolatedMax`, and the node's memory budget.
  *
  * Memory is measured, with each process's descendants. Until a process has completed its handshake and been measured, it counts as
  * the mean of its server's others. A process counts until it has exited, and the one that needs its room waits for that.
  *
- * Eviction takes the lowest stake first, and within a stake the longest idle. It never takes a member with a call in flight.
+ * Eviction takes first what its owner would miss least, and among equals the longest idle. It never takes a process with a call in flight.
  */
 import { OperatingError } from '../model/operating-error.ts'
 import type { Clock, Timer } from '../std/clock.ts'
 import type { Log } from '../std/log/log.ts'
 import { AdvanceStarts } from './advance-starts.ts'
-import { stakes, type Seat } from './seats.ts'
+import { losses, type PooledProcess } from './pooled-process.ts'
 
-/** The limits of one definition of a server on this node. Seats that share the object share its `max`. */
+/** The limits of one definition of a server on this node. Processes that share the object share its `max`. */
 export type Quota = {
   readonly server: string
   readonly max: number
   /** Further processes start while the memory budget has room for them. */
   readonly mayGrow: boolean
-  /** Its members are processes on this machine, and not connections to another. */
+  /** It covers programs on this machine, and not connections to another. */
   readonly isProgram: boolean
   /** The memory budget binds it even if `node.processMemory` is not written. */
   readonly isSpread: boolean
@@ -62,7 +62,7 @@ export class Pool {
   /** By server, the monotonic time at which a call last found no room in the budget. */
   readonly refusedAt = new Map<string, number>()
   readonly #options: PoolOptions
-  readonly #seats = new Set<Seat>()
+  readonly #all = new Set<PooledProcess>()
   /** What a new process of each server is expected to need. */
   readonly #typicalBytes = new Map<string, number>()
   #timer: Timer | null = null
@@ -76,26 +76,27 @@ export class Pool {
 
   /** The memory that counts towards the budget. */
   get usedBytes(): number {
-    return this.#bytesOf([...this.#seats])
+    return this.#bytesOf([...this.#all])
   }
 
   /** Covers all processes of the server, also the node's own. */
   figuresOf(server: string): ProcessFigures {
     const { machine } = this.#options
-    const samples = new Map([...this.#seats].map(({ sample }) => [sample?.pid, sample?.bytes]))
+    const samples = new Map([...this.#all].map(({ sample }) => [sample?.pid, sample?.bytes]))
     const sizes = this.#pidsOf(server).map((pid) => samples.get(pid) ?? machine.memoryOf(pid))
     const { isolatedMax = 0, processMemory = 0 } = this.evictions.get(server) ?? {}
     return { running: sizes.length, memoryBytes: sum(sizes), evictions: isolatedMax + processMemory }
   }
 
-  /** In all versions of the server, also those that are leaving. */
-  seatsOf(server: string, key: string): Seat[] {
-    return [...this.#seats].filter((seat) => seat.key === key && seat.quota.server === server)
+  /** The owner's processes in all versions of the server, also those that are leaving. */
+  ownedBy(server: string, key: string): PooledProcess[] {
+    return [...this.#all].filter((each) => each.key === key && each.quota.server === server)
   }
 
-  /** Ends the owner's processes of the server once their calls have ended, or with `now` at once. Resolves when they have exited. */
-  async end(server: string, key: string, when?: { readonly now: boolean }): Promise<void> {
-    await Promise.all(this.seatsOf(server, key).map((seat) => (seat.evict(when), seat.stopped.promise)))
+  /** The processes in other versions of the server that must end before the owner can have one in this version. */
+  rivalsOf(quota: Quota, key: string): PooledProcess[] {
+    const owned = quota.isExclusive ? this.ownedBy(quota.server, key) : []
+    return owned.filter((each) => each.quota !== quota && each.phase === 'open')
   }
 
   /** The server is no longer defined. */
@@ -105,93 +106,125 @@ export class Pool {
     this.#typicalBytes.delete(server)
   }
 
-  add(seat: Seat): void {
-    this.#seats.add(seat)
-    if (seat.quota.isProgram) this.#timer ??= this.clock.after(measureEveryMs, () => this.#watch())
+  /** Returns the owner's process with room for it: the `known` one, or else a new one. */
+  use<Process extends PooledProcess>(
+    known: Process | undefined,
+    { quota, claim, parent }: { quota: Quota; claim: Claim; parent?: PooledProcess | undefined },
+    create: () => Process,
+  ): Process | OperatingError {
+    if (known !== undefined && (known.isActive || known.callers > 0 || !known.counts)) return known
+    const refusal = parent?.counts === true ? null : this.#makeRoom(quota, claim, known)
+    if (refusal !== null) return refusal
+    if (known !== undefined) return known
+    const process = create()
+    this.#all.add(process)
+    if (quota.isProgram) this.#timer ??= this.clock.after(measureEveryMs, () => this.#watch())
+    process.expireWhenIdle()
+    return process
   }
 
-  delete(seat: Seat): void {
-    this.#seats.delete(seat)
-    if (this.#timer === null || [...this.#seats].some(({ quota }) => quota.isProgram)) return
+  delete(process: PooledProcess): void {
+    this.#all.delete(process)
+    if (this.#timer === null || [...this.#all].some(({ quota }) => quota.isProgram)) return
     this.#timer.cancel()
     this.#timer = null
   }
 
-  /** Evicts what one more process needs, or returns the refusal. `spared` is its seat, if it has one already. */
-  makeRoom(quota: Quota, claim: Claim, spared: Seat | undefined): OperatingError | null {
+  /** The exits that a new process waits for, besides `others`. */
+  awaitedExits(process: PooledProcess, others: readonly Promise<void>[] = []): readonly Promise<void>[] {
+    const exitsOf = (all: readonly PooledProcess[]): Promise<void>[] => all.map(({ stopped }) => stopped.promise)
+    if (process.phase !== 'open') return others
+    const exits = [...others, ...exitsOf(this.#exitsBefore(process))]
+    // The owner's earlier process may begin to stop during the wait.
+    const earlier = (): PooledProcess[] =>
+      this.#exitsBefore(process).filter((each) => each !== process && each.key === process.key)
+    return exits.length === 0 ? [] : [Promise.all(exits).then(async () => void (await Promise.all(exitsOf(earlier()))))]
+  }
+
+  /** Evicts what one more process needs, or returns the refusal. `spared` is that process, if it is in the pool already. */
+  #makeRoom(quota: Quota, claim: Claim, spared: PooledProcess | undefined): OperatingError | null {
     const isNew = spared === undefined
-    const mayGo = (seat: Seat): boolean => seat !== spared && (claim === 'any' || seat.member.stake === 'nothing')
-    const own = [...this.#seats].filter((seat) => seat.quota === quota)
+    const mayGo = (process: PooledProcess): boolean =>
+      process !== spared && (claim === 'any' || process.loss === 'nothing')
+    const own = [...this.#all].filter((process) => process.quota === quota)
     // Processes exit slowly. Limit them, so that rapid opening and closing cannot pile them up.
-    if (isNew && own.filter(({ phase }) => phase !== 'seated').length > quota.max)
+    if (isNew && own.filter(({ phase }) => phase !== 'open').length > quota.max)
       return this.#refusal(quota, 'isolatedMax')
     if (quota.isProgram) this.#measure()
     const hasRoom = (): boolean => quota.mayGrow && this.#victims(this.#typicalOf(quota.server), () => false).isEnough
-    const isFull = (): boolean => isNew && weightOf(own) >= quota.max && !hasRoom()
+    const isFull = (): boolean => isNew && own.filter(({ counts }) => counts).length >= quota.max && !hasRoom()
     while (isFull()) {
-      const [seat] = inEvictionOrder(own.filter((each) => each.member.weight > 0 && mayGo(each)))
-      if (seat === undefined) return this.#refusal(quota, 'isolatedMax')
-      this.#evict(seat, 'isolatedMax')
+      const [process] = inEvictionOrder(own.filter((each) => each.counts && mayGo(each)))
+      if (process === undefined) return this.#refusal(quota, 'isolatedMax')
+      this.#evict(process, 'isolatedMax')
     }
     if (!quota.isProgram) return null
     const neededBytes = this.#typicalOf(quota.server)
     if (claim === 'any' && !this.#isBound(quota)) return null
     // To take the state of a user who is at work would only pass the shortage on, and cost each of them their state in turn.
     const restedBefore = this.clock.monotonic() - inUseMs
-    const isAtWork = ({ member, usedAt }: Seat): boolean => rankOf(member) >= stateRank && usedAt > restedBefore
-    const { seats, isEnough } = this.#victims(neededBytes, (seat) => mayGo(seat) && !isAtWork(seat))
+    const isAtWork = (each: PooledProcess): boolean => rankOf(each) >= stateRank && each.usedAt > restedBefore
+    const { processes, isEnough } = this.#victims(neededBytes, (process) => mayGo(process) && !isAtWork(process))
     if (!isEnough && claim === 'any') this.refusedAt.set(quota.server, this.clock.monotonic())
     if (!isEnough) return this.#refusal(quota, 'processMemory')
-    for (const seat of seats) this.#evict(seat, 'processMemory')
+    for (const process of processes) this.#evict(process, 'processMemory')
     return null
   }
 
-  /** The seats whose exit a new process must wait for: its owner's earlier ones, and at a limit all that keep it. */
-  exitsBefore({ quota, key }: Seat): Seat[] {
-    const all = [...this.#seats]
+  /**
+   * Its owner's earlier processes, and at a limit all that keep it. If it would be the only one of its server or account, that is all
+   * others, so that a server that locks its files still serves one client after another.
+   */
+  #exitsBefore(process: PooledProcess): PooledProcess[] {
+    const { quota, key, parent } = process
+    const all = [...this.#all]
     const stopping = all.filter(({ phase }) => phase === 'stopping')
     // A process without a volume may still be writing the files that its owner's volume starts with.
-    const isSeeding = (seat: Seat): boolean => !seat.quota.isExclusive && seat.phase === 'leaving'
-    const seeding = quota.isExclusive ? this.seatsOf(quota.server, key).filter(isSeeding) : []
+    const isSeeding = (each: PooledProcess): boolean => !each.quota.isExclusive && each.phase === 'leaving'
+    const seeding = quota.isExclusive ? this.ownedBy(quota.server, key).filter(isSeeding) : []
     if (stopping.length === 0) return seeding
-    const own = all.filter((seat) => seat.quota === quota)
-    const isAtMax = weightOf(own) + own.filter(({ phase }) => phase === 'stopping').length > quota.max
+    const own = all.filter((each) => each.quota === quota)
+    const isAlone = !own.some((each) => each !== process && each.parent === parent && each.phase === 'open')
+    const isAtMax = own.filter(({ phase, counts }) => counts || phase === 'stopping').length > quota.max
     const isOverBudget = quota.isProgram && this.#isBound(quota) && this.usedBytes > this.budgetBytes
-    const isAwaited = (seat: Seat): boolean =>
-      (isAtMax && seat.quota === quota) ||
-      (isOverBudget && seat.quota.isProgram) ||
-      (quota.isProgram && seat.key === key && seat.quota.server === quota.server)
+    const isAwaited = (each: PooledProcess): boolean =>
+      (each.quota === quota && (isAtMax || (isAlone && each.parent === parent))) ||
+      (isOverBudget && each.quota.isProgram) ||
+      (quota.isProgram && each.key === key && each.quota.server === quota.server)
     return [...seeding, ...stopping.filter(isAwaited)]
   }
 
   /** Whom to evict so that `neededBytes` more fit. One process always fits on a node that has no other. */
-  #victims(neededBytes: number, mayGo: (seat: Seat) => boolean): { seats: Seat[]; isEnough: boolean } {
-    const staying = [...this.#seats].filter(({ phase }) => phase !== 'stopping')
+  #victims(
+    neededBytes: number,
+    mayGo: (process: PooledProcess) => boolean,
+  ): { processes: PooledProcess[]; isEnough: boolean } {
+    const staying = [...this.#all].filter(({ phase }) => phase !== 'stopping')
     let bytes = this.#bytesOf(staying)
     const fits = (): boolean => bytes === 0 || bytes + neededBytes <= this.budgetBytes
-    const seats: Seat[] = []
-    const candidates = fits() ? [] : staying.filter((seat) => this.#isBound(seat.quota) && mayGo(seat))
-    for (const seat of inEvictionOrder(candidates)) {
-      const freed = this.#bytesOf([seat])
+    const processes: PooledProcess[] = []
+    const candidates = fits() ? [] : staying.filter((process) => this.#isBound(process.quota) && mayGo(process))
+    for (const process of inEvictionOrder(candidates)) {
+      const freed = this.#bytesOf([process])
       if (fits()) break
-      if (freed > 0) seats.push(seat)
+      if (freed > 0) processes.push(process)
       bytes -= freed
     }
-    return { seats, isEnough: fits() }
+    return { processes, isEnough: fits() }
   }
 
-  #evict(seat: Seat, limit: Limit): void {
-    const { quota, member } = seat
+  #evict(process: PooledProcess, limit: Limit): void {
+    const { quota, isActive, loss } = process
     const { server, max } = quota
     const { log } = this.#options
     if (limit === 'isolatedMax') log.debug('upstream-makes-room', { server, isolatedMax: max })
-    if (quota.isProgram && member.isActive && member.stake !== 'nothing') {
+    if (quota.isProgram && isActive && loss !== 'nothing') {
       const before = this.evictions.get(server) ?? { isolatedMax: 0, processMemory: 0 }
       const lastAt = this.clock.monotonic()
       this.evictions.set(server, { ...before, [limit]: before[limit] + 1, lastAt, last: limit })
-      log.warn('process-evicted', { server, limit, stake: member.stake, idleMs: Math.round(lastAt - seat.usedAt) })
+      log.warn('process-evicted', { server, limit, stake: loss, idleMs: Math.round(lastAt - process.usedAt) })
     }
-    seat.evict()
+    void process.remove()
   }
 
   #refusal({ server, max }: Quota, limit: Limit): OperatingError {
@@ -210,37 +243,37 @@ export class Pool {
   #watch(): void {
     this.#timer = this.clock.after(measureEveryMs, () => this.#watch())
     this.#measure()
-    if ([...this.#seats].filter(({ member }) => member.pid !== null).length <= 1) return
-    for (const seat of this.#victims(0, () => true).seats) this.#evict(seat, 'processMemory')
+    if ([...this.#all].filter(({ pid }) => pid !== null).length <= 1) return
+    for (const process of this.#victims(0, () => true).processes) this.#evict(process, 'processMemory')
   }
 
   /** Reads a few processes at a time, the most overdue first. */
   #measure(): void {
     const nowMs = this.clock.monotonic()
-    const running = [...this.#seats].flatMap((seat) => {
-      const { pid } = seat.member
-      const { sample, callers, usedAt } = seat
+    const running = [...this.#all].flatMap((process) => {
+      const { pid, sample, callers, usedAt } = process
       if (pid === null) return []
-      if (sample?.pid !== pid) return [{ seat, pid, dueAt: 0 }]
-      return [{ seat, pid, dueAt: sample.at + (callers > 0 || usedAt >= sample.at ? usedSampleMs : idleSampleMs) }]
+      if (sample?.pid !== pid) return [{ process, pid, dueAt: 0 }]
+      return [{ process, pid, dueAt: sample.at + (callers > 0 || usedAt >= sample.at ? usedSampleMs : idleSampleMs) }]
     })
     const due = running.filter(({ dueAt }) => dueAt <= nowMs).sort((a, b) => a.dueAt - b.dueAt)
-    for (const { seat, pid } of due.slice(0, measuredAtOnceMax))
-      seat.sample = { pid, bytes: this.#options.machine.memoryOf(pid), at: nowMs }
+    for (const { process, pid } of due.slice(0, measuredAtOnceMax))
+      process.sample = { pid, bytes: this.#options.machine.memoryOf(pid), at: nowMs }
     const sizes = new Map<string, { bytes: number; count: number }>()
-    for (const { quota, sample } of running.map(({ seat }) => seat)) {
+    for (const { quota, sample } of running.map(({ process }) => process)) {
       const { bytes = 0, count = 0 } = sizes.get(quota.server) ?? {}
       if (sample?.bytes) sizes.set(quota.server, { bytes: bytes + sample.bytes, count: count + 1 })
     }
     for (const [server, { bytes, count }] of sizes) this.#typicalBytes.set(server, Math.ceil(bytes / count))
   }
 
-  #bytesOf(seats: readonly Seat[]): number {
+  #bytesOf(processes: readonly PooledProcess[]): number {
     let bytes = 0
-    for (const { quota, member, phase, callers, sample } of seats) {
-      const isAboutToStart = !member.isActive && callers > 0 && member.weight > 0
-      if (!quota.isProgram || !(member.isActive || isAboutToStart || phase === 'stopping')) continue
-      const isMeasured = phase === 'stopping' || sample?.pid === member.pid
+    for (const each of processes) {
+      const { quota, isActive, pid, phase, callers, sample } = each
+      const isAboutToStart = !isActive && callers > 0 && each.counts
+      if (!quota.isProgram || !(isActive || isAboutToStart || phase === 'stopping')) continue
+      const isMeasured = phase === 'stopping' || sample?.pid === pid
       bytes += (isMeasured && sample?.bytes) || this.#typicalOf(quota.server)
     }
     return bytes
@@ -265,20 +298,16 @@ export class Pool {
   }
 }
 
-function inEvictionOrder(seats: readonly Seat[]): Seat[] {
-  return seats
-    .filter(({ phase, callers }) => phase === 'seated' && callers === 0)
-    .map((seat) => ({ seat, rank: rankOf(seat.member) }))
-    .sort((a, b) => a.rank - b.rank || a.seat.usedAt - b.seat.usedAt)
-    .map(({ seat }) => seat)
+function inEvictionOrder(processes: readonly PooledProcess[]): PooledProcess[] {
+  return processes
+    .filter(({ phase, callers }) => phase === 'open' && callers === 0)
+    .map((process) => ({ process, rank: rankOf(process) }))
+    .sort((a, b) => a.rank - b.rank || a.process.usedAt - b.process.usedAt)
+    .map(({ process }) => process)
 }
 
-function weightOf(seats: readonly Seat[]): number {
-  return sum(seats.map(({ phase, member }) => (phase === 'seated' ? member.weight : 0)))
-}
-
-const rankOf = ({ stake }: Seat['member']): number => stakes.indexOf(stake)
-const stateRank = stakes.indexOf('state')
+const rankOf = ({ loss }: PooledProcess): number => losses.indexOf(loss)
+const stateRank = losses.indexOf('state')
 const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0)
 const mebibytes = (bytes: number): number => Math.ceil(bytes / 2 ** 20)
 

@@ -27,7 +27,7 @@ import type { Observation, ReplicaStatus, Trial } from './model.ts'
 import { confinesMore, grantsAlike, keepsUsers, runsAlike, satisfies } from './spec.ts'
 import { probesAlike, startsAlike, withLiveSettings, type ReplicaSpec } from './spec.ts'
 
-export class Lifecycle {
+export class ReplicaLifecycle {
   /** Those that have not stopped yet. */
   readonly instances = new Set<Instance>()
   current: Instance | null = null

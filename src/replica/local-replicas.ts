@@ -95,7 +95,7 @@ export class LocalReplicas {
     if (this.#options.upstreams.receive(session, message) || message.kind !== 'notification') return
     for (const replica of this.#replicas.values()) {
       const holder = message.server === null || message.server === replica.name ? replica.holderOf(session) : null
-      if (holder !== null) replica.trafficOf(holder).connections?.notify(session, message)
+      if (holder !== null) replica.trafficOf(holder).table.notify(session, message)
     }
   }
 
@@ -175,7 +175,7 @@ export class LocalReplicas {
   /** The secrets that the server's connections hold for that principal. Null if the server does not run here. */
   secretsOf(name: ServerName, principal: string | null): readonly KnownSecrets[] | null {
     const traffic = this.#traffic(name)
-    const masks = traffic.flatMap(({ connections }) => connections?.masksOf(principal) ?? [])
+    const masks = traffic.flatMap(({ table }) => table.masksOf(principal))
     return traffic.length === 0 ? null : masks.flatMap((mask) => mask.inMessages?.() ?? [])
   }
 
@@ -201,7 +201,7 @@ export class LocalReplicas {
 
   /** Whether a process with the home or the files of this principal or account runs, starts or exits here. */
   hasProcessOf(name: ServerName, account: string): boolean {
-    return this.pool.seatsOf(name, account).length > 0
+    return this.pool.ownedBy(name, account).length > 0
   }
 
   processFigures(name: ServerName): ProcessFigures {
@@ -215,8 +215,8 @@ export class LocalReplicas {
 
   /** The number of per-session connections of each server, and the number of pending server-initiated requests. */
   figures(): { readonly own: ReadonlyMap<ServerName, number>; readonly serverRequests: number } {
-    const own = [...this.statuses().keys()].map(
-      (name) => [name, this.#connections(name)?.perSessionCount ?? 0] as const,
+    const own = this.all().flatMap((replica) =>
+      replica.state.current ? [[replica.name, replica.trafficOf(replica.state.current).table.size] as const] : [],
     )
     return { own: new Map(own), serverRequests: this.#options.upstreams.serverRequests.count }
   }

@@ -27,7 +27,7 @@ import { sameValue } from '../std/same-value.ts'
 import { LightSignal, type Signal } from '../std/signal.ts'
 import { within } from '../std/within.ts'
 import { accountsTriedMax, tryAccounts } from './account-trial.ts'
-import { Lifecycle } from './lifecycle.ts'
+import { ReplicaLifecycle } from './lifecycle.ts'
 import { isReady, type Command, type Effect, type Instance, type Observation, type ReplicaStatus } from './model.ts'
 import { Mover, type OtherNodes } from './mover.ts'
 import { prepareLaunch, type StartProviders } from './start-steps.ts'
@@ -58,7 +58,7 @@ export class Replica {
   readonly stderr = new StderrTail()
   readonly mover: Mover
   readonly #options: ReplicaOptions
-  readonly #lifecycle: Lifecycle
+  readonly #lifecycle: ReplicaLifecycle
   readonly #traffic = new WeakMap<Instance, Traffic>()
   readonly #stopSignals = new WeakMap<Instance, LightSignal>()
   /** Effects can cause events, whose own effects queue up behind them. */
@@ -77,7 +77,7 @@ export class Replica {
     this.name = name
     this.#options = options
     const { upstreams, random } = options
-    this.#lifecycle = new Lifecycle({
+    this.#lifecycle = new ReplicaLifecycle({
       usageOf: (each) => this.trafficOf(each),
       hasQueue: () => this.#queued > 0,
       limits: upstreams.limits,
@@ -101,7 +101,7 @@ export class Replica {
     })
   }
 
-  get state(): Readonly<Omit<Lifecycle, 'handle'>> {
+  get state(): Readonly<Omit<ReplicaLifecycle, 'handle'>> {
     return this.#lifecycle
   }
 
@@ -318,7 +318,7 @@ export class Replica {
 
   #reconfigure(instance: Instance): void {
     const { volume } = instance.spec.server
-    this.trafficOf(instance).connections?.reconfigure()
+    this.trafficOf(instance).table.reconfigure()
     if (instance !== this.state.current) return
     if (volume) this.#options.providers?.().volumes?.resize(this.name, volume.bytesMax)
     // The published record holds some of the settings.
@@ -412,6 +412,7 @@ export class Replica {
       instance === state.current ? this.holderOf(session) === instance : instance !== state.trial?.instance
     const owner: ConnectionOwner = {
       latest: () => instance.spec.server,
+      table: traffic.table,
       stderr: traffic.stderr === null ? [this.stderr] : [this.stderr, traffic.stderr],
       refusals: { record: traffic.refusals, server: { name, isRegistered: instance.spec.source === 'api' } },
       onStatus: (status) => void this.#onStatus(instance, status),

@@ -4,6 +4,7 @@ import type { Call, CallListener, Outcome } from '../mcp/calls/call.ts'
 import { resultTypeOf } from '../mcp/protocol/modern.ts'
 import type { Connections } from '../mcp/upstream/server/connections.ts'
 import { isPassive } from '../mcp/upstream/server/passive-calls.ts'
+import { ProcessTable } from '../mcp/upstream/server/process-table.ts'
 import type { StderrTail } from '../process/child/stderr-tail.ts'
 import { RefusalRecord } from '../process/sandbox/refusal-record.ts'
 import type { SessionId } from '../model/ids.ts'
@@ -25,6 +26,7 @@ export type TrafficOptions = {
 export class Traffic implements Usage {
   /** Null until the start steps have run. */
   connections: Connections | null = null
+  readonly table = new ProcessTable()
   /** Its own last lines, kept only for an instance that started on trial. */
   stderr: StderrTail | null = null
   /** What the sandboxes of its processes have refused. */
@@ -59,7 +61,7 @@ export class Traffic implements Usage {
   }
 
   get hasOwnConnections(): boolean {
-    return (this.connections?.perSessionCount ?? 0) > 0
+    return this.table.size > 0
   }
 
   idleAt(idleMs: number): number {
@@ -95,12 +97,12 @@ export class Traffic implements Usage {
   /** The session is pinned to another node. */
   release(session: SessionId): void {
     this.sessions.delete(session)
-    this.connections?.release(session)
+    this.table.release(session)
   }
 
   sessionsEnded(ended: ReadonlySet<SessionId>): void {
     for (const session of this.sessions.size === 0 ? [] : ended) this.sessions.delete(session)
-    this.connections?.sessionsEnded(ended)
+    this.table.sessionsEnded(ended)
   }
 
   #used(call: Call, outcome: Outcome): void {

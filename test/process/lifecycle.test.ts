@@ -1,11 +1,16 @@
 import { expect, it } from 'vitest'
 import { defaultLimits } from '../../src/mcp/upstream/limits.ts'
-import { Lifecycle } from '../../src/process/lifecycle.ts'
+import { ProcessLifecycle } from '../../src/process/lifecycle.ts'
 import { Random } from '../../src/std/random.ts'
 
 function lifecycle(restart = 'never', transport = 'stdio') {
   const owner = { restart }
-  const life = new Lifecycle({ transport, restart: () => owner.restart, limits: defaultLimits, random: new Random(1) })
+  const life = new ProcessLifecycle({
+    transport,
+    restart: () => owner.restart,
+    limits: defaultLimits,
+    random: new Random(1),
+  })
   const handle = (kinds: string, nowMs = 0) => kinds.split(' ').map((kind) => life.handle({ kind }, nowMs))
   return {
     life,

@@ -81,7 +81,7 @@ describe('a start', () => {
     const [{ launch }] = t.processes.alive
     const phase = () => phaseOf({ server: 's', ...t.state.published })
     expect(launch.server).toMatchObject({ isolation: 'shared', link: { env: { QUORATE_PLACEMENT_EPOCH: '7' } } })
-    void launch.volume.attach()
+    void launch.volume().attach()
     expect([phase(), t.state.published.reason]).toEqual(['fetching', 'server s is fetching its volume'])
     attached.resolve()
     await t.pass(20)

@@ -124,10 +124,8 @@ export class SimulatedProcesses {
         })
       },
       answerClosed: ({ method }) => (method === 'ping' ? Promise.resolve({ kind: 'result', result: '{}' }) : null),
-      reconfigure() {},
       checkHealth: () => Promise.resolve(command === 'sick' ? 'health check failed: status 500' : null),
       adopt: (session) => void this.adopted.push(`${session}>${command}`),
-      sessionsEnded() {},
     }
     return connections
   }

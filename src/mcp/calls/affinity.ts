@@ -6,7 +6,7 @@ import { jsonMember, mayContain } from '../../std/json-text.ts'
 import type { NodeId, ServerName, SessionId } from '../../model/ids.ts'
 import { isIsolated } from '../../model/isolation.ts'
 import type { Isolation } from '../../model/isolation.ts'
-import type { Call } from './call.ts'
+import type { Call, Outcome } from './call.ts'
 
 /** Why a call belongs on a particular replica. */
 export type CallAffinity = Affinity & {
@@ -70,6 +70,28 @@ export function plannedAffinity(
   if (route.affinity === 'principal' || hasOwnConnection(call, route, ports)) return principalAffinity(call, ports)
   if (route.affinity === 'none' || run === undefined) return null
   return { ...run, keepsState: true, isOnConnection: false, session: null, principal: null }
+}
+
+/** The first result pins a session or principal to its node. A first call that fails leaves no state behind and pins nothing. */
+export function updatePins(
+  { sessions, principals }: AffinityPorts,
+  server: ServerName,
+  { session, principal, pin }: CallAffinity,
+  { outcome: { kind }, node }: { readonly outcome: Outcome; readonly node: NodeId },
+): void {
+  if (kind === 'not-sent' || kind === 'rejected') return
+  if (kind !== 'result' && kind !== 'left' && pin === undefined) return
+  // A later call may have moved a pin meanwhile.
+  if (session !== null && sessions.pinOf(session.id, server) === session.pin) sessions.pin(session.id, server, node)
+  if (principal !== null && principals.pinOf(principal.id, server) === principal.pin)
+    principals.pin(principal.id, server, node)
+}
+
+/** Marks a call that may meet a loss of state. Only the executing node knows whether the server still has that state. */
+export function withAffinity(call: Call, affinity: CallAffinity | null): Call {
+  if (affinity === null) return call
+  const isContinued = call.origin !== null && affinity.session?.pin !== undefined
+  return { ...call, origin: isContinued ? { ...call.origin, isContinued } : call.origin, awaitsReceipt: true }
 }
 
 /** Whether a call without a session gets a connection of its own, which may hold its state. */

@@ -8,19 +8,11 @@ import { compose, type Stage } from '../../std/stage.ts'
 import { toolNameOf } from '../routing/demand.ts'
 import type { Affinity } from '../routing/choose.ts'
 import type { NodeTarget, Router } from '../routing/router.ts'
-import { affinityOf, plannedAffinity, type CallAffinity } from './affinity.ts'
+import { affinityOf, plannedAffinity, updatePins, withAffinity, type CallAffinity } from './affinity.ts'
 import { Attempts, isFailure } from './attempts.ts'
 import type { Call, Caller, CallRef, Calls, Outcome, Peers, Resumable } from './call.ts'
 import { mayFallBack } from './fallback.ts'
-import {
-  awaitPinnedNode,
-  passPinOn,
-  pinAwayError,
-  unroutedOutcome,
-  updatePins,
-  withAffinity,
-  type PinOptions,
-} from './session-pins.ts'
+import { awaitPinnedNode, passPinOn, pinAwayError, unroutedOutcome, type PinOptions } from './pinned-node.ts'
 import { verdictOf } from './verdict.ts'
 import type { Delivery, Receive } from './stages.ts'
 import type { WaitingCalls } from './waiting-calls.ts'

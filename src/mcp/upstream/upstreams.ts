@@ -65,7 +65,7 @@ export type ConnectionProviders = Pick<ServerOptions, 'pins' | 'notifyStream' | 
 /** Where the connections get their settings, and report to. */
 export type ConnectionOwner = Pick<
   ServerOptions,
-  'latest' | 'onStatus' | 'onEndpoint' | 'notifySession' | 'refusals' | 'onUnauthenticated'
+  'latest' | 'table' | 'onStatus' | 'onEndpoint' | 'notifySession' | 'refusals' | 'onUnauthenticated'
 > &
   Pick<ConnectionHost, 'stderr'>
 

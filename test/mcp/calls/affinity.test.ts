@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import type { Call, Caller, Outcome } from '../../../src/mcp/calls/call.ts'
-import { awayWaitMs } from '../../../src/mcp/calls/session-pins.ts'
+import { awayWaitMs } from '../../../src/mcp/calls/pinned-node.ts'
 import { Dispatch } from '../../../src/mcp/calls/dispatch.ts'
 import { silentLog } from '../../../src/std/log/log.ts'
 import { routingOver } from '../routing/router-under-test.ts'

@@ -37,7 +37,7 @@ export class AffectedUsers {
       const replica = parts.upstreams.get(server)
       const { current = null, draining = [] } = replica?.state ?? {}
       const instances = current === null ? draining : [current, ...draining]
-      const owners = instances.flatMap((each) => replica?.trafficOf(each).connections?.owners() ?? [])
+      const owners = instances.flatMap((each) => replica?.trafficOf(each).table.owners() ?? [])
       return {
         // The key of a session's connection is the session's id.
         users: [...new Set(owners)].map((owner) => sha256Hex(owner).slice(0, 16)),

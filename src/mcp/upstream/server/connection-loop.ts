@@ -8,7 +8,7 @@ import { describeError, OperatingError } from '../../../model/operating-error.ts
 import { withLastWords } from '../../../model/replica.ts'
 import type { FixedDefinition } from '../../../model/server-keys.ts'
 import { showsConflict } from '../../../process/child/last-words.ts'
-import { Lifecycle, type Event, type Restart } from '../../../process/lifecycle.ts'
+import { ProcessLifecycle, type Event, type Restart } from '../../../process/lifecycle.ts'
 import { unreachable } from '../../../std/assert.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { deferred, type Deferred } from '../../../std/deferred.ts'
@@ -50,7 +50,7 @@ export type LoopOptions = LoopSettings &
     /** Null turns health checks off. */
     readonly health: Pick<MonitorOptions, 'otherCalls' | 'changed'> | null
     /** The exits that a new process must wait for. */
-    clearance(): readonly Promise<void>[]
+    awaitedExits(): readonly Promise<void>[]
     readonly restart: () => Restart
     /** Whether another connection to the server is open on this node. */
     readonly hasSiblings: () => boolean
@@ -93,7 +93,7 @@ export class ConnectionLoop {
   /** The calls that use the connection or wait for it. */
   callers = 0
   readonly #options: LoopOptions
-  readonly #lifecycle: Lifecycle
+  readonly #lifecycle: ProcessLifecycle
   /** Connections that accept no calls and have not closed yet. */
   readonly #closing = new Set<McpConnection>()
   /** Set exactly while the lifecycle is active. */
@@ -106,7 +106,7 @@ export class ConnectionLoop {
   constructor(options: LoopOptions) {
     const { server, restart, limits, random } = options
     this.#options = options
-    this.#lifecycle = new Lifecycle({ transport: server.link.kind, restart, limits, random })
+    this.#lifecycle = new ProcessLifecycle({ transport: server.link.kind, restart, limits, random })
   }
 
   /** The connection that accepts calls, if there is one. */
@@ -265,7 +265,7 @@ export class ConnectionLoop {
     this.#attempt = attempt
     const cleared = (): void =>
       attempt === this.#attempt ? void this.#handle({ kind: 'cleared' }) : opened.resolve(this.#failure(attempt))
-    const exits = this.#options.server.link.kind === 'stdio' ? [...this.exits, ...this.#options.clearance()] : []
+    const exits = this.#options.server.link.kind === 'stdio' ? [...this.exits, ...this.#options.awaitedExits()] : []
     if (exits.length === 0) cleared()
     else void Promise.all(exits).then(cleared)
     return attempt

@@ -1,17 +1,16 @@
 /**
  * The port between a replica and its connections. The replica decides when a server starts, restarts, sleeps and stops, what is
  * published about it, and whether a call is admitted. The connections carry calls, and report what happens to them.
+ * The processes of single owners are in the instance's `ProcessTable`.
  */
 import type { SessionId } from '../../../model/ids.ts'
 import type { Isolation } from '../../../model/isolation.ts'
 import type { Offer } from '../../../model/offer.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/principal.ts'
-import type { JsonText } from '../../../std/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
 import type { Refusal } from '../connection/mcp-connection.ts'
-import type { Mask } from '../mask.ts'
 import type { EndpointState } from './endpoint-set.ts'
 import type { Owner } from './owners.ts'
 
@@ -27,27 +26,16 @@ export type Connections = {
   call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome>
   /** The outcome of a call that needs no connection, such as a list, a ping or a denied tool. Null for any other call. */
   answerClosed(call: Call): Promise<Outcome> | null
-  /** The settings have changed. Most are read when they are needed; this applies those that are not. */
-  reconfigure(): void
   /** Checks the server now. Resolves with null if it passed, or else with the cause. */
   checkHealth(): Promise<string | null>
   /** The session is pinned to this node, so its subscriptions are restored here. */
   adopt(session: SessionId): void
-  /** The session is pinned to another node. */
-  release(session: SessionId): void
-  notify(session: SessionId, notification: { readonly method: string; readonly params: JsonText | null }): void
-  sessionsEnded(ended: ReadonlySet<SessionId>): void
   /** Filters the server's listings down to what clients may see. */
   allowed(offer: Offer): Offer
-  /** The masks of the connections that this principal's calls use. */
-  masksOf(principal: string | null): readonly Mask[]
   /** Only for a server with several endpoints. */
   states?(): readonly EndpointState[]
   /** Why the server's lists are incomplete or out of date, masked. */
   readonly listProblems: readonly string[]
-  readonly perSessionCount: number
-  /** Who has called on a connection of their own: a principal's id, or without one the key of the connection. */
-  owners(): readonly string[]
   /** Unset if every caller has a connection of its own. */
   readonly main?: { readonly isUsed: boolean; keep(): void }
   /** Unset if no process or connection can start without a call. */
@@ -61,7 +49,6 @@ export type Users = {
   keyOf(call: Call): string
   /** Those with a process and a recent call or a subscription, the most recent first. */
   active(): readonly ActiveUser[]
-  isBusy(key: string): boolean
   /**
    * Starts the user's process in advance, in its turn and without evicting. Resolves with null once it is ready, and never rejects.
    * The code `server-failed` speaks against the definition, and `overloaded` says that there is no room.

@@ -20,7 +20,6 @@ import { ownListMethod, refreshListMethod } from '../listings/listings.ts'
 import { ServerUpstreams, type ServerOptions } from './server-upstreams.ts'
 import { timeOf } from './call-time.ts'
 import type { Connections, ConnectionStatus } from './connections.ts'
-import type { Mask } from '../mask.ts'
 import { withContinuationPart, withTaskEndpoint } from '../../calls/stateless.ts'
 
 /**
@@ -35,12 +34,14 @@ export class EndpointSet implements Connections {
   readonly #pins = new Map<SessionId, Endpoint>()
   /** Where recent calls got no answer, so that a retry by the calling node goes elsewhere. */
   readonly #unanswered = new Map<CallId, Endpoint[]>()
+  readonly #unwatch: () => void
   #published: ConnectionStatus | null = null
   /** The best endpoint before the set was closed. The call that opens it again must not go to a lower tier that was faster. */
   #awaited: Endpoint | null = null
 
   constructor(options: ServerOptions) {
     this.#options = options
+    this.#unwatch = options.table.onSessionGone((session) => this.#pins.delete(session))
     this.#endpoints = options.server.endpoints
       .map((each, index) => this.#connect(each, index))
       .sort((a, b) => a.tierRank - b.tierRank)
@@ -60,10 +61,6 @@ export class EndpointSet implements Connections {
     return this.#best().status
   }
 
-  get perSessionCount(): number {
-    return this.#endpoints.reduce((count, { upstream }) => count + upstream.perSessionCount, 0)
-  }
-
   states(): readonly EndpointState[] {
     const nowMs = this.#options.clock.monotonic()
     return this.#endpoints.map((endpoint) => endpoint.state(nowMs)).sort((a, b) => a.index - b.index)
@@ -73,20 +70,8 @@ export class EndpointSet implements Connections {
     return this.#best().upstream.allowed(offer)
   }
 
-  owners(): string[] {
-    return this.#endpoints.flatMap(({ upstream }) => upstream.owners())
-  }
-
-  reconfigure(): void {
-    for (const { upstream } of this.#endpoints) upstream.reconfigure()
-  }
-
   checkHealth(): Promise<string | null> {
     return this.#best().upstream.checkHealth()
-  }
-
-  masksOf(): Mask[] {
-    return [this.#options.mask]
   }
 
   /** Each endpoint then reconnects by itself. */
@@ -114,6 +99,7 @@ export class EndpointSet implements Connections {
   }
 
   async stop(): Promise<void> {
+    this.#unwatch()
     await Promise.all(this.#endpoints.map(({ upstream }) => upstream.stop()))
   }
 
@@ -165,20 +151,6 @@ export class EndpointSet implements Connections {
     if (endpoint === undefined) return
     this.#pin(session, endpoint)
     endpoint.upstream.adopt(session)
-  }
-
-  release(session: SessionId): void {
-    this.#pins.get(session)?.upstream.release(session)
-    this.#pins.delete(session)
-  }
-
-  notify(...notification: Parameters<ServerUpstreams['notify']>): void {
-    for (const { upstream } of this.#endpoints) upstream.notify(...notification)
-  }
-
-  sessionsEnded(ended: ReadonlySet<SessionId>): void {
-    for (const session of ended) this.#pins.delete(session)
-    for (const { upstream } of this.#endpoints) upstream.sessionsEnded(ended)
   }
 
   #connect(definition: ServerEndpoint, index: number): Endpoint {

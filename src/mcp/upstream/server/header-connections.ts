@@ -13,7 +13,6 @@ import type { FixedDefinition } from '../../../model/server-keys.ts'
 import { basicAuthorization } from '../../../model/url-credentials.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
-import type { Mask } from '../mask.ts'
 import type { Accounts, ConnectionCredentials } from './accounts.ts'
 import type { Connections, ConnectionStatus } from './connections.ts'
 import { connectEndpoints, type EndpointState } from './endpoint-set.ts'
@@ -38,10 +37,6 @@ export class HeaderConnections implements Connections {
   get listProblems(): readonly string[] {
     if (this.#personal === null) return this.#shared.listProblems
     return [`each caller is connected with its own forwarded headers, because without them ${this.#refusal}`]
-  }
-
-  get perSessionCount(): number {
-    return this.#current.perSessionCount
   }
 
   /** A connection with forwarded headers cannot start in advance, because only a call brings them. */
@@ -73,15 +68,6 @@ export class HeaderConnections implements Connections {
     return this.#refusal === '' ? this.#shared.answerClosed(call) : null
   }
 
-  owners(): readonly string[] {
-    return this.#current.owners()
-  }
-
-  reconfigure(): void {
-    this.#shared.reconfigure()
-    this.#personal?.reconfigure()
-  }
-
   checkHealth(): Promise<string | null> {
     return this.#current.checkHealth()
   }
@@ -90,25 +76,8 @@ export class HeaderConnections implements Connections {
     this.#current.adopt(session)
   }
 
-  release(session: SessionId): void {
-    this.#current.release(session)
-  }
-
-  notify(...notification: Parameters<Connections['notify']>): void {
-    this.#current.notify(...notification)
-  }
-
-  sessionsEnded(ended: ReadonlySet<SessionId>): void {
-    this.#shared.sessionsEnded(ended)
-    this.#personal?.sessionsEnded(ended)
-  }
-
   allowed(offer: Offer): Offer {
     return this.#current.allowed(offer)
-  }
-
-  masksOf(principal: string | null): readonly Mask[] {
-    return [...this.#shared.masksOf(principal), ...(this.#personal?.masksOf(principal) ?? [])]
   }
 
   states(): readonly EndpointState[] {

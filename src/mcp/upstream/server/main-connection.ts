@@ -2,7 +2,7 @@
  * The connection that the node opens in its own name. It supplies the server's listings and its health, and carries the calls of
  * clients that have no connection of their own.
  *
- * A process that has served no such call steps aside when a client's own process starts, so that one client needs one process. The
+ * A process that has served no such call goes on standby, and so ends, when a client's own process starts, so that one client needs one process. The
  * server stays ready with its last listings. The process returns with the next call that needs it, or soon after the last other one
  * has ended, and only then can its failure speak for the server. If the last other one did not start, it returns at once, to show
  * whether the server or that client is at fault.
@@ -48,7 +48,7 @@ export class MainConnection {
   readonly #stopped = new LightSignal()
   #tracker: ListingTracker | null = null
   #status: ConnectionStatus
-  #isAside = false
+  #isOnStandby = false
   /** Whether the process has had a call that may have left state. */
   #isUsed = false
   #returning: Timer | null = null
@@ -69,7 +69,7 @@ export class MainConnection {
       identity: nodeIdentity(options.version),
       audience: this.sessions,
       health: { otherCalls: options.otherCalls, changed: (reason) => this.#report({ reason }) },
-      clearance: () => [],
+      awaitedExits: () => [],
       restart: () => (this.#isDispensable ? 'never' : options.reconnects === true ? 'always' : 'renewable'),
       prepare: (connection, initialize) => this.#prepare(connection, initialize),
       lost: (loss) => this.#lost(loss),
@@ -92,7 +92,7 @@ export class MainConnection {
     return this.#isUsed
   }
 
-  /** The callers of the process that this one replaces are about to come, so it must not step aside. */
+  /** The callers of the process that this one replaces are about to come, so it must not go on standby. */
   keep(): void {
     this.#isUsed = true
   }
@@ -108,7 +108,7 @@ export class MainConnection {
   /** Closes until the next `open`, and reports nothing. */
   close(): void {
     this.#disconnect()
-    this.#isAside = false
+    this.#isOnStandby = false
     this.#status = this.#closedStatus(this.#status.isolation, this.#status.offer)
   }
 
@@ -119,13 +119,13 @@ export class MainConnection {
   }
 
   /** Ends the process if nobody relies on it. Returns the exits that another process should wait for. */
-  stepAside(): readonly Promise<void>[] {
-    if (this.#verifying !== null) return [this.#verifying.then(async () => void (await Promise.all(this.stepAside())))]
+  standBy(): readonly Promise<void>[] {
+    if (this.#verifying !== null) return [this.#verifying.then(async () => void (await Promise.all(this.standBy())))]
     const { status, reason } = this.#status
     const isNeeded = this.#isWatched || this.#isUsed || this.#loop.callers > 0 || this.sessions.hasSubscribers
     if (status === 'ready' && reason === '' && !isNeeded) {
       this.#disconnect()
-      this.#isAside = true
+      this.#isOnStandby = true
     }
     return this.#loop.exits
   }
@@ -134,32 +134,32 @@ export class MainConnection {
     this.#loop.reconfigure()
   }
 
-  /** Fetches the entries that earlier filters have dropped. A process that has stepped aside returns for that. */
+  /** Fetches the entries that earlier filters have dropped. A process on standby returns for that. */
   relist(): void {
     this.markStale(allLists)
-    if (!this.#isAside) return
+    if (!this.#isOnStandby) return
     void this.#loop
       .open()
       .then(() => this.settled())
-      .then(() => this.#options.hasSiblings() && this.stepAside())
+      .then(() => this.#options.hasSiblings() && this.standBy())
   }
 
   /** Another connection has ended. The delay spares a start when one client follows another. */
   returnLater(): void {
-    if (!this.#isAside || this.#stopped.aborted) return
+    if (!this.#isOnStandby || this.#stopped.aborted) return
     const { clock, limits } = this.#options
     this.#returning?.cancel()
     this.#returning = clock.after(limits.mainReturnMs, () => {
       if (this.#options.hasSiblings()) this.returnLater()
-      else if (this.#isAside) void this.#loop.open()
+      else if (this.#isOnStandby) void this.#loop.open()
     })
   }
 
   /** A client's own process did not start, and no other runs. The process returns as soon as `exits` are over. */
   verify(exits: readonly Promise<void>[]): void {
-    if (!this.#isAside || this.#verifying !== null) return
+    if (!this.#isOnStandby || this.#verifying !== null) return
     this.#verifying = Promise.all(exits).then(async () => {
-      if (this.#isAside) await this.#loop.open()
+      if (this.#isOnStandby) await this.#loop.open()
       this.#verifying = null
     })
   }
@@ -167,7 +167,7 @@ export class MainConnection {
   /** The session has subscriptions that this connection must hold. */
   adopt(...session: Parameters<SharedSessions['adopt']>): void {
     this.sessions.adopt(...session)
-    if (this.#isAside && this.sessions.hasSubscribers) void this.#loop.open()
+    if (this.#isOnStandby && this.sessions.hasSubscribers) void this.#loop.open()
   }
 
   /** Checks the server now. Resolves with null if it passed. It avoids `ping`, on which some servers exit. */
@@ -177,7 +177,7 @@ export class MainConnection {
     if (connection === null || !healthCheck.enabled) return null
     const policy = { ...healthCheck, method: healthCheck.method === 'http' ? 'http' : 'list' } as const
     const failure = await new HealthProbe({ ...this.#options, connection, policy, stopped: this.#stopped }).check()
-    return failure && !this.#isAside ? `health check failed: ${failure.reason}` : null
+    return failure && !this.#isOnStandby ? `health check failed: ${failure.reason}` : null
   }
 
   markStale(kinds: readonly ListKind[]): void {
@@ -202,7 +202,7 @@ export class MainConnection {
       const { name } = this.#options.server
       return Promise.resolve(notSent(name, reasonForCallers(reason).replace(`server ${name} `, '')))
     }
-    if (this.#isAside && isPassive(call)) return Promise.resolve(passiveAnswer(call, offer))
+    if (this.#isOnStandby && isPassive(call)) return Promise.resolve(passiveAnswer(call, offer))
     this.#isUsed ||= dependsOnState(call)
     return this.#loop.call(call, sending)
   }
@@ -222,7 +222,7 @@ export class MainConnection {
     void connection.listen()
     const offer = await this.#tracker.start(initialize)
     return () => {
-      this.#isAside = false
+      this.#isOnStandby = false
       void this.sessions.attach(connection, initialize)
       const isolation = isolationOf(server, { initialize, hasSession: connection.hasSession })
       this.#report({ status: 'ready', reason: '', cause: null, offer, isolation })
@@ -233,7 +233,7 @@ export class MainConnection {
     this.#detach()
     this.#options.log.warn('upstream-ended', { reason })
     if (this.#isDispensable) return
-    this.#isAside = false
+    this.#isOnStandby = false
     if (!isRenewable) this.#report({ status: 'failed', reason, cause })
   }
 
@@ -242,9 +242,9 @@ export class MainConnection {
     return (this.#options.latest().pinning ?? 'off') !== 'off'
   }
 
-  /** While other processes serve, the failure of one that had stepped aside says nothing about the server. */
+  /** While other processes serve, the failure of one that was on standby says nothing about the server. */
   get #isDispensable(): boolean {
-    return this.#isAside && this.#verifying === null && this.#options.hasSiblings()
+    return this.#isOnStandby && this.#verifying === null && this.#options.hasSiblings()
   }
 
   #disconnect(): void {

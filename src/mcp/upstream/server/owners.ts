@@ -13,6 +13,7 @@ import { callerKeys } from '../../../model/caller.ts'
 import { isolatedProcesses, spreadsUsers, type ConfiguredServer } from '../../../model/configured-server.ts'
 import { isPersonal } from '../../../model/credential-references.ts'
 import type { SessionId } from '../../../model/ids.ts'
+import { isIsolated, type Isolation } from '../../../model/isolation.ts'
 import type { Principal, RequestContext } from '../../../model/principal.ts'
 import type { FixedDefinition } from '../../../model/server-keys.ts'
 import { hasUserVolumes } from '../../../model/volume.ts'
@@ -25,6 +26,7 @@ import { emptyObject, patched, type ClientEnvelope } from '../../protocol/modern
 import type { PooledClient } from '../connection/clients.ts'
 import { nodeIdentity, type Identity } from '../connection/mcp-connection.ts'
 import type { ActiveUser } from './connections.ts'
+import type { ServerOptions } from './server-upstreams.ts'
 import type { ClientSession } from './upstream.ts'
 
 export type Owner = {
@@ -39,11 +41,40 @@ export type Owner = {
   readonly home?: string | undefined
 }
 
+type Facts = Pick<ServerOptions, 'server' | 'version' | 'clients'>
+
+/** Null for the main connection. `isolation` is what the handshake has shown. */
+export function ownerOf(facts: Facts, isolation: Isolation, call: Call, client: ClientSession | null): Owner | null {
+  const { server, version, clients } = facts
+  const { origin, context } = call
+  if (server.isolation === 'principal') return callerOwner(server, callerKeyOf(context), version)
+  if (origin !== null) {
+    if (client === null || !hasOwnSession(facts, isolation, client)) return null
+    const pooled = clients.pooled.get(origin.session)
+    return pooled === undefined ? sessionOwner(origin.session, client) : statelessOwner(server, pooled)
+  }
+  if (server.isolation !== 'session' || !(call.client ?? context?.principal)) return null
+  // An HTTP server of the modern era keeps nothing for a connection.
+  const { kind } = server.link
+  const isOwn = kind === 'stdio' || (kind === 'http' && call.modernHeaders === undefined)
+  return isOwn ? callerOwner(server, callerKeyOf(context), version) : null
+}
+
+/** The key that the owner of a call has, if it has one, before the call has passed the era bridge. */
+export function ownerKeyOf(server: FixedDefinition, { origin, context, client }: Call, isModern: boolean): string {
+  if (server.isolation === 'principal') return callerKeyOf(context)
+  return origin?.session ?? (client && !isModern ? statelessKeyOf(server, context, client) : callerKeyOf(context))
+}
+
+export function hasOwnSession({ clients }: Facts, isolation: Isolation, client: ClientSession): boolean {
+  return isIsolated(isolation, { asks: clients.asks(client) })
+}
+
 export function sessionOwner(session: SessionId, client: ClientSession): Owner {
   return { key: session, kind: 'session', identity: client, idleMs: client.idleMs }
 }
 
-export function statelessOwner(server: FixedDefinition, client: PooledClient): Owner {
+function statelessOwner(server: FixedDefinition, client: PooledClient): Owner {
   const idleMs = client.isSpare || (server.link.kind !== 'stdio' && server.isolation === 'auto') ? briefMs : dayMs
   return { key: client.owner, kind: client.isSpare ? 'spare' : 'caller', identity: client, idleMs }
 }
@@ -55,13 +86,6 @@ export function callerOwner({ isolation }: FixedDefinition, key: string, version
   const home = key === anonymous ? undefined : key
   return { key, kind: 'caller', identity: { ...node, capabilities: everyCapability }, idleMs: Infinity, home }
 }
-
-/** A process that waits for the next new user. Its links are a principal's, so that its stderr is private. */
-export function spareOwner(server: FixedDefinition, version: string): Owner {
-  return { ...callerOwner(server, spareKey, version), kind: 'spare' }
-}
-
-export const spareKey = 'spare'
 
 /** A sandbox, a package and a volume bind a user's home or files to a process when it is spawned. */
 export function keepsSpare(server: ConfiguredServer): boolean {
@@ -103,7 +127,7 @@ export function activeAmong(users: readonly KnownUser[]): ActiveUser[] {
     }))
 }
 
-type KnownUser = Pick<ActiveUser, 'key' | 'owner'> & {
+export type KnownUser = Pick<ActiveUser, 'key' | 'owner'> & {
   readonly principal: Principal | null | undefined
   readonly idleMs: number | null
 }

@@ -1,6 +1,6 @@
 /**
  * A server that every caller reaches with credentials of its own. The node has no connection in its own name, so the server is ready
- * at once, with a placeholder for its listings. Each account gets a complete `ServerUpstreams` from the pool. It opens with the
+ * at once, with a placeholder for its listings. Each account gets an `AccountProcess` in the instance's table. It opens with the
  * account's first call, and closes when it is idle, when its credentials change, or when the pool needs the room. No call ever
  * uses another account's.
  *
@@ -15,7 +15,6 @@ import type { Offer } from '../../../model/offer.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isSessionOf } from '../../../model/session-owner.ts'
 import type { Claim, Quota } from '../../../process/pool.ts'
-import { Seats } from '../../../process/seats.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { toJsonText } from '../../../std/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
@@ -23,16 +22,16 @@ import { within } from '../../../std/within.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
 import { toolNameOf } from '../../routing/demand.ts'
 import { connectTool, placeholderOffer } from '../../routing/personal-servers.ts'
+import { notSent } from '../connection/unanswered.ts'
 import { ownListMethod, refreshListMethod } from '../listings/listings.ts'
-import type { Mask } from '../mask.ts'
-import { AccountConnections, AccountUsers } from './account-connections.ts'
 import { AccountFailures } from './account-failures.ts'
+import { AccountProcess } from './account-process.ts'
 import type { Account, Accounts, ConnectionCredentials } from './accounts.ts'
 import { timeOf } from './call-time.ts'
 import type { ConnectionOptions } from './connection-options.ts'
-import type { Connections, ConnectionStatus } from './connections.ts'
-import { claimOf, quotaOf } from './owners.ts'
-import type { ServerOptions } from './server-upstreams.ts'
+import type { ActiveUser, Connections, ConnectionStatus, Users } from './connections.ts'
+import { callerKeyOf, claimOf, quotaOf } from './owners.ts'
+import { ServerUpstreams, type ServerOptions } from './server-upstreams.ts'
 
 export type PersonalOptions = Omit<ServerOptions, keyof ConnectionOptions> & {
   /** As it was started. Each account fills its own values in. */
@@ -42,28 +41,30 @@ export type PersonalOptions = Omit<ServerOptions, keyof ConnectionOptions> & {
 }
 
 export class PersonalConnections implements Connections {
-  readonly users: AccountUsers
+  readonly users: Users
   readonly #options: PersonalOptions
   readonly #instance: string
   readonly #quota: Quota
-  readonly #seats: Seats<AccountConnections>
+  /** Until they have stopped. */
+  readonly #processes = new Set<AccountProcess>()
   /** Principals whose start has failed since the last one that succeeded. */
   readonly #unconnected = new Set<string>()
   readonly #failures: AccountFailures
   /** `proven`: an account has started here. `blamed`: the replica has failed on its accounts' evidence, and none has started since. */
-  #standing: 'untried' | 'proven' | 'blamed' = 'untried'
+  #evidence: 'untried' | 'proven' | 'blamed' = 'untried'
   #offer: Offer | null = null
   #forgetting: Timer | null = null
   /** The reason that was last reported with `ready`. Null while the server is not ready. */
   #reason: string | null = null
   #unsubscribe: (() => void) | null = null
+  #isStopped = false
 
   constructor(options: PersonalOptions) {
     this.#options = options
     this.#instance = options.random.uuid()
     this.#quota = quotaOf(options.latest)
-    this.#seats = new Seats(options.pool, { quota: this.#quota })
-    this.users = new AccountUsers({ ...options, seats: this.#seats, open: (account) => this.#use(account, 'free') })
+    const keyOf: Users['keyOf'] = (call) => this.#keyOf(call)
+    this.users = options.table.usersWith({ keyOf, start: (...request) => this.#start(...request) }, options.server)
     this.#failures = new AccountFailures(options)
   }
 
@@ -71,25 +72,8 @@ export class PersonalConnections implements Connections {
     return this.#unconnected.size > 0 && !this.#isAnyConnected ? [`${noAccount}; ${whereToLook}`] : []
   }
 
-  get perSessionCount(): number {
-    return this.#seats.members.reduce((sum, { upstream }) => sum + Math.max(1, upstream.perSessionCount), 0)
-  }
-
-  masksOf(principal: string | null): Mask[] {
-    return this.#seats.all.flatMap(({ account, mask }) => ((account.principal?.id ?? null) === principal ? [mask] : []))
-  }
-
   allowed(offer: Offer): Offer {
     return offer
-  }
-
-  owners(): string[] {
-    const used = this.#seats.members.filter(({ wasCalled, offer }) => wasCalled && offer !== null)
-    return used.map(({ account }) => account.principal?.id ?? account.id)
-  }
-
-  reconfigure(): void {
-    for (const { upstream } of this.#seats.all) upstream.reconfigure()
   }
 
   /** Nobody's account may be used for a check. */
@@ -99,25 +83,26 @@ export class PersonalConnections implements Connections {
 
   open(): void {
     this.#unsubscribe ??= this.#options.accounts.onChanged((changed) => this.#onAccountsChanged(changed))
-    const verdict = this.#standing === 'blamed' ? this.#failures.verdict() : null
+    const verdict = this.#evidence === 'blamed' ? this.#failures.verdict() : null
     if (verdict === null) this.#forgetFailures()
     const missing = this.#missingProgram()
     this.#report(missing === null ? 'ready' : 'failed', missing ?? verdict ?? '')
   }
 
   closeIfUnused(): boolean {
-    for (const own of this.#seats.members)
-      if (!this.#seats.isBusy(own.account.id) && !own.upstream.holdsState) this.#seats.remove(own)
-    if (this.#seats.members.length > 0) return false
+    const { table } = this.#options
+    for (const own of table.accounts) if (own.callers === 0 && !own.upstream.holdsState) void own.remove()
+    if (table.accounts.length > 0) return false
     this.#reason = null
     return true
   }
 
-  stop(): Promise<void> {
+  async stop(): Promise<void> {
+    this.#isStopped = true
     this.#reason = null
     this.#forgetFailures()
     this.#unsubscribe?.()
-    return this.#seats.stop()
+    await Promise.all([...this.#processes].map((own) => own.remove({ now: true })))
   }
 
   answerClosed({ method }: Call): Promise<Outcome> | null {
@@ -125,12 +110,12 @@ export class PersonalConnections implements Connections {
   }
 
   async call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
-    const { accounts, server } = this.#options
+    const { accounts, server, table } = this.#options
     // The refresh of a list names no principal, and each connection follows its own.
     if (call.method === refreshListMethod) return emptyResult
     if (call.method === ownListMethod)
       return (
-        this.#seats.get(callerKeys.account(call.context) ?? '')?.upstream.call(call, listener, cancelled) ?? emptyResult
+        table.accountOf(callerKeys.account(call.context) ?? '')?.upstream.call(call, listener, cancelled) ?? emptyResult
       )
     // A ping follows a change of credentials at once. The old connection would publish the old account's listings.
     if (isListingPing(call)) await accounts.catchUp()
@@ -141,7 +126,7 @@ export class PersonalConnections implements Connections {
     const own = account instanceof OperatingError ? account : this.#use(account, claimOf(call))
     if (own instanceof OperatingError) return { kind: 'rejected', error: own }
     own.note(call)
-    const outcome = await this.#seats.during(own, () => this.#callOn(own, call, listener, cancelled))
+    const outcome = await own.during(() => this.#callOn(own, call, listener, cancelled))
     if (outcome.kind !== 'not-sent' && outcome.kind !== 'rejected') return outcome
     // The issuer may have ended the login during the call.
     const now = accounts.find(server, call)
@@ -150,26 +135,39 @@ export class PersonalConnections implements Connections {
   }
 
   adopt(session: SessionId): void {
-    for (const { account, upstream } of this.#seats.members) if (isOwnSession(account, session)) upstream.adopt(session)
+    for (const { account, upstream } of this.#options.table.accounts)
+      if (isOwnSession(account, session)) upstream.adopt(session)
   }
 
-  release(session: SessionId): void {
-    for (const { upstream } of this.#seats.all) upstream.release(session)
+  #keyOf(call: Call): string {
+    const id = callerKeyOf(call.context)
+    const upstream = this.#options.table.accountOf(id)?.upstream
+    return upstream instanceof ServerUpstreams && upstream.hasProcessFor(call) ? upstream.users.keyOf(call) : id
   }
 
-  /** Only the connection that the session has used passes it on. */
-  notify(...notification: Parameters<Connections['notify']>): void {
-    for (const { upstream } of this.#seats.all) upstream.notify(...notification)
-  }
-
-  sessionsEnded(ended: ReadonlySet<SessionId>): void {
-    for (const { upstream, sessions } of this.#seats.all) {
-      for (const session of sessions) if (ended.has(session)) sessions.delete(session)
-      upstream.sessionsEnded(ended)
+  /** Connects the user's account in free room, and then starts the user's own process if there is one. */
+  async #start(user: ActiveUser, cancelled: Signal): Promise<OperatingError | null> {
+    const { pool, accounts, server } = this.#options
+    const own = await pool.advanceStarts.run(async () => {
+      const account = accounts.find(server, user)
+      if (account instanceof OperatingError) return account
+      // An exchanged token comes only with a call.
+      if (cancelled.aborted || account.admit) return notSent(server.name, 'starts only with a call').error
+      const used = this.#use(account, 'free')
+      if (used instanceof OperatingError) return used
+      if (!used.wasCalled) used.caller = { context: user.context }
+      return used.during(() => used.opened.promise).then(() => used)
+    })
+    if (own instanceof OperatingError) return own
+    if (own.offer === null) {
+      const code = own.failure === null || own.cause === 'conflict' ? 'server-unavailable' : 'server-failed'
+      return new OperatingError(code, `server ${server.name} did not start for the account`)
     }
+    const hasOwn = user.owner !== undefined || server.isolation === 'principal'
+    return hasOwn && own.upstream instanceof ServerUpstreams ? own.upstream.users.start(user, cancelled) : null
   }
 
-  async #callOn(own: AccountConnections, call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+  async #callOn(own: AccountProcess, call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
     const { server, latest, clock, accounts } = this.#options
     let sent = call
     if (own.offer === null) {
@@ -196,14 +194,16 @@ export class PersonalConnections implements Connections {
     return { kind: 'result', result: toJsonText(accounts.publish ? { instance: this.#instance } : own.offer) }
   }
 
-  #use(account: Account, claim: Claim): AccountConnections | OperatingError {
-    const known = this.#seats.get(account.id)
+  #use(account: Account, claim: Claim): AccountProcess | OperatingError {
+    const { table, pool, server } = this.#options
+    const known = table.accountOf(account.id)
     // A new connection need not wait for the backoff of a failed one.
     if (known && (known.account.version !== account.version || known.upstream.status.status === 'failed'))
-      this.#seats.remove(known)
+      void known.remove()
+    if (this.#isStopped) return notSent(server.name, 'is being stopped').error
     try {
-      const own = this.#seats.use(account.id, claim, () => this.#connect(account))
-      if (own !== known && !(own instanceof OperatingError)) own.openAfter(this.#seats.clearance(own))
+      const own = pool.use(table.accountOf(account.id), { quota: this.#quota, claim }, () => this.#connect(account))
+      if (own !== known && !(own instanceof OperatingError)) own.open()
       return own
     } catch (error) {
       if (error instanceof OperatingError) return error
@@ -211,32 +211,31 @@ export class PersonalConnections implements Connections {
     }
   }
 
-  #connect(account: Account): AccountConnections {
-    const { connect, clients, log } = this.#options
-    const own: AccountConnections = new AccountConnections(account, {
+  #connect(account: Account): AccountProcess {
+    const { connect, clients, table, log } = this.#options
+    const own: AccountProcess = new AccountProcess(account, this.#quota, {
       ...this.#options,
       ...connect(account.open()),
       log: log.child({ principal: account.principal?.id }),
       clients: clients.restrictedTo((session) => isOwnSession(account, session)),
-      // A caller who changes its credentials knows that it gets a new process.
-      owner: `${account.id}+${account.version}`,
       reconnects: true,
-      quota: this.#quota,
       // One account's failure says nothing about the replica.
       onEndpoint: () => undefined,
       onStatus: (status) => this.#onStatus(own, status),
     })
+    this.#processes.add(table.add(own))
+    void own.stopped.promise.then(() => this.#processes.delete(own))
     return own
   }
 
-  #onStatus(own: AccountConnections, { status, reason, cause = null, offer }: ConnectionStatus): void {
+  #onStatus(own: AccountProcess, { status, reason, cause = null, offer }: ConnectionStatus): void {
     if (status === 'starting') return
     if (status === 'ready' && offer !== null && offer !== own.offer) {
       own.offer = offer
       void this.#publish(own)
     } else if (own.offer === null) {
       Object.assign(own, { failure: reason, cause })
-      this.#seats.remove(own)
+      void own.remove()
     }
     if (status === 'ready') this.#noteStart()
     // A start in advance may have failed because of the account's old process.
@@ -246,14 +245,14 @@ export class PersonalConnections implements Connections {
   }
 
   #noteStart(): void {
-    const wasProven = this.#standing === 'proven'
+    const wasProven = this.#evidence === 'proven'
     this.#forgetFailures()
-    this.#standing = 'proven'
+    this.#evidence = 'proven'
     if (!wasProven) this.#report('ready', '')
   }
 
   /** A process that has exited counts once its restart has failed too, which the next call finds out. */
-  #noteFailure({ account, user, offer }: AccountConnections, reason: string): void {
+  #noteFailure({ account, caller: user, offer }: AccountProcess, reason: string): void {
     if (offer !== null) return
     if (this.#unconnected.size < principalsToFail) this.#unconnected.add(account.principal?.id ?? '')
     this.#forgetting?.cancel()
@@ -265,7 +264,7 @@ export class PersonalConnections implements Connections {
     this.#failures.add({ account, user, reason, at: this.#options.clock.monotonic() })
     const verdict = this.#isAnyConnected || this.#missingProgram() !== null ? null : this.#failures.verdict()
     if (verdict === null) return
-    this.#standing = 'blamed'
+    this.#evidence = 'blamed'
     this.#report('failed', verdict)
   }
 
@@ -273,7 +272,7 @@ export class PersonalConnections implements Connections {
     this.#forgetting?.cancel()
     this.#unconnected.clear()
     this.#failures.clear()
-    if (this.#standing === 'blamed') this.#standing = 'untried'
+    if (this.#evidence === 'blamed') this.#evidence = 'untried'
   }
 
   /** The reason quotes no account's words, because every reader of the status sees it. */
@@ -282,14 +281,14 @@ export class PersonalConnections implements Connections {
     const isInDoubt = this.#unconnected.size > 0 && !this.#isAnyConnected
     const missing = isInDoubt ? this.#missingProgram() : null
     if (missing !== null) return this.#report('failed', missing)
-    if (this.#standing === 'blamed') return
+    if (this.#evidence === 'blamed') return
     const isUnhealthy = isInDoubt && this.#unconnected.size >= principalsToFail
     const reason = isUnhealthy ? `${noAccount}, for several principals; ${whereToLook}` : ''
     if (reason !== this.#reason) this.#report('ready', reason)
   }
 
   get #isAnyConnected(): boolean {
-    return this.#seats.members.some(({ upstream }) => upstream.status.status === 'ready')
+    return this.#options.table.accounts.some(({ upstream }) => upstream.status.status === 'ready')
   }
 
   #missingProgram(): string | null {
@@ -305,25 +304,25 @@ export class PersonalConnections implements Connections {
     // Whether the server keeps state for a session is known only to each connection, so sessions stay on their node.
     const isolation = server.isolation === 'shared' ? 'shared' : 'session'
     const offer = status === 'ready' ? (this.#offer ??= placeholderOffer(server.name, this.#instance)) : this.#offer
-    const isUnverified = status === 'ready' ? this.#standing !== 'proven' : this.#standing === 'blamed'
+    const isUnverified = status === 'ready' ? this.#evidence !== 'proven' : this.#evidence === 'blamed'
     onStatus({ status, reason, offer, isolation, isUnverified })
   }
 
   #onAccountsChanged(changed?: ReadonlySet<string>): void {
     const { accounts, server } = this.#options
-    for (const own of this.#seats.members) {
+    for (const own of this.#options.table.accounts) {
       if (changed?.has(credentialIn(own.account.id)) === false) continue
-      const account = accounts.find(server, own.user)
-      if (account instanceof OperatingError || account.version !== own.account.version) this.#seats.remove(own)
+      const account = accounts.find(server, own.caller)
+      if (account instanceof OperatingError || account.version !== own.account.version) void own.remove()
     }
     // New credentials need not wait for the restart.
-    if (this.#standing === 'blamed' && this.#failures.verdict() === null) this.open()
+    if (this.#evidence === 'blamed' && this.#failures.verdict() === null) this.open()
   }
 
-  async #publish(own: AccountConnections): Promise<void> {
+  async #publish(own: AccountProcess): Promise<void> {
     const { accounts, server } = this.#options
     const { account, offer } = own
-    if (offer !== null && this.#seats.get(account.id) === own)
+    if (offer !== null && own.phase === 'open')
       await accounts.publish?.(account, { server: server.name, instance: this.#instance, offer })
   }
 }

@@ -1,24 +1,22 @@
 /**
- * All connections to one server on this node.
+ * One server as this node, one of its endpoints or one account sees it: its listings, its filters and its main connection.
  *
- * A call passes the listing filter and the era bridge, and then goes to the connection of its owner (`owners.ts`): the main one, or
- * one from the pool. Each of them is a `ConnectionLoop`. Nothing here decides when the server starts, restarts or sleeps; the replica
- * does that through the `Connections` port.
+ * A call passes the listing filter and the era bridge, and then goes to the process of its owner (`owners.ts`): the main one, or one
+ * from the instance's table. Nothing here decides when the server starts, restarts or sleeps; the replica does that through the
+ * `Connections` port.
  */
 import { nameOf } from '../../../model/caller.ts'
 import type { ToolPolicy } from '../../../model/configured-server.ts'
 import type { NodeId, SessionId } from '../../../model/ids.ts'
-import { isIsolated } from '../../../model/isolation.ts'
 import type { Offer } from '../../../model/offer.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { systemContext } from '../../../model/principal.ts'
 import { effectiveAffinity } from '../../../model/routing-policy.ts'
-import type { Pool, Quota } from '../../../process/pool.ts'
+import type { Pool } from '../../../process/pool.ts'
 import { asJsonText, jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
 import type { StreamAddress } from '../../calls/stateless.ts'
-import { notificationText } from '../../protocol/json-rpc.ts'
 import { toolNameOf } from '../../routing/demand.ts'
 import { writingTools } from '../../routing/writing-tools.ts'
 import { isSubscribed, type Clients } from '../connection/clients.ts'
@@ -39,16 +37,18 @@ import { EraLinks } from '../eras/era-links.ts'
 import { Filters } from '../listings/filters.ts'
 import { allLists, ownListMethod, refreshListMethod } from '../listings/listings.ts'
 import type { ToolPins } from '../listings/pin-filter.ts'
-import type { Mask } from '../mask.ts'
+import { SessionListings } from '../listings/session-listings.ts'
 import type { Programs } from '../programs.ts'
+import type { AccountProcess } from './account-process.ts'
 import type { LoopSettings, Sending } from './connection-loop.ts'
 import type { Connections, ConnectionStatus, Users } from './connections.ts'
 import type { EndpointState } from './endpoint-set.ts'
 import type { PendingCall } from './health-monitor.ts'
 import { MainConnection } from './main-connection.ts'
-import { OwnConnections } from './own-connections.ts'
-import { callerKeyOf, callerOwner, sessionOwner, statelessKeyOf, statelessOwner, type Owner } from './owners.ts'
+import { callerOwner, claimOf, hasOwnSession, ownerKeyOf, ownerOf, quotaOf, sessionOwner } from './owners.ts'
 import { isPassive, passiveAnswer } from './passive-calls.ts'
+import type { Host, ProcessTable } from './process-table.ts'
+import { Spare } from './spare.ts'
 import type { ClientSession } from './upstream.ts'
 
 export type ServerOptions = Omit<LoopSettings, 'ping'> & {
@@ -66,10 +66,9 @@ export type ServerOptions = Omit<LoopSettings, 'ping'> & {
   /** It is one of several endpoints, whose `EndpointSet` decides which holds a session's subscriptions. */
   readonly isEndpoint?: boolean
   /** Set if the main connection, too, belongs to one caller. */
-  readonly owner?: string
+  readonly account?: AccountProcess
   readonly pool: Pool
-  /** Set if other connections count against `isolatedMax` too. */
-  readonly quota?: Quota
+  readonly table: ProcessTable
   onStatus(status: ConnectionStatus): void
   notifySession(session: SessionId, message: JsonText): void
   /** Sends a resource update to a stateless client's listen stream. */
@@ -79,10 +78,11 @@ export type ServerOptions = Omit<LoopSettings, 'ping'> & {
 }
 
 export class ServerUpstreams implements Connections {
+  readonly users: Users
   readonly #options: ServerOptions
   readonly #links: EraLinks
   readonly #main: MainConnection
-  readonly #own: OwnConnections
+  readonly #host: Host
   readonly #bridge: EraBridge
   readonly #filters: Filters
   /** Calls on other connections to an HTTP server, which can block the health checks of the main one. */
@@ -96,7 +96,7 @@ export class ServerUpstreams implements Connections {
   #soleUser: string | null | undefined
 
   constructor(given: ServerOptions) {
-    const { server } = given
+    const { server, table } = given
     const notifySession: ServerOptions['notifySession'] = (session, message) => {
       if (!this.#filters.listing.passes(message)) return
       if (!this.#bridge.pooled.receive(session, message)) given.notifySession(session, message)
@@ -105,26 +105,41 @@ export class ServerUpstreams implements Connections {
     const options = { ...given, links, notifySession, ping: { isSupported: null } }
     this.#options = options
     this.#links = links
-    if (server.link.kind !== 'stdio' || server.isolation !== 'auto' || given.owner !== undefined) this.#soleUser = null
+    if (server.link.kind !== 'stdio' || server.isolation !== 'auto' || given.account !== undefined)
+      this.#soleUser = null
     this.#filters = new Filters(given.latest, given.pins, () => this.#main.status.status === 'ready' && this.#publish())
     this.#main = new MainConnection({
       ...options,
       otherCalls: this.#otherCalls,
-      hasSiblings: () => this.#own.isInUse,
+      hasSiblings: () => [...this.#host.members].some(({ loop }) => loop.isActive || loop.exits.length > 0),
       isListed: (kind, name) => this.#filters.listing.isListed(kind, name),
       onStatus: (status) => this.#onStatus(status),
     })
-    this.#own = new OwnConnections({
+    this.#host = {
       ...options,
       main: this.#main,
+      quota: given.account?.quota ?? quotaOf(given.latest),
+      members: new Set(),
+      spare: new Spare(() => this.#host),
+      isStopped: false,
+      lists: new SessionListings({
+        ...options,
+        server: server.name,
+        find: (session) => table.usedBy(session, this.#host)?.listed,
+        offered: () => this.#main.settled().then(() => this.#offer),
+        allowed: (kind, list) => this.#filters.listing.listed(kind, list),
+      }),
       linksWith: (home) => links.over(given.linksWith(home)),
       keepsState: this.#keepsState,
-      keyOf: (call) => this.#keyOf(call),
       mayWrite: (call) => this.mayWrite(call),
       bindingOf: (owner, call) => this.#bindingOf(owner, call),
-      offered: () => this.#main.settled().then(() => this.#offer),
-      allowed: (kind, list) => this.#filters.listing.listed(kind, list),
-    })
+      // A server may execute a method without an id, so a notification is filtered like a call.
+      admits: ({ method, params }) => !this.#filters.listing.refusal({ method, params: params ?? asJsonText('{}') }),
+      reconfigure: () => this.#reconfigure(),
+    }
+    table.addHost(this.#host)
+    const keyOf: Users['keyOf'] = (call) => ownerKeyOf(server, call, links.era === 'modern')
+    this.users = table.usersWith({ keyOf, start: (...request) => table.start(this.#host, ...request) }, server)
     this.#bridge = new EraBridge({
       ...options,
       isolation: () => this.#main.status.isolation,
@@ -134,7 +149,7 @@ export class ServerUpstreams implements Connections {
         return this.#main.settled()
       },
       seek: (session) => this.#seek(session),
-      sessionsEnded: (ended) => this.sessionsEnded(ended),
+      sessionsEnded: (ended) => table.sessionsEnded(ended, this.#host),
     })
   }
 
@@ -149,18 +164,12 @@ export class ServerUpstreams implements Connections {
     return this.#main.listProblems
   }
 
-  get perSessionCount(): number {
-    return this.#own.open.length
-  }
-
-  /** Whether the call is that of a session with a connection of its own. */
-  isOfOwnSession({ origin }: Call): boolean {
-    const client = origin && this.#options.clients.find(origin.session)
-    return this.#options.server.isolation !== 'principal' && !!client && this.#isIsolated(client)
-  }
-
-  get users(): Users {
-    return this.#own
+  /** Whether the call would use a process of its own. One of a session does even after that process has moved. */
+  hasProcessFor(call: Call): boolean {
+    const { server, clients, table } = this.#options
+    const client = call.origin && clients.find(call.origin.session)
+    if (server.isolation !== 'principal' && !!client && this.#isIsolated(client)) return true
+    return table.find(this.users.keyOf(call), this.#host) !== undefined
   }
 
   /** The connection in the node's name, or in an account's. */
@@ -170,9 +179,9 @@ export class ServerUpstreams implements Connections {
 
   /** Whether a client would lose a subscription, or the state of a session that is known to have some. */
   get holdsState(): boolean {
-    if (this.#main.sessions.hasSubscribers || this.#own.hasSubscribers || this.#bridge.pooled.hasSubscribers)
-      return true
-    return this.#isOfSessions && this.#own.open.some(({ owner }) => owner.kind === 'session')
+    const processes = this.#options.table.at(this.#host)
+    if ([this.#main.sessions, this.#bridge.pooled, ...processes].some((each) => each.hasSubscribers)) return true
+    return this.#isOfSessions && processes.some(({ isActive, owner }) => isActive && owner.kind === 'session')
   }
 
   allowed(offer: Offer): Offer {
@@ -183,26 +192,6 @@ export class ServerUpstreams implements Connections {
     const tool = toolNameOf(call)
     if (tool === null) return this.#isOfSessions || !dependsOnState(call)
     return this.#isOfSessions || this.#writingTools.has(tool) || !this.#offer?.tools.includes(JSON.stringify(tool))
-  }
-
-  masksOf(): readonly Mask[] {
-    return [this.#options.mask]
-  }
-
-  owners(): string[] {
-    return this.#own.owners()
-  }
-
-  reconfigure(): void {
-    const { status, offer } = this.#main.status
-    this.#writing = null
-    if (this.#filters.update(status === 'ready' ? (offer?.tools ?? null) : null)) {
-      this.#main.relist()
-      this.#own.relist()
-      if (status === 'ready') this.#publish()
-    }
-    this.#main.reconfigure()
-    this.#own.reconfigure()
   }
 
   checkHealth(): Promise<string | null> {
@@ -218,15 +207,15 @@ export class ServerUpstreams implements Connections {
     if (this.holdsState) return false
     this.#wasReady = false
     this.#main.close()
-    this.#own.closeAll()
+    for (const process of this.#host.members) void process.remove()
     return true
   }
 
   async stop(): Promise<void> {
     this.#filters.detach()
-    const stopped = [this.#main.stop(), this.#own.stop()]
+    const stopped = this.#options.table.stopHost(this.#host)
     this.#bridge.pooled.stop()
-    await Promise.all(stopped)
+    await stopped
     await this.#options.links.close()
   }
 
@@ -248,47 +237,53 @@ export class ServerUpstreams implements Connections {
   }
 
   adopt(session: SessionId): void {
-    const { clients, server, processes, version, node } = this.#options
+    const { clients, server, processes, table, version, node } = this.#options
     const client = clients.find(session)
     if (client === undefined || !this.#wasReady) return
     if (!this.#isIsolated(client)) return this.#main.adopt(session)
     if (client.pins.get(server.name) !== node || !isSubscribed(client, server.name)) return
-    const retry = (): void => this.adopt(session)
-    if (server.isolation !== 'principal') return this.#own.adopt(sessionOwner(session, client), session, retry)
-    const key = processes?.ownerOf(server.name, sessionKeyOf(session))
-    if (key !== undefined) this.#own.adopt(callerOwner(server, key, version), session, retry)
+    const key = server.isolation === 'principal' ? processes?.ownerOf(server.name, sessionKeyOf(session)) : null
+    if (key === undefined) return
+    const owner = key === null ? sessionOwner(session, client) : callerOwner(server, key, version)
+    table.adopt(this.#host, owner, session, () => this.adopt(session))
   }
 
+  /** Another endpoint now serves the session. */
   release(session: SessionId): void {
-    this.#own.release(session)
-    this.#main.sessions.release(session)
+    this.#options.table.release(session, this.#host)
   }
 
-  /** A notification is filtered like a call, because a server may execute a method without an id. */
-  notify(session: SessionId, { method, params }: { readonly method: string; readonly params: JsonText | null }): void {
-    if (this.#filters.listing.refusal({ method, params: params ?? asJsonText('{}') }) !== null) return
-    this.#own.notify(session, notificationText(method, params ?? undefined))
-  }
-
-  sessionsEnded(ended: ReadonlySet<SessionId>): void {
-    this.#main.sessions.sessionsEnded(ended)
-    this.#own.sessionsEnded(ended)
+  #reconfigure(): void {
+    const { status, offer } = this.#main.status
+    this.#writing = null
+    if (this.#filters.update(status === 'ready' ? (offer?.tools ?? null) : null)) {
+      this.#main.relist()
+      for (const process of this.#options.table.at(this.#host)) process.relist(allLists)
+      if (status === 'ready') this.#publish()
+    }
+    this.#main.reconfigure()
   }
 
   async #perform(call: Call, sending: Sending): Promise<Outcome> {
     const { origin } = call
-    const { clients, server } = this.#options
+    const { clients, server, table, pool } = this.#options
+    const { isolation } = this.#main.status
     let client: ClientSession | OperatingError | null = null
-    if (origin !== null && (this.#main.status.isolation !== 'shared' || sessionStateMethods.has(call.method)))
+    if (origin !== null && (isolation !== 'shared' || sessionStateMethods.has(call.method)))
       client = clients.find(origin.session) ?? (await this.#seek(origin.session))
     if (sending.cancelled.aborted) return { kind: 'cancelled' }
     if (client instanceof OperatingError) return { kind: 'rejected', error: client }
-    const owner = this.#ownerOf(call, client)
+    const owner = ownerOf(this.#options, isolation, call, client)
     if (owner === null) return this.#callMain(call, sending)
+    if (table.find(owner.key, this.#host) === undefined)
+      for (const rival of pool.rivalsOf(this.#host.quota, owner.key)) void rival.remove()
+    const process = table.use(this.#host, owner, origin?.isContinued === true, claimOf(call))
+    if (process instanceof OperatingError)
+      return { kind: process.code === 'overloaded' ? 'rejected' : 'not-sent', error: process }
     const pending = { isOver: false }
     if (server.link.kind === 'http') this.#otherCalls.add(pending)
     try {
-      return await this.#own.call(owner, call, sending)
+      return await process.call(call, sending)
     } finally {
       pending.isOver = true
       this.#otherCalls.delete(pending)
@@ -296,7 +291,10 @@ export class ServerUpstreams implements Connections {
   }
 
   #callMain(call: Call, sending: Sending): Promise<Outcome> {
-    const { owner, latest } = this.#options
+    const { latest } = this.#options
+    const { account } = this.#options.account ?? {}
+    // A caller who changes its credentials knows that it gets a new process.
+    const owner = account && `${account.id}+${account.version}`
     if (this.#soleUser !== null) this.#noteUser(call)
     const binding = owner !== undefined && dependsOnState(call) ? this.#bindingOf(owner, call) : undefined
     return this.#main.sessions.call(
@@ -305,38 +303,12 @@ export class ServerUpstreams implements Connections {
     )
   }
 
-  /** Null for the main connection. */
-  #ownerOf(
-    call: Pick<Call, 'origin' | 'context' | 'client' | 'modernHeaders'>,
-    client: ClientSession | null,
-  ): Owner | null {
-    const { server, version, clients } = this.#options
-    const { origin, context } = call
-    if (server.isolation === 'principal') return callerOwner(server, callerKeyOf(context), version)
-    if (origin !== null) {
-      if (client === null || !this.#isIsolated(client)) return null
-      const pooled = clients.pooled.get(origin.session)
-      return pooled === undefined ? sessionOwner(origin.session, client) : statelessOwner(server, pooled)
-    }
-    if (server.isolation !== 'session' || !(call.client ?? context?.principal)) return null
-    // An HTTP server of the modern era keeps nothing for a connection.
-    const { kind } = server.link
-    const isOwn = kind === 'stdio' || (kind === 'http' && call.modernHeaders === undefined)
-    return isOwn ? callerOwner(server, callerKeyOf(context), version) : null
-  }
-
-  /** The key of the client's own connection, for a call that has not passed the era bridge. */
-  #keyOf({ origin, context, client }: Call): string {
-    const { server } = this.#options
-    const isBridged = client !== undefined && this.#links.era !== 'modern'
-    const ofClient = origin?.session ?? (isBridged ? statelessKeyOf(server, context, client) : undefined)
-    return (server.isolation === 'principal' ? undefined : ofClient) ?? callerKeyOf(context)
-  }
-
+  /** The filtered list of the caller's own process, unless the main connection lists the same. */
   async #ownList(call: Call): Promise<Outcome> {
     const kind = allLists.find((each) => each === jsonScalarAt(call.params, 'list')) ?? 'tools'
     try {
-      const list = await this.#own.ownList(this.#keyOf(call), kind)
+      const listed = this.#options.table.find(this.users.keyOf(call), this.#host)?.listed
+      const list = listed === undefined ? null : await this.#host.lists.differing(listed, kind)
       return { kind: 'result', result: asJsonText(list === null ? '{}' : `{"${kind}":${list}}`) }
     } catch (error) {
       if (error instanceof OperatingError) return { kind: 'rejected', error }
@@ -424,7 +396,7 @@ export class ServerUpstreams implements Connections {
   }
 
   #isIsolated(client: ClientSession): boolean {
-    return isIsolated(this.#main.status.isolation, { asks: this.#options.clients.asks(client) })
+    return hasOwnSession(this.#options, this.#main.status.isolation, client)
   }
 }
 

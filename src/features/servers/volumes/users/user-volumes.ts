@@ -38,7 +38,7 @@ export type VolumeServer = Omit<FileOwner, 'account'> & { readonly volume: Volum
 export type UserVolumesOptions = Omit<LocalVolumesOptions, 'placement' | 'restart'> &
   ClaimParts &
   EarlierFileParts & {
-    readonly pool: Pick<Pool, 'end' | 'seatsOf'>
+    readonly pool: Pick<Pool, 'ownedBy'>
     /** The server's newest definition, if that has user volumes. */
     readonly definitionOf: (server: ServerName) => VolumeServer | undefined
     /** The id of each known user, by the key of their credential. */
@@ -156,7 +156,7 @@ export class UserVolumes {
         if (!isLocal(error)) throw error
       })
       const yielded = stored.finally(() => (entry.yieldsUntil = clock.monotonic() + yieldMs))
-      await Promise.all([pool.end(server, owner), yielded])
+      await Promise.all([yielded, ...pool.ownedBy(server, owner).map((process) => process.remove())])
       const definition = definitionOf(server)
       if (definition && !state.tables.volumes.has(name)) await this.storeEarlierFiles(definition, [owner])
     } finally {
@@ -171,7 +171,7 @@ export class UserVolumes {
     const store = async (account: string): Promise<void> => {
       const name = userVolumeKey(server.name, account)
       const record = state.tables.volumes.get(name)
-      if (pool.seatsOf(server.name, account).length > 0 || !known.has(account)) return
+      if (pool.ownedBy(server.name, account).length > 0 || !known.has(account)) return
       if (record?.sequence) return this.#note({ ...server, account }, { wereTaken: false, at: clock.now() })
       // An empty volume may be in use, and its user has seen that it is empty.
       if ((record?.node ?? nodeOf(server.name, account) ?? node) !== node) return
@@ -213,7 +213,7 @@ export class UserVolumes {
       isNeeded: () => entry.holds > 0,
       claim: (cancelled) => this.#claim(name, entry, cancelled),
       refuseGrowth: (bytes) => this.#refuseGrowth(name, bytes),
-      restart: () => void pool.end(server, owner, { now: true }),
+      restart: () => pool.ownedBy(server, owner).forEach((process) => void process.remove({ now: true })),
       log: withoutPaths(log.child({ server, caller: owner.slice(0, 8) })),
     }).then((loaded) => (entry.loaded = loaded))
     const entry: Entry = { volume, loaded: null, holds: 0, removal: null, principal: undefined, yieldsUntil: 0 }

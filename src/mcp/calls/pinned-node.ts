@@ -1,3 +1,4 @@
+/** What a call does when the node that it is pinned to cannot take it. */
 import { callerKeys } from '../../model/caller.ts'
 import type { NodeId, ServerName } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
@@ -8,7 +9,6 @@ import type { View } from '../routing/view.ts'
 import { isOfTask, type AffinityPorts, type CallAffinity } from './affinity.ts'
 import type { Call, Outcome } from './call.ts'
 
-/** The first result pins a session or principal to the node that holds its state. A brief loss of the link does not move it. */
 export type PinOptions = AffinityPorts & {
   readonly view: View
   /** How long to wait for a new link to a suspect node. It is asked again while a call waits. */
@@ -20,7 +20,7 @@ export type PinOptions = AffinityPorts & {
 export const awayWaitMs = 2500
 const pollMs = 50
 
-/** Waits while the pinned node is unreachable. Returns the call's outcome, or null if routing may proceed. */
+/** A brief loss of the link moves no pin, so the call waits. Returns the call's outcome, or null if routing may proceed. */
 export async function awaitPinnedNode(
   { view, clock, linkWaitMs }: PinOptions,
   server: ServerName,
@@ -44,21 +44,6 @@ export function pinAwayError(server: ServerName, pin: NodeId): OperatingError {
   return new OperatingError('server-unavailable', message, { retry: 'after', retryAfterMs: 1000 })
 }
 
-/** A first call that fails leaves no state behind and pins nothing. */
-export function updatePins(
-  { sessions, principals }: AffinityPorts,
-  server: ServerName,
-  { session, principal, pin }: CallAffinity,
-  { outcome: { kind }, node }: { readonly outcome: Outcome; readonly node: NodeId },
-): void {
-  if (kind === 'not-sent' || kind === 'rejected') return
-  if (kind !== 'result' && kind !== 'left' && pin === undefined) return
-  // A later call may have moved a pin meanwhile.
-  if (session !== null && sessions.pinOf(session.id, server) === session.pin) sessions.pin(session.id, server, node)
-  if (principal !== null && principals.pinOf(principal.id, server) === principal.pin)
-    principals.pin(principal.id, server, node)
-}
-
 /**
  * A call whose node was chosen in advance makes one attempt. If the account's process does not start there, the replica still counts
  * as ready, so the pin would lead every later attempt back. It goes to the next replica instead, and so reaches each in turn.
@@ -74,13 +59,6 @@ export function passPinOn({ principals, view }: PinOptions, call: Call, node: No
     .toSorted()
   const next = others.find((each) => each > node) ?? others[0]
   if (next !== undefined) principals.pin(principal, call.server, next)
-}
-
-/** Marks a call that may meet a loss of state. Only the executing node knows whether the server still has that state. */
-export function withAffinity(call: Call, affinity: CallAffinity | null): Call {
-  if (affinity === null) return call
-  const isContinued = call.origin !== null && affinity.session?.pin !== undefined
-  return { ...call, origin: isContinued ? { ...call.origin, isContinued } : call.origin, awaitsReceipt: true }
 }
 
 /** The fate of a task on a lost node is unknown, even though the request about it was never sent. */

@@ -1,0 +1,276 @@
+/**
+ * All processes and connections of one instance that belong to single owners, in one flat table by the owner's key. That of a
+ * principal or an account is its credential's.
+ *
+ * A process has a _host_: the server as one endpoint or one account sees it, with its listings, its filters and its main connection.
+ * Most instances have one host. Whatever concerns a session or an owner goes to this table, and never passes through the hosts.
+ */
+import type { SessionId } from '../../../model/ids.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { Claim, Quota } from '../../../process/pool.ts'
+import type { Timer } from '../../../std/clock.ts'
+import type { JsonText } from '../../../std/json-text.ts'
+import type { Signal } from '../../../std/signal.ts'
+import type { Call } from '../../calls/call.ts'
+import { notificationText } from '../../protocol/json-rpc.ts'
+import type { ClientBinding } from '../connection/lost-state.ts'
+import { notSent } from '../connection/unanswered.ts'
+import type { SessionListings } from '../listings/session-listings.ts'
+import type { Mask } from '../mask.ts'
+import type { AccountProcess } from './account-process.ts'
+import type { LoopSettings } from './connection-loop.ts'
+import type { ActiveUser, Users } from './connections.ts'
+import type { MainConnection } from './main-connection.ts'
+import { activeAmong, callerOwner, hasOneProcessPerUser, type Owner } from './owners.ts'
+import { ServerProcess } from './server-process.ts'
+import type { ServerOptions } from './server-upstreams.ts'
+import type { Spare } from './spare.ts'
+
+export type Host = ServerOptions &
+  LoopSettings & {
+    readonly quota: Quota
+    readonly main: MainConnection
+    readonly lists: SessionListings
+    readonly spare: Spare
+    /** Its processes, until they have stopped. */
+    readonly members: Set<ServerProcess>
+    isStopped: boolean
+    readonly keepsState: ClientBinding['appliesTo']
+    readonly mayWrite: (call: Call) => boolean
+    /** Undefined if nobody has to be told when this owner's process is replaced. */
+    bindingOf(owner: string, call: Call): ClientBinding | undefined
+    /** Whether the server's filters let the notification pass. */
+    admits(notification: ClientNotification): boolean
+    reconfigure(): void
+  }
+
+export type ClientNotification = { readonly method: string; readonly params: JsonText | null }
+
+type Row = ServerProcess | AccountProcess
+
+export class ProcessTable {
+  /** Those that take calls. A key has several if it is used at several hosts. */
+  readonly #byKey = new Map<string, readonly Row[]>()
+  readonly #hosts = new Set<Host>()
+  /** Subscribed sessions that wait for room. */
+  readonly #adoptions = new Map<SessionId, { readonly host: Host; readonly timer: Timer }>()
+  readonly #sessionListeners = new Set<(session: SessionId) => void>()
+  #unwatch: (() => void)[] | null = null
+
+  get accounts(): AccountProcess[] {
+    return this.#rows.filter((row): row is AccountProcess => !(row instanceof ServerProcess))
+  }
+
+  /** How many count against `isolatedMax` and are not closed. */
+  get size(): number {
+    return this.#rows.filter((row) => row.counts && (row.isActive || !(row instanceof ServerProcess))).length
+  }
+
+  find(key: string, host: Host): ServerProcess | undefined {
+    return this.#byKey.get(key)?.find((row): row is ServerProcess => row instanceof ServerProcess && row.host === host)
+  }
+
+  accountOf(id: string): AccountProcess | undefined {
+    return this.#byKey.get(id)?.find((row): row is AccountProcess => !(row instanceof ServerProcess))
+  }
+
+  at(host: Host): ServerProcess[] {
+    return [...host.members].filter(({ phase }) => phase === 'open')
+  }
+
+  activeAt(host: Host): ServerProcess[] {
+    return this.at(host).filter(({ isActive }) => isActive)
+  }
+
+  usedBy(session: SessionId, host: Host): ServerProcess | undefined {
+    return this.find(session, host) ?? this.at(host).find(({ sessions }) => sessions.has(session))
+  }
+
+  add<Added extends Row>(row: Added): Added {
+    this.#byKey.set(row.key, [...(this.#byKey.get(row.key) ?? []), row])
+    return row
+  }
+
+  delete(row: Row): void {
+    const others = this.#byKey.get(row.key)?.filter((each) => each !== row) ?? []
+    if (others.length > 0) this.#byKey.set(row.key, others)
+    else this.#byKey.delete(row.key)
+  }
+
+  /** Returns the owner's process, with room for it, and adds one if necessary. */
+  use(host: Host, owner: Owner, isContinued: boolean, claim: Claim): ServerProcess | OperatingError {
+    const { pool, quota, account } = host
+    if (host.isStopped) return notSent(quota.server, 'is being stopped').error
+    const known = this.find(owner.key, host) ?? host.spare.giveTo(owner)
+    return pool.use(known, { quota, claim, parent: account }, () => {
+      const process = this.add(new ServerProcess(host, owner, isContinued))
+      host.members.add(process)
+      this.#unwatch ??= this.#watchCallers(host)
+      return process
+    })
+  }
+
+  /** Starts a user's process in advance. See `Users`. */
+  start(host: Host, { key, context, owner }: ActiveUser, cancelled: Signal): Promise<OperatingError | null> {
+    const { server, version, pool } = host
+    return pool.advanceStarts.run(async () => {
+      const isKnown = (owner === undefined) === (server.isolation === 'principal')
+      if (cancelled.aborted || !isKnown) return notSent(server.name, 'does not need the process').error
+      const process = this.#useIfFree(host, owner ? { ...owner, key } : callerOwner(server, key, version), 'free')
+      if (process instanceof OperatingError) return process
+      process.actFor(context?.principal)
+      const failure = await process.during(() => process.loop.open())
+      // It leaves no backoff behind for the first call.
+      if (failure !== null && !process.wasCalled && !process.hasSubscribers) void process.remove()
+      return failure
+    })
+  }
+
+  /** Opens the process that a subscribed session needs. If there is no room, `retry` is called later. */
+  adopt(host: Host, owner: Owner, session: SessionId, retry: () => void): void {
+    if (host.isStopped) return
+    const isKnown = this.find(owner.key, host) !== undefined
+    const process = this.#useIfFree(host, owner, 'any')
+    this.#cancelAdoption(session)
+    if (process instanceof OperatingError)
+      return void this.#adoptions.set(session, {
+        host,
+        timer: host.clock.after(host.limits.isolatedRetryAfterMs, retry),
+      })
+    process.join(session)
+    if (!isKnown) void process.loop.open()
+    else if (!process.loop.isActive) process.loop.reopenLater()
+  }
+
+  /** What the replica's mover needs. */
+  usersWith({ keyOf, start }: Pick<Users, 'keyOf' | 'start'>, server: Host['server']): Users {
+    return {
+      keyOf,
+      start,
+      keys: () => [...this.#byKey.keys()],
+      // A principal's process was added after its account, and stands for both.
+      active: () =>
+        activeAmong([...this.#byKey.values()].flatMap((rows) => rows.findLast(({ user }) => user)?.user ?? [])),
+      end: (key) => {
+        // An account whose sessions may still need it stays until the instance stops.
+        const mayEnd = (row: Row): boolean => row instanceof ServerProcess || hasOneProcessPerUser(server)
+        const rows = this.#byKey.get(key)?.filter(mayEnd) ?? []
+        for (const row of rows) void row.remove()
+        return [...new Set(rows.flatMap(({ sessions }) => [...sessions]))]
+      },
+    }
+  }
+
+  /** Who has called on a connection of their own: a principal's id, or without one the key of the connection. */
+  owners(): string[] {
+    const used = this.#rows.filter(({ wasCalled, user, parent }) => wasCalled && user !== null && parent === undefined)
+    return used.map(({ user, key }) => user?.principal?.id ?? key)
+  }
+
+  /** The masks of the connections that this principal's calls use. */
+  masksOf(principal: string | null): Mask[] {
+    const isUsed = ({ account }: Host): boolean => !account || (account.account.principal?.id ?? null) === principal
+    return [...this.#hosts].filter(isUsed).map(({ mask }) => mask)
+  }
+
+  /** The settings have changed. Most are read when they are needed; this applies those that are not. */
+  reconfigure(): void {
+    for (const host of this.#hosts) {
+      host.reconfigure()
+      for (const { loop } of host.members) loop.reconfigure()
+      host.spare.reconfigure()
+    }
+  }
+
+  notify(session: SessionId, notification: ClientNotification): void {
+    const text = notificationText(notification.method, notification.params ?? undefined)
+    for (const host of this.#hosts) if (host.admits(notification)) this.usedBy(session, host)?.notify(text)
+  }
+
+  /** Another node now serves the session, or another host than `only`. Its own process ends once its calls have. */
+  release(session: SessionId, only?: Host): void {
+    for (const host of only ? [only] : this.#hosts) {
+      for (const process of this.at(host)) if (process.sessions.delete(session)) process.shared?.release(session)
+      this.#forget(session, host, { now: false })
+      host.main.sessions.release(session)
+    }
+    if (only === undefined) for (const listener of this.#sessionListeners) listener(session)
+  }
+
+  sessionsEnded(ended: ReadonlySet<SessionId>, only?: Host): void {
+    for (const host of only ? [only] : this.#hosts) {
+      host.main.sessions.sessionsEnded(ended)
+      for (const { shared, sessions } of this.at(host)) {
+        const used = shared ? [...sessions].filter((session) => ended.has(session) && sessions.delete(session)) : []
+        if (used.length > 0) shared?.sessionsEnded(new Set(used))
+      }
+      for (const session of ended) {
+        this.#forget(session, host, { now: true })
+        host.account?.sessions.delete(session)
+      }
+    }
+    for (const listener of this.#sessionListeners) ended.forEach((session) => listener(session))
+  }
+
+  /** Calls the listener when a session has ended or left this node. Returns a function that unsubscribes. */
+  onSessionGone(listener: (session: SessionId) => void): () => void {
+    this.#sessionListeners.add(listener)
+    return () => this.#sessionListeners.delete(listener)
+  }
+
+  addHost(host: Host): void {
+    this.#hosts.add(host)
+  }
+
+  /** Resolves when no process or socket of the host is left. */
+  async stopHost(host: Host): Promise<void> {
+    host.isStopped = true
+    host.lists.stop()
+    for (const [session, adoption] of this.#adoptions) if (adoption.host === host) this.#cancelAdoption(session)
+    await Promise.all([host.main.stop(), ...[...host.members].map((process) => process.remove({ now: true }))])
+    this.#hosts.delete(host)
+    if (this.#hosts.size > 0) return
+    for (const unwatch of this.#unwatch ?? []) unwatch()
+    this.#unwatch = null
+  }
+
+  get #rows(): Row[] {
+    return [...this.#byKey.values()].flat()
+  }
+
+  /** Only a call takes a user's volume from another version. The refusal counts as a lack of room, so owners follow one by one. */
+  #useIfFree(host: Host, owner: Owner, claim: Claim): ServerProcess | OperatingError {
+    if (host.pool.rivalsOf(host.quota, owner.key).length === 0) return this.use(host, owner, true, claim)
+    return new OperatingError(
+      'overloaded',
+      `the user's volume is in use by another version of server ${host.server.name}`,
+    )
+  }
+
+  /** A process ends with the credential that it serves, and a caller's also when another node has started one for it. */
+  #watchCallers({ processes, server }: Host): (() => void)[] {
+    if (processes === undefined) return []
+    return [
+      processes.onRevoked((hasEnded) => {
+        for (const row of this.#rows)
+          if (row instanceof ServerProcess && hasEnded(row.credential)) void row.remove({ now: true })
+      }),
+      processes.onMoved((name, key) => {
+        // A process that was started in advance is the one that the user is about to move to.
+        for (const row of (name === server.name && this.#byKey.get(key)) || [])
+          if (row instanceof ServerProcess && (row.wasCalled || row.sessions.size > 0)) void row.remove()
+      }),
+    ]
+  }
+
+  #forget(session: SessionId, host: Host, when: { readonly now: boolean }): void {
+    if (this.#adoptions.get(session)?.host === host) this.#cancelAdoption(session)
+    host.lists.forget(session)
+    void this.find(session, host)?.remove(when)
+  }
+
+  #cancelAdoption(session: SessionId): void {
+    this.#adoptions.get(session)?.timer.cancel()
+    this.#adoptions.delete(session)
+  }
+}

@@ -1,0 +1,215 @@
+/** The process or connection of one session or one caller. It opens with a call, and after a loss also for a subscription. */
+import type { SessionId } from '../../../model/ids.ts'
+import type { Principal } from '../../../model/principal.ts'
+import { PooledProcess, type Loss } from '../../../process/pooled-process.ts'
+import { jsonMember, type JsonText } from '../../../std/json-text.ts'
+import type { Call, Outcome } from '../../calls/call.ts'
+import { notificationText } from '../../protocol/json-rpc.ts'
+import { dependsOnState, forCall, sessionBinding, type ClientBinding } from '../connection/lost-state.ts'
+import { listAskedBy, listingsTooLarge, type ListKind } from '../listings/listings.ts'
+import type { Listed } from '../listings/session-listings.ts'
+import { ConnectionLoop, type Sending } from './connection-loop.ts'
+import { LikelyClient } from './likely-client.ts'
+import { activeMs, callerKeyOf, type KnownUser, type Owner } from './owners.ts'
+import type { Host } from './process-table.ts'
+import { SharedSessions } from './shared-sessions.ts'
+import { SingleSession } from './single-session.ts'
+
+export class ServerProcess extends PooledProcess {
+  readonly host: Host
+  readonly loop: ConnectionLoop
+  /** Null if it belongs to one session. */
+  readonly shared: SharedSessions | null
+  /** The sessions that use it. */
+  readonly sessions = new Set<SessionId>()
+  /** It changes once, when a spare gets its user. */
+  owner: Owner
+  /** False for a spare, and for a process that was started in advance, until its first call. */
+  wasCalled = false
+  /** That of its first call, or the one for whom it was started. */
+  principal: Principal | null | undefined
+  readonly #audience: SharedSessions | SingleSession
+  readonly #binding: ClientBinding | undefined
+  #initialize: JsonText | null = null
+  #isWritten = false
+
+  /** `isContinued`: the session has used the server on an earlier connection. */
+  constructor(host: Host, owner: Owner, isContinued: boolean) {
+    super(owner.key, { ...host, parent: host.account })
+    const { server, main, table, pool, roots, log } = host
+    const session = owner.kind === 'session' ? (owner.key as SessionId) : null
+    this.host = host
+    this.owner = owner
+    const send = (call: Call, sending: Sending): Promise<Outcome> => this.loop.call(call, sending)
+    const ports = { ...host, send, listsChanged: (kinds: readonly ListKind[]) => this.#onListsChanged(kinds) }
+    const knowsCapabilities = server.isolation !== 'principal'
+    this.#audience =
+      session === null
+        ? new SharedSessions(ports, new LikelyClient(host.clients, { knowsCapabilities }))
+        : new SingleSession(ports, session, isContinued)
+    this.shared = this.#audience instanceof SharedSessions ? this.#audience : null
+    if (session !== null) this.#binding = sessionBinding(isContinued, host.keepsState)
+    this.loop = new ConnectionLoop({
+      ...host,
+      title: server.isolation === 'principal' ? 'per-principal connection' : 'per-session connection',
+      identity: owner.identity,
+      audience: this.#audience,
+      links: owner.home === undefined || server.link.kind !== 'stdio' ? host.links : host.linksWith(owner.home),
+      roots: roots && { ...roots, list: () => roots.list(this.principal) },
+      log: log.child({ [session === null ? 'caller' : 'session']: owner.key.slice(0, keyShown) }),
+      restart: () => (this.hasSubscribers ? 'always' : 'never'),
+      // A process can freeze by itself. An HTTP server is checked once, on its main connection.
+      health: server.link.kind === 'stdio' ? {} : null,
+      awaitedExits: () => pool.awaitedExits(this, main.standBy()),
+      hasSiblings: () => main.isActive || table.activeAt(host).some((other) => other !== this),
+      prepare: async (connection, initialize) => {
+        // Open the GET stream before the first call, or a server-initiated request sent on it would be lost.
+        await Promise.all([connection.listen(), this.#audience.attach(connection, initialize)])
+        this.#initialize = initialize
+        return () => {
+          for (const each of this.sessions) host.lists.recheck(each)
+          host.spare.replenish(this)
+        }
+      },
+      lost: ({ wasReady }) => this.#onLost(wasReady),
+    })
+  }
+
+  get isActive(): boolean {
+    return this.loop.isActive
+  }
+
+  get pid(): number | null {
+    return this.loop.connection?.pid ?? null
+  }
+
+  get hasSubscribers(): boolean {
+    return this.#audience.hasSubscribers
+  }
+
+  /** The key of the credential that it serves. A session's has none before its first call. */
+  get credential(): string {
+    return this.owner.kind === 'session' ? callerKeyOf({ principal: this.principal ?? null }) : this.key
+  }
+
+  get loss(): Loss {
+    if (this.hasSubscribers) return 'subscriptions'
+    if (!this.isActive || this.owner.kind === 'spare') return 'nothing'
+    // A process that was started in advance is about to take over from one with state.
+    return this.#isWritten || !this.wasCalled ? 'state' : 'start'
+  }
+
+  /** Null unless it serves an owner. A subscription counts as a call that has just ended. */
+  get user(): KnownUser | null {
+    const { key, kind, identity, idleMs } = this.owner
+    if (!this.isActive || kind === 'spare') return null
+    const { protocolVersion, capabilities, clientInfo } = identity
+    const owner = { kind, idleMs, identity: { protocolVersion, capabilities, clientInfo } }
+    const user = { key, principal: this.principal, idleMs: this.hasSubscribers ? this.idleMs && 0 : this.idleMs }
+    return this.host.server.isolation === 'principal' ? user : { ...user, owner }
+  }
+
+  /** Undefined unless the connection accepts calls. */
+  get listed(): Listed | undefined {
+    const { connection } = this.loop
+    return connection === null || this.#initialize === null ? undefined : { connection, initialize: this.#initialize }
+  }
+
+  call(call: Call, sending: Sending): Promise<Outcome> {
+    const { lists, limits, server } = this.host
+    const send = (): Promise<Outcome> => this.#send(call, sending)
+    if (call.method === 'tools/call') return this.during(send, () => lists.outdate(this.loop.connection))
+    const list = listAskedBy(call.method)
+    if (list === undefined) return this.during(send)
+    const bounded = async (): Promise<Outcome> => {
+      const outcome = await this.during(send)
+      const isTooLarge = outcome.kind === 'result' && outcome.result.length > limits.offerBytesMax
+      return isTooLarge ? { kind: 'rejected', error: listingsTooLarge(server.name, limits) } : outcome
+    }
+    // A client with a cursor has already fetched the first page.
+    if (call.origin === null || jsonMember(call.params, 'cursor') !== undefined) return bounded()
+    return lists.during({ session: call.origin.session, cancelled: sending.cancelled }, list, bounded)
+  }
+
+  /** Takes over the session's recorded subscriptions. */
+  join(session: SessionId): void {
+    if (this.sessions.has(session)) return
+    this.sessions.add(session)
+    this.shared?.adopt(session)
+  }
+
+  /** Forwards a client notification if the connection is open or opening. */
+  notify(text: string): void {
+    const { connection, isActive } = this.loop
+    // Send synchronously if possible, so that the next call cannot overtake the notification.
+    if (connection !== null) connection.notify(text)
+    else if (isActive) void this.loop.open().then(() => this.loop.connection?.notify(text))
+  }
+
+  /** Names the principal whose roots the server gets. A connection that a subscription opened has none yet. */
+  actFor(principal: Principal | null | undefined): void {
+    const mustAskAgain = !this.principal && principal && this.host.roots !== undefined
+    this.principal ??= principal
+    if (mustAskAgain) this.loop.connection?.notify(notificationText('notifications/roots/list_changed'))
+  }
+
+  /** Its sessions may now see other lists. */
+  relist(kinds: readonly ListKind[]): void {
+    const { lists, clients, isStopped } = this.host
+    lists.outdate(this.loop.connection)
+    for (const session of this.sessions) if (!isStopped && !clients.pooled.has(session)) lists.changed(session, kinds)
+  }
+
+  protected keptMs(unusedMs: number): number {
+    const { idleMs, kind, key } = this.owner
+    // Only the cluster knows when a session ends: an open stream on any node counts as use, and an outage does not count as idle.
+    if (this.hasSubscribers || (kind === 'session' && this.host.clients.find(key as SessionId))) return idleMs
+    return (!this.wasCalled && kind === 'caller' ? activeMs : idleMs) - unusedMs
+  }
+
+  protected onRemoved(): void {
+    const { table, spare, main } = this.host
+    table.delete(this)
+    spare.endIfAlone()
+    main.returnLater()
+  }
+
+  protected async close(): Promise<void> {
+    await this.loop.stop()
+    this.host.members.delete(this)
+  }
+
+  #send(call: Call, { listener, cancelled }: Sending): Promise<Outcome> {
+    const { host, loop } = this
+    const bindingOf = (): ClientBinding | undefined =>
+      this.owner.kind === 'caller' ? host.bindingOf(this.key, call) : this.#binding
+    this.wasCalled = true
+    this.#isWritten ||= dependsOnState(call) && host.mayWrite(call)
+    this.actFor(call.context?.principal)
+    if (call.origin !== null) this.join(call.origin.session)
+    if (this.owner.kind === 'session' && dependsOnState(call)) host.processes?.usedBySession(call.server, this.key)
+    // The record also says which process a subscriber needs after a restart. Subscribing must not use up its notice.
+    const ofSubscriber = call.method === 'resources/subscribe' ? bindingOf() : undefined
+    if (ofSubscriber?.isBroken(loop.process) === false && this.shared) ofSubscriber.follow(loop.process)
+    const binding = dependsOnState(call) ? forCall(bindingOf(), host.latest(), call) : undefined
+    return this.#audience.call(call, { listener, cancelled, binding })
+  }
+
+  #onListsChanged(kinds: readonly ListKind[]): void {
+    this.host.main.markStale(kinds)
+    this.relist(kinds)
+  }
+
+  #onLost(wasReady: boolean): void {
+    const { spare, main, members } = this.host
+    this.#audience.detach()
+    if (this === spare.process) void this.remove()
+    spare.endIfAlone({ countsClosed: false })
+    const loops = Array.from(members, ({ loop }) => loop)
+    if (!wasReady && !loops.some(({ isActive }) => isActive)) main.verify(loops.flatMap(({ exits }) => exits))
+    main.returnLater()
+  }
+}
+
+/** How many characters of an owner's key are logged. */
+const keyShown = 8

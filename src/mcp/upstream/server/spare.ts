@@ -1,0 +1,61 @@
+/**
+ * A process without an owner, which the next new principal takes over. It runs only beside a user's process, which shows that users
+ * come, and so that it never holds a lock that one needs.
+ */
+import { OperatingError } from '../../../model/operating-error.ts'
+import { callerOwner, keepsSpare, type Owner } from './owners.ts'
+import type { Host } from './process-table.ts'
+import type { ServerProcess } from './server-process.ts'
+
+const spareKey = 'spare'
+
+export class Spare {
+  readonly #host: () => Host
+  #isStarting = false
+
+  constructor(host: () => Host) {
+    this.#host = host
+  }
+
+  get process(): ServerProcess | undefined {
+    return this.#host().table.find(spareKey, this.#host())
+  }
+
+  /** A user's process has started, or has taken the spare. */
+  replenish(beside: ServerProcess): void {
+    const host = this.#host()
+    const { server, latest, version, pool, table } = host
+    if (beside.key === spareKey || !keepsSpare(latest()) || this.#isStarting) return
+    this.#isStarting = true
+    void pool.advanceStarts.run(async () => {
+      this.#isStarting = false
+      if (this.process !== undefined || !table.activeAt(host).some(({ pid }) => pid !== null)) return
+      // Its links are a principal's, so that its stderr is private.
+      const spare = table.use(host, { ...callerOwner(server, spareKey, version), kind: 'spare' }, false, 'free')
+      if (!(spare instanceof OperatingError)) await spare.loop.open()
+    })
+  }
+
+  /** The owner has no process. One who has written before gets a new one, since the spare may have read that user's files too early. */
+  giveTo(owner: Owner): ServerProcess | undefined {
+    const { processes, server, table } = this.#host()
+    const spare = owner.home === undefined ? undefined : this.process
+    if (spare?.isActive !== true || processes?.has(server.name, owner.key) === true) return undefined
+    table.delete(spare)
+    table.add(Object.assign(spare, { owner, key: owner.key }))
+    this.replenish(spare)
+    return spare
+  }
+
+  endIfAlone({ countsClosed = true } = {}): void {
+    const { process: spare } = this
+    const isOther = (each: ServerProcess): boolean => each !== spare && (countsClosed || each.isActive)
+    if (spare !== undefined && !this.#host().table.at(this.#host()).some(isOther)) void spare.remove()
+  }
+
+  reconfigure(): void {
+    const host = this.#host()
+    if (!keepsSpare(host.latest()) || host.table.at(host).length > host.latest().isolatedMax)
+      void this.process?.remove()
+  }
+}
