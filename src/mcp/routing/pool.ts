@@ -36,8 +36,6 @@ export type AttemptEnd = {
   readonly nowMs: number
 }
 
-export { Balancer as Pool }
-
 /** Balances over the replicas of one server and applies their breakers. */
 export class Balancer<T extends Target> {
   readonly #options: BalancerOptions<T>

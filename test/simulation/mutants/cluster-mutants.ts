@@ -71,6 +71,22 @@ export const clusterMutants: readonly Mutant[] = [
     within: inCi('volume,partition'),
   },
   {
+    name: 'user-volume-is-read-without-its-lease',
+    what: "a node that is cut off answers from a user's old files",
+    file: 'src/features/servers/volumes/stage.ts',
+    search: 'if (!isCurrent) return mayHaveMoved(call, cancelled)',
+    replace: 'if (!isCurrent && cancelled.aborted) return mayHaveMoved(call, cancelled)',
+    within: 'test/cluster-simulation/servers/user-volumes.test.ts',
+  },
+  {
+    name: 'user-volume-is-taken-during-a-call',
+    what: "a drain takes a user's volume without asking its node",
+    file: 'src/features/servers/volumes/users/claims.ts',
+    search: 'const isReleased = from === node || (',
+    replace: 'const isReleased = from !== null || (',
+    within: 'test/cluster-simulation/servers/user-volumes.test.ts',
+  },
+  {
     name: 'only-the-first-client-is-told',
     what: "a user's other clients get no notice of lost state",
     file: 'src/features/servers/bindings/process-records.ts',

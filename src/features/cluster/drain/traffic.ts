@@ -51,5 +51,3 @@ export class ActiveWork {
     this.#listener = listener
   }
 }
-
-export { ActiveWork as Traffic }

@@ -15,7 +15,7 @@ import type { BreakerState } from '../../routing/breaker.ts'
 import { breakerOpenError } from '../../routing/choose.ts'
 import { healthOf, healthStates, type Health } from '../../routing/health.ts'
 import { preferredNode } from '../../routing/choose.ts'
-import { Pool, Target } from '../../routing/pool.ts'
+import { Balancer, Target } from '../../routing/pool.ts'
 import { ownListMethod, refreshListMethod } from '../listings/listings.ts'
 import { ServerUpstreams, type ServerOptions } from './server-upstreams.ts'
 import { timeOf } from './call-time.ts'
@@ -30,7 +30,7 @@ export class EndpointSet implements Connections {
   readonly #options: ServerOptions
   /** In tier order. */
   readonly #endpoints: readonly Endpoint[]
-  readonly #pool: Pool<Endpoint>
+  readonly #pool: Balancer<Endpoint>
   readonly #pins = new Map<SessionId, Endpoint>()
   /** Where recent calls got no answer, so that a retry by the calling node goes elsewhere. */
   readonly #unanswered = new Map<CallId, Endpoint[]>()
@@ -45,7 +45,7 @@ export class EndpointSet implements Connections {
     this.#endpoints = options.server.endpoints
       .map((each, index) => this.#connect(each, index))
       .sort((a, b) => a.tierRank - b.tierRank)
-    this.#pool = new Pool({
+    this.#pool = new Balancer({
       ready: () => this.#ready(),
       isInRotation: ({ status }) => status.reason === '',
       breakerChanged: (endpoint) => this.#announce(endpoint),

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { Traffic } from '../../../../src/features/cluster/drain/traffic.ts'
+import { ActiveWork } from '../../../../src/features/cluster/drain/traffic.ts'
 import { continuationOf, inputTimeoutMs } from '../../../../src/mcp/calls/stateless.ts'
 import { Random } from '../../../../src/std/random.ts'
 import { SuspendedCalls } from '../../../../src/mcp/upstream/eras/suspended-calls.ts'
@@ -8,7 +8,7 @@ import { LightSignal } from '../../../../src/std/signal.ts'
 /** A call whose server has asked for the client's roots. */
 async function suspend() {
   const [started, responses, timers, received] = [[], [], [], []]
-  const traffic = new Traffic({ monotonic: () => 0 })
+  const traffic = new ActiveWork({ monotonic: () => 0 })
   const calls = new SuspendedCalls({
     random: new Random(1),
     node: 'n1',
