@@ -22,6 +22,16 @@ export async function askLine(terminal: Terminal, prompt: string): Promise<strin
 
 /** Null after a bare Enter, and without a terminal. */
 export async function askYesOrNo(terminal: Terminal, prompt: string): Promise<boolean | null> {
+  const answer = await askChoice(terminal, prompt, ['yes', 'no'])
+  return answer && answer === 'yes'
+}
+
+/** Takes a choice or its first letter. Null after a bare Enter, and without a terminal. */
+export async function askChoice<Choice extends string>(
+  terminal: Terminal,
+  prompt: string,
+  choices: readonly Choice[],
+): Promise<Choice | null> {
   if (!canAsk(terminal)) return null
   const lines = createInterface({ input: terminal.stdin as ReadStream, terminal: false })
   const typed = lines[Symbol.asyncIterator]()
@@ -31,8 +41,8 @@ export async function askYesOrNo(terminal: Terminal, prompt: string): Promise<bo
       const line = await unlessInterrupted(terminal, typed.next())
       const word = line.done ? '' : line.value.trim().toLowerCase()
       if (word === '') return null
-      if (word === 'y' || word === 'yes') return true
-      if (word === 'n' || word === 'no') return false
+      const choice = choices.find((each) => word === each || word === each[0])
+      if (choice !== undefined) return choice
     }
   } finally {
     lines.close()

@@ -2,6 +2,7 @@
 import { isObject } from '../std/is-object.ts'
 import {
   dependsOnAnswer,
+  hasUserVolumesKey,
   isCommand,
   newServerDefaults,
   progressDefault,
@@ -52,6 +53,8 @@ function isolationOf(
     ...(isolation !== undefined && { isolation }),
     ...(isolation === 'principal' && lostState !== undefined && { lostState }),
   })
+  if (hasUserVolumesKey(entry) && entry['isolation'] === undefined)
+    return keysOf(hasUserVolumesKey(stored) && state === undefined ? stored : offered(entry, state))
   if (!dependsOnAnswer(entry))
     return entry['isolation'] === 'principal' && stored['isolation'] === 'principal' ? keysOf(stored) : {}
   if (state !== undefined) return keysOf(offered(entry, state))

@@ -30,10 +30,25 @@ export function isCommand({ command, transport }: Entry): boolean {
   return (command ?? (isObject(transport) ? transport['command'] : null) ?? null) !== null
 }
 
-/** Whether the answer would change the entry's defaults. A volume and an exclusive placement both promise a single process. */
+/** Whether the answer would change the entry's defaults. A volume and an exclusive placement both decide on the processes. */
 export function dependsOnAnswer(entry: Entry): boolean {
   const { volume, placement, isolation } = entry
   return isCommand(entry) && isolation === undefined && !volume && !(isObject(placement) && placement['exclusive'])
+}
+
+export function hasUserVolumesKey({ volume }: Entry): boolean {
+  return isObject(volume) && volume['per'] === 'principal'
+}
+
+/** The keys that give each user of an entry a volume. `stored` is the entry that it changes. An entry's own `HOME` stays. */
+export function userVolumeKeys(entry: Entry, stored: Entry = {}): Entry {
+  const hasHome = [entry, stored].some(({ env }) => isObject(env) && Boolean(env['HOME']))
+  const given = isObject(entry['volume']) ? entry['volume'] : {}
+  return {
+    volume: { ...(!hasHome && { home: true }), per: 'principal', ...given },
+    isolation: 'principal',
+    lostState: 'notify',
+  }
 }
 
 /** The keys to lay over a new entry, and a sentence on each choice. None overrides a choice that the entry makes. */
@@ -71,13 +86,18 @@ export function newServerDefaults(
         'may keep state, so a result says when its process was replaced; to make that call fail, use --stateful',
       )
   }
+  const isOfUsers = hasUserVolumesKey(entry)
+  if (isOfUsers) {
+    notes.push('gives each user a process and a volume, which follows them to any node')
+    if (offer('isolation', 'principal')) offer('lostState', state === 'stateful' ? 'fail' : 'notify')
+  }
   const placement = entry['placement'] ?? {}
   if (!isObject(placement) || placement['replicas'] !== undefined) return { keys, notes, hostNotes }
   const spread = { ...placement, users: placement['users'] === undefined ? 'spread' : placement['users'] }
   const spreads =
     authentication &&
     spread.users === 'spread' &&
-    (keys['isolation'] ?? entry['isolation']) === 'principal' &&
+    (isOfUsers || (keys['isolation'] ?? entry['isolation']) === 'principal') &&
     (placement['users'] !== undefined || maySpread(entry, placement)) &&
     isAllowed({ placement: spread }, featureLevel)
   // Copies of a stdio server do not share their state. The key also takes effect if the users stop being spread.

@@ -36,3 +36,17 @@ export const volumeVariable = 'QUORATE_VOLUME'
 
 /** Stays unexpanded in a definition, because only the node that runs the server knows the directory. */
 export const volumeReference = `\${${volumeVariable}}`
+
+type Link = {
+  readonly kind: string
+  readonly args?: readonly string[]
+  readonly env?: Readonly<Record<string, string>>
+  readonly cwd?: string | null
+}
+
+/** Whether a server's link tells it of its volume, so that it keeps its data there by itself. */
+export function refersToVolume(link: Link): boolean {
+  return [...(link.args ?? []), ...Object.values(link.env ?? {}), link.cwd].some((text) =>
+    text?.includes(volumeReference),
+  )
+}

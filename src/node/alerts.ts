@@ -23,9 +23,14 @@ import type { Usage } from '../features/observability/history/process-usage.ts'
 import { pendingApprovals } from '../features/security/approvals/core/notifications.ts'
 import { certificateWarnings, expiringCertificates } from '../features/security/tls/expiry.ts'
 import { troubledServers } from '../features/servers/management/views.ts'
-import { volumesFailing, volumesFull } from '../features/observability/alerts/core/full-volumes.ts'
+import {
+  userVolumeConditions,
+  volumesFailing,
+  volumesFull,
+} from '../features/observability/alerts/core/full-volumes.ts'
 import { volumesState } from '../features/servers/volumes/state.ts'
-import { volumeView } from '../features/servers/volumes/views.ts'
+import { userVolumesViews } from '../features/servers/volumes/users/views.ts'
+import { sharedVolumeView } from '../features/servers/volumes/views.ts'
 import { workflowState } from '../features/workflows/state/module.ts'
 import { levelOf } from '../model/feature-level.ts'
 import type { NodeId } from '../model/ids.ts'
@@ -33,7 +38,7 @@ import { memberIds } from './history.ts'
 import { memberCertificates } from './https.ts'
 import type { Parts } from './parts.ts'
 import { unappliedFiles } from './reload.ts'
-import { serverViewParts } from './servers.ts'
+import { serverViewParts, storedVolumes } from './servers.ts'
 
 export function startAlerts(
   parts: Parts<
@@ -74,7 +79,8 @@ export function startAlerts(
   const volumeViews = (): Parameters<typeof volumesFull>[0] =>
     volumes
       .entries()
-      .map(([name, record]) => [name, volumeView(record, views.registry.entries.get(name)?.policy.volume)])
+      .map(([name, record]) => [name, sharedVolumeView(record, views.registry.entries.get(name)?.policy)])
+  const { userVolumes } = storedVolumes(parts)
   const limits = parts.load.limits()
   const isOtherSender = (id: NodeId): boolean =>
     peers.reachable(id) && peers.gossip.published(id).state.get(senderKey) === 'true'
@@ -112,6 +118,10 @@ export function startAlerts(
         ...outages.conditions(troubledServers(views), down),
         ...volumesFull(volumeViews(), rules.volume_full.thresholdPercent),
         ...volumesFailing(volumeViews()),
+        ...userVolumeConditions(
+          userVolumesViews(userVolumes, views.registry.entries),
+          rules.volume_full.thresholdPercent,
+        ),
         ...unappliedFiles(parts).map(({ node: subject, message }) => ({
           rule: 'reload_failed' as const,
           subject,

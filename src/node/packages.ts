@@ -4,18 +4,18 @@ import type { PackageAgent } from '../features/servers/packages/agent.ts'
 import type { LocalMachine } from '../features/servers/packages/machine.ts'
 import { ownsBlobGroup, packagesState } from '../features/servers/registry/state/packages.ts'
 import { handleUploads } from '../features/servers/packages/upload/handlers.ts'
-import { readFilesBesideCode, readProgress } from '../features/servers/packages/views.ts'
-import type { EarlierFileParts } from '../features/servers/volumes/users/earlier-files.ts'
+import { readFilesBesideCode, readOversize, readProgress } from '../features/servers/packages/views.ts'
 import type { NodeId } from '../model/ids.ts'
 import type { ServerFeatures } from '../features/servers/local-servers.ts'
 import type { Parts } from './parts.ts'
+import type { UserPackages } from './user-volumes.ts'
 
 type PackageParts = Parts<
   'blobs' | 'cluster' | 'consensus' | 'isLeader' | 'operations' | 'peers' | 'revocations' | 'servers'
 >
 type Loaded = { readonly machine: LocalMachine; readonly agent: PackageAgent }
 
-export function wirePackages(parts: PackageParts): ServerFeatures['packages'] & EarlierFileParts['packages'] {
+export function wirePackages(parts: PackageParts): ServerFeatures['packages'] & UserPackages {
   const { config, blobs, cluster, consensus, peers, revocations, operations, stops, clock, log } = parts
   const { registry } = parts.servers
   const state = cluster.module(packagesState)
@@ -41,6 +41,7 @@ export function wirePackages(parts: PackageParts): ServerFeatures['packages'] & 
 
   peers.rpc.handle(readProgress, async ({ job }) => (await load()).agent.progressOf(job))
   peers.rpc.handle(readFilesBesideCode, async ({ server }) => (await load()).machine.filesBesideCode(server))
+  peers.rpc.handle(readOversize, async ({ server }) => (await load()).machine.oversize(server))
   revocations.onRevoked(async (hasEnded) => (await loading)?.machine.removeCopiesOf(hasEnded))
   const { dataDir } = config.node
   handleUploads(operations, {
@@ -55,6 +56,7 @@ export function wirePackages(parts: PackageParts): ServerFeatures['packages'] & 
   return {
     prepare: async (server, stopped) => (await load()).machine.prepare(server, stopped),
     writersOf: async (server) => (await load()).machine.writersOf(server),
+    writtenCopies: async (server) => (await load()).machine.writtenCopies(server),
     bringFiles: async (owner, directory) => (await load()).machine.bringFiles(owner, directory),
   }
 }

@@ -20,8 +20,10 @@ import { handleServerChanges, handleServers } from '../features/servers/manageme
 import { ServerQueries } from '../features/servers/management/queries.ts'
 import { reportServers } from '../features/servers/management/reporting.ts'
 import type { ServerViewParts } from '../features/servers/management/views.ts'
-import { dataWarning, serveStrayFiles, type DataWarningParts } from '../features/servers/management/data-warnings.ts'
+import { dataWarnings, serveStrayFiles, type DataWarningParts } from '../features/servers/management/data-warnings.ts'
 import { volumesState } from '../features/servers/volumes/state.ts'
+import { userVolumesState } from '../features/servers/volumes/users/state.ts'
+import type { StoredVolumes } from '../features/servers/management/volume-warnings.ts'
 import { ignoreRefusal } from '../mcp/calls/ignore-refusal.ts'
 import type { NodeId } from '../model/ids.ts'
 import { ReconcileLoop } from '../state/reconcile-loop.ts'
@@ -141,7 +143,14 @@ export function dataWarningParts({
   peers,
 }: Parts<'cluster' | 'servers' | 'peers'>): DataWarningParts {
   const { registry, replicas } = servers
-  return { rpc: peers.rpc, registry, replicas, volumes: cluster.module(volumesState).tables.volumes }
+  return { rpc: peers.rpc, registry, replicas, ...storedVolumes({ cluster }) }
+}
+
+export function storedVolumes({ cluster }: Pick<Parts<'cluster'>, 'cluster'>): StoredVolumes {
+  return {
+    volumes: cluster.module(volumesState).tables.volumes,
+    userVolumes: cluster.module(userVolumesState).tables.volumes,
+  }
 }
 
 export function serverViewParts(
@@ -193,10 +202,11 @@ function serveOperations(
   const { placements } = placement.tables
   const views = serverViewParts(parts)
   const { nodes, reachable } = views
+  const volumes = storedVolumes(parts)
   const queries = new ServerQueries({
     ...views,
-    volumes: parts.cluster.module(volumesState).tables.volumes,
-    dataWarning: (server, node) => dataWarning(dataWarningParts(parts), server, node),
+    ...volumes,
+    dataWarnings: (server, asked) => dataWarnings(dataWarningParts(parts), server, asked),
     progressOf: (node, job) => peers.rpc.request(node, readProgress, { job }, { timeoutMs: 1000 }).catch(() => null),
     isShared: (server) => parts.servers.bindings.processes.isShared(server),
     hasAuthentication: () => parts.access.isEnabled,
@@ -218,6 +228,7 @@ function serveOperations(
   handleServerFiles(operations, () => parts.cluster.state.featureLevel)
   const affected = new AffectedUsers({
     ...views,
+    ...volumes,
     rpc: peers.rpc,
     upstreams,
     units: parts.servers.units,
@@ -230,6 +241,7 @@ function serveOperations(
     affected,
     queries,
     views,
+    volumes,
     hasAuthentication: () => parts.access.isEnabled,
     clock,
   })

@@ -3,6 +3,7 @@ import path from 'node:path'
 import { serveHandOver } from '../features/servers/volumes/hand-over.ts'
 import { registerVolumeBlobs, userVolumesFolder } from '../features/servers/volumes/local-volumes.ts'
 import type { EarlierFileParts } from '../features/servers/volumes/users/earlier-files.ts'
+import type { WrittenCopy } from '../features/servers/volumes/users/left-files.ts'
 import { releaseUserVolume, userVolumesState } from '../features/servers/volumes/users/state.ts'
 import type { UserVolumes, VolumeServer } from '../features/servers/volumes/users/user-volumes.ts'
 import { credentialKey } from '../model/caller.ts'
@@ -15,10 +16,11 @@ export type UserVolumeParts = Parts<
   'access' | 'blobs' | 'cluster' | 'consensus' | 'peers' | 'people' | 'programs' | 'servers'
 >
 
-export function wireUserVolumes(
-  parts: UserVolumeParts,
-  packages: EarlierFileParts['packages'],
-): () => Promise<UserVolumes> {
+export type UserPackages = EarlierFileParts['packages'] & {
+  writtenCopies(server: VolumeServer): Promise<readonly WrittenCopy[]>
+}
+
+export function wireUserVolumes(parts: UserVolumeParts, packages: UserPackages): () => Promise<UserVolumes> {
   const { config, blobs, cluster, consensus, peers, disk, stops, clock } = parts
   const { registry, upstreams } = parts.servers
   const state = cluster.module(userVolumesState)
@@ -42,8 +44,9 @@ export function wireUserVolumes(
   return load
 }
 
-async function start(parts: UserVolumeParts, packages: EarlierFileParts['packages']): Promise<UserVolumes> {
+async function start(parts: UserVolumeParts, packages: UserPackages): Promise<UserVolumes> {
   const { UserVolumes } = await import('../features/servers/volumes/users/user-volumes.ts')
+  const { findLeftFiles, readLeftFiles } = await import('../features/servers/volumes/users/left-files.ts')
   const { node, config, blobs, cluster, peers, programs, disk, stops, clock, random, log } = parts
   const { registry, upstreams, bindings } = parts.servers
   const definitionOf = (server: ServerName): VolumeServer | undefined => {
@@ -92,6 +95,13 @@ async function start(parts: UserVolumeParts, packages: EarlierFileParts['package
       settled.add(name)
     }
   }, parts)
+  peers.rpc.handle(readLeftFiles, async ({ server: name }) => {
+    const server = definitionOf(name)
+    if (server === undefined || !settled.has(name)) return []
+    const copies = server.package ? await packages.writtenCopies(server) : []
+    const places = { ...disk, dataDir: config.node.dataDir, homeOf: programs.homeOf.bind(programs), copies }
+    return findLeftFiles(places, server, new Set(principalsOf(parts).keys()))
+  })
   registry.onChange(() => sweep.trigger())
   sweep.trigger()
   const stop = (): void => {

@@ -1,22 +1,22 @@
 /** Wires the volumes of servers and of their users. */
-import { handleVolumes } from '../features/servers/volumes/handlers.ts'
+import { handleVolumes, type HandlerParts } from '../features/servers/volumes/handlers.ts'
 import { LocalVolumes, volumeDirectory } from '../features/servers/volumes/local-volumes.ts'
 import { storeVolumeChanges } from '../features/servers/volumes/stage.ts'
 import { volumesState } from '../features/servers/volumes/state.ts'
-import type { EarlierFileParts } from '../features/servers/volumes/users/earlier-files.ts'
-import { scratchPrefix } from '../features/servers/volumes/users/state.ts'
+import { handleUserVolumes } from '../features/servers/volumes/users/handlers.ts'
+import { scratchPrefix, userVolumesState } from '../features/servers/volumes/users/state.ts'
 import type { Execute } from '../mcp/calls/stages.ts'
 import type { ProcessVolume, VolumeProvider } from '../mcp/upstream/stdio/volume-link.ts'
 import { hasUserVolumes } from '../model/volume.ts'
 import { assert } from '../std/assert.ts'
 import type { Stage } from '../std/stage.ts'
 import type { Parts } from './parts.ts'
-import { wireUserVolumes, type UserVolumeParts } from './user-volumes.ts'
+import { principalsOf, wireUserVolumes, type UserPackages, type UserVolumeParts } from './user-volumes.ts'
 
 /** `stage` belongs to the call pipeline. */
 export function wireVolumes(
   parts: UserVolumeParts & Parts<'catalog' | 'events' | 'operations'>,
-  packages: EarlierFileParts['packages'],
+  packages: UserPackages,
 ): { readonly volumes: VolumeProvider; readonly stage: Stage<Execute> } {
   const { node, config, blobs, catalog, cluster, consensus, events, operations, peers, stops, clock, random, log } =
     parts
@@ -37,13 +37,15 @@ export function wireVolumes(
     log,
   })
   void Promise.all([consensus.regained, upstreams.reaped]).then(() => stops.isRunning || volumes.start())
-  handleVolumes(operations, {
-    state,
-    blobs,
-    random,
-    registry,
-    rpc: peers.rpc,
-    publish: (kind, data) => events.publish(kind, data),
+  const ofUsers = cluster.module(userVolumesState)
+  const publish: HandlerParts['publish'] = (kind, data) => events.publish(kind, data)
+  const common = { blobs, random, registry, rpc: peers.rpc, publish }
+  handleVolumes(operations, { ...common, state, userVolumes: ofUsers.tables.volumes })
+  handleUserVolumes(operations, {
+    ...common,
+    state: ofUsers,
+    principals: () => principalsOf(parts),
+    isAdmin: (request) => parts.access.allows(request, 'admin'),
   })
   const userVolumes = wireUserVolumes(parts, packages)
   const stage = storeVolumeChanges({

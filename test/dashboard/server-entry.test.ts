@@ -77,6 +77,19 @@ describe('an edited entry', () => {
     expect(entryOf(secured, fieldsOf(plain), context)).toEqual(plain)
   })
 
+  it('gives each user a volume, and then all users one', () => {
+    const stored = { command: 'c', isolation: 'shared' }
+    const apart = edit(stored, { volume: 'true', 'volume.per': 'principal', 'volume.totalBytesMax': '1GiB' })
+    const volume = { home: true, per: 'principal', totalBytesMax: '1GiB' }
+    expect(apart).toEqual({ command: 'c', volume, isolation: 'principal', lostState: 'notify' })
+    expect(edit(apart, { args: 'a' })).toEqual({ ...apart, args: ['a'] })
+    expect(edit(apart, { 'volume.per': '' })).toEqual({
+      command: 'c',
+      volume: { home: true },
+      placement: { replicas: 1 },
+    })
+  })
+
   it('leaves a volume where it is, and removes it whole', () => {
     const stored = { command: 'c', volume: { exclude: ['cache'] } }
     expect(edit(stored, { args: 'a' }).volume).toEqual(stored.volume)

@@ -115,6 +115,8 @@ function memoryCopies(system, { now, later }, root, { blobs }) {
       `${root}/${folderOf(server)}/${packageId}.${launch}${account ? `@${account}` : ''}`,
     createdAt: (directory) => system.get(directory).bornMs,
     writtenFiles: () => [],
+    lastWrite: () => null,
+    oversize: () => null,
     unstored: () => [],
     scratch: () => `${root}/.tmp`,
     confirm() {},

@@ -78,7 +78,7 @@ export async function wantsFresh(
   options: NewKeyOptions,
 ): Promise<boolean | undefined> {
   if (options.fresh || options.takeOver) return options.fresh === true
-  const held = await holdingsToAskAbout(terminal, client, name, options)
+  const held = mayAsk(terminal, options) ? await holdingsOf(client, name) : null
   if (held === null || held.isActive || held.leaves.length === 0) return undefined
   sayHoldings(terminal, `an earlier key ${name} has left`, held.leaves)
   return (await askYesOrNo(terminal, 'Is this the same person, who should take these over? [y/N] ')) !== true
@@ -88,14 +88,12 @@ export function sayHoldings(terminal: Terminal, heading: string, holdings: Holdi
   if (holdings.length > 0) say(terminal, [`${heading}:`, ...holdings.map(({ text }) => `  ${text}`)].join('\n'))
 }
 
-/** Null without a terminal, and if the node is too old or the caller's role too narrow to tell. */
-async function holdingsToAskAbout(
-  terminal: Terminal,
-  client: ApiClient,
-  name: string,
-  { json }: NodeOptions,
-): Promise<Holdings | null> {
-  if (json === true || !canAsk(terminal)) return null
+function mayAsk(terminal: Terminal, { json }: NodeOptions): boolean {
+  return json !== true && canAsk(terminal)
+}
+
+/** Null if the node is too old or the caller's role too narrow to tell. */
+async function holdingsOf(client: ApiClient, name: string): Promise<Holdings | null> {
   return client.call(keyHoldings, { name }).catch((error: unknown) => {
     if (error instanceof OperatingError && ['not-found', 'upgrade-required', 'denied'].includes(error.code)) return null
     throw error
@@ -147,13 +145,18 @@ async function update({ terminal, client, options, report }: Invocation<UpdateOp
 
 async function revoke({ terminal, client, options, report }: Invocation<RevokeOptions>, name: string): Promise<void> {
   const { force, yes } = options
-  const held = force || yes ? null : await holdingsToAskAbout(terminal, client, name, options)
+  const asks = !force && !yes && mayAsk(terminal, options)
+  const held = await holdingsOf(client, name)
+  // Volumes outlive a key's expiry, and their files cannot be made again.
+  const volumes = held?.deletes?.filter(({ kind }) => kind === 'volumes') ?? []
   // The node refuses the last admin key, and says why.
-  if (held?.isActive && !held.isLastAdmin) {
+  const isRefused = held?.isLastAdmin === true && !force
+  if (!asks && !isRefused) sayHoldings(terminal, `revoking key ${name} deletes`, volumes)
+  if (asks && !isRefused && held !== null && (held.isActive || volumes.length > 0)) {
     sayHoldings(terminal, `revoking key ${name} deletes`, held.deletes)
     sayHoldings(terminal, 'it leaves behind', [...held.leaves, ...(held.made ?? [])])
     sayHoldings(terminal, 'only the audit log shows whether it made these', held.unattributed)
-    say(terminal, `to replace only its secret, use "${terminal.self} key rotate" instead`)
+    if (held.isActive) say(terminal, `to replace only its secret, use "${terminal.self} key rotate" instead`)
     if ((await askYesOrNo(terminal, 'Revoke it? [y/N] ')) !== true)
       throw new OperatingError('cancelled', 'not confirmed; nothing was changed')
   }

@@ -8,17 +8,20 @@ import { OperatingError } from '../../model/operating-error.ts'
 import { refersToPackage, withRelativePackagePaths } from '../../model/package.ts'
 import {
   dependsOnAnswer,
+  hasUserVolumesKey,
   hostsNamedBy,
   isCommand,
   newServerDefaults,
   progressDefault,
+  userVolumeKeys,
   withoutOptOut,
   type ClusterFacts,
   type StateAnswer,
 } from '../../model/server-defaults.ts'
 import type { View } from '../../operations/operation.ts'
+import { isObject } from '../../std/is-object.ts'
 import { warn, type Terminal } from '../printers/terminal.ts'
-import { askYesOrNo } from '../question.ts'
+import { askChoice } from '../question.ts'
 import type { EntryOptions } from './server-entry.ts'
 
 type Entry = Readonly<Record<string, unknown>>
@@ -26,7 +29,7 @@ type Invocation = {
   readonly client: ApiClient
   readonly terminal: Terminal
   readonly name: string
-  readonly options: Pick<EntryOptions, 'stateless' | 'stateful'> & { readonly json?: boolean }
+  readonly options: Pick<EntryOptions, 'stateless' | 'stateful' | 'volume'> & { readonly json?: boolean }
 }
 
 /** The node chooses the defaults. An older one cannot, so for it they are chosen here by the same rules. */
@@ -46,7 +49,8 @@ export async function addWithDefaults(
     throw new OperatingError('bad-request', `--${flagged} chooses the isolation, which the entry sets too; keep one`)
   const { authentication, featureLevel } = await factsOf(client)
   const asks = authentication && dependsOnAnswer(entry) && options.json !== true
-  const state = flagged ?? (asks ? await ask(terminal, name) : 'unknown')
+  const state = flagged ?? (asks ? await ask(terminal, name, featureLevel) : 'unknown')
+  if (state === 'files') return client.call(serverAdd, { ...userVolumeKeys(entry), ...entry, name, state: 'unknown' })
   if (featureLevel >= levelOf.userProcesses) return client.call(serverAdd, { ...entry, name, state })
   const { keys, notes } = newServerDefaults(entry, state, { featureLevel, authentication })
   const added = await client.call(serverAdd, withoutOptOut({ ...entry, ...keys, name }))
@@ -78,10 +82,12 @@ function answerOf({ stateless, stateful }: Invocation['options']): StateAnswer |
 }
 
 /** Asks only on a terminal. */
-async function ask(terminal: Terminal, name: string): Promise<StateAnswer> {
-  const question = `Does ${name} remember anything between calls, such as notes or an open page? [y/n, Enter if unsure] `
-  const remembers = await askYesOrNo(terminal, question)
-  return remembers === null ? 'unknown' : remembers ? 'stateful' : 'stateless'
+async function ask(terminal: Terminal, name: string, featureLevel: number): Promise<StateAnswer | 'files'> {
+  const hasVolumes = featureLevel >= levelOf.userVolumes
+  const files = hasVolumes ? ', f if it saves files that should follow each user' : ''
+  const question = `Does ${name} remember anything between calls, such as notes or an open page? [y/n${files}, Enter if unsure] `
+  const answer = await askChoice(terminal, question, hasVolumes ? ['yes', 'no', 'files'] : ['yes', 'no'])
+  return answer === null ? 'unknown' : ({ yes: 'stateful', no: 'stateless', files: 'files' } as const)[answer]
 }
 
 /** The patch with the keys that `--stateless` and `--stateful` stand for. */
@@ -93,14 +99,19 @@ export async function withAnswer({ client, options }: Invocation, patch: Entry):
   return { isolation: 'principal', lostState: hasKey ? 'fail' : null, ...patch }
 }
 
-/** A volume has one process, so giving a server one removes the isolation that `server add` wrote. */
+/** A shared volume has one process, so giving a server one removes the keys that `server add` wrote for a process per user. */
 export async function isolationWithVolume(
-  { client, terminal, name }: Invocation,
+  { client, terminal, name, options }: Invocation,
   patch: Entry,
-): Promise<{ isolation?: null; lostState?: null }> {
-  if (!patch['volume'] || patch['isolation'] !== undefined) return {}
-  const { definition } = await client.call(serverShow, { name })
-  if (definition?.['isolation'] !== 'principal') return {}
-  warn(terminal, `with a volume, all principals share one process of server ${name} and its files`)
-  return { isolation: null, lostState: null }
+): Promise<Entry> {
+  if (!patch['volume'] || hasUserVolumesKey(patch)) return {}
+  const stored = (await client.call(serverShow, { name })).definition ?? {}
+  const given = patch['volume']
+  const hadUsers = hasUserVolumesKey(stored)
+  if (hadUsers && !options.volume && isObject(given) && !('per' in given)) return {}
+  const volume = hadUsers && isObject(given) ? { volume: { per: null, totalBytesMax: null, ...given } } : {}
+  if (patch['isolation'] !== undefined || (!hadUsers && stored['isolation'] !== 'principal')) return volume
+  const hint = hadUsers ? '' : '; for a volume per user, use --user-volumes'
+  warn(terminal, `with a volume, all principals share one process of server ${name} and its files${hint}`)
+  return { isolation: null, lostState: patch['lostState'] ?? null, ...volume }
 }

@@ -18,7 +18,7 @@ export type EntryOptions = Readonly<
 > &
   PackageOptions &
   SandboxOptions &
-  Readonly<Partial<Record<'exclusive' | 'volume' | 'stateless' | 'stateful', boolean>>>
+  Readonly<Partial<Record<'exclusive' | 'volume' | 'userVolumes' | 'stateless' | 'stateful', boolean>>>
 
 type Entry = Record<string, unknown>
 
@@ -55,6 +55,11 @@ export function takesEntry(command: Command): Command {
       '--volume',
       'keep its files when it moves to another node: those in ${QUORATE_VOLUME} if the entry names it, else its $HOME',
     )
+    .addOption(
+      new Option('--user-volumes', 'give each user a process, and a $HOME that follows them to another node').conflicts(
+        ['volume', 'stateless'],
+      ),
+    )
     .option('--domain <name>', 'subject area, for discovery (repeatable)', collect)
     .option('--set <key=value>', 'any other key, such as timeoutMs=5000; null removes it (repeatable)', collect)
 }
@@ -85,7 +90,10 @@ export async function entryFrom(
   for (const [path, value] of packageKeysOf(given, entry['package'])) set(path, value)
   for (const [key, value] of pairs('--set', given.set, /=/))
     set(key.split('.'), parseOrThrow(`--set ${key}`, value, 'yaml'))
-  if (Object.keys(entry).length === 0 && (given.upload ?? given.stateless ?? given.stateful) === undefined)
+  if (
+    Object.keys(entry).length === 0 &&
+    (given.upload ?? given.stateless ?? given.stateful ?? given.userVolumes) === undefined
+  )
     throw new OperatingError(
       'bad-request',
       `give a URL, a command after --, --file or other options; ${given.url === undefined ? 'see --help' : "--url names the Quorate node, and the server's URL follows its name"}`,

@@ -40,6 +40,7 @@ import { say, warn } from '../printers/terminal.ts'
 import { followInstall, installFailure, packageWithCommand, sayPackage } from './server-package.ts'
 import { takesAllowances, type SandboxOptions } from './server-sandbox.ts'
 import { addLoginVerbs } from './server-login.ts'
+import { withUserVolumes } from './server-user-volumes.ts'
 import { addVolumeVerbs, withVolumeKey } from './server-volume.ts'
 import { takesUpload, withUpload } from './server-upload.ts'
 import { addPinVerbs } from './server-pins.ts'
@@ -161,7 +162,7 @@ async function update(invocation: ServerInvocation): Promise<void> {
   const isolation = await isolationWithVolume(invocation, input)
   const unpackaged = await packageWithCommand(invocation, input)
   const flags = { dryRun, force, ...(await namedHostsFlag(invocation, input)) }
-  const changed = await client.call(serverUpdate, { ...isolation, ...input, ...unpackaged, name, ...flags })
+  const changed = await client.call(serverUpdate, { ...input, ...isolation, ...unpackaged, name, ...flags })
   // An older node's answer has no `rolloutId`.
   const { plan, rolloutId = null, version } = changed
   if (plan === undefined && rolloutId === null) return awaitStart(invocation, 'updated', changed)
@@ -198,7 +199,7 @@ async function inputOf(invocation: ServerInvocation, verb: 'add' | 'update'): Pr
   const given = await entryFrom(terminal, name, { ...options, target, platform, isNew: verb === 'add' })
   const entry = bundle === undefined ? given : await bundleEntryFor(client, given)
   const uploading = { ...invocation, options: { ...invocation.options, upload: bundle ?? options.upload } }
-  return { ...(await withUpload(uploading, entry, verb)), name }
+  return withUserVolumes(invocation, { ...(await withUpload(uploading, entry, verb)), name }, verb)
 }
 
 async function enable(invocation: ServerInvocation): Promise<void> {

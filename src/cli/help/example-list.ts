@@ -21,6 +21,7 @@ server list --health unhealthy
 server show memory
 server add docs https://mcp.example.org/mcp # A hosted server
 server add memory --volume -e 'MEMORY_FILE_PATH=\${QUORATE_VOLUME}/memory.jsonl' -- npx -y @modelcontextprotocol/server-memory # A command whose data follows it between nodes
+server add notes --user-volumes --sandbox -- npx -y @modelcontextprotocol/server-memory # Each user's files follow that user
 server add search --stateless -- npx -y search-server # A command that remembers nothing, so all users share its process
 server add greeter --upload ./greeter -- node main.mjs # Your own code, sent to every node
 server add notes --file .mcp.json # The entry "notes" in a client's file
@@ -47,9 +48,12 @@ server approve tracker --all
 server unpin tracker
 server free-names tracker
 server volume list
+server volume list --user '*' # The volume of each user
 server volume export memory memory.tar
+server volume export notes ada.tar --user ada
 server volume import memory memory.tar
 server volume delete memory
+server volume delete notes --user ada
 node list
 node list --watch
 node show n2

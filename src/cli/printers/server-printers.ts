@@ -42,7 +42,8 @@ export function printServer(terminal: Terminal, server: Row): void {
     ...flatten('processes', server['processes']),
     ...flatten('package', server['package']),
     ...installPairs(objectOf(server['install'])),
-    ...volumePairs(objectOf(server['volume'])),
+    ...volumePairs('volume', objectOf(server['volume'])),
+    ...volumePairs('userVolumes', objectOf(server['userVolumes'])),
     ...pendingText(server).map((text): Pair => ['pending', text]),
     ...listOf(server, 'ineligible').map((each): Pair => [
       `ineligible.${fieldText(each, 'node')}`,
@@ -125,8 +126,8 @@ function installPairs({ status, startedAt, output, ...install }: Row): Pair[] {
   ]
 }
 
-function volumePairs({ checkpointAt, ...volume }: Row): Pair[] {
-  return flatten('volume', { ...volume, checkpointAt: checkpointAt ? timeText(checkpointAt) : null })
+function volumePairs(key: string, { checkpointAt, ...volume }: Row): Pair[] {
+  return flatten(key, { ...volume, checkpointAt: checkpointAt ? timeText(checkpointAt) : null })
 }
 
 function pendingText(server: Row): string[] {

@@ -16,7 +16,11 @@ const patternsMax = 64
 
 const settings = z.strictObject({
   bytesMax: optionalBytes({ min: 1024, max: 16 * 2 ** 30, about: "limit on the size of the volume's files" }),
-  per: z.enum(volumeOwners).nullable().default(null),
+  per: z
+    .enum(volumeOwners)
+    .nullable()
+    .default(null)
+    .describe('Whose volume it is: that of the `server` (the default), or one for each `principal`.'),
   totalBytesMax: optionalBytes({ min: 1024, max: 2 ** 42, about: "limit on the size of all users' volumes together" }),
   home: flag({ default: false, about: "make the volume the server's $HOME" }),
   exclude: textList({

@@ -2,7 +2,7 @@
  * Converts between an `mcpServers` entry and the fields of the server form. Only a field whose text has changed is written back, so
  * an entry keeps the keys that the form lacks and the exact values that the user left alone. The node validates the result.
  */
-import { defaultVolume } from '../../model/server-defaults.ts'
+import { defaultVolume, hasUserVolumesKey, userVolumeKeys } from '../../model/server-defaults.ts'
 import { isObject, listOf, objectOf, parseField, stringOf, type JsonObject } from './json.ts'
 
 /** `toValue` returns undefined for a key that should be absent. */
@@ -47,8 +47,10 @@ const codecs = {
   'package.installHosts': lines,
   'package.upload': text,
   volume: { ...switched, toText: (value) => (value ? 'true' : '') },
+  'volume.per': { ...text, toText: (value) => (value === 'principal' ? value : '') },
   'volume.home': switched,
   'volume.bytesMax': size,
+  'volume.totalBytesMax': size,
   'volume.exclude': lines,
   sandbox: switched,
   'sandbox.allowHosts': lines,
@@ -77,8 +79,11 @@ export function fieldsOf(entry: JsonObject): Fields {
 /** Whether a field has a meaning, given the others. The form shows only those that do. */
 export function applies(name: FieldName, fields: Fields, isCommand: boolean): boolean {
   if (name === 'url' || name === 'headers' || name.startsWith('tls.')) return !isCommand
-  if (name === 'placement.replicas' || name === 'isolation') return !isCommand || !fields.volume
+  const isOfUsers = fields.volume !== '' && fields['volume.per'] !== ''
+  if (name === 'isolation') return !isCommand || !fields.volume
+  if (name === 'placement.replicas') return !isCommand || !fields.volume || isOfUsers
   if (!isCommand) return false
+  if (name === 'volume.totalBytesMax') return isOfUsers
   if (name === 'package.upload') return fields.package === 'upload'
   if (name === 'package.installHosts') return fields.package === '' || fields.package === 'true'
   if (name.startsWith('volume.')) return fields.volume !== ''
@@ -102,6 +107,13 @@ export function entryOf(before: JsonObject, typed: Fields, { isCommand, featureL
     entry = withValue(entry, name.split('.'), name === 'volume.home' ? value || undefined : value)
   }
   if (isObject(entry['tls']) && Object.keys(entry['tls']).length === 0) entry = withValue(entry, ['tls'], undefined)
+  if (hasUserVolumesKey(entry) && !hasUserVolumesKey(before)) {
+    const { volume, ...keys } = userVolumeKeys(entry)
+    return { ...entry, ...keys, ...(typed['volume.home'] === '' && { volume }) }
+  }
+  // The volume that all users share has one process.
+  if (entry['volume'] && !hasUserVolumesKey(entry) && hasUserVolumesKey(before))
+    entry = withValue(withValue(entry, ['isolation'], undefined), ['lostState'], undefined)
   const isHome = entry['volume'] && typed['volume.home'] === '' && defaultVolume([entry], featureLevel) !== true
   return isHome ? withValue(entry, ['volume', 'home'], true) : entry
 }

@@ -35,10 +35,15 @@ export const publishPart = (version: string) =>
 
 export const running = (): LocalNode => cluster.nodes.find((node) => node.isRunning)
 
-export const quorate = (...args: string[]) =>
+export const quorate = (...args: string[]) => quorateWith({}, ...args)
+
+export const quorateWith = (variables: object, ...args: string[]) =>
   new Promise<{ code: unknown; stdout: string; stderr: string }>((resolve) =>
-    execFile(process.execPath, [builtCli, ...args], { env: { QUORATE_URL: running().url } }, (error, stdout, stderr) =>
-      resolve({ code: error?.code ?? 0, stdout, stderr }),
+    execFile(
+      process.execPath,
+      [builtCli, ...args],
+      { env: { QUORATE_URL: running().url, ...variables } },
+      (error, stdout, stderr) => resolve({ code: error?.code ?? 0, stdout, stderr }),
     ),
   )
 

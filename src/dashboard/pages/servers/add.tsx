@@ -1,7 +1,7 @@
 /** The dialog that registers a server. */
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import type { StateAnswer } from '../../../model/server-defaults.ts'
+import { isCommand, userVolumeKeys, type StateAnswer } from '../../../model/server-defaults.ts'
 import { call } from '../../client/api.ts'
 import { link, rememberPage } from '../../client/router.ts'
 import { Dialog, DialogButton, Field, Segments, toast, type FormValues } from '../../components/forms.tsx'
@@ -29,7 +29,10 @@ function AddDialog(): VNode {
       ? await fromFile.read(values)
       : await form.read().then(({ entry, isWarned }) => (isWarned ? null : { entry, name: name.trim() }))
     if (given === null) return 'stay'
-    const added = await call('server.add', { ...given.entry, name: given.name, state: state as StateAnswer })
+    const hasFiles = state === 'files'
+    const keys = hasFiles && isCommand(given.entry) ? userVolumeKeys(given.entry) : {}
+    const answer = hasFiles ? 'unknown' : (state as StateAnswer)
+    const added = await call('server.add', { ...given.entry, ...keys, name: given.name, state: answer })
     toast.value = ['Server added', ...added.hostNotes].join('; ')
     if (isOnPage()) location.assign(link('servers', added.name))
     return undefined
@@ -67,6 +70,7 @@ function AddDialog(): VNode {
             <option value="unknown">Not sure: keep users apart, and tell them when their process was replaced</option>
             <option value="stateless">No: all users share one process</option>
             <option value="stateful">Yes: one process for each user, whose next call fails if it was replaced</option>
+            <option value="files">Yes, in files: each user gets a volume, which follows them to any node</option>
           </select>
         </Field>
       )}

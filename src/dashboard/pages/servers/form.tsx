@@ -140,8 +140,12 @@ export function ServerFields({ form, isNew }: { form: ServerForm; isNew: boolean
       <Columns>
         {field('volume', {
           label: 'Volume',
-          hint: 'A server with a volume has one replica and one process.',
           options: { '': 'None: files stay on the node', true: 'Replicated: files follow the server' },
+        })}
+        {field('volume.per', {
+          label: 'Whose files',
+          hint: 'A shared volume means one replica and one process.',
+          options: { '': 'Shared by all users', principal: 'Each user has their own' },
         })}
         {field('volume.home', {
           label: 'Volume location',
@@ -151,7 +155,11 @@ export function ServerFields({ form, isNew }: { form: ServerForm; isNew: boolean
             false: 'Only at ${QUORATE_VOLUME}',
           },
         })}
-        {field('volume.bytesMax', { label: 'Volume size limit', placeholder: '256MiB' })}
+        {field('volume.bytesMax', {
+          label: 'Volume size limit',
+          placeholder: fields['volume.per'] ? '64MiB' : '256MiB',
+        })}
+        {field('volume.totalBytesMax', { label: 'Limit for all users', placeholder: '8GiB' })}
         {field('volume.exclude', { label: 'Paths not to store', isList: true, placeholder: 'cache/**' })}
       </Columns>
       <details>

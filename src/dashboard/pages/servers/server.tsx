@@ -16,7 +16,7 @@ import { EditServer, ScaleServer } from './edit.tsx'
 import { ServerLogs } from './logs.tsx'
 import { InstallNotice, PackageCard } from './package.tsx'
 import { RefusalNotice } from './refusals.tsx'
-import { VolumeCard } from './volume.tsx'
+import { UserVolumesCard, VolumeCard } from './volume.tsx'
 import { RolloutNotice, Versions } from './versions.tsx'
 import { withoutEmpty } from '../../core/json.ts'
 
@@ -57,6 +57,7 @@ export function ServerPage({ id: name }: { id: string }): VNode {
             {server.package && <PackageCard view={server.package} />}
             {server.source === 'api' && <Versions server={server} />}
             {server.volume && <VolumeCard volume={server.volume} />}
+            {server.userVolumes && <UserVolumesCard volumes={server.userVolumes} />}
             <MetricCharts charts={['throughput', 'latency', 'errors']} scope={{ server: name }} />
             <div class="split">
               <ServerLogs name={name} />
@@ -177,7 +178,7 @@ function ServerActions({ server }: { server: ServerDetail }): VNode {
   return (
     <>
       {isEditable && <EditServer server={server} />}
-      {isEditable && volume === null && <ScaleServer server={server} />}
+      {isEditable && !volume?.bytesMax && <ScaleServer server={server} />}
       {disabled && (
         <ActionButton
           operation="server.update"
@@ -227,6 +228,7 @@ function ServerActions({ server }: { server: ServerDetail }): VNode {
         >
           <ManagedNotice kind="server" name={name} />
           Every replica stops and the definition is deleted. This cannot be undone.
+          {(volume ?? server.userVolumes) && ' The files in its volumes are kept.'}
         </ActionButton>
       )}
     </>

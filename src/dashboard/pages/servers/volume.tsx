@@ -1,6 +1,6 @@
-/** The volume card of a server's page. */
+/** The volume cards of a server's page. */
 import type { VNode } from 'preact'
-import type { VolumeView } from '../../../features/servers/volumes/operations.ts'
+import type { UserVolumesView, VolumeView } from '../../../features/servers/volumes/operations.ts'
 import { Card, Facts } from '../../components/layout.tsx'
 import { Notice } from '../../components/status.tsx'
 import { formatBytes, formatNumber, formatTime, optional } from '../../core/format.ts'
@@ -23,5 +23,29 @@ export function VolumeCard({ volume }: { volume: VolumeView }): VNode {
         </div>
       </Card>
     </>
+  )
+}
+
+export function UserVolumesCard({ volumes }: { volumes: UserVolumesView }): VNode {
+  const { users, bytes, bytesMax, totalBytesMax, checkpointAt, full, failing } = volumes
+  return (
+    <Card
+      title="User volumes"
+      actions={bytesMax === null && <small>Kept, although the server no longer uses them</small>}
+    >
+      <div class="padded">
+        <Facts
+          facts={{
+            Users: formatNumber(users),
+            Size: formatBytes(bytes),
+            'Limit for all users': optional(totalBytesMax, formatBytes),
+            'Limit for each': optional(bytesMax, formatBytes),
+            Full: formatNumber(full),
+            Failing: formatNumber(failing),
+            'Last change stored': optional(checkpointAt, formatTime),
+          }}
+        />
+      </div>
+    </Card>
   )
 }

@@ -147,7 +147,8 @@ export function handleKeys(operations: OperationRegistry, ports: KeyPorts): void
       const message = `key ${name} is revoked, but its volumes may remain (${describeError(error)}); run "quorate person remove key:${name}"`
       throw new OperatingError('outcome-unknown', message)
     })
-    return { name, revoked: true as const, unconfirmed: await confirmEverywhere() }
+    const deleted = doomed.length === 0 ? {} : { deleted: viewsOf(doomed) }
+    return { name, revoked: true as const, unconfirmed: await confirmEverywhere(), ...deleted }
   })
 }
 

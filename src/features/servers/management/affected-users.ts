@@ -12,14 +12,16 @@ import type { UpdatePlan } from '../rollout/operations.ts'
 import { asNull } from './diagnostics.ts'
 import { planUpdate } from './dry-run.ts'
 import type { ServerViewParts } from './views.ts'
+import { volumeChangeWarnings, type StoredVolumes } from './volume-warnings.ts'
 
-export type AffectedUsersParts = ServerViewParts & {
-  readonly rpc: Rpc
-  readonly upstreams: Pick<LocalReplicas, 'get'>
-  readonly units: NamedUnits | undefined
-  /** The members that run a release below this feature level, as far as this node knows. */
-  readonly nodesBelow: (level: number) => readonly string[]
-}
+export type AffectedUsersParts = ServerViewParts &
+  StoredVolumes & {
+    readonly rpc: Rpc
+    readonly upstreams: Pick<LocalReplicas, 'get'>
+    readonly units: NamedUnits | undefined
+    /** The members that run a release below this feature level, as far as this node knows. */
+    readonly nodesBelow: (level: number) => readonly string[]
+  }
 
 export type Forecast = { readonly plan: UpdatePlan; readonly warnings: readonly string[] }
 
@@ -68,7 +70,10 @@ export class AffectedUsers {
     const users = new Set(affected.flatMap((node) => answers.get(node)?.users ?? [])).size
     const silent = affected.filter((node) => answers.get(node) === null)
     const warnings = users === 0 || revision.isDisabled ? [] : [newProcesses(users, server.link.kind, silent)]
-    return { plan: { ...plan, users }, warnings }
+    return {
+      plan: { ...plan, users },
+      warnings: [...warnings, ...volumeChangeWarnings(this.#parts, entry.policy, server)],
+    }
   }
 
   /** Null for a node that does not answer. */

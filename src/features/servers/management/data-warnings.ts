@@ -5,35 +5,75 @@ import { writingToolsOf } from '../../../mcp/routing/writing-tools.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { levelOf } from '../../../model/feature-level.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
-import { volumeReference, volumeVariable } from '../../../model/volume.ts'
+import { hasUserVolumes, volumeReference, volumeVariable } from '../../../model/volume.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
-import { readFilesBesideCode } from '../packages/views.ts'
+import { readFilesBesideCode, readOversize } from '../packages/views.ts'
 import { asNull } from './diagnostics.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { ReplicaIndex } from '../../../model/replica-table.ts'
-import type { VolumeRecord } from '../volumes/state.ts'
+import { sizeText } from '../volumes/core/image.ts'
 import type { findStrayFiles } from '../volumes/stray-files.ts'
+import { readLeftFiles, type LeftFiles } from '../volumes/users/left-files.ts'
+import { userVolumesView } from '../volumes/users/views.ts'
+import type { StoredVolumes } from './volume-warnings.ts'
 
-export type DataWarningParts = {
+export type DataWarningParts = StoredVolumes & {
   readonly rpc: Rpc
   readonly registry: Pick<Registry, 'entries' | 'state'>
   readonly replicas: ReplicaIndex
-  readonly volumes: { get(server: string): VolumeRecord | undefined }
 }
 
 /** How the warning of data that a newer package would not get begins. */
 export const besideCode = 'it writes files beside its code'
 
 /** Replaces the advice to add a volume, where following it would show each user the others' data. */
-const volumeJoinsUsers = 'only a volume would keep them, but all users would then share one process and its files'
+const adviceForUsers = "to make each user's files follow that user, give it --user-volumes (volume.per: principal)"
+
+/** The warnings of `server show`. Replicas are alike, so one node speaks for all, except about the files of users. */
+export async function dataWarnings(
+  parts: DataWarningParts,
+  server: ServerName,
+  nodes: readonly NodeId[],
+): Promise<string[]> {
+  const policy = parts.registry.entries.get(server)?.policy
+  const hasUsers = policy?.isolation === 'principal'
+  const asked = nodes.slice(0, hasUsers ? userNodesAskedMax : nodesAskedMax)
+  const [answers, oversize] = await Promise.all([
+    Promise.all(asked.map((node) => dataWarning(parts, server, node))),
+    policy?.package && hasUserVolumes(policy) && nodes[0]
+      ? parts.rpc.request(nodes[0], readOversize, { server }, { timeoutMs }).catch(asNull)
+      : null,
+  ])
+  const found = answers.filter((answer) => answer !== null)
+  if (hasUserVolumes(policy)) return [...(oversize ? [tooLarge(oversize)] : []), ...found.slice(0, nodesAskedMax)]
+  const withFiles = asked.filter((_, at) => answers[at] !== null)
+  const others = hasUsers && found.length > 1 ? `; its users' files are on ${withFiles.join(', ')}` : ''
+  return found.slice(0, 1).map((first) => first + others)
+}
+
+function tooLarge(bytes: number): string {
+  return `its package's own directory (${sizeText(bytes)}) is larger than a quarter of volume.bytesMax, so anything that it saves beside its code is not in the users' volumes; if it saves there, raise volume.bytesMax to at least ${Math.ceil((4 * bytes) / 2 ** 20)}MiB`
+}
+
+/** An import replaces the whole volume, so the advice starts from an export. */
+function leftBehind(server: string, node: string, [first, ...more]: readonly LeftFiles[]): string | null {
+  if (first === undefined) return null
+  const { owner, directory, isHome } = first
+  const also = more.length === 0 ? '' : `; the same holds for ${more.map((each) => each.directory).join(', ')}`
+  return `a user has files on ${node} that are not in their volume, in ${directory}; to keep them, unpack "quorate server volume export ${server} --user ${owner}", add them${isHome ? '' : ' under .package/main'}, run "tar -c . | quorate server volume import ${server} --user ${owner}", and delete the originals${also}`
+}
 
 /** Null if there is no evidence, or the node does not answer. */
 export async function dataWarning(parts: DataWarningParts, server: ServerName, node: NodeId): Promise<string | null> {
-  const { rpc, registry, replicas, volumes } = parts
+  const { rpc, registry, replicas, volumes, userVolumes } = parts
   const policy = registry.entries.get(server)?.policy
   if (policy?.transport !== 'stdio' || registry.state.featureLevel < levelOf.dataWarnings) return null
-  const isVolumeUsed = Boolean(policy.volume) && (volumes.get(server)?.entries ?? 0) > 0
-  const caveat = ['principal', 'session'].includes(policy.isolation) ? volumeJoinsUsers : undefined
+  const isOfUsers = hasUserVolumes(policy)
+  const left = isOfUsers ? await rpc.request(node, readLeftFiles, { server }, { timeoutMs }).catch(asNull) : null
+  if (left !== null && left.length > 0) return leftBehind(server, node, left)
+  const stored = isOfUsers ? userVolumesView(userVolumes, server, policy) : volumes.get(server)
+  const isVolumeUsed = Boolean(policy.volume) && (stored?.entries ?? 0) > 0
+  const caveat = ['principal', 'session'].includes(policy.isolation) ? adviceForUsers : undefined
   const beside =
     policy.package && (await rpc.request(node, readFilesBesideCode, { server }, { timeoutMs }).catch(asNull))
   if (beside && beside.length > 0) {
@@ -81,6 +121,8 @@ export function serveStrayFiles(parts: LocalFileParts): void {
       dataDir,
       ignoresOldFiles: isVolumeUsed,
       volume: settings ? link.env[volumeVariable] : undefined,
+      // The node's own process serves no user, and `left-files.ts` searches the homes that volumes have replaced.
+      homes: hasUserVolumes(server) ? (settings?.home ? 'none' : 'callers') : undefined,
     })
     const { [volumeVariable]: volume = volumeReference, ...env } = link.env
     const refers = [...link.args, ...Object.values(env), link.cwd ?? ''].some(
@@ -100,3 +142,5 @@ const readFiles: RpcMethod<
   { files: readonly string[]; defaults: string | null }
 > = { name: 'volumes.stray-files' }
 const timeoutMs = 2000
+const nodesAskedMax = 5
+const userNodesAskedMax = 100

@@ -2,6 +2,7 @@ import { spreadsUsers } from '../../../model/configured-server.ts'
 import pLimit from 'p-limit'
 import { isPersonal } from '../../../model/credential-references.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
+import { hasUserVolumes } from '../../../model/volume.ts'
 import { firstBatch } from '../../../state/reconcile-loop.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Clock } from '../../../std/clock.ts'
@@ -87,7 +88,7 @@ export class ServerDrains {
     if (entry === undefined) return ''
     const { policy } = entry
     const mayKeepState =
-      policy.lostState === 'notify'
+      policy.lostState === 'notify' || hasUserVolumes(policy)
         ? usersWithState(server, node) > 0
         : policy.isolation === 'auto' && !policy.volume && holdsState(entry, replicas().get(server)?.values() ?? [])
     return [
@@ -103,9 +104,9 @@ export class ServerDrains {
     const policy = this.#parts.registry.entries.get(server)?.policy
     const isStateful =
       policy?.transport === 'stdio' && policy.isolation === 'principal' && policy.lostState !== 'notify'
-    const count = isStateful ? this.#parts.usersWithState(server, node) : 0
+    const count = isStateful && !hasUserVolumes(policy) ? this.#parts.usersWithState(server, node) : 0
     if (count === 0) return null
-    return `it keeps state for each user, and that of ${count} ${count === 1 ? 'user' : 'users'} on ${node} does not follow it; if it keeps none, update it with --stateless`
+    return `it keeps state for each user, and that of ${count} ${count === 1 ? 'user' : 'users'} on ${node} does not follow it; if that state is in files, update it with --user-volumes, and if it keeps none, update it with --stateless`
   }
 
   #input(): DrainInput {

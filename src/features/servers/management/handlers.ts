@@ -24,6 +24,7 @@ import {
 } from './operations.ts'
 import type { ServerQueries } from './queries.ts'
 import type { ServerViewParts } from './views.ts'
+import { keptUserVolumes, type StoredVolumes } from './volume-warnings.ts'
 import { handleWholeEntries } from './whole-entries.ts'
 
 /** Handles the operations that inspect servers. Only an operator reads the stderr of a principal's own process, or what it was refused. */
@@ -46,7 +47,7 @@ export function handleServers(
 /** Handles the operations that change the registry. */
 export function handleServerChanges(
   operations: OperationRegistry,
-  { changes, queries, views, affected, hasAuthentication, clock }: ChangeParts,
+  { changes, queries, views, volumes, affected, hasAuthentication, clock }: ChangeParts,
 ): void {
   const until = async (isDone: () => boolean, limitMs: number, { signal }: OperationContext): Promise<void> => {
     const deadline = clock.monotonic() + limitMs
@@ -107,7 +108,8 @@ export function handleServerChanges(
   operations.register(serverRemove, async ({ name }, context) => {
     await changes.remove(name, context)
     await withdrawn(name, context)
-    return { name, removed: true }
+    const warnings = keptUserVolumes(volumes, name, 'the cluster keeps')
+    return { name, removed: true, ...(warnings.length > 0 && { warnings }) }
   })
   operations.register(serverRestart, async ({ name, rolling = false }, context) => {
     const before = views.registry.entries.get(name)?.package ? await queries.show(name) : undefined
@@ -124,6 +126,7 @@ type ChangeParts = {
   readonly changes: RegistryChanges
   readonly queries: ServerQueries
   readonly views: ServerViewParts
+  readonly volumes: StoredVolumes
   readonly affected: AffectedUsers
   readonly hasAuthentication: () => boolean
   readonly clock: Clock
@@ -140,5 +143,5 @@ async function show(
 ): Promise<View<typeof serverShow.output>> {
   const server = await queries.show(name, showsPrivate)
   if (server === undefined) throw notFound(name)
-  return { ...server, warnings: [...warnings, ...server.warnings] }
+  return { ...server, warnings: [...new Set([...warnings, ...server.warnings])] }
 }

@@ -9,7 +9,7 @@ import { defineOperation } from '../../../operations/operation.ts'
 import type { AuditRule, View } from '../../../operations/operation.ts'
 import { installView, packageView } from '../packages/operations.ts'
 import { replacementView, rolloutView, updatePlan } from '../rollout/operations.ts'
-import { volumeSummary } from '../volumes/operations.ts'
+import { userVolumesSummary, volumeSummary } from '../volumes/operations.ts'
 
 export const upstreamStates = ['starting', 'ready', 'failed'] as const
 
@@ -134,7 +134,8 @@ export const serverShow = defineOperation({
       })
       .nullable()
       .describe('Of a command, on all reachable nodes. Null for other servers, and below feature level 5.'),
-    volume: volumeSummary.nullable().describe('Null if the server has no volume.'),
+    volume: volumeSummary.nullable().describe('Null if the server has no volume that all its callers share.'),
+    userVolumes: userVolumesSummary.nullable().describe('Null if the server has no volumes of users.'),
     package: packageView.nullable().describe('What the server runs. Null without a package, or before its install.'),
     install: installView.nullable().describe('An install that is under way, or the latest one if it has failed.'),
     warnings: z.array(z.string()).describe('Risks of the definition, such as replicas that may disagree.'),

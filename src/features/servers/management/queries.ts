@@ -1,14 +1,15 @@
 import { stderrLinesMax } from '../../../process/child/stderr-tail.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { hasSharedVolume } from '../../../model/volume.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
 import type { View } from '../../../operations/operation.ts'
 import type { StreamEvent } from '../../../operations/streams.ts'
 import { showPackage, type PackageViewParts } from '../packages/views.ts'
 import { isReplacedByNodes, stuckReplicas, withReplacements } from '../rollout/views.ts'
-import type { VolumeRecord } from '../volumes/state.ts'
-import { volumeView } from '../volumes/views.ts'
+import { userVolumesView } from '../volumes/users/views.ts'
+import { sharedVolumeView } from '../volumes/views.ts'
 import { notFound } from '../registry/errors.ts'
 import { lastDistinctLines, lastLinesMax, type Diagnostics, type StderrCursor } from './diagnostics.ts'
 import { capabilityMatrix, matchesFilter } from './discovery.ts'
@@ -16,6 +17,7 @@ import { ineligibleNodes } from './eligibility.ts'
 import type { serverList, serverLogs, serverMatrix, serverShow, ServerView } from './operations.ts'
 import type { Refusals } from './refusals.ts'
 import { serverView, serverViews, type ServerViewParts } from './views.ts'
+import { volumeWarnings, type StoredVolumes } from './volume-warnings.ts'
 import {
   limitedSandboxes,
   ownEndpointOnly,
@@ -83,7 +85,7 @@ export class ServerQueries {
         diagnostics.restarting(name as ServerName, asked),
         diagnostics.isRecovering(name as ServerName, revision ?? 0, failed.slice(0, replicasAskedMax)),
         diagnostics.listProblems(name as ServerName, asked),
-        Promise.all(asked.map((node) => this.#parts.dataWarning(name as ServerName, node))),
+        this.#parts.dataWarnings(name as ServerName, ready.filter(reachable)),
         showPackage(this.#parts, entry),
         entry?.policy.transport === 'stdio' ? diagnostics.processes(name as ServerName, reached) : null,
       ])
@@ -100,12 +102,13 @@ export class ServerQueries {
             ...ownEndpointOnly(entry.name, catalog()),
             ...limitedSandboxes(entry, published, registry),
             ...refusedProgram(published, registry.remedyFor),
+            ...volumeWarnings(this.#parts, entry.policy, this.#parts.hasAuthentication()),
             ...sharedProcess(entry, published, {
               isShared: this.#parts.isShared(name),
               hasAuthentication: this.#parts.hasAuthentication(),
             }),
           ]
-    const [record, settings] = [this.#parts.volumes.get(name), entry?.policy.volume]
+    const record = this.#parts.volumes.get(name)
     const rollout = withReplacements(entry, replacements)
     // Users stay on a replaced process only until their new one is ready. Sessions may stay for long.
     const busyStates = entry?.policy.isolation === 'principal' ? ['starting', 'draining'] : ['starting']
@@ -123,7 +126,8 @@ export class ServerQueries {
       replacements: [...replacements].flatMap(([node, { state, failure }]) =>
         state === 'none' ? [] : [{ node, state, failure }],
       ),
-      volume: record || settings ? volumeView(record, settings) : null,
+      volume: record || hasSharedVolume(entry?.policy) ? sharedVolumeView(record, entry?.policy) : null,
+      userVolumes: userVolumesView(this.#parts.userVolumes, name, entry?.policy),
       package: packaged.package,
       install: packaged.install,
       processes,
@@ -131,7 +135,7 @@ export class ServerQueries {
       revision,
       updating,
       problems: [...listProblems, ...entryProblems, ...stuckReplicas(entry, replacements)],
-      warnings: [...warnings, ...packaged.warnings, ...strayData.filter((warning) => warning !== null).slice(0, 1)],
+      warnings: [...warnings, ...packaged.warnings, ...strayData],
       ineligible: entry === undefined ? [] : ineligibleNodes(entry, this.#parts),
     }
   }
@@ -192,11 +196,11 @@ export class ServerQueries {
 }
 
 export type QueryParts = ServerViewParts &
+  StoredVolumes &
   Pick<PackageViewParts, 'progressOf'> & {
     readonly diagnostics: Diagnostics
     readonly refusals: Refusals
-    readonly volumes: { get(server: string): VolumeRecord | undefined }
-    readonly dataWarning: (server: ServerName, node: NodeId) => Promise<string | null>
+    readonly dataWarnings: (server: ServerName, nodes: readonly NodeId[]) => Promise<string[]>
     /** Whether a second principal has used the server's shared process. */
     readonly isShared: (server: string) => boolean
     readonly hasAuthentication: () => boolean

@@ -22,7 +22,7 @@ import { removeNoFollow } from '../../../std/no-follow.ts'
 import { readProc } from '../../../std/process-tree.ts'
 import { unpackArchive } from './archive.ts'
 import type { Placement } from './origin.ts'
-import { linkInLayer, ownFilesOf, setAside, writtenFiles, type OwnFiles } from './own-files.ts'
+import { fitsVolume, linkInLayer, ownFilesOf, setAside, writtenFiles, type OwnFiles } from './own-files.ts'
 import { moveMissing } from './repair.ts'
 
 export type Archive = StoredBlob & { readonly own: string | null }
@@ -99,6 +99,21 @@ export class Copies {
   writtenFiles(directory: string, countMax: number): string[] {
     const { own, isInVolume } = notesOf(directory)
     return own === null || isInVolume ? [] : writtenFiles(directory, own, countMax)
+  }
+
+  /** Where a process has written beside its code, and the wall time of its last write. */
+  lastWrite(copy: string): { readonly directory: string; readonly changedAt: number } | null {
+    const files = this.writtenFiles(copy, 100)
+    const directory = path.join(copy, 'code', notesOf(copy).own?.directory ?? '')
+    const timeOf = (file: string): number =>
+      fs.lstatSync(path.resolve(directory, file), { throwIfNoEntry: false })?.mtimeMs ?? 0
+    return files.length === 0 ? null : { directory, changedAt: Math.max(...files.map(timeOf)) }
+  }
+
+  /** The size of the copy's own directory, if only that keeps it out of a volume. */
+  oversize(copy: string, bytesMax: number): number | null {
+    const { own } = notesOf(copy)
+    return own !== null && !fitsVolume(own, bytesMax) && fitsVolume(own, Infinity) ? own.bytes : null
   }
 
   /** The server's copies that keep their data beside their code, and whose processes could see the same secrets. Newest first. */

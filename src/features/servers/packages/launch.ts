@@ -10,7 +10,7 @@ import { isPersonal } from '../../../model/credential-references.ts'
 import { readLauncherCommand } from '../../../model/launcher-command.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { withPackageDirectory } from '../../../model/package.ts'
-import { hasUserVolumes, volumeReference, volumeVariable } from '../../../model/volume.ts'
+import { hasUserVolumes, refersToVolume, volumeVariable } from '../../../model/volume.ts'
 import { assert } from '../../../std/assert.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { baseAccount, notesOf, writeNotes, type Archive } from './copies.ts'
@@ -76,10 +76,7 @@ export async function prepareLaunch(
   assert(typeof packageId === 'string' && written.kind === 'stdio', 'only a command with a package is prepared')
   const { archive, installed } = runnable
   const launch = launchOf(given, runnable)
-  // A server that is told of its volume keeps its data there by itself.
-  const isTold = [...written.args, ...Object.values(written.env), written.cwd].some((text) =>
-    text?.includes(volumeReference),
-  )
+  const isTold = refersToVolume(written)
   const isOfUsers = hasUserVolumes(given)
   const finishAs =
     (copy: string, account: string | undefined) =>

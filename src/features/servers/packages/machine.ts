@@ -5,7 +5,8 @@ import { isPersonal } from '../../../model/credential-references.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import { readLauncherCommand } from '../../../model/launcher-command.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
-import { hasUserVolumes } from '../../../model/volume.ts'
+import { hasUserVolumes, refersToVolume } from '../../../model/volume.ts'
+import type { WrittenCopy } from '../volumes/users/left-files.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
 import type { PackageProvider } from '../../../replica/start-steps.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
@@ -140,6 +141,25 @@ export class LocalMachine implements Machine, PackageProvider {
   writersOf(server: Pick<ConfiguredServer, 'name' | 'trustDomain'>): Set<string> {
     const written = ({ directory }: Copy): boolean => this.#copies.writtenFiles(directory, 1).length > 0
     return new Set(this.#copies.unstored(server).flatMap((copy) => (copy.account && written(copy) ? copy.account : [])))
+  }
+
+  /** The copies of earlier definitions in which principals have written. */
+  writtenCopies(server: Pick<ConfiguredServer, 'name' | 'trustDomain'>): WrittenCopy[] {
+    const current = this.#ports.replicas.get(server.name)?.state.current?.launched.server
+    return this.#copies.unstored(server).flatMap(({ directory, account, launch }) => {
+      if (account === undefined || launch === (current && this.#launches.get(current))) return []
+      const written = this.#copies.lastWrite(directory)
+      return written === null ? [] : { owner: account, ...written }
+    })
+  }
+
+  /** The size of the own directory of the current definition's package, if that keeps it out of the volume. */
+  oversize(name: ServerName): number | null {
+    const server = this.#ports.replicas.get(name)?.state.current?.launched.server
+    if (!server?.volume || refersToVolume(server.link)) return null
+    const launch = this.#launches.get(server)
+    const copy = this.#copies.all().find((each) => each.server === name && each.launch === launch)
+    return copy === undefined ? null : this.#copies.oversize(copy.directory, server.volume.bytesMax)
   }
 
   /** Copies what a principal has written beside the code into its new volume. Returns whether there was anything. */

@@ -119,3 +119,6 @@ function hasCandidate(entry: RegistryEntry, { reachable, nodes }: PackageViewPar
   const { exclusion } = entry.update?.next ?? entry
   return nodes().some((node) => reachable(node.id as NodeId) && exclusion(node) === null)
 }
+
+/** The size of the package's own directory, if a volume is too small to hold it. */
+export const readOversize: RpcMethod<{ server: ServerName }, number | null> = { name: 'packages.oversize' }

@@ -1,6 +1,7 @@
 /** Handles the operations on volumes. */
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { hasSharedVolume, hasUserVolumes } from '../../../model/volume.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import { pageOf } from '../../../operations/paging.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
@@ -9,11 +10,13 @@ import { quoted } from '../../../operations/validation.ts'
 import { notFound } from '../registry/changes.ts'
 import type { Registry } from '../registry/registry.ts'
 import { volumeDelete, volumeExport, volumeImport, volumeList, type VolumeView } from './operations.ts'
-import { volumeView } from './views.ts'
+import { userVolumesView, userVolumesViews, type UserVolumeTable } from './users/views.ts'
+import { sharedVolumeView } from './views.ts'
 import type { CopyOptions } from './working-copy.ts'
 
-type HandlerParts = Pick<CopyOptions, 'state' | 'blobs' | 'random'> & {
+export type HandlerParts = Pick<CopyOptions, 'state' | 'blobs' | 'random'> & {
   readonly registry: Pick<Registry, 'entries'>
+  readonly userVolumes: UserVolumeTable
   readonly rpc: Rpc
   readonly publish: (kind: string, data: Readonly<Record<string, unknown>>) => void
 }
@@ -22,23 +25,26 @@ type HandlerParts = Pick<CopyOptions, 'state' | 'blobs' | 'random'> & {
 const catchUp: RpcMethod<null, null> = { name: 'volumes.catch-up' }
 
 export function handleVolumes(operations: OperationRegistry, parts: HandlerParts): void {
-  const { state, registry, rpc } = parts
+  const { state, registry, userVolumes, rpc } = parts
   const { volumes } = state.tables
   const viewOf = (name: string): VolumeView & { name: string } => ({
     name,
-    ...volumeView(volumes.get(name), registry.entries.get(name)?.policy.volume),
+    ...sharedVolumeView(volumes.get(name), registry.entries.get(name)?.policy),
   })
   const noVolume = (name: string): OperatingError =>
     new OperatingError(
       'not-found',
-      `server ${quoted(name)} has no stored volume; "server volume list" shows those that do`,
+      userVolumesView(userVolumes, name, registry.entries.get(name)?.policy) === null
+        ? `server ${quoted(name)} has no stored volume; "server volume list" shows those that do`
+        : `server ${quoted(name)} has a volume for each user; name one with --user, or delete them all with --user '*'`,
     )
   rpc.handle(catchUp, () => state.barrier().then(() => null))
 
   operations.register(volumeList, async (page, { timeoutMs }) => {
     await state.barrier(timeoutMs)
     const { items, next } = pageOf(volumes.keys(), page, { key: (name) => name })
-    return { volumes: items.map(viewOf), next }
+    const sums = page.after === undefined ? userVolumesViews(userVolumes, registry.entries) : []
+    return { volumes: items.map(viewOf), ...(sums.length > 0 && { userVolumes: sums }), next }
   })
 
   operations.register(volumeExport, async ({ name }, { timeoutMs }) => {
@@ -55,36 +61,43 @@ export function handleVolumes(operations: OperationRegistry, parts: HandlerParts
     const policy = registry.entries.get(name)?.policy
     if (policy === undefined) throw notFound(name)
     if (!policy.volume) throw new OperatingError('conflict', `server "${name}" has no volume; set "volume: true" first`)
+    if (hasUserVolumes(policy))
+      throw new OperatingError('conflict', `server "${name}" has a volume for each user; name one with --user`)
     await importVolume(parts, { name, archive, bytesMax: policy.volume.bytesMax })
-    // The old process must stop serving before the caller reads what it has imported.
-    const holder = volumes.get(name)?.node ?? null
-    if (holder !== null) await rpc.request(holder as NodeId, catchUp, null).catch(() => null)
+    await awaitHolder(rpc, volumes.get(name)?.node)
     return viewOf(name)
   })
 
   operations.register(volumeDelete, async ({ name }, { timeoutMs }) => {
     await state.barrier(timeoutMs)
     const entry = registry.entries.get(name)
-    if (entry?.policy.volume && !entry.disabled)
+    if (hasSharedVolume(entry?.policy) && !entry?.disabled)
       throw new OperatingError('conflict', `server "${name}" is using its volume; disable or remove the server first`)
     if (!volumes.has(name) || !(await state.propose('delete', { name }, { timeoutMs }))) throw noVolume(name)
     return { name, deleted: true }
   })
 
-  publishVolumeEvents(parts)
+  watchChanges(state, (server, change) => parts.publish('volume-changed', { server, ...change }))
 }
 
+/** The old process must stop serving before the caller reads what it has imported or deleted. */
+export async function awaitHolder(rpc: Rpc, holder: string | null | undefined): Promise<void> {
+  if (holder) await rpc.request(holder as NodeId, catchUp, null).catch(() => null)
+}
+
+type Change = { readonly change: string; readonly node?: string | null; readonly reason?: string }
+
 /** Checkpoints are too frequent to be events. */
-function publishVolumeEvents({ state, publish }: HandlerParts): void {
+export function watchChanges(state: HandlerParts['state'], listener: (name: string, change: Change) => void): void {
   const { volumes } = state.tables
   const known = new Map(volumes.entries())
   state.watch(({ keys, restored }) => {
-    for (const server of keys.volumes) {
-      const [before, after] = [known.get(server), volumes.get(server)]
-      if (after === undefined) known.delete(server)
-      else known.set(server, after)
+    for (const name of keys.volumes) {
+      const [before, after] = [known.get(name), volumes.get(name)]
+      if (after === undefined) known.delete(name)
+      else known.set(name, after)
       if (restored) continue
-      const changed = (change: string, more = {}): void => publish('volume-changed', { server, change, ...more })
+      const changed = (change: string, more = {}): void => listener(name, { change, ...more })
       if (after === undefined) changed('deleted')
       else if (after.writer === 0 && after.sequence > (before?.sequence ?? 0)) changed('imported')
       else if (after.epoch > (before?.epoch ?? 0)) changed('attached', { node: after.node })

@@ -16,6 +16,18 @@ export const volumeSummary = z.object({
 })
 export type VolumeView = View<typeof volumeSummary>
 
+export const userVolumesSummary = z.object({
+  users: z.int().describe('The number of volumes.'),
+  bytes: z.int().describe('The size of all their files.'),
+  totalBytesMax: z.int().nullable().describe('Null if no server uses the volumes any more.'),
+  bytesMax: z.int().nullable().describe("The limit of each user's volume."),
+  entries: z.int(),
+  checkpointAt: timestamp.nullable().describe('When the content of any last changed.'),
+  full: z.int().describe('How many cannot store writes because of a limit.'),
+  failing: z.int().describe('How many cannot store writes for another reason.'),
+})
+export type UserVolumesView = View<typeof userVolumesSummary>
+
 const named = z.strictObject({ name: z.string() })
 const namedVolume = volumeSummary.extend({ name: z.string() })
 const path = '/v1/servers/{name}/volume'
@@ -26,7 +38,14 @@ export const volumeList = defineOperation({
   method: 'GET',
   path: '/v1/volumes',
   input: z.strictObject(pageInput),
-  output: z.object({ volumes: z.array(namedVolume), ...pageOutput }),
+  output: z.object({
+    volumes: z.array(namedVolume),
+    userVolumes: z
+      .array(userVolumesSummary.extend({ name: z.string() }))
+      .optional()
+      .describe('On the first page, the sums of each server that has volumes of users.'),
+    ...pageOutput,
+  }),
   permission: 'read',
   mutates: false,
 })

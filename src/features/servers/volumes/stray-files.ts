@@ -30,11 +30,21 @@ export type StraySubject = {
   readonly ignoresOldFiles: boolean
   /** The directory of its volume on this node. It may hold files that no checkpoint has yet. */
   readonly volume?: string | undefined
+  /** Which of its sandbox's homes to search. Default: all. */
+  readonly homes?: 'callers' | 'none' | undefined
 }
 
+/** One sandbox home, in which only files that were modified after the wall time `since` count. */
+export type HomeSubject = { readonly dataDir: string; readonly directory: string; readonly since: number }
+
 /** Up to three paths. The homes of callers appear as a pattern, because their file names are private. */
-export async function findStrayFiles(subject: StraySubject): Promise<string[]> {
+export async function findStrayFiles(subject: StraySubject | HomeSubject): Promise<string[]> {
   const dataDir = await realpath(subject.dataDir)
+  if ('directory' in subject) {
+    const search = new Search(dataDir, () => true)
+    await search.home(subject.directory, subject.since, subject.directory)
+    return [...search.found]
+  }
   const search = new Search(dataDir, subject.wasInCall)
   const startedAt = Math.min(...subject.pids.map(startTimeOf))
   if (subject.sandbox === null) {
@@ -44,7 +54,9 @@ export async function findStrayFiles(subject: StraySubject): Promise<string[]> {
   } else {
     const homes = path.join(dataDir, 'sandboxes')
     const { home = subject.name } = subject
-    const names = (await readdir(homes).catch(() => [])).filter((each) => each.split('@')[0] === home)
+    const isWanted = (each: string): boolean =>
+      subject.homes !== 'none' && (each.startsWith(`${home}@`) || (each === home && subject.homes === undefined))
+    const names = (await readdir(homes).catch(() => [])).filter(isWanted)
     for (const name of names.sort().slice(0, processesMax)) {
       const label = name.includes('@') ? path.join(homes, `${home}@*`) : undefined
       await search.home(path.join(homes, name), subject.ignoresOldFiles ? startedAt : 0, label)

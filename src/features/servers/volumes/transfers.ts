@@ -10,6 +10,12 @@ import { layerPrefix, nonceLimit, type Creation, type VolumeRecord } from './sta
 import type { CopyOptions } from './working-copy.ts'
 
 type TransferParts = Pick<CopyOptions, 'state' | 'blobs' | 'random'>
+type Import = Creation & {
+  readonly archive: AsyncIterable<Uint8Array>
+  readonly bytesMax: number
+  /** Throws if the size exceeds another limit. */
+  readonly checkSize?: (bytes: number) => void
+}
 
 export async function exportVolume({ blobs }: TransferParts, { layers, changedAt }: VolumeRecord): Promise<ByteSource> {
   const close = blobs.pin(layers.map(({ key }) => key))
@@ -26,7 +32,7 @@ export async function exportVolume({ blobs }: TransferParts, { layers, changedAt
 /** Replaces the whole content in one command, after the archive was read to its end. */
 export async function importVolume(
   { state, blobs, random }: TransferParts,
-  { archive, bytesMax, ...volume }: Creation & { archive: AsyncIterable<Uint8Array>; bytesMax: number },
+  { archive, bytesMax, checkSize, ...volume }: Import,
 ): Promise<void> {
   const { name } = volume
   const id = await state.propose('create', volume)
@@ -37,8 +43,9 @@ export async function importVolume(
   try {
     if (index.changes.some(([path, entry]) => hasRawBytes(entry?.kind === 'link' ? path + entry.target : path)))
       await state.requireLevel(levelOf.rawFileNames, 'a file name that is not UTF-8')
-    await replicateLayer(blobs, layer)
     const usage = usageOf(index.changes.flatMap(([, entry]) => entry ?? []))
+    checkSize?.(usage.bytes)
+    await replicateLayer(blobs, layer)
     if ((await state.propose('replace', { name, id, layer, usage })) === 'not-found')
       throw new OperatingError('conflict', `the volume was deleted during the import; try again`)
   } finally {

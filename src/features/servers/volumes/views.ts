@@ -1,5 +1,5 @@
 /** A volume as the API shows it. */
-import type { VolumeSettings } from '../../../model/volume.ts'
+import { hasSharedVolume, type VolumeSettings } from '../../../model/volume.ts'
 import type { VolumeView } from './operations.ts'
 import type { VolumeRecord } from './state.ts'
 
@@ -14,4 +14,12 @@ export function volumeView(record: VolumeRecord | undefined, settings: VolumeSet
     full: record?.problem?.isFull ?? false,
     problem: record?.problem?.message ?? null,
   }
+}
+
+/** The volume that all callers share. A server with user volumes does not use it. */
+export function sharedVolumeView(
+  record: VolumeRecord | undefined,
+  server: { readonly volume?: VolumeSettings | null } | undefined,
+): VolumeView {
+  return volumeView(record, hasSharedVolume(server) ? server?.volume : null)
 }

@@ -3,7 +3,11 @@ import { dataWarning } from '../../../../src/features/servers/management/data-wa
 
 function warningFor(policy, answer) {
   const entries = new Map([['s', { policy: { transport: 'stdio', ...policy } }]])
-  const parts = { rpc: { request: async () => answer }, registry: { entries, state: { featureLevel: 5 } } }
+  const parts = {
+    rpc: { request: async () => answer },
+    registry: { entries, state: { featureLevel: 5 } },
+    volumes: new Map(),
+  }
   return dataWarning(parts, 's', 'n1')
 }
 
@@ -14,7 +18,7 @@ it.each([
   expect(await warningFor({ ...policy, isolation: 'shared' }, answer)).toContain('; give it a volume')
   for (const isolation of ['principal', 'session']) {
     const warning = await warningFor({ ...policy, isolation }, answer)
-    expect(warning).toContain('all users would then share one process and its files')
+    expect(warning).toContain('--user-volumes')
     expect(warning).not.toContain('give it a volume')
   }
 })

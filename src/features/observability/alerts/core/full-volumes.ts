@@ -1,6 +1,6 @@
 /** The `volume_full` and `volume_failing` alert rules. */
 import type { Condition } from './tracker.ts'
-import type { VolumeView } from '../../../servers/volumes/operations.ts'
+import type { UserVolumesView, VolumeView } from '../../../servers/volumes/operations.ts'
 import { limits, sizeText } from '../../../servers/volumes/core/image.ts'
 
 export function volumesFull(
@@ -26,4 +26,27 @@ export function volumesFailing(volumes: readonly (readonly [string, VolumeView])
       ? []
       : [{ rule: 'volume_failing', subject: server, message: `server ${server} cannot store writes: ${problem}` }],
   )
+}
+
+/** The reason for a user's problem can name their files, so these only count. */
+export function userVolumeConditions(
+  servers: readonly (UserVolumesView & { readonly name: string })[],
+  thresholdPercent: number,
+): Condition[] {
+  return servers.flatMap(({ name, bytes, totalBytesMax, full, failing }): Condition[] => {
+    if (totalBytesMax === null) return []
+    const cannotStore = (count: number, why: string): string =>
+      `cannot store the writes of ${count} ${count === 1 ? 'user' : 'users'}${why}; see "quorate server volume list --user '*'"`
+    const use = `uses ${sizeText(bytes)} of the ${sizeText(totalBytesMax)} of its users' volumes (volume.totalBytesMax)`
+    const fullness = [
+      ...(bytes * 100 >= totalBytesMax * thresholdPercent ? [use] : []),
+      ...(full > 0 ? [cannotStore(full, ', whose volume is full')] : []),
+    ]
+    const alert = (rule: Condition['rule'], text: string): Condition[] =>
+      text === '' ? [] : [{ rule, subject: name, message: `server ${name} ${text}` }]
+    return [
+      ...alert('volume_full', fullness.join(', and ')),
+      ...alert('volume_failing', failing > 0 ? cannotStore(failing, '') : ''),
+    ]
+  })
 }

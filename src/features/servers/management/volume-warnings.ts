@@ -1,0 +1,65 @@
+/** What an operator should know about user volumes: who can read them, and what a change of the definition does to their data. */
+import type { ServerPolicy } from '../../../model/server-policy.ts'
+import { hasSharedVolume, hasUserVolumes } from '../../../model/volume.ts'
+import { sizeText } from '../volumes/core/image.ts'
+import type { VolumeRecord } from '../volumes/state.ts'
+import { userVolumesView, type UserVolumeTable } from '../volumes/users/views.ts'
+
+export type StoredVolumes = {
+  readonly volumes: { get(server: string): VolumeRecord | undefined }
+  readonly userVolumes: UserVolumeTable
+}
+
+type Definition = Pick<ServerPolicy, 'name' | 'volume' | 'sandbox' | 'isolation' | 'package'>
+
+export function volumeWarnings(stored: StoredVolumes, server: Definition, hasAuthentication = true): string[] {
+  const { name, sandbox } = server
+  if (!hasUserVolumes(server)) return keptUserVolumes(stored, name, 'this version does not use')
+  const bytes = stored.volumes.get(name)?.bytes ?? 0
+  return [
+    !hasAuthentication &&
+      'it refuses all calls, because it keeps a volume for each user and authentication is off; turn that on, or remove volume.per',
+    !sandbox &&
+      "without a sandbox, each user's process can read the volumes of the other users on its node; to keep them apart, give it one (--sandbox)",
+    bytes > 0 &&
+      `this version does not use the volume that all users shared (${sizeText(bytes)}), which is kept; to give it to a user, run "quorate server volume export ${name} FILE" and "quorate server volume import ${name} FILE --user USER"`,
+  ].filter((warning) => warning !== false)
+}
+
+/** Empty unless the change turns user volumes on or off. It repeats the sentences of `server show`, so that a dry run has them. */
+export function volumeChangeWarnings(stored: StoredVolumes, before: Definition, after: Definition): string[] {
+  if (hasUserVolumes(before) === hasUserVolumes(after)) return []
+  const change = hasUserVolumes(after) ? turningOn(stored, before, after) : turningOff(after)
+  return [change, ...volumeWarnings(stored, after)]
+}
+
+export function keptUserVolumes({ userVolumes }: StoredVolumes, name: string, lead: string): string[] {
+  const kept = userVolumesView(userVolumes, name, undefined)
+  if (kept === null) return []
+  const what = kept.users === 1 ? 'the volume of 1 user' : `the volumes of ${kept.users} users`
+  return [
+    `${lead} ${what} (${sizeText(kept.bytes)}), and nothing is deleted or merged; --user-volumes brings the files back, "quorate server volume export ${name} --user USER" saves them, and "quorate server volume delete ${name} --user '*'" deletes them`,
+  ]
+}
+
+function turningOff(after: Definition): string {
+  return hasSharedVolume(after)
+    ? "all users now share one volume, which gets none of the files in the users' own"
+    : "users' files no longer follow them to another node, and their processes start without the files in their volumes"
+}
+
+function turningOn({ userVolumes }: StoredVolumes, before: Definition, after: Definition): string {
+  const users = userVolumesView(userVolumes, after.name, undefined)?.users ?? 0
+  const returning = `${users === 1 ? '1 user gets' : `${users} users get`} back the volume that they had, as it was then; `
+  return `${users > 0 ? returning : ''}a new volume ${startOf(before, after)}`
+}
+
+/** The rules are in `volumes/users/earlier-files.ts`. */
+function startOf(before: Definition, after: Definition): string {
+  if (before.isolation !== 'principal')
+    return 'starts empty, because the files that the server has saved so far belong to no single user; they stay where they are'
+  const hasHome = Boolean(before.sandbox && after.sandbox && after.volume?.home)
+  const places = [hasHome && 'in their sandbox home', before.package && "beside the package's code"].filter(Boolean)
+  const start = places.length === 0 ? 'starts empty' : `starts with the files that its user has ${places.join(' and ')}`
+  return before.sandbox ? start : `${start}; files in the node's own home are not copied, because all users share it`
+}

@@ -1,0 +1,54 @@
+/** A package in the sandbox, whose users share its code through layers and each have a volume. */
+import { writeFileSync } from 'node:fs'
+import { randomBytes } from 'node:crypto'
+import { expect, it } from 'vitest'
+import { cluster, publish } from '../e2e/servers/package-bed.ts'
+import { killNodeOf, launcher, run, shown, succeeds, useTeamCluster, volumeOf } from '../e2e/servers/user-volume-bed.ts'
+
+useTeamCluster('sandboxed')
+
+const files = `[here + 'data', process.env.HOME + '/data']`
+const append = (who: string, text: string) =>
+  run(who, `for (const file of ${files}) fs.appendFileSync(file, '${text}')`)
+const read = (who: string) => run(who, `return [version, ...${files}.map((file) => fs.readFileSync(file, 'utf8'))]`)
+const warnings = async () => (await shown()).warnings.filter((text: string) => /volume/.test(text))
+const users = ['ada', 'bob']
+let earlierHome: string
+
+it("starts each volume with its user's home and the files beside the code", async () => {
+  publish('notes', '1.0.0')
+  await succeeds('server', 'add', 'notes', '--replicas', '1', ...launcher)
+  for (const who of users) await append(who, who)
+  const { replicas } = await shown()
+  await succeeds('server', 'update', 'notes', '--user-volumes')
+  for (const who of users) expect(await read(who)).toEqual(['1.0.0', who, who])
+  expect(await warnings()).toEqual([])
+  earlierHome = `${cluster.node(replicas[0].node).dataDir}/sandboxes/notes@${(await volumeOf('ada')).owner}`
+})
+
+it("hides a volume from another user's process on the same node", async () => {
+  const directory = await run('ada', 'return dir')
+  expect(await run('bob', `return [dir === '${directory}', fs.existsSync('${directory}')]`)).toEqual([false, false])
+  expect(await run('bob', `return fs.readdirSync(dir + '/..').length`)).toBe(1)
+})
+
+it('warns of a file in an earlier home that the volume lacks', async () => {
+  writeFileSync(`${earlierHome}/late`, 'late')
+  await expect.poll(warnings).toEqual([expect.stringContaining(`not in their volume, in ${earlierHome}; `)])
+})
+
+it('keeps both kinds of files through a kill and an update', async () => {
+  for (const who of users) await append(who, '+1')
+  await killNodeOf('ada')
+  for (const who of users) expect(await read(who)).toEqual(['1.0.0', `${who}+1`, `${who}+1`])
+  for (const who of users) await append(who, '+2')
+  publish('notes', '2.0.0', {}, { large: randomBytes(100_000).toString('hex') })
+  await succeeds('server', 'update', 'notes', '--', 'npx', '-y', 'notes@2.0.0')
+  for (const who of users) expect(await read(who)).toEqual(['2.0.0', `${who}+1+2`, `${who}+1+2`])
+  expect(await warnings()).toEqual([])
+})
+
+it('warns if the package is too large for a volume to hold it', async () => {
+  await succeeds('server', 'update', 'notes', '--set', 'volume.bytesMax=512KiB')
+  await expect.poll(warnings).toEqual([expect.stringContaining('raise volume.bytesMax to at least 1MiB')])
+})
