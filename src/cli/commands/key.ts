@@ -41,7 +41,7 @@ export function addKey(program: Command, context: CommandContext): void {
   verb('rotate [name]', 'give an API key a new secret (default: your own key)', rotate)
     .option('--overlap <duration>', 'how long the old secret still works, such as 1h (default: it ends at once)')
     .option('--end-grants', 'the key has leaked: end what it has left pending, and list what stays')
-  verb('revoke <name>', 'revoke an API key on all nodes, and delete what it owns', revoke)
+  verb('revoke <name>', 'revoke an API key on all nodes, and delete what it owns, such as its volumes', revoke)
     .option('--yes', 'do not ask for confirmation')
     .option('--force', 'revoke it even if it is the last admin key, without asking')
   key
@@ -78,7 +78,7 @@ export async function wantsFresh(
   options: NewKeyOptions,
 ): Promise<boolean | undefined> {
   if (options.fresh || options.takeOver) return options.fresh === true
-  const held = mayAsk(terminal, options) ? await holdingsOf(client, name) : null
+  const held = await holdingsToAskAbout(terminal, client, name, options)
   if (held === null || held.isActive || held.leaves.length === 0) return undefined
   sayHoldings(terminal, `an earlier key ${name} has left`, held.leaves)
   return (await askYesOrNo(terminal, 'Is this the same person, who should take these over? [y/N] ')) !== true
@@ -88,12 +88,14 @@ export function sayHoldings(terminal: Terminal, heading: string, holdings: Holdi
   if (holdings.length > 0) say(terminal, [`${heading}:`, ...holdings.map(({ text }) => `  ${text}`)].join('\n'))
 }
 
-function mayAsk(terminal: Terminal, { json }: NodeOptions): boolean {
-  return json !== true && canAsk(terminal)
-}
-
-/** Null if the node is too old or the caller's role too narrow to tell. */
-async function holdingsOf(client: ApiClient, name: string): Promise<Holdings | null> {
+/** Null without a terminal, and if the node is too old or the caller's role too narrow to tell. */
+async function holdingsToAskAbout(
+  terminal: Terminal,
+  client: ApiClient,
+  name: string,
+  { json }: NodeOptions,
+): Promise<Holdings | null> {
+  if (json === true || !canAsk(terminal)) return null
   return client.call(keyHoldings, { name }).catch((error: unknown) => {
     if (error instanceof OperatingError && ['not-found', 'upgrade-required', 'denied'].includes(error.code)) return null
     throw error
@@ -145,14 +147,9 @@ async function update({ terminal, client, options, report }: Invocation<UpdateOp
 
 async function revoke({ terminal, client, options, report }: Invocation<RevokeOptions>, name: string): Promise<void> {
   const { force, yes } = options
-  const asks = !force && !yes && mayAsk(terminal, options)
-  const held = await holdingsOf(client, name)
-  // Volumes outlive a key's expiry, and their files cannot be made again.
-  const volumes = held?.deletes?.filter(({ kind }) => kind === 'volumes') ?? []
-  // The node refuses the last admin key, and says why.
-  const isRefused = held?.isLastAdmin === true && !force
-  if (!asks && !isRefused) sayHoldings(terminal, `revoking key ${name} deletes`, volumes)
-  if (asks && !isRefused && held !== null && (held.isActive || volumes.length > 0)) {
+  const held = force || yes ? null : await holdingsToAskAbout(terminal, client, name, options)
+  // The node refuses the last admin key, and says why. An expired key may still have volumes.
+  if (held !== null && !held.isLastAdmin && (held.isActive || held.deletes.length > 0)) {
     sayHoldings(terminal, `revoking key ${name} deletes`, held.deletes)
     sayHoldings(terminal, 'it leaves behind', [...held.leaves, ...(held.made ?? [])])
     sayHoldings(terminal, 'only the audit log shows whether it made these', held.unattributed)
@@ -162,6 +159,7 @@ async function revoke({ terminal, client, options, report }: Invocation<RevokeOp
   }
   report(await client.call(keyRevoke, { name, force }), (result) => {
     say(terminal, `revoked key ${name}`)
+    sayHoldings(terminal, 'deleted with it', result.deleted)
     warnOfUnconfirmed(terminal, result.unconfirmed, 'key')
   })
 }

@@ -35,7 +35,7 @@ it('lists, exports, imports and deletes them', async () => {
   expect(await read('ada')).toBe('of ada')
   await volume('delete', 'notes', '--user', 'ada', '--yes')
   expect(await read('ada')).toBe(false)
-  expect(await succeeds('key', 'revoke', 'ada')).toMatch(/revoking key ada deletes:\n {2}1 volume \(notes\)/)
+  expect(await succeeds('key', 'revoke', 'ada')).toMatch(/deleted with it:\n {2}1 volume \(notes\)/)
 })
 
 it('keeps them through a change of a limit, and through a change to one volume for all', async () => {

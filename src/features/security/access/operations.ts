@@ -186,7 +186,12 @@ export const keyRevoke = defineOperation({
     name,
     force: z.boolean().optional().describe('Revoke it even if it is the last admin key.'),
   }),
-  output: z.object({ name: z.string(), revoked: z.literal(true), unconfirmed, deleted: holdings.optional().describe('Its volumes, if it had any.') }),
+  output: z.object({
+    name: z.string(),
+    revoked: z.literal(true),
+    unconfirmed,
+    deleted: holdings.optional().describe('Its volumes, if it had any.'),
+  }),
   permission: 'admin',
   mutates: true,
   // A revocation that failed may have been given the secret instead of the name.

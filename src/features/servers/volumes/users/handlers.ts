@@ -126,7 +126,8 @@ function isMeant(user: string, owner: string, principal: string): boolean {
   return user === owner || user === principal || `key:${user}` === principal
 }
 
-function withoutRecord({ record: _, ...view }: Found): UserVolumeView {
+function withoutRecord(found: Found): UserVolumeView {
+  const { record: _, ...view } = found
   return view
 }
 
