@@ -116,7 +116,7 @@ it('says what a drain, an update and a rollback do to the files', () =>
     expect(plan).toMatchObject({ losesData: [], moves: [{ reason: expect.stringContaining('in memory') }] })
     const kept = expect.stringMatching(/does not use the volume of 1 user .*nothing is deleted or merged/)
     expect((await cluster.admin('GET /servers/s')).warnings).toEqual([])
-    expect((await cluster.admin('PATCH /servers/s', { volume: false, dryRun: true })).warnings).toContainEqual(kept)
+    expect((await cluster.admin('PATCH /servers/s?dryRun=true', { volume: false })).warnings).toContainEqual(kept)
     expect((await cluster.admin('PATCH /servers/s', { volume: false })).warnings).toContainEqual(kept)
     await cluster.serverWhen('s', ({ rollout }) => rollout.status === 'complete')
     expect((await cluster.admin('GET /servers/s')).warnings).toEqual([kept])
