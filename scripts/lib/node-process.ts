@@ -12,7 +12,8 @@ const logLines = 15
 /** Faster polling takes CPU from the nodes that are starting. */
 const readyPollMs = 100
 const requestMs = 5000
-const readyMs = 60_000
+/** On a starved core, three nodes need more than a minute to start. */
+const readyMs = 180_000
 
 export type SpawnOptions = {
   /** The built main.js to run; another build's for tests across versions. */
