@@ -3,8 +3,8 @@
  *
  * - `one`: 500 users call one server.
  * - `ten`: 2,000 users have each called one of ten servers, and a tenth of them keep calling all ten.
- * - `changes`: 200 users keep calling through an update, a bad update, a rollback, a reload and a drain. With `--published`, they
- *   call the published memory server.
+ * - `changes`: 200 users keep calling through an update, a bad update, a rollback, a reload, and a drain during an update.
+ *   With `--published`, they call the published memory server. `--only drain` runs one step.
  *
  * Every answer of the small server is checked: it must come from the caller's own process, and continue its count unless it says
  * that the state was lost. The exit code is 1 if a call failed or an answer was wrong.
@@ -22,7 +22,7 @@ import { printTable, quantile } from './lib/table.ts'
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
-  options: { users: { type: 'string' }, published: { type: 'boolean', default: false } },
+  options: { users: { type: 'string' }, only: { type: 'string' }, published: { type: 'boolean', default: false } },
 })
 if (values.users !== undefined && !/^[1-9]\d*$/.test(values.users))
   throw new Error('--users must be a positive integer')
@@ -194,7 +194,6 @@ async function changes(bed: Bed): Promise<void> {
     update: () => roll('PATCH /servers/s', { env: { TAG: '2' } }, 'complete'),
     'bad update': () => roll('PATCH /servers/s', { env: broken }, 'rolled-back'),
     rollback: () => roll('POST /servers/s/rollback', { version: 1 }, 'complete'),
-    // A registered server inherits this setting, so every process is replaced.
     async reload() {
       for (const node of cluster.nodes) {
         const file = path.join(path.dirname(node.logFile), 'cluster.yaml')
@@ -204,14 +203,17 @@ async function changes(bed: Bed): Promise<void> {
       }
       await bed.until('s', ({ updating }) => !updating)
     },
-    async drain() {
+    async 'drain during an update'() {
+      const updated = roll('PATCH /servers/s', { env: { TAG: '3' } }, 'complete')
+      await sleep(3000)
       await bed.send('admin', 'POST /nodes/n3/drain', {})
       await bed.until('s', ({ replicas }) => replicas.filter(({ isServing }) => isServing).length === 2)
+      await updated
     },
   }
   const rows: [string, number, Tally][] = []
   try {
-    for (const [name, step] of Object.entries(steps)) {
+    for (const [name, step] of Object.entries(steps).filter(([each]) => each.startsWith(values.only ?? ''))) {
       const [tally, startedAt] = [(bed.tally = new Tally()), performance.now()]
       await step()
       const tookMs = performance.now() - startedAt

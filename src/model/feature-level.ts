@@ -135,6 +135,8 @@ export const levelOf = {
   assertions: 6,
   /** `volume.per`, and the volumes of users. */
   userVolumes: 6,
+  /** A node that is stopping keeps its users' calls until their next processes run. */
+  handOverAtStop: 6,
   /** A small blob is sent to the voters with the request to store it. */
   sentBlobs: 6,
 } as const

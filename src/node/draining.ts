@@ -5,7 +5,7 @@ import { levelOf } from '../model/feature-level.ts'
 import type { NodeId } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { Draining } from '../features/cluster/drain/draining.ts'
-import { closingKey } from '../features/cluster/drain/draining-members.ts'
+import { closingKey, keepsUsersKey } from '../features/cluster/drain/draining-members.ts'
 import { DrainRequests } from '../features/cluster/drain/requests.ts'
 import { forcedDrainsState } from '../features/cluster/drain/state.ts'
 import { leaveBlockerKey } from '../features/cluster/membership/missing-copies.ts'
@@ -57,6 +57,11 @@ export function wireDraining(
     hasReplicasToMove: () =>
       clock.monotonic() < leaderlessSince + electionWaitMs && parts().servers.runner.hasReplicasToMove,
     isHeld,
+    handOverUsers: () =>
+      cluster.state.featureLevel >= levelOf.handOverAtStop &&
+      clock.monotonic() < leaderlessSince + electionWaitMs &&
+      parts().servers.upstreams.handOverAll(),
+    publishHandOver: (isHandingOver) => parts().peers.gossip.setState(keepsUsersKey, String(isHandingOver)),
     wanted() {
       const drain = cluster.state.drains().get(node) ?? null
       // Leaving is irreversible, and the request may have been cancelled or completed while this node was stopped.

@@ -66,6 +66,9 @@ export function wireRouting(
       cluster.state.featureLevel >= levelOf.sessionDrain &&
       drainingMembers.servesSessions(other) &&
       (other !== node || draining.acceptsCalls),
+    keepsUsers: (server, other) =>
+      (other === node ? draining.keepsUsers : drainingMembers.keepsUsers(other)) &&
+      servers.policyOf(server)?.isolation === 'principal',
     leaving: servers.isLeaving,
     outdated: (server, other) => awaitsTurn(servers.registry.entries.get(server), other),
     liveness(other) {
@@ -105,7 +108,15 @@ export function wireRouting(
   const healthChanged = wireReporting(parts, calls, keyed.counters)
 
   const { registry, upstreams: replicas } = servers
-  const otherNodes = reachOtherNodes({ view, pins: principals, registry, replicas, rpc: peers.rpc, log })
+  const otherNodes = reachOtherNodes({
+    view,
+    isStopping: () => draining.isStopping,
+    pins: principals,
+    registry,
+    replicas,
+    rpc: peers.rpc,
+    log,
+  })
   const failover = new SubscriptionFailover({ state: cluster.state, view, sessions, isLeader, clock })
   stops.add('subscription-failover', () => failover.stop())
   failover.start()

@@ -22,6 +22,8 @@ export type ViewOptions = {
   readonly closed?: (node: NodeId) => boolean
   /** Whether a draining node still serves the sessions that are pinned to it. */
   readonly servesSessions?: (node: NodeId) => boolean
+  /** Whether a stopping node still serves the server's users who are pinned to it. */
+  readonly keepsUsers?: (server: ServerName, node: NodeId) => boolean
   /** Whether the replica is being moved or removed, and only finishes its sessions. */
   readonly leaving?: (server: ServerName, node: NodeId) => boolean
   /** Whether a running update has yet to reach the replica. */
@@ -39,6 +41,7 @@ export class View {
   readonly #draining: (node: NodeId) => boolean
   readonly #liveness: ViewOptions['liveness']
   readonly #servesSessions: ViewOptions['servesSessions']
+  readonly #keepsUsers: ViewOptions['keepsUsers']
   readonly #closed: ViewOptions['closed']
   readonly #leaving: ViewOptions['leaving']
   readonly #outdated: ViewOptions['outdated']
@@ -48,6 +51,7 @@ export class View {
     this.self = options.self
     this.#state = options.state
     this.#servesSessions = options.servesSessions
+    this.#keepsUsers = options.keepsUsers
     this.#closed = options.closed
     this.#leaving = options.leaving
     this.#outdated = options.outdated
@@ -98,7 +102,7 @@ export class View {
 
   /** Whether a call should prefer any other replica. `pin` is the node that holds its session. */
   avoids(server: ServerName, node: NodeId, pin: NodeId | undefined): boolean {
-    if (this.#draining(node)) return node !== pin || this.#servesSessions?.(node) !== true
+    if (this.#draining(node)) return node !== pin || !(this.#servesSessions?.(node) || this.#keepsUsers?.(server, node))
     return node !== pin && this.#leaving?.(server, node) === true
   }
 

@@ -3,12 +3,23 @@ import { levelOf } from '../../../src/model/feature-level.ts'
 import type { Stage } from '../stage.ts'
 import { outages } from '../troubles.ts'
 
-/** A caller's first process began without a majority, and a node stopped before one had returned to record it. */
-function wasNeverRecorded({ cluster: { machines }, troubles }: Stage, { client, ended }): boolean {
+/** For the nodes to start, link and elect a leader. */
+const recordingMs = 10_000
+
+/** A caller's first process began without a majority, and its node stopped before one had returned to record it. */
+function wasNeverRecorded({ cluster: { machines }, troubles }: Stage, { client, ended, process }): boolean {
   const lacksMajority = (at: number): boolean =>
     2 * machines.filter(({ id }) => troubles.between(at, at, outages, id)).length >= machines.length
   const writes = client.calls.filter((call) => call.tool === 'put' && !call.error && call.ended <= ended)
-  return writes.every((write) => lacksMajority(write.ended)) && troubles.between(ended, Infinity, ['down'])
+  const stops = troubles.all(['down'], process?.machine.id).map(({ from }) => Math.max(from, ended))
+  const stoppedAt = Math.min(...stops.filter((at) => troubles.between(at, at, ['down'], process?.machine.id)))
+  const hasReturnedBy = (at: number): boolean =>
+    !lacksMajority(at) &&
+    !troubles.between(at - recordingMs, at, outages, process?.machine.id) &&
+    !lacksMajority(at - recordingMs)
+  for (let at = ended + recordingMs; at < stoppedAt && stoppedAt < Infinity; at += 500)
+    if (hasReturnedBy(at)) return false
+  return writes.every((write) => lacksMajority(write.ended)) && stoppedAt < Infinity
 }
 
 /** A cluster that was not yet upgraded served a session on both sides of a partition. */

@@ -141,6 +141,21 @@ it.each([
   }),
 )
 
+it('hands over the users who are at work when their node stops, and leaves the others their node', () =>
+  withUsers({ users: 12 }, async (cluster, { callAll, callDuring }) => {
+    const before = await callAll()
+    const restart = async () => {
+      await cluster.machine('n1').terminate()
+      await cluster.machine('n1').start()
+      await cluster.serverWhen('s', ({ replicas }) => replicas.every(({ isServing }) => isServing))
+    }
+    await cluster.time.sleep(11_000)
+    await restart()
+    expect((await callAll()).map(({ node }) => node)).toEqual(before.map(({ node }) => node))
+    expect(nodesOf(before)).toContain('n1')
+    expect(hindered(await callDuring('n1', () => cluster.machine('n1').terminate()))).toEqual([])
+  }))
+
 it('takes the users of a node that stops during an update to a node that has the new version', () =>
   withUsers({ users: 12 }, async (cluster, { names, callAll, callDuring }) => {
     await callAll()
@@ -150,7 +165,7 @@ it('takes the users of a node that stops during an update to a node that has the
       await cluster.machine('n1').terminate()
       await cluster.serverWhen('s', ({ rollout }) => rollout.status === 'complete')
     })
-    expect(calls.filter(({ error }) => error)).toEqual([])
+    expect(hindered(calls)).toEqual([])
     for (const name of names) expect(tagsOf(calls, name)).toMatch(/^1+2+$/)
   }))
 

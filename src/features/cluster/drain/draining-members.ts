@@ -10,6 +10,7 @@ export class DrainingMembers {
   readonly #requested: () => ReadonlyMap<NodeId, Drain>
   readonly #statuses = new Map<NodeId, DrainStatus>()
   readonly #closing = new Set<NodeId>()
+  readonly #keepingUsers = new Set<NodeId>()
 
   constructor(wanted: () => ReadonlyMap<NodeId, Drain>) {
     this.#requested = wanted
@@ -18,6 +19,11 @@ export class DrainingMembers {
   /** Whether an operator's drain of the node is still under way, so that the sessions pinned to it can go on. */
   servesSessions(node: NodeId): boolean {
     return this.#requested().has(node) && this.#statuses.get(node) !== 'drained'
+  }
+
+  /** Whether the node is stopping, and has asked to keep its users' calls until it has handed them over. */
+  keepsUsers(node: NodeId): boolean {
+    return this.#statuses.get(node) === 'draining' && this.#keepingUsers.has(node)
   }
 
   /** Whether the node has said that it accepts no more calls. */
@@ -33,7 +39,7 @@ export class DrainingMembers {
   /** Records the statuses gossiped so far and subscribes to updates. `changed` is called only for later changes. */
   follow(gossip: GossipSource, changed: (node: NodeId, how: DrainStatus) => void): void {
     for (const { node: owner, generation } of gossip.members()) {
-      for (const key of [drainingKey, closingKey])
+      for (const key of [drainingKey, closingKey, keepsUsersKey])
         this.record({ owner, generation, class: 'state', key, value: gossip.published(owner).state.get(key) ?? null })
     }
     gossip.onChange((change) => {
@@ -45,6 +51,7 @@ export class DrainingMembers {
   /** Records a gossiped key. Returns the node's new status, or null if it is unchanged. */
   record({ owner, class: of, key, value }: KeyChange): DrainStatus | null {
     if (of === 'state' && key === closingKey) this.#closing[value === 'true' ? 'add' : 'delete'](owner)
+    if (of === 'state' && key === keepsUsersKey) this.#keepingUsers[value === 'true' ? 'add' : 'delete'](owner)
     if (of !== 'state' || key !== drainingKey) return null
     const before = this.#statuses.get(owner) ?? 'serving'
     const now = value === 'draining' || value === 'drained' ? value : 'serving'
@@ -68,3 +75,6 @@ export const drainingKey = 'draining'
 
 /** `true` while a node that is still `draining` accepts no calls. Published from feature level 4. */
 export const closingKey = 'draining.closing'
+
+/** `true` while a stopping node hands its users over. Published from feature level 6. */
+export const keepsUsersKey = 'draining.users'

@@ -10,6 +10,7 @@ import { initialState, nextCheckInMs, nextState } from '../membership/lifecycle.
 import type { LifecycleState, Phase, Observation, DesiredState } from '../membership/lifecycle.ts'
 import type { NodeCondition } from '../../../model/replica.ts'
 import type { ActiveWork } from './traffic.ts'
+import { UsersAtStop } from './users-at-stop.ts'
 
 /**
  * Drives the node's lifecycle (membership/lifecycle.ts). It observes the desired state and the work in flight,
@@ -19,11 +20,12 @@ import type { ActiveWork } from './traffic.ts'
 export class Draining {
   readonly #options: DrainingOptions
   readonly #drained = deferred<void>()
+  readonly #users: UsersAtStop
   #state: LifecycleState = initialState
   #isStopping = false
   #isClosed = false
   #ignoresHolds = false
-  #isHandingOver = false
+  #isTransferring = false
   #timer: Timer | null = null
   #transferRetry: Timer | null = null
   #leaveRetry: Timer | null = null
@@ -35,11 +37,24 @@ export class Draining {
 
   constructor(options: DrainingOptions) {
     this.#options = options
+    this.#users = new UsersAtStop({
+      ...options,
+      handOver: () => this.phase === 'draining' && options.handOverUsers?.() === true,
+      onChange: (isHandingOver) => {
+        options.publishHandOver?.(isHandingOver)
+        this.reconcile()
+      },
+    })
   }
 
   /** The process has been told to exit. */
   get isStopping(): boolean {
     return this.#isStopping
+  }
+
+  /** It is stopping, and still takes the calls of users whose next processes are starting elsewhere. */
+  get keepsUsers(): boolean {
+    return this.#users.isHandingOver
   }
 
   get phase(): Phase {
@@ -97,6 +112,7 @@ export class Draining {
   async stop(): Promise<void> {
     this.#isStopping = true
     this.reconcile()
+    this.#users.begin()
     await this.#drained.promise
   }
 
@@ -116,6 +132,7 @@ export class Draining {
   /** Stops all further work. */
   close(): void {
     this.#isClosed = true
+    this.#users.close()
     this.#timer?.cancel()
     this.#transferRetry?.cancel()
     this.#leaveRetry?.cancel()
@@ -137,7 +154,8 @@ export class Draining {
   #observe(): Observation {
     const { clock, traffic, sessions, successors } = this.#options
     const { lastEndMs } = traffic
-    const isMovingReplicas = this.phase === 'draining' && this.#options.hasReplicasToMove?.() === true
+    const isMovingReplicas =
+      this.phase === 'draining' && (this.keepsUsers || this.#options.hasReplicasToMove?.() === true)
     const desired = this.#desired()
     const isHeld =
       this.phase === 'draining' && desired !== 'stop' && !this.#ignoresHolds && this.#options.isHeld?.() === true
@@ -183,9 +201,9 @@ export class Draining {
   /** Runs whenever this node leads, because it may be elected while it drains. */
   async #transferLeadership(): Promise<void> {
     const { successors, transferLeadership, clock, log } = this.#options
-    const [to] = this.#isHandingOver ? [] : successors()
+    const [to] = this.#isTransferring ? [] : successors()
     if (to === undefined) return
-    this.#isHandingOver = true
+    this.#isTransferring = true
     try {
       await transferLeadership(to)
       this.#transferEnded()
@@ -196,7 +214,7 @@ export class Draining {
   }
 
   #transferEnded(): void {
-    this.#isHandingOver = false
+    this.#isTransferring = false
     this.reconcile()
   }
 
@@ -275,6 +293,9 @@ export type DrainingOptions = {
   readonly hasReplicasToMove?: () => boolean
   /** Whether closing would take down a server that can be kept serving. Only a signal overrides it. */
   readonly isHeld?: () => boolean
+  /** Moves users to other nodes. Returns whether any still waits for that. */
+  readonly handOverUsers?: () => boolean
+  readonly publishHandOver?: (isHandingOver: boolean) => void
   /** What an operator has requested for this node. */
   readonly wanted: () => Drain | null
   /** The voters that could take over leadership, best first. Empty unless this node leads. */

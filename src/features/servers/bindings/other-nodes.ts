@@ -24,6 +24,7 @@ import type { PinTable } from './pins.ts'
 
 export type OtherNodesOptions = {
   readonly view: View
+  readonly isStopping: () => boolean
   readonly pins: PinTable<string>
   readonly registry: Pick<Registry, 'entries' | 'state'>
   readonly replicas: Pick<LocalReplicas, 'definition' | 'startFor'>
@@ -31,7 +32,8 @@ export type OtherNodesOptions = {
   readonly log: Log
 }
 
-export function reachOtherNodes({ view, pins, registry, replicas, rpc, log }: OtherNodesOptions): OtherNodes {
+export function reachOtherNodes(options: OtherNodesOptions): OtherNodes {
+  const { view, isStopping, pins, registry, replicas, rpc, log } = options
   const limit = pLimit(startsMax)
   rpc.handle(startProcess, async ({ server, user }) => {
     const failure = await replicas.startFor(server, user)
@@ -70,8 +72,10 @@ export function reachOtherNodes({ view, pins, registry, replicas, rpc, log }: Ot
       )
       return { others: expectsMore ? ready.filter((node) => !isDue(node)) : ready, expectsMore }
     },
-    routeOf(server, { key, context, owner }) {
+    routeOf(server, { key, context, owner, isAtWork }) {
       const definition = replicas.definition(server)
+      // A node that stops may be back before an idle user's next call, with that user's files.
+      if (isStopping() && !(isAtWork && definition?.isolation === 'principal')) return null
       const followsPrincipal = definition !== undefined && effectiveAffinity(definition) === 'principal'
       // A session keeps its replica for as long as it lasts, but a drain does not wait for ever.
       const isMovable =

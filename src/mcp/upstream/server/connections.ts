@@ -64,6 +64,8 @@ export type ActiveUser = {
   /** Holds only the principal. */
   readonly context: RequestContext | undefined
   readonly isBusy: boolean
+  /** It has had a call in the last ten seconds. */
+  readonly isAtWork?: boolean
   /** Set unless the process is a principal's or an account's. */
   readonly owner?: Omit<Owner, 'key' | 'home'> | undefined
   /** Other callers use the shared process beside it, and will follow to another node. */

@@ -124,6 +124,7 @@ export function activeAmong(users: readonly KnownUser[]): ActiveUser[] {
       ...user,
       context: principal ? { principal } : undefined,
       isBusy: idleMs === null,
+      isAtWork: (idleMs ?? 0) < atWorkMs,
     }))
 }
 
@@ -162,5 +163,6 @@ const everyCapability = patched(appsClientCapabilities, {
 })
 
 const anonymous = 'anonymous'
+const atWorkMs = 10_000
 const briefMs = 600_000
 const dayMs = 86_400_000
