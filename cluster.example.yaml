@@ -431,6 +431,7 @@ mcpServers:
     sandbox: # default: none
     # A replicated directory at ${QUORATE_VOLUME} that follows the server: true, or
     # { bytesMax: 256MiB, home: true, exclude: ['cache/**'] }. With home, it is the server's $HOME. See docs/servers/volumes.md.
+    # With per: principal, each user has one, and totalBytesMax (8GiB) limits them together.
     volume: # default: none
     # Installs what npx or uvx names once, and keeps it for all nodes: true, or
     # { installHosts: [github.com], timeoutMs: 900000 }. See docs/servers/packages.md.

@@ -5,6 +5,10 @@
  * - `ten`: 2,000 users have each called one of ten servers, and a tenth of them keep calling all ten.
  * - `changes`: 200 users keep calling through an update, a bad update, a rollback, a reload, and a drain during an update.
  *   With `--published`, they call the published memory server. `--only drain` runs one step.
+ * - `volumes`: 500 users have called a server, and a tenth of them call again. Then the idle nodes' CPU is measured, once without and
+ *   once with a volume for each user.
+ *
+ * `--users N` sets the scale, and `--idle SECONDS` how long the idle nodes are measured.
  *
  * Every answer of the small server is checked: it must come from the caller's own process, and continue its count unless it says
  * that the state was lost. The exit code is 1 if a call failed or an answer was wrong.
@@ -18,14 +22,20 @@ import { waitFor } from '../test/wait.ts'
 import { startLocalCluster, type LocalCluster, type LocalNode } from './lib/local-cluster.ts'
 import { inspected, memoryOf } from './lib/node-memory.ts'
 import { repositoryRoot } from './lib/node-process.ts'
+import { cpuMs } from './lib/processes.ts'
 import { printTable, quantile } from './lib/table.ts'
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
-  options: { users: { type: 'string' }, only: { type: 'string' }, published: { type: 'boolean', default: false } },
+  options: {
+    users: { type: 'string' },
+    only: { type: 'string' },
+    idle: { type: 'string', default: '60' },
+    published: { type: 'boolean', default: false },
+  },
 })
-if (values.users !== undefined && !/^[1-9]\d*$/.test(values.users))
-  throw new Error('--users must be a positive integer')
+for (const option of ['users', 'idle'] as const)
+  if (!/^[1-9]\d*$/.test(values[option] ?? '1')) throw new Error(`--${option} must be a positive integer`)
 
 const small = { command: 'sh', args: [path.join(import.meta.dirname, 'lib/small-server.sh')] }
 const published = {
@@ -33,6 +43,7 @@ const published = {
   args: [path.join(repositoryRoot, 'node_modules/@modelcontextprotocol/server-memory/dist/index.js')],
 }
 const callsAtOnce = 32
+const settleMs = 10_000
 const stepMs = 600_000
 const keyOf = (name: string): string => `key-of-${name}-0123456789`
 
@@ -231,10 +242,37 @@ async function changes(bed: Bed): Promise<void> {
   }
 }
 
+/** The processes of all users keep running, which costs more than if those at rest had been evicted. */
+async function volumes(): Promise<void> {
+  const rows: string[][] = []
+  const idleCpu: number[] = []
+  for (const volume of [false, { home: true, per: 'principal' }])
+    await withBed(500, async (bed) => {
+      const { cluster, users } = bed
+      await bed.add('s', { ...small, volume })
+      const active = users.slice(0, Math.ceil(users.length / 10))
+      for (const callers of [users, active, active, active])
+        await pLimit(callsAtOnce).map(callers, (user) => bed.call(user, 's'))
+      // A node's helper processes count too.
+      const pids = (): number[] => cluster.nodes.flatMap((node) => [node, ...node.children()].map(({ pid }) => pid))
+      await sleep(settleMs)
+      const before = new Map(pids().map((pid) => [pid, cpuMs(pid) ?? 0]))
+      await sleep(Number(values.idle) * 1000)
+      const perSecond = sum(pids().map((pid) => (cpuMs(pid) ?? 0) - (before.get(pid) ?? 0))) / Number(values.idle)
+      idleCpu.push(perSecond)
+      const { processes } = await bed.send<View>('admin', 'GET /servers/s')
+      const counts = [users.length, processes.running].map(String)
+      const ratio = (perSecond / (idleCpu[0] ?? perSecond)).toFixed(2)
+      rows.push([volume ? 'yes' : 'no', ...counts, ...bed.tally.cells, perSecond.toFixed(1), ratio])
+    })
+  printTable(['volumes', 'users', 'processes', ...tallyHead, 'idle CPU ms/s', 'ratio'], rows)
+}
+
 const modes: Readonly<Record<string, () => Promise<void>>> = {
   one: () => withBed(500, (bed) => hold(bed, { servers: 1, activeShare: 1 })),
   ten: () => withBed(2000, (bed) => hold(bed, { servers: 10, activeShare: 0.1 })),
   changes: () => withBed(200, changes),
+  volumes,
 }
 const unknown = positionals.find((name) => !Object.hasOwn(modes, name))
 if (unknown !== undefined) throw new Error(`there is no mode ${unknown}; use ${Object.keys(modes).join(', ')}`)
