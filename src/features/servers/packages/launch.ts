@@ -88,7 +88,8 @@ export async function prepareLaunch(
       const own = withLinks(notesOf(staged).own, links)
       const hasVolume = Boolean(volume) && isOfUsers === (account !== undefined)
       const isInVolume = hasVolume && !isTold && own !== null && fitsVolume(own, volume?.bytesMax ?? 0)
-      if (isInVolume && own !== null) linkToVolume(staged, own, volumeOf(given, account))
+      if (isInVolume && own !== null)
+        linkToVolume(staged, own, account === baseAccount ? null : volumeOf(given, account))
       writeNotes(staged, { own, trustDomain, isInVolume, ...placement })
     }
   const copyOf = async (account: string | undefined): Promise<string> => {

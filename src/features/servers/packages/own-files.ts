@@ -65,13 +65,21 @@ export function fitsVolume({ paths, bytes, isMovable }: OwnFiles, bytesMax: numb
 
 export const placeInVolume = (volume: string): string => path.join(volume, packageDirectory, 'main')
 
-/** Moves the own directory of a new copy out of the process's reach, to `own`, and puts a link to the volume in its place. */
-export function linkToVolume(copy: string, { directory }: OwnFiles, volume: string): void {
+/**
+ * Moves the own directory of a new copy out of the process's reach, to `own`, and puts a link to the volume in its place. The copy
+ * under users' layers has no volume. No process can change it, so it keeps the files within `code`, where the sandbox looks for the
+ * program before it mounts a layer.
+ */
+export function linkToVolume(copy: string, { directory }: OwnFiles, volume: string | null): void {
   fs.renameSync(path.join(copy, 'code', directory), `${copy}/own`)
   fs.mkdirSync(`${copy}/code/.own`, { recursive: true })
   if (fs.existsSync(`${copy}/own/node_modules`))
     fs.renameSync(`${copy}/own/node_modules`, `${copy}/code/.own/node_modules`)
-  if (directory !== '') fs.symlinkSync(placeInVolume(volume), path.join(copy, 'code', directory))
+  if (directory === '') return
+  const [link, kept] = [path.join(copy, 'code', directory), `${copy}/code/.own/main`]
+  if (volume !== null) return fs.symlinkSync(placeInVolume(volume), link)
+  fs.renameSync(`${copy}/own`, kept)
+  for (const each of [link, `${copy}/own`]) fs.symlinkSync(path.relative(path.dirname(each), kept), each)
 }
 
 /** Users' layers share one copy, so each covers its link with one of its own. `pointAtVolume` gives that link its target. */
