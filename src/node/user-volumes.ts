@@ -50,8 +50,12 @@ async function start(parts: UserVolumeParts, packages: UserPackages): Promise<Us
   const { node, config, blobs, cluster, peers, programs, disk, stops, clock, random, log } = parts
   const { registry, upstreams, bindings } = parts.servers
   const definitionOf = (server: ServerName): VolumeServer | undefined => {
-    const policy = registry.entries.get(server)?.policy
-    return policy?.volume && hasUserVolumes(policy) ? { ...policy, volume: policy.volume } : undefined
+    const entry = registry.entries.get(server)
+    if (!entry?.policy.volume || !hasUserVolumes(entry.policy)) return undefined
+    // Users' earlier files are found by the trust domain, which only the full definition has.
+    const resolved = entry.resolve()
+    const trustDomain = 'server' in resolved ? resolved.server.trustDomain : undefined
+    return { ...entry.policy, volume: entry.policy.volume, ...(trustDomain !== undefined && { trustDomain }) }
   }
   const volumes = new UserVolumes({
     node,
