@@ -49,6 +49,6 @@ it('keeps both kinds of files through a kill and an update', async () => {
 })
 
 it('warns if the package is too large for a volume to hold it', async () => {
-  await succeeds('server', 'update', 'notes', '--set', 'volume.bytesMax=512KiB')
+  await succeeds('server', 'update', 'notes', '--set', 'volume.bytesMax=512KiB', '-e', 'NEW_PROCESS=1')
   await expect.poll(warnings).toEqual([expect.stringContaining('raise volume.bytesMax to at least 1MiB')])
 })
