@@ -66,9 +66,11 @@ function leftBehind(server: string, node: string, [first, ...more]: readonly Lef
 /** Null if there is no evidence, or the node does not answer. */
 export async function dataWarning(parts: DataWarningParts, server: ServerName, node: NodeId): Promise<string | null> {
   const { rpc, registry, replicas, volumes, userVolumes } = parts
-  const policy = registry.entries.get(server)?.policy
+  const { policy, update } = registry.entries.get(server) ?? {}
   if (policy?.transport !== 'stdio' || registry.state.featureLevel < levelOf.dataWarnings) return null
   const isOfUsers = hasUserVolumes(policy)
+  // The node may still run the previous version, and would name the files that this update is about to put in volumes.
+  if (isOfUsers && update !== undefined && !hasUserVolumes(update.previous.policy)) return null
   const left = isOfUsers ? await rpc.request(node, readLeftFiles, { server }, { timeoutMs }).catch(asNull) : null
   if (left !== null && left.length > 0) return leftBehind(server, node, left)
   const stored = isOfUsers ? userVolumesView(userVolumes, server, policy) : volumes.get(server)

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest'
 import { dataWarning } from '../../../../src/features/servers/management/data-warnings.ts'
 
-function warningFor(policy, answer) {
-  const entries = new Map([['s', { policy: { transport: 'stdio', ...policy } }]])
+function warningFor(policy, answer, update) {
+  const entries = new Map([['s', { policy: { transport: 'stdio', ...policy }, update }]])
   const parts = {
     rpc: { request: async () => answer },
     registry: { entries, state: { featureLevel: 5 } },
@@ -21,4 +21,13 @@ it.each([
     expect(warning).toContain('--user-volumes')
     expect(warning).not.toContain('give it a volume')
   }
+})
+
+it("calls no user's files left behind while the update that puts them in volumes runs", async () => {
+  const before = { package: true, isolation: 'principal' }
+  const after = { ...before, volume: { home: true, per: 'principal' } }
+  const left = [{ owner: 'k1', directory: '/data/copy', isHome: false }]
+  expect(await warningFor(after, left, { previous: { policy: before } })).toBeNull()
+  expect(await warningFor(after, left, { previous: { policy: after } })).toContain('not in their volume')
+  expect(await warningFor(after, left)).toContain('not in their volume')
 })
