@@ -115,6 +115,7 @@ export function wireRouting(
     registry,
     replicas,
     rpc: peers.rpc,
+    clock,
     log,
   })
   const failover = new SubscriptionFailover({ state: cluster.state, view, sessions, isLeader, clock })

@@ -133,6 +133,15 @@ describe('a volume follows its user', () => {
       for (const user of users) expect(await user.call('where')).toMatch(/^n[13] 3$/)
     }))
 
+  it('through a stop of the leader, with one new process', () =>
+    scenario({}, async ({ cluster, hire, records }) => {
+      const users = await team(hire, 8)
+      const leader = cluster.machine((await cluster.admin('GET /raft')).leader)
+      const stop = () => cluster.time.sleep(1500).then(() => leader.terminate())
+      expect(await whileWriting(cluster, users, stop)).toEqual([])
+      expect(Math.max(...records().map(({ epoch }) => epoch))).toBe(2)
+    }))
+
   it('through a drain that meets a long call', () =>
     scenario({}, async ({ cluster, hire }) => {
       const ada = await hire('ada')
@@ -237,6 +246,31 @@ describe('turning user volumes on', () => {
         expect(owners()).toEqual(['key:ada'])
       },
     ))
+
+  it('does not tell a user that files were kept which are on a dead node, or were deleted', () =>
+    scenario(before, async ({ cluster, hire, update }) => {
+      const ada = await hire('ada')
+      const notice = async () => (await ada.send('add', { note: 'new' })).result.content.map(({ text }) => text)
+      await ada.add('old')
+      const host = await ada.host()
+      await cluster.time.sleep(500)
+      host.kill()
+      await cluster.time.sleep(30_000)
+      await update({ volume: ofUsers })
+      expect(await notice()).toEqual(['new', expect.stringMatching(`started empty\\. .* still on node ${host.id}\\.$`)])
+      await cluster.admin('DELETE /servers/s/volume?user=ada')
+      await cluster.time.sleep(3000)
+      expect(await notice()).toEqual(['new', expect.stringMatching(/Your volume started empty\.$/)])
+    }))
+
+  it('promises no earlier files to a version that sees other secrets', () =>
+    scenario(before, async ({ cluster }) => {
+      const { warnings } = await cluster.admin('PATCH /servers/s', {
+        volume: ofUsers,
+        env: { API_TOKEN: 'a-new-secret' },
+      })
+      expect(warnings).toContainEqual(expect.stringMatching(/^a new volume starts empty, because .* other secrets/))
+    }))
 
   it('is what the notice advises a user who has left files on another node', () =>
     scenario(before, async ({ cluster, hire }) => {

@@ -16,7 +16,9 @@ import { hasUserVolumes } from '../../../model/volume.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
 import type { OtherNodes } from '../../../replica/mover.ts'
+import type { Clock } from '../../../std/clock.ts'
 import type { Log } from '../../../std/log/log.ts'
+import { pause } from '../../../std/pause.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { awaitsTurn } from '../registry/during-update.ts'
 import type { Registry } from '../registry/registry.ts'
@@ -29,11 +31,12 @@ export type OtherNodesOptions = {
   readonly registry: Pick<Registry, 'entries' | 'state'>
   readonly replicas: Pick<LocalReplicas, 'definition' | 'startFor'>
   readonly rpc: Rpc
+  readonly clock: Clock
   readonly log: Log
 }
 
 export function reachOtherNodes(options: OtherNodesOptions): OtherNodes {
-  const { view, isStopping, pins, registry, replicas, rpc, log } = options
+  const { view, isStopping, pins, registry, replicas, rpc, clock, log } = options
   const limit = pLimit(startsMax)
   rpc.handle(startProcess, async ({ server, user }) => {
     const failure = await replicas.startFor(server, user)
@@ -41,12 +44,21 @@ export function reachOtherNodes(options: OtherNodesOptions): OtherNodes {
     return null
   })
 
+  /** A leader that leaves causes an election, which can lose the command. The user's next call would then take the volume back. */
+  async function movePin(route: string, server: ServerName, node: NodeId): Promise<void> {
+    for (let tries = 1; tries <= pinTriesMax; tries += 1) {
+      await pins.move(route, server, node)
+      if (pins.pinOf(route, server) === node) return
+      await pause(pinRetryMs, { clock })
+    }
+  }
+
   async function start(node: NodeId, server: ServerName, user: ActiveUser, cancelled: Signal): Promise<boolean> {
     if (cancelled.aborted) return false
     const timeoutMs = (replicas.definition(server)?.startTimeoutMs ?? 0) + answerMs
     // The new process takes the volume from the old one, so the calls must come first. The start keeps its turn after the old one has ended.
     const takesVolume = hasUserVolumes(replicas.definition(server))
-    if (takesVolume) await pins.move(callerKeys.affinity(user.context) ?? '', server, node)
+    if (takesVolume) await movePin(callerKeys.affinity(user.context) ?? '', server, node)
     try {
       await rpc.request(node, startProcess, { server, user }, { timeoutMs, ...(!takesVolume && { signal: cancelled }) })
       return true
@@ -93,4 +105,6 @@ export function reachOtherNodes(options: OtherNodesOptions): OtherNodes {
 /** For all servers of this node together. */
 const startsMax = 4
 const answerMs = 5000
+const pinTriesMax = 5
+const pinRetryMs = 100
 const startProcess: RpcMethod<{ server: ServerName; user: ActiveUser }, null> = { name: 'servers.start-process' }

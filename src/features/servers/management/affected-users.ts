@@ -12,6 +12,7 @@ import type { UpdatePlan } from '../rollout/operations.ts'
 import { asNull } from './diagnostics.ts'
 import { planUpdate } from './dry-run.ts'
 import type { ServerViewParts } from './views.ts'
+import { seesOtherSecrets } from '../registry/trust-domain.ts'
 import { volumeChangeWarnings, type StoredVolumes } from './volume-warnings.ts'
 
 export type AffectedUsersParts = ServerViewParts &
@@ -50,7 +51,7 @@ export class AffectedUsers {
 
   async forecast(revision: Revision): Promise<Forecast> {
     const { registry, replicas, nodesBelow } = this.#parts
-    const { entry, server } = revision
+    const { entry, server, stored, written } = revision
     if (registry.state.featureLevel < levelOf.liveSettings) {
       const older = nodesBelow(levelOf.liveSettings).filter((node) =>
         replicas()
@@ -70,9 +71,10 @@ export class AffectedUsers {
     const users = new Set(affected.flatMap((node) => answers.get(node)?.users ?? [])).size
     const silent = affected.filter((node) => answers.get(node) === null)
     const warnings = users === 0 || revision.isDisabled ? [] : [newProcesses(users, server.link.kind, silent)]
+    const hasOtherSecrets = seesOtherSecrets({ ...entry.policy, written: stored }, { ...server, written })
     return {
       plan: { ...plan, users },
-      warnings: [...warnings, ...volumeChangeWarnings(this.#parts, entry.policy, server)],
+      warnings: [...warnings, ...volumeChangeWarnings(this.#parts, entry.policy, { ...server, hasOtherSecrets })],
     }
   }
 

@@ -11,6 +11,7 @@ export type StoredVolumes = {
 }
 
 type Definition = Pick<ServerPolicy, 'name' | 'volume' | 'sandbox' | 'isolation' | 'package'>
+type NextDefinition = Definition & { readonly hasOtherSecrets: boolean }
 
 export function volumeWarnings(stored: StoredVolumes, server: Definition, hasAuthentication = true): string[] {
   const { name, sandbox } = server
@@ -27,7 +28,7 @@ export function volumeWarnings(stored: StoredVolumes, server: Definition, hasAut
 }
 
 /** Empty unless the change turns user volumes on or off. It repeats the sentences of `server show`, so that a dry run has them. */
-export function volumeChangeWarnings(stored: StoredVolumes, before: Definition, after: Definition): string[] {
+export function volumeChangeWarnings(stored: StoredVolumes, before: Definition, after: NextDefinition): string[] {
   if (hasUserVolumes(before) === hasUserVolumes(after)) return []
   const change = hasUserVolumes(after) ? turningOn(stored, before, after) : turningOff(after)
   return [change, ...volumeWarnings(stored, after)]
@@ -48,16 +49,18 @@ function turningOff(after: Definition): string {
     : "users' files no longer follow them to another node, and their processes start without the files in their volumes"
 }
 
-function turningOn({ userVolumes }: StoredVolumes, before: Definition, after: Definition): string {
+function turningOn({ userVolumes }: StoredVolumes, before: Definition, after: NextDefinition): string {
   const users = userVolumesView(userVolumes, after.name, undefined)?.users ?? 0
   const returning = `${users === 1 ? '1 user gets' : `${users} users get`} back the volume that they had, as it was then; `
   return `${users > 0 ? returning : ''}a new volume ${startOf(before, after)}`
 }
 
 /** The rules are in `volumes/users/earlier-files.ts`. */
-function startOf(before: Definition, after: Definition): string {
+function startOf(before: Definition, after: NextDefinition): string {
   if (before.isolation !== 'principal')
     return 'starts empty, because the files that the server has saved so far belong to no single user; they stay where they are'
+  if (after.hasOtherSecrets)
+    return "starts empty, because this version sees other secrets than the one that saved the users' files; to keep those files, change the secrets in a later update"
   const hasHome = Boolean(before.sandbox && after.sandbox && after.volume?.home)
   const places = [hasHome && 'in their sandbox home', before.package && "beside the package's code"].filter(Boolean)
   const start = places.length === 0 ? 'starts empty' : `starts with the files that its user has ${places.join(' and ')}`

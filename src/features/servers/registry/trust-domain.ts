@@ -13,11 +13,15 @@ export function trustDomainOf(written: Entry, grants: readonly string[]): string
   return grants.length + values.size === 0 ? 'open' : sha256Hex(JSON.stringify([grants, [...values].sort()]))
 }
 
-/** Tells whoever changes a sandboxed server that its files will not follow. */
-export function homeWarnings(before: Version, after: Version): string[] {
+export function seesOtherSecrets(before: Version, after: Version): boolean {
   const domainOf = ({ written, credentials }: Version): string =>
     trustDomainOf(written, [...(credentials?.credential ?? []), ...(credentials?.personal ?? [])])
-  if (!before.sandbox || !after.sandbox || domainOf(before) === domainOf(after)) return []
+  return domainOf(before) !== domainOf(after)
+}
+
+/** Tells whoever changes a sandboxed server that its files will not follow. */
+export function homeWarnings(before: Version, after: Version): string[] {
+  if (!before.sandbox || !after.sandbox || !seesOtherSecrets(before, after)) return []
   return ['this version sees other secrets than the one that it replaces, so it does not share that sandbox home']
 }
 

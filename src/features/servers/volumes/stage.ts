@@ -65,9 +65,12 @@ export function storeVolumeChanges(parts: StageParts): Stage<Execute> {
     if (!principal) return isPassive(call) ? run() : { kind: 'rejected', error: lacksUsers(call.server) }
     const users = await userVolumes()
     const { claims } = users
-    const isCurrent =
-      isPassive(call) || claims.mayAnswer() || (await claims.awaitReadLease(timeOf(call, server), cancelled))
-    if (!isCurrent) return mayHaveMoved(call, cancelled)
+    if (!isPassive(call) && !claims.mayAnswer()) {
+      const wasHere = !users.isElsewhere(call.server, principal)
+      const isCurrent = await claims.awaitReadLease(timeOf(call, server), cancelled)
+      // A node that was frozen reads calls that their clients have long given up. They must not take the volume back.
+      if (!isCurrent || (wasHere && users.isElsewhere(call.server, principal))) return mayHaveMoved(call, cancelled)
+    }
     return users.call(call.server, principal, gated(call, server, attempt), run)
   }
 

@@ -41,6 +41,8 @@ export type Link = {
   listen(): Promise<void>
   /** What the process last wrote to stderr that may explain its end or its silence, masked. Empty if there is nothing. */
   lastWords?(): string
+  /** See `AttachedVolume.startedEmpty`. */
+  readonly hasNewVolume?: boolean
   /**
    * Closes the link, gracefully at first, and resolves once everything is released. Unsent requests fail immediately.
    * Must be called only once.

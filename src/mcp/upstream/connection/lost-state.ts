@@ -133,9 +133,14 @@ export function sessionKeyOf(session: string): string {
 }
 
 /** The sentence that a notice has on the user's files, if there is anything to say. */
-export function noteOnFiles(server: FixedDefinition, binding: ClientBinding): string {
-  if (hasUserVolumes(server)) return 'Your files were kept.'
+export function noteOnFiles(server: FixedDefinition, binding: ClientBinding, connection: McpConnection): string {
   const node = server.link.kind === 'stdio' && server.isolation === 'principal' ? binding.formerNode?.() : undefined
+  if (hasUserVolumes(server)) {
+    if (!connection.hasNewVolume) return 'Your files were kept.'
+    const earlier =
+      node === undefined ? '' : ` Any files that it saved for you without a volume are still on node ${node}.`
+    return `Your volume started empty.${earlier}`
+  }
   if (node === undefined) return ''
   return `Any files that it saved for you are still on node ${node}; with --user-volumes, an admin can make files follow their user.`
 }

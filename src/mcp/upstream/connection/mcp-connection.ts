@@ -174,6 +174,10 @@ export class McpConnection {
     return this.#link.lastWords?.() ?? ''
   }
 
+  get hasNewVolume(): boolean {
+    return this.#link.hasNewVolume === true
+  }
+
   get hasStreams(): boolean {
     return this.#link.hasStreams
   }

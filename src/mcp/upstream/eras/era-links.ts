@@ -174,6 +174,10 @@ class EraLink implements Link {
     return this.#emulator === null ? this.#legacy.listen() : Promise.resolve()
   }
 
+  get hasNewVolume(): boolean {
+    return this.#legacy.hasNewVolume === true
+  }
+
   lastWords(): string {
     return this.#legacy.lastWords?.() ?? ''
   }

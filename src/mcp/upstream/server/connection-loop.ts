@@ -174,7 +174,7 @@ export class ConnectionLoop {
         const owesNotice = bound !== undefined && (bound.follow(process) || wasBroken)
         if (owesNotice && bound.notifies !== true && (isRefused(call, attempt) || wasBroken)) {
           this.#whenRead(call, listener, () => bound.told(process))
-          return lostState(server.name, noteOnFiles(server, bound))
+          return lostState(server.name, noteOnFiles(server, bound, connection))
         }
         const time = callTime(call, settings, deadline - clock.monotonic())
         const party = { origin: call.origin, method: call.method, params: call.params, listener }
@@ -183,7 +183,7 @@ export class ConnectionLoop {
         if (outcome.kind === 'result') {
           attempt.hasAnswered = true
           if (!owesNotice || bound.notifies !== true) return outcome
-          const { result, isTold } = withNotice(outcome.result, call, noteOnFiles(server, bound))
+          const { result, isTold } = withNotice(outcome.result, call, noteOnFiles(server, bound, connection))
           // The receipt for a result that has only the mark must not count for an earlier notice, which nobody read.
           this.#whenRead(call, listener, () => isTold && bound.told(process))
           return { kind: 'result', result }

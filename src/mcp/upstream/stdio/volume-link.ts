@@ -32,6 +32,8 @@ export type ProcessVolume = {
 }
 
 export type AttachedVolume = {
+  /** Set for a user's volume that had stored nothing, and found no earlier files to start with. */
+  readonly startedEmpty?: boolean
   processStarted(pid: number): void
   /** Called before the process can see a call of the tool. Null if the tool is read-only. */
   callSent(tool: string): SentCall | null
@@ -138,6 +140,10 @@ class VolumeLink implements Link {
 
   listen(): Promise<void> {
     return this.#process?.listen() ?? Promise.resolve()
+  }
+
+  get hasNewVolume(): boolean {
+    return this.#volume?.startedEmpty === true
   }
 
   lastWords(): string {

@@ -112,8 +112,9 @@ export class UserVolumes {
       isSeeded = false
       this.#note(owner, { wereTaken: true, at: clock.now() })
     }
+    const startedEmpty = !isSeeded && !state.tables.volumes.get(name)?.sequence
     note()
-    return { ...attached, detach: () => attached.detach().then(note).finally(release) }
+    return { ...attached, startedEmpty, detach: () => attached.detach().then(note).finally(release) }
   }
 
   /** For a process that serves no user, and only supplies listings and health. */
@@ -138,6 +139,12 @@ export class UserVolumes {
     } finally {
       release()
     }
+  }
+
+  /** Whether another node has made the last claim of the user's volume, as far as this one knows. */
+  isElsewhere(server: ServerName, principal: Principal): boolean {
+    const { state, node } = this.#options
+    return (state.tables.volumes.get(userVolumeKey(server, credentialKey(principal)))?.node ?? node) !== node
   }
 
   resize(server: ServerName, bytesMax: number): void {
