@@ -129,7 +129,7 @@ export class Volume {
     for (let wait = this.#waitOf(call); wait !== null; wait = this.#waitOf(call)) {
       if ((await within(wait, { clock, ms: deadline - clock.monotonic(), cancelled })) !== 'late') continue
       if (cancelled.aborted) return { kind: 'cancelled' }
-      const message = `server ${name} waited ${timeoutMs} ms for a writing call to end, so that its volume can be stored`
+      const message = `server ${serverOf(name)} waited ${timeoutMs} ms for a writing call to end, so that its volume can be stored`
       return { kind: 'rejected', error: new OperatingError('overloaded', message, { retry: 'after' }) }
     }
     const [session, lastLoss] = [this.#session, this.#lastLoss]
@@ -156,7 +156,7 @@ export class Volume {
     const reason = failure ?? (this.#lastLoss === lastLoss ? null : this.#lastLoss?.reason)
     if (reason === null) return outcome
     if (cancelled.aborted) return { kind: 'cancelled' }
-    const message = `server ${name} handled the call, but its changes were not stored and may be lost: ${reason}`
+    const message = `server ${serverOf(name)} handled the call, but its changes were not stored and may be lost: ${reason}`
     return { kind: 'unknown', error: new OperatingError('outcome-unknown', message, { details: { volume: name } }) }
   }
 
@@ -307,4 +307,9 @@ export class Volume {
       if (!(error instanceof Fenced) || this.#record?.node === node) throw error
     }
   }
+}
+
+/** A user's volume is named `SERVER/OWNER`. */
+function serverOf(volume: string): string {
+  return volume.replace(/\/.*/s, '')
 }
