@@ -35,7 +35,8 @@ export function boxes(stage: Stage) {
       throw new Error('unknown version')
     if (options.start === 'one-machine' && !installedOn.has(name)) installedOn.set(name, machine.id)
     if ((installedOn.get(name) ?? machine.id) !== machine.id) throw new Error('this machine lacks the program')
-    if (process.server === name && (options.exclusive || options.volume || options.userVolumes)) requireAlone(stage, process)
+    if (process.server === name && (options.exclusive || options.volume || options.userVolumes))
+      requireAlone(stage, process)
     await process.sleep(options.start === 'slow' ? slowStartMs : 100)
 
     const memory = link.kind === 'http' ? remote : new Map()

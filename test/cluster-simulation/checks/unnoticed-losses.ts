@@ -17,9 +17,9 @@ function wasNeverRecorded({ cluster: { machines }, troubles }: Stage, { client, 
     !lacksMajority(at) &&
     !troubles.between(at - recordingMs, at, outages, process?.machine.id) &&
     !lacksMajority(at - recordingMs)
-  for (let at = ended + recordingMs; at < stoppedAt && stoppedAt < Infinity; at += 500)
-    if (hasReturnedBy(at)) return false
-  return writes.every((write) => lacksMajority(write.ended)) && stoppedAt < Infinity
+  if (stoppedAt === Infinity) return false
+  for (let at = ended + recordingMs; at < stoppedAt; at += 500) if (hasReturnedBy(at)) return false
+  return writes.every((write) => lacksMajority(write.ended))
 }
 
 /** A cluster that was not yet upgraded served a session on both sides of a partition. */

@@ -80,7 +80,6 @@ export type ServerOptions = Omit<LoopSettings, 'ping'> & {
 export class ServerUpstreams implements Connections {
   readonly users: Users
   readonly #options: ServerOptions
-  readonly #links: EraLinks
   readonly #main: MainConnection
   readonly #host: Host
   readonly #bridge: EraBridge
@@ -104,7 +103,6 @@ export class ServerUpstreams implements Connections {
     const links = new EraLinks(given.links, given)
     const options = { ...given, links, notifySession, ping: { isSupported: null } }
     this.#options = options
-    this.#links = links
     if (server.link.kind !== 'stdio' || server.isolation !== 'auto' || given.account !== undefined)
       this.#soleUser = null
     this.#filters = new Filters(given.latest, given.pins, () => this.#main.status.status === 'ready' && this.#publish())
