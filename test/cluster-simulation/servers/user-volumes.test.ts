@@ -22,6 +22,7 @@ const scripts = {
       write: (_, text) => system.put(home, text),
     }
     const read = () => files.read('notes') ?? ''
+    if (link.env.REJECTS && read().includes(link.env.REJECTS)) throw new Error(`cannot parse "${read()}"`)
     async function add({ note, ms = 0 }) {
       await process.sleep(ms)
       files.write('notes', `${read()} ${note}`.trim())
@@ -99,6 +100,7 @@ async function whileWriting(cluster, users, work) {
   return wrong
 }
 
+const reasonsOf = ({ replicas }) => replicas.map(({ reason }) => reason).filter(Boolean)
 const team = (hire, count) => Promise.all(Array.from({ length: count }, (_, index) => hire(`user${index}`)))
 
 describe('a volume follows its user', () => {
@@ -349,3 +351,32 @@ it('costs a user at rest no command, and without a process no directory', () =>
     expect(commands).toEqual([])
     expect(await ada.call('read')).toBe('a1')
   }))
+
+describe('a version that starts on an empty volume, but not with the files', () => {
+  it('of several users is shown as unhealthy, without their words, until a rollback', () =>
+    scenario({}, async ({ cluster, hire, update }) => {
+      const users = await team(hire, 6)
+      for (const user of users) await user.add('private')
+      await update({ env: { REJECTS: 'private' } })
+      for (const user of users) expect(await user.call('read')).toMatch(/^server-unavailable: .*cannot parse/)
+      await cluster.serverWhen('s', (server) => reasonsOf(server).length > 0)
+      expect(new Set(reasonsOf(await cluster.admin('GET /servers/s')))).toEqual(
+        new Set(['server s does not start with the files of several users; for the cause, run "quorate call list"']),
+      )
+      await cluster.admin('POST /servers/s/rollback', {})
+      await cluster.serverWhen('s', (server) => !server.updating && reasonsOf(server).length === 0)
+      for (const user of users) expect(await user.call('read')).toBe('private')
+    }))
+
+  it('of one user stays healthy', () =>
+    scenario({}, async ({ cluster, hire, update }) => {
+      const ada = await hire('ada')
+      await ada.add('private')
+      await update({ env: { REJECTS: 'private' } })
+      for (let round = 0; round < 3; round += 1) {
+        expect(await ada.call('read')).toMatch(/^server-unavailable/)
+        await cluster.time.sleep(2000)
+      }
+      expect(reasonsOf(await cluster.admin('GET /servers/s'))).toEqual([])
+    }))
+})

@@ -64,6 +64,7 @@ export type Loss = {
   /** One masked sentence. */
   readonly reason: string
   readonly wasReady: boolean
+  readonly wasSpawned: boolean
   readonly cause: Cause | null
   /** The server lost the session of a working connection, and the loop renews it by itself. */
   readonly isRenewable: boolean
@@ -316,7 +317,7 @@ export class ConnectionLoop {
     this.#said = undefined
     this.#handle({ kind: 'lost', isRenewable })
     this.#end(attempt, reason, kind)
-    this.#options.lost({ reason, cause, wasReady, isRenewable })
+    this.#options.lost({ reason, cause, wasReady, wasSpawned: typeof connection?.pid === 'number', isRenewable })
     // The first renewal of a session is due at once.
     if (isRenewable) this.#handle({ kind: 'tick' })
   }

@@ -15,7 +15,6 @@ import type { Offer } from '../../../model/offer.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isSessionOf } from '../../../model/session-owner.ts'
 import type { Claim, Quota } from '../../../process/pool.ts'
-import type { Timer } from '../../../std/clock.ts'
 import { toJsonText } from '../../../std/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
@@ -30,6 +29,7 @@ import type { Account, Accounts, ConnectionCredentials } from './accounts.ts'
 import { timeOf } from './call-time.ts'
 import type { ConnectionOptions } from './connection-options.ts'
 import type { ActiveUser, Connections, ConnectionStatus, Users } from './connections.ts'
+import { FailedStarts, whereToLook } from './failed-starts.ts'
 import { callerKeyOf, claimOf, quotaOf } from './owners.ts'
 import { ServerUpstreams, type ServerOptions } from './server-upstreams.ts'
 
@@ -47,13 +47,11 @@ export class PersonalConnections implements Connections {
   readonly #quota: Quota
   /** Until they have stopped. */
   readonly #processes = new Set<AccountProcess>()
-  /** Principals whose start has failed since the last one that succeeded. */
-  readonly #unconnected = new Set<string>()
+  readonly #failedStarts: FailedStarts
   readonly #failures: AccountFailures
   /** `proven`: an account has started here. `blamed`: the replica has failed on its accounts' evidence, and none has started since. */
   #evidence: 'untried' | 'proven' | 'blamed' = 'untried'
   #offer: Offer | null = null
-  #forgetting: Timer | null = null
   /** The reason that was last reported with `ready`. Null while the server is not ready. */
   #reason: string | null = null
   #unsubscribe: (() => void) | null = null
@@ -66,10 +64,14 @@ export class PersonalConnections implements Connections {
     const keyOf: Users['keyOf'] = (call) => this.#keyOf(call)
     this.users = options.table.usersWith({ keyOf, start: (...request) => this.#start(...request) }, options.server)
     this.#failures = new AccountFailures(options)
+    this.#failedStarts = new FailedStarts(options.clock, () => {
+      this.#forgetFailures()
+      this.#judge()
+    })
   }
 
   get listProblems(): readonly string[] {
-    return this.#unconnected.size > 0 && !this.#isAnyConnected ? [`${noAccount}; ${whereToLook}`] : []
+    return this.#isInDoubt ? [`${noAccount}; ${whereToLook}`] : []
   }
 
   allowed(offer: Offer): Offer {
@@ -254,13 +256,7 @@ export class PersonalConnections implements Connections {
   /** A process that has exited counts once its restart has failed too, which the next call finds out. */
   #noteFailure({ account, caller: user, offer }: AccountProcess, reason: string): void {
     if (offer !== null) return
-    if (this.#unconnected.size < principalsToFail) this.#unconnected.add(account.principal?.id ?? '')
-    this.#forgetting?.cancel()
-    // An unhealthy replica gets few calls, so no start may come to clear it.
-    this.#forgetting = this.#options.clock.after(failureMemoryMs, () => {
-      this.#forgetFailures()
-      this.#judge()
-    })
+    this.#failedStarts.add(account.principal?.id ?? '')
     this.#failures.add({ account, user, reason, at: this.#options.clock.monotonic() })
     const verdict = this.#isAnyConnected || this.#missingProgram() !== null ? null : this.#failures.verdict()
     if (verdict === null) return
@@ -269,8 +265,7 @@ export class PersonalConnections implements Connections {
   }
 
   #forgetFailures(): void {
-    this.#forgetting?.cancel()
-    this.#unconnected.clear()
+    this.#failedStarts.clear()
     this.#failures.clear()
     if (this.#evidence === 'blamed') this.#evidence = 'untried'
   }
@@ -278,13 +273,17 @@ export class PersonalConnections implements Connections {
   /** The reason quotes no account's words, because every reader of the status sees it. */
   #judge(): void {
     if (this.#reason === null) return
-    const isInDoubt = this.#unconnected.size > 0 && !this.#isAnyConnected
+    const isInDoubt = this.#isInDoubt
     const missing = isInDoubt ? this.#missingProgram() : null
     if (missing !== null) return this.#report('failed', missing)
     if (this.#evidence === 'blamed') return
-    const isUnhealthy = isInDoubt && this.#unconnected.size >= principalsToFail
+    const isUnhealthy = isInDoubt && this.#failedStarts.areSeveral
     const reason = isUnhealthy ? `${noAccount}, for several principals; ${whereToLook}` : ''
     if (reason !== this.#reason) this.#report('ready', reason)
+  }
+
+  get #isInDoubt(): boolean {
+    return !this.#failedStarts.isEmpty && !this.#isAnyConnected
   }
 
   get #isAnyConnected(): boolean {
@@ -340,6 +339,3 @@ function isListingPing({ method, origin }: Call): boolean {
 const emptyResult: Outcome = { kind: 'result', result: toJsonText({}) }
 
 const noAccount = 'no account is connected, and the latest attempt to connect one failed'
-const whereToLook = 'for the cause, run "quorate call list"'
-const principalsToFail = 2
-const failureMemoryMs = 300_000

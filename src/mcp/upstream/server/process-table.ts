@@ -41,6 +41,8 @@ export type Host = ServerOptions &
     bindingOf(owner: string, call: Call): ClientBinding | undefined
     /** Whether the server's filters let the notification pass. */
     admits(notification: ClientNotification): boolean
+    /** The owner's process has connected, or has ended before that. */
+    noteStart(owner: string): void
     reconfigure(): void
   }
 

@@ -69,9 +69,14 @@ export class ServerProcess extends PooledProcess {
         return () => {
           for (const each of this.sessions) host.lists.recheck(each)
           host.spare.replenish(this)
+          host.noteStart(this.key)
         }
       },
-      lost: ({ wasReady }) => this.#onLost(wasReady),
+      lost: ({ wasReady, wasSpawned }) => {
+        // A volume that could not be claimed says nothing about the server.
+        if (wasSpawned && !wasReady) host.noteStart(this.key)
+        this.#onLost(wasReady)
+      },
     })
   }
 

@@ -12,6 +12,7 @@ import type { Offer } from '../../../model/offer.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { systemContext } from '../../../model/principal.ts'
 import { effectiveAffinity } from '../../../model/routing-policy.ts'
+import { hasUserVolumes } from '../../../model/volume.ts'
 import type { Pool } from '../../../process/pool.ts'
 import { asJsonText, jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
@@ -43,6 +44,7 @@ import type { AccountProcess } from './account-process.ts'
 import type { LoopSettings, Sending } from './connection-loop.ts'
 import type { Connections, ConnectionStatus, Users } from './connections.ts'
 import type { EndpointState } from './endpoint-set.ts'
+import { FailedStarts, whereToLook } from './failed-starts.ts'
 import type { PendingCall } from './health-monitor.ts'
 import { MainConnection } from './main-connection.ts'
 import { callerOwner, claimOf, hasOwnSession, ownerKeyOf, ownerOf, quotaOf, sessionOwner } from './owners.ts'
@@ -84,6 +86,7 @@ export class ServerUpstreams implements Connections {
   readonly #host: Host
   readonly #bridge: EraBridge
   readonly #filters: Filters
+  readonly #failedStarts: FailedStarts
   /** Calls on other connections to an HTTP server, which can block the health checks of the main one. */
   readonly #otherCalls = new Set<PendingCall>()
   /** The filtered listings. They are retained while the server is not ready. */
@@ -106,6 +109,7 @@ export class ServerUpstreams implements Connections {
     if (server.link.kind !== 'stdio' || server.isolation !== 'auto' || given.account !== undefined)
       this.#soleUser = null
     this.#filters = new Filters(given.latest, given.pins, () => this.#main.status.status === 'ready' && this.#publish())
+    this.#failedStarts = new FailedStarts(given.clock, () => this.#main.status.status === 'ready' && this.#publish())
     this.#main = new MainConnection({
       ...options,
       otherCalls: this.#otherCalls,
@@ -133,6 +137,7 @@ export class ServerUpstreams implements Connections {
       bindingOf: (owner, call) => this.#bindingOf(owner, call),
       // A server may execute a method without an id, so a notification is filtered like a call.
       admits: ({ method, params }) => !this.#filters.listing.refusal({ method, params: params ?? asJsonText('{}') }),
+      noteStart: (owner) => this.#noteStart(owner),
       reconfigure: () => this.#reconfigure(),
     }
     table.addHost(this.#host)
@@ -153,9 +158,14 @@ export class ServerUpstreams implements Connections {
 
   get status(): ConnectionStatus {
     const status = { ...this.#main.status, offer: this.#offer }
-    if (status.status !== 'ready' || !this.#filters.pin?.isWaiting) return status
-    const reason = `server ${this.#options.server.name} waits for its tools to be pinned, which needs a quorum and feature level 2`
-    return { ...status, status: 'starting', reason, isWithheld: true }
+    const { name } = this.#options.server
+    if (status.status !== 'ready') return status
+    if (this.#filters.pin?.isWaiting) {
+      const reason = `server ${name} waits for its tools to be pinned, which needs a quorum and feature level 2`
+      return { ...status, status: 'starting', reason, isWithheld: true }
+    }
+    if (status.reason !== '' || !this.#failedStarts.areSeveral) return status
+    return { ...status, reason: `server ${name} does not start with the files of several users; ${whereToLook}` }
   }
 
   get listProblems(): readonly string[] {
@@ -211,6 +221,7 @@ export class ServerUpstreams implements Connections {
 
   async stop(): Promise<void> {
     this.#filters.detach()
+    this.#failedStarts.clear()
     const stopped = this.#options.table.stopHost(this.#host)
     this.#bridge.pooled.stop()
     await stopped
@@ -351,6 +362,16 @@ export class ServerUpstreams implements Connections {
   #isUnmarkedTool(call: Call): boolean {
     const tool = toolNameOf(call)
     return tool !== null && this.#options.latest().tools[tool]?.readOnly !== true
+  }
+
+  /** The main process has no user's files, so it may start where none of theirs does. An account's starts are judged with the others'. */
+  #noteStart(owner: string): void {
+    const { latest, account } = this.#options
+    if (account !== undefined || this.#host.isStopped || !hasUserVolumes(latest())) return
+    const wereSeveral = this.#failedStarts.areSeveral
+    if ([...this.#host.members].some(({ loop }) => loop.connection !== null)) this.#failedStarts.clear()
+    else this.#failedStarts.add(owner)
+    if (this.#failedStarts.areSeveral !== wereSeveral && this.#main.status.status === 'ready') this.#publish()
   }
 
   #noteUser(call: Call): void {
