@@ -114,6 +114,7 @@ export class Draining {
     this.reconcile()
     this.#users.begin()
     await this.#drained.promise
+    this.#users.close()
   }
 
   /** Lets a requested drain finish although servers depend on this node. Unlike a forced one, it risks no stored data. */
