@@ -16,8 +16,8 @@ const options = () =>
     [...new Set<unknown>(values)].map((value) => `${name}=${String(value)}`),
   )
 
-/** A file's server changes only by a reload. */
-const impossible = /^source=file (?:update|bad-update|rollback|restart|tune|operator)$/
+/** A file's server changes only by a reload, and a cluster refuses user volumes until it has the newest level. */
+const impossible = /^(?:source=file (?:update|bad-update|rollback|restart|tune|operator)|userVolumes=true raise-level)$/
 
 /** The pairs that meet if each event of the plan concerns each server. */
 export function possiblePairsOf(plan: Plan): string[] {
