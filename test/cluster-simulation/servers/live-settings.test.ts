@@ -89,6 +89,7 @@ it('has a change for every key that needs no new process', () => {
   expect(Object.keys(changes).sort()).toEqual(live.sort())
   expect(liveMembers.map(({ path }) => path.join('.'))).toEqual([
     'volume.bytesMax',
+    'volume.totalBytesMax',
     'package.installHosts',
     'package.timeoutMs',
   ])

@@ -55,7 +55,7 @@ afterAll(() => rmSync(dir, { recursive: true }))
 
 it('starts a node, and serves a write and a status, from a few files', () => {
   expect(node.files.length).toBeLessThan(10)
-  expect(node.bytes).toBeLessThan(5_700_000)
+  expect(node.bytes).toBeLessThan(5_800_000)
   expect(node.evaluated).toContain('src/node/services.ts')
   expect(node.evaluated.length).toBeLessThan(1500)
   expect(matching(consensus.files, /\.node$/)).toHaveLength(2)

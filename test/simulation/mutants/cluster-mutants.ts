@@ -74,8 +74,8 @@ export const clusterMutants: readonly Mutant[] = [
     name: 'user-volume-is-read-without-its-lease',
     what: "a node that is cut off answers from a user's old files",
     file: 'src/features/servers/volumes/stage.ts',
-    search: 'if (!isCurrent) return mayHaveMoved(call, cancelled)',
-    replace: 'if (!isCurrent && cancelled.aborted) return mayHaveMoved(call, cancelled)',
+    search: 'if (!isCurrent || (wasHere',
+    replace: 'if ((!isCurrent && cancelled.aborted) || (wasHere',
     within: 'test/cluster-simulation/servers/user-volumes.test.ts',
   },
   {

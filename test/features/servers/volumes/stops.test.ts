@@ -5,6 +5,7 @@ import path from 'node:path'
 import { expect, it, vi } from 'vitest'
 import { awaitHandOver, serveHandOver } from '../../../../src/features/servers/volumes/hand-over.ts'
 import { deferred } from '../../../../src/std/deferred.ts'
+import { LightSignal } from '../../../../src/std/signal.ts'
 import { MiB, setUp } from './volume-harness.ts'
 
 /** The server saves a file as it exits, when the other nodes have already stopped. */
@@ -101,12 +102,15 @@ it('lets an heir wait for the previous node only while that node answers', async
   const partsOf = ({ rpc }) => ({ rpc, clock, reachable: () => true })
   const [stored, waited] = [deferred(), vi.fn<() => void>()]
   const store = vi.fn<() => Promise<unknown>>(() => stored.promise)
-  serveHandOver(partsOf(nodes[0]), store)
-  void awaitHandOver(partsOf(nodes[1]), 's', 'n1').then(waited)
+  const method = { name: 'volumes.hand-over' }
+  const patience = { busyMs: 60_000, silentMs: 0, cancelled: new LightSignal() }
+  const ask = () => awaitHandOver(partsOf(nodes[1]), { method, from: 'n1', request: { server: 's' } }, patience)
+  serveHandOver(partsOf(nodes[0]), method, store)
+  void ask().then(waited)
   await until(() => expect(replies.length).toBeGreaterThan(2), 100)
   expect([store.mock.calls.length, waited.mock.calls.length]).toEqual([1, 0])
   stored.resolve()
-  await until(() => expect(waited).toHaveBeenCalled(), 100)
+  await until(() => expect(waited).toHaveBeenCalledWith(true), 100)
   down.add('n1')
-  await awaitHandOver(partsOf(nodes[1]), 's', 'n1')
+  expect(await ask()).toBe(false)
 })
