@@ -256,7 +256,8 @@ it('creates a key that works at once on another node, and revokes it with its st
 
 it('accepts key names with spaces, slashes and any script', async () => {
   const name = 'Zoë CI/東京'
-  expect((await send('admin', 'POST /v1/keys', { name, roles: ['client'] })).status).toBe(201)
+  const created = await send('admin', 'POST /v1/keys', { name, roles: ['client'] })
+  expect([created.status, created.body.error]).toEqual([201, undefined])
   expect((await send('admin', `DELETE /v1/keys/${encodeURIComponent(name)}`)).body).toEqual({
     name,
     revoked: true,
