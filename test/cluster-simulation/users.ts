@@ -50,7 +50,9 @@ async function callNext(stage: Stage, client): Promise<void> {
   // A key makes a call three times as costly, so most reads have none.
   const isKeyed =
     stage.plan.hasKeys && (kind === 'http' || isRun(kind) || !isOwn) && (tool === 'put' || calls.length % 6 === 3)
-  const key = isKeyed ? `${server}-${place}-${calls.length}` : undefined
+  // Runs and their keys pass to the next holder of a name. All other keys are the credential's, so a successor repeats those.
+  const holder = isRun(kind) && person.isSuccessor ? person.mark : ''
+  const key = isKeyed ? `${holder}${server}-${place}-${calls.length}` : undefined
   const call = await record(stage, { client, tool, ...input }, () => client.call(tool, input, key))
   calls.push(call)
   // A client repeats a keyed call whose outcome is open, and now and then one whose answer it has.

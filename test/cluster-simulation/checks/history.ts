@@ -2,7 +2,7 @@
 import type { Stage } from '../stage.ts'
 import { forbiddenWrites, writesPastPolicies } from './access.ts'
 import { wrongRepeats } from './keys.ts'
-import { callsOnDrainedNodes, earlyStarts, falseNotices, splitUsers } from './processes.ts'
+import { callsOnDrainedNodes, earlyStarts, falseNotices, processesOfRevokedKeys, splitUsers } from './processes.ts'
 import { leaks, lostWrites, wrongEffects } from './promises.ts'
 import { mayGoUnnoticed } from './unnoticed-losses.ts'
 import { staleAnswers } from './versions.ts'
@@ -15,7 +15,7 @@ export const historyChecks: Record<string, (stage: Stage) => string[]> = {
   keys: wrongRepeats,
   version: staleAnswers,
   notice: falseNotices,
-  processes: (stage) => [...earlyStarts(stage), ...splitUsers(stage)],
+  processes: (stage) => [...earlyStarts(stage), ...splitUsers(stage), ...processesOfRevokedKeys(stage)],
   drain: callsOnDrainedNodes,
 }
 

@@ -6,8 +6,12 @@ import { changes } from '../troubles.ts'
 import type { ScriptedProcess } from '../world/scripted-server.ts'
 import { isLossNotice } from './promises.ts'
 
+const revocationMs = 5000
+
 const ownerOf = ({ options }: ScriptedProcess): string | undefined => options.server.account
 const isPerUser = (stage: Stage, server: string): boolean => stage.server(server)?.isolation === 'principal'
+const hasOwnProcess = (stage: Stage, { state, server }): boolean =>
+  ['principal', 'client'].includes(state) || isPerUser(stage, server)
 const describe = ({ server, machine, openedAt }: ScriptedProcess): string =>
   `the process of ${server} that ${machine.id} started at ${openedAt / 1000} s`
 
@@ -66,6 +70,19 @@ export function falseNotices({ calls, troubles }: Stage): string[] {
   )
 }
 
+/** The revocation of a key ends its processes at once, and not only at the next update or idle timeout. */
+export function processesOfRevokedKeys(stage: Stage): string[] {
+  const late = new Set<ScriptedProcess>()
+  for (const { client, process, tool } of stage.calls) {
+    const { revokedAt } = client.person
+    if (!process || revokedAt === undefined || tool === 'repeat' || !hasOwnProcess(stage, client)) continue
+    const dueAt = revokedAt + revocationMs
+    if (Math.min(process.closedAt, process.exitedAt) > dueAt && stage.troubles.wasCalm(revokedAt, dueAt))
+      late.add(process)
+  }
+  return [...late].map((process) => `${describe(process)} outlived its user's key by ${revocationMs / 1000} s`)
+}
+
 /** A node that reports itself drained runs no call. */
 export function callsOnDrainedNodes({ calls, troubles }: Stage): string[] {
   return troubles.all(['drained']).flatMap(({ nodes: [node], from, to }) =>
@@ -85,8 +102,7 @@ export function callsOnDrainedNodes({ calls, troubles }: Stage): string[] {
 export function needlessProcess(stage: Stage): string | undefined {
   const holders = new Map<string, ScriptedProcess>()
   for (const { client, process } of stage.calls) {
-    const isOwn = ['principal', 'client'].includes(client.state) || isPerUser(stage, client.server)
-    if (!process?.isAlive || !isOwn) continue
+    if (!process?.isAlive || !hasOwnProcess(stage, client)) continue
     if (client.person.revokedAt !== undefined) return `${describe(process)} outlives its user's key`
     const key = `${client.server} ${client.person.mark}`
     if (isPerUser(stage, client.server) && (holders.get(key) ?? process) !== process)
