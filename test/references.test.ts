@@ -57,6 +57,17 @@ describe('the CLI reference', () => {
     command.description('tidy up')
     expect(() => cliReference(program)).toThrow('--all of "quorate tidy" has no description')
   })
+
+  it('links to the options of an earlier command only if it has all of them', () => {
+    const program = new Command('quorate')
+    for (const [name, flags] of Object.entries({ add: 'abcde', update: 'abcdef', allow: 'abcd' })) {
+      const command = program.command(name).description(name).option('--json')
+      for (const flag of flags) command.option(`-${flag}`, flag)
+    }
+    const [, , , update, allow] = cliReference(program).split(/^## /m)
+    expect(update).toContain('\n- All options of [`quorate add`](#quorate-add).\n- `-f`: F.\n\nIt takes no `--url`.')
+    expect(allow).toContain('\n- `-a`: A.\n')
+  })
 })
 
 describe('the HTTP API reference', () => {

@@ -4,8 +4,9 @@ import { examplesOf } from '../../../src/cli/help/examples.ts'
 import { commandTree } from '../command-tree.ts'
 import { blocks, code, described, list } from './markdown.ts'
 
-/** Nearly every command has these, and the written part of the page explains them. */
+/** Nearly every command has these. The written part of the page explains them, and a command names those that it lacks. */
 const commonOptions = ['--url', '--json']
+const sharedOptionsMin = 5
 
 export function cliReference(program: Command = commandTree().program): string {
   const commands = subcommandsOf(program)
@@ -28,7 +29,8 @@ function sectionOf(command: Command, level: number): string {
   const subcommands = subcommandsOf(command)
   return blocks(
     `${'#'.repeat(level)} ${nameOf(command)}`,
-    purposeOf(command),
+    // The index has the purpose of a group.
+    level === 2 && subcommands.length > 0 ? '' : purposeOf(command),
     subcommands.length === 0 ? usageOf(command) : '',
     ...subcommands.map((each) => sectionOf(each, level + 1)),
   )
@@ -36,23 +38,40 @@ function sectionOf(command: Command, level: number): string {
 
 function usageOf(command: Command): string {
   const { registeredArguments: operands } = command
-  const options = command.options.filter(({ hidden }) => !hidden)
-  const common = commonOptions.filter((flag) => options.some(({ long }) => long === flag))
+  const lacking = commonOptions.filter((flag) => !command.options.some(({ long, hidden }) => long === flag && !hidden))
   const examples = examplesOf(command).map((example) => `quorate ${example}`)
   return blocks(
-    `Usage: ${code([nameOf(command), '[OPTIONS]', ...operands.map(placeholderOf)].join(' '))}`,
+    operands.length === 0 ? '' : `Usage: ${code([nameOf(command), ...operands.map(placeholderOf)].join(' '))}`,
     list([
       // The usage line is enough for an argument such as NAME.
       ...operands
         .filter(({ description }) => description !== '')
         .map((operand) => itemOf(command, placeholderOf(operand), operand)),
-      ...options
-        .filter(({ long }) => !common.includes(long ?? ''))
-        .map((option) => itemOf(command, option.flags, option)),
-      ...(common.length === 0 ? [] : [`The [common options](#common-options) ${common.map(code).join(' and ')}`]),
+      ...withoutRepetition(command),
     ]),
+    lacking.length === 0 ? '' : `It takes no ${lacking.map(code).join(' or ')}.`,
     examples.length === 0 ? '' : ['```sh', ...examples, '```'].join('\n'),
   )
+}
+
+function optionsOf(command: Command): string[] {
+  return command.options
+    .filter(({ hidden, long }) => !hidden && !commonOptions.includes(long ?? ''))
+    .map((option) => itemOf(command, option.flags, option))
+}
+
+/** The command's options, with a link in place of a long list that an earlier command of its group has too. */
+function withoutRepetition(command: Command): string[] {
+  const own = optionsOf(command)
+  const siblings = command.parent ? subcommandsOf(command.parent) : []
+  for (const earlier of siblings.slice(0, siblings.indexOf(command))) {
+    const shared = optionsOf(earlier)
+    if (shared.length < sharedOptionsMin || !shared.every((option) => own.includes(option))) continue
+    const name = nameOf(earlier)
+    const link = `All options of [${code(name)}](#${name.replaceAll(' ', '-')}).`
+    return [link, ...own.filter((option) => !shared.includes(option))]
+  }
+  return own
 }
 
 function placeholderOf(operand: Argument): string {

@@ -47,10 +47,14 @@ function rowOf({ path, schema }: Key): string[] {
   return [
     code(path),
     meaning,
-    expected === undefined ? typeOf(jsonSchemaOf(schema)) : plain(expected),
+    expected === undefined ? typeOf(jsonSchemaOf(schema)) : plain(withShortRange(expected)),
     defaultOf(schema),
   ]
 }
+
+/** The page's opening says once that a range takes whole numbers. */
+const withShortRange = (expected: string): string =>
+  expected.replace(/^a whole number of (\w+) from (\d+) to (\d+)/, '$2 to $3 $1')
 
 function defaultOf(schema: z.ZodType): string {
   const { success, data } = schema.safeParse(undefined)

@@ -8,9 +8,19 @@ import { isObject } from '../../../src/std/is-object.ts'
 import { blocks, code, described, list, sections, sentence, source, sourceFiles, sourcePath } from './markdown.ts'
 import { typeOf } from './schema-types.ts'
 
+/** The page explains these once. A route that gives such a field another type, default or meaning lists it in full. */
+const commonFields = [
+  '`limit` (query, integer, default `100`): The maximum number of items to return.',
+  '`after` (query, string): The `next` value of the previous page.',
+  '`consistency` (query, `linearizable` / `stale`, default `"linearizable"`): `stale` reads this node\'s copy and works without a quorum.',
+]
+
 export async function httpApiReference(): Promise<string> {
   const operations = (await declaredOperations()).toSorted((a, b) => (a.name < b.name ? -1 : 1))
   return blocks(
+    '## Common fields',
+    'A route names those of these fields that it takes.',
+    list(commonFields),
     '## Routes',
     'Routes are grouped by the first word of their operation. A [role](../security/roles.md) grants a permission, or single operations by name.',
     sections(
@@ -43,9 +53,12 @@ export const isOperation = (value: unknown): value is Operation =>
 
 export function routeOf(operation: Operation): string {
   const { name, method, path, selectedBy, summary, description, permission } = operation
+  const fields = fieldsOf(operation)
+  const common = commonFields.filter((field) => fields.includes(field)).map((field) => field.split(' ')[0])
   const notes = [
     `Operation ${code(name)}, permission ${code(permission)}.`,
     responseOf(operation),
+    common.length === 0 ? '' : `[Common fields](#common-fields): ${common.join(', ')}.`,
     operation.idempotencyKey === true ? 'Takes an `Idempotency-Key`.' : '',
     operation.deadline === true ? 'Takes `X-Request-Timeout-Ms`.' : '',
   ]
@@ -53,7 +66,7 @@ export function routeOf(operation: Operation): string {
     `#### ${code(`${method} ${path}${selectedBy === undefined ? '' : `?${selectedBy}`}`)}`,
     [described(summary, `operation ${name}`, 'a summary'), ...(description ? [sentence(description)] : [])].join(' '),
     notes.filter((note) => note !== '').join(' '),
-    list(fieldsOf(operation)),
+    list(fields.filter((field) => !commonFields.includes(field))),
   )
 }
 
@@ -71,7 +84,9 @@ function fieldsOf(operation: Operation): string[] {
   return Object.entries(properties).flatMap(([field, schema]) => {
     const location = locationOf(operation, field)
     const { description, default: standard } = typeof schema === 'object' ? schema : {}
-    if (location === 'path' && description === undefined) return []
+    // The path is enough for a field such as the `{id}` of `/v1/runs/{id}`.
+    if (location === 'path' && (description === undefined || /^The (id|name) of the \w+\.?$/i.test(description)))
+      return []
     const traits = [
       operation.body?.field === field
         ? `the whole body, as ${operation.body.format}`
