@@ -103,7 +103,7 @@ export function startAlerts(
         ...highLatency(node, recorder.recentCalls(rules.high_latency.windowMs), rules.high_latency),
         ...resourcesExhausted(node, observeResources(parts, processes.total, limits), rules.resource_exhaustion),
       ]
-      const { pool } = parts.servers.upstreams
+      const { pool } = parts.servers.connections
       const newer = [
         ...processesEvicted(node, pool, clock.monotonic() - rules.processes_evicted.windowMs),
         ...nodeOverloaded(node, parts.shedder.lastShed, clock.monotonic() - rules.node_overloaded.windowMs),

@@ -82,6 +82,7 @@ async function start(parts: PackageParts): Promise<Loaded> {
     blobs,
     sandboxHost,
     replicas: upstreams,
+    pool: connections.pool,
     volumeOf: ({ name }, owner) => volumeDirectory(dataDir, name, owner),
     onCopied: () => agent.recheck(),
   })

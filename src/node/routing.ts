@@ -15,7 +15,7 @@ import { registerRoutingMetrics } from '../features/servers/routing/metrics.ts'
 import { OwnListings } from '../features/security/identity/own-listings.ts'
 import { reachOtherNodes } from '../features/servers/bindings/other-nodes.ts'
 import { sendReceipts } from '../features/servers/bindings/receipts.ts'
-import { SubscriptionFailover } from '../features/servers/bindings/subscription-failover.ts'
+import { failOverSubscriptions } from '../features/servers/bindings/subscription-failover.ts'
 import { awaitsTurn } from '../features/servers/registry/during-update.ts'
 import type { Receive } from '../mcp/calls/stages.ts'
 import type { OtherNodes } from '../replica/mover.ts'
@@ -118,9 +118,7 @@ export function wireRouting(
     clock,
     log,
   })
-  const failover = new SubscriptionFailover({ state: cluster.state, view, sessions, isLeader, clock })
-  stops.add('subscription-failover', () => failover.stop())
-  failover.start()
+  stops.add('subscription-failover', failOverSubscriptions({ state: cluster.state, view, sessions, isLeader, clock }))
 
   const ownListings = new OwnListings({
     catalog: () => catalog.current(),

@@ -198,7 +198,8 @@ function serveOperations(
   >,
 ): void {
   const { generation, operations, peers, sessions, events, reloader, clock } = parts
-  const { registry, placement, upstreams } = parts.servers
+  const { registry, placement, upstreams, connections } = parts.servers
+  const { pool } = connections
   const { placements } = placement.tables
   const views = serverViewParts(parts)
   const { nodes, reachable } = views
@@ -212,7 +213,7 @@ function serveOperations(
     hasAuthentication: () => parts.access.isEnabled,
     catchUp: () => ignoreRefusal(sessions.catchUp()),
     refusals: new Refusals({ node: parts.node, rpc: peers.rpc, reachable, registry, upstreams, clock }),
-    diagnostics: new Diagnostics({ generation, rpc: peers.rpc, reachable, registry, upstreams, reloader }),
+    diagnostics: new Diagnostics({ generation, rpc: peers.rpc, reachable, registry, upstreams, pool, reloader }),
     clock,
   })
   serveStrayFiles({
@@ -221,7 +222,7 @@ function serveOperations(
     disk: parts.disk,
     dataDir: parts.config.node.dataDir,
     definition: (server) => parts.servers.upstreams.definition(server),
-    processes: () => parts.servers.upstreams.processes(),
+    processes: () => connections.programs.records.running,
     wasInCall: (server, time) => parts.servers.measurements.wasInCall(server, time),
   })
   handleServers(operations, queries, (request) => parts.access.allows(request, 'operate'))

@@ -64,7 +64,7 @@ async function start(parts: UserVolumeParts, packages: UserPackages): Promise<Us
     dataDir: config.node.dataDir,
     state: cluster.module(userVolumesState),
     blobs,
-    pool: upstreams.pool,
+    pool: parts.servers.connections.pool,
     rpc: peers.rpc,
     reachable: (other) => peers.reachable(other),
     isAwaited: (other) =>

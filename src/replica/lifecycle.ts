@@ -2,8 +2,9 @@
  * The life of one server's replica on one node, as a state machine without clocks or I/O. `handle` takes an event and the time,
  * and returns the effects for the driver to perform. `wakeAt` says when it needs the next tick.
  *
- * A replica has instances, each with one phase. The `current` one takes the calls. During an update another may be on trial
- * beside it, and the one that it replaced may still finish its sessions or calls, or keep its users until their new processes run.
+ * This file decides which instances a replica has, and `instance.ts` takes each through its phases. The `current` one takes the
+ * calls. During an update another may be on trial beside it, and the one that it replaced may still finish its sessions or calls,
+ * or keep its users until their new processes run.
  *
  * Invariants:
  * - `published` is all that the node says about the replica, and the driver admits a call by it. While it accepts calls, the
@@ -13,19 +14,39 @@
  * - An exclusive instance starts only after every other instance has stopped.
  */
 import { filtersAlike } from '../mcp/upstream/listings/filters.ts'
-import type { ConnectionStatus } from '../mcp/upstream/server/connections.ts'
-import { isolationOf } from '../mcp/upstream/server/isolation-of.ts'
 import { hasOneProcessPerUser } from '../mcp/upstream/server/owners.ts'
 import { acceptsCalls, isSleeping } from '../model/replica.ts'
 import { rolloutSettingsOf } from '../model/rollout-settings.ts'
 import { unreachable } from '../std/assert.ts'
-import { Backoff } from '../std/backoff.ts'
-import { sameValue } from '../std/same-value.ts'
-import { isReady, isStarting, statusOf } from './model.ts'
-import type { Command, Effect, Gate, Instance, Lease, LifecycleOptions } from './model.ts'
-import type { Observation, ReplicaStatus, Trial } from './model.ts'
+import { Instance, sessionCheckMs, type InstanceOptions } from './instance.ts'
+import { Agenda, type Command, type Effect, type Gate, type Lease } from './model.ts'
+import type { Observation, ReplicaStatus } from './model.ts'
 import { confinesMore, grantsAlike, keepsUsers, runsAlike, satisfies } from './spec.ts'
 import { probesAlike, startsAlike, withLiveSettings, type ReplicaSpec } from './spec.ts'
+
+/** A replacement that must prove itself. A failed one stays on record for as long as its spec is wanted. */
+type Trial = {
+  readonly spec: ReplicaSpec
+  readonly gate: Gate
+  /** The instance on trial is the current one, because the old and the new process must not run together, or are the same. */
+  readonly isInPlace: boolean
+  /** Only settings are on trial. */
+  readonly keepsProcess?: boolean
+  /** What runs again if a trial in place fails. */
+  readonly fallback: ReplicaSpec | null
+  /** Null once the trial has failed for good. */
+  instance: Instance | null
+  /** When the final health check is due: null until the instance is healthy, Infinity while the check runs. */
+  checkAt: number | null
+  failure: string | null
+}
+
+export type LifecycleOptions = InstanceOptions & {
+  /** Whether calls wait for the current instance to start. */
+  readonly hasQueue: () => boolean
+  /** Whether the instance has been replaced, and still takes some user's calls. */
+  readonly hasUsers: (instance: Instance) => boolean
+}
 
 export class ReplicaLifecycle {
   /** Those that have not stopped yet. */
@@ -41,16 +62,14 @@ export class ReplicaLifecycle {
   /** A replacement in place that waits until the queue has been served. */
   postponed: { readonly spec: ReplicaSpec; readonly gate: Gate } | null = null
   idleMs: number | null = null
-  wakeAt = Infinity
   readonly #options: LifecycleOptions
+  readonly #agenda = new Agenda()
   /** Why the server has a record although nothing runs. */
   #absence: string | null = null
   /** Until then, the record of the replaced instance stands while the current one starts. */
   #handoverEndsAt = -Infinity
   #isShutDown = false
   #versions = 0
-  #now = 0
-  #effects: Effect[] = []
 
   constructor(options: LifecycleOptions) {
     this.#options = options
@@ -61,22 +80,29 @@ export class ReplicaLifecycle {
     return [...this.instances].filter((instance) => instance.retirement !== null && instance !== this.current)
   }
 
+  /** The instances that take calls. */
+  get inUse(): Instance[] {
+    return this.current === null ? [] : [this.current, ...this.draining]
+  }
+
+  get wakeAt(): number {
+    return this.#agenda.wakeAt
+  }
+
   /** Whether a session would lose state if the replica stopped. */
   get hasSessions(): boolean {
-    return this.draining.length > 0 || (this.current !== null && this.#hasSessions(this.current) === true)
+    return this.draining.length > 0 || this.current?.hasSessions === true
   }
 
   handle(event: Command | Observation, nowMs: number): Effect[] {
-    this.#now = nowMs
-    this.#effects = []
-    this.wakeAt = Infinity
+    this.#agenda.begin(nowMs)
     if (!this.#isShutDown || event.kind === 'stopped') this.#apply(event)
     if (this.postponed !== null) this.#run(this.postponed.spec, this.postponed.gate)
     this.#advanceTrial()
     for (const instance of this.instances) this.#advanceRetirement(instance)
-    for (const instance of this.instances) this.#advance(instance)
+    for (const instance of this.instances) instance.advance(this)
     this.published = this.#status()
-    return this.#effects
+    return this.#agenda.effects
   }
 
   #apply(event: Command | Observation): void {
@@ -85,7 +111,7 @@ export class ReplicaLifecycle {
     switch (event.kind) {
       case 'run':
         if (current?.phase === 'serving' && event.idleMs !== this.idleMs)
-          current.dueAt = this.#now + (event.idleMs ?? 0)
+          current.dueAt = this.#agenda.now + (event.idleMs ?? 0)
         this.idleMs = event.idleMs
         this.#absence = null
         return this.#run(event.spec, event.gate)
@@ -96,7 +122,7 @@ export class ReplicaLifecycle {
         return this.#cancelTrial()
       case 'retire':
         this.#cancelTrial()
-        return void (current && this.#retire(current, event.limitMs))
+        return current?.retire(event.limitMs)
       case 'remove':
         this.#absence = event.reason
         this.startFailures = event.isRefused ? Infinity : null
@@ -104,27 +130,32 @@ export class ReplicaLifecycle {
       case 'shut-down':
         this.#isShutDown = true
         this.current = this.trial = this.#absence = null
-        return this.instances.forEach((instance) => this.#stop(instance, 0))
+        return this.instances.forEach((instance) => instance.stop(0))
       case 'tick':
         return
       case 'step':
-        if (isStarting(event.instance)) Object.assign(event.instance, { phase: event.phase, reason: event.reason })
+        if (event.instance.isStarting) Object.assign(event.instance, { phase: event.phase, reason: event.reason })
         return
       case 'status':
-        return this.#onStatus(event.instance, event.status)
+        return this.#onStatus(event)
       case 'checked':
         if (trial?.instance !== event.instance || trial.checkAt !== Infinity) return
         return event.problem === null ? this.#passTrial(event.instance) : this.#failTrial(event.problem)
       case 'needed':
-        return this.#wake(event.instance)
+        return event.instance.wake()
       case 'slept':
-        this.#disconnect(event.instance, 'sleeping')
-        return this.#log('info', 'upstream-sleeping')
+        return event.instance.onSlept()
       case 'stopped':
         return void this.instances.delete(event.instance)
       default:
         return unreachable(event)
     }
+  }
+
+  #onStatus({ instance, status }: Extract<Observation, { kind: 'status' }>): void {
+    const result = instance.onStatus(status, this)
+    if (result === null || instance !== this.current) return
+    this.startFailures = result === 'started' ? 0 : (this.startFailures ?? 0) + 1
   }
 
   #run(spec: ReplicaSpec, gate: Gate | null): void {
@@ -134,11 +165,11 @@ export class ReplicaLifecycle {
     // A failure stands for the rollout, or the reload, that saw it.
     const isSameGate = trial?.failure === null || trial?.gate.rollout === (gate?.rollout ?? null)
     if (trial !== null && isSameGate && satisfies(trial.spec, spec) && startsAlike(trial.spec.server, spec.server))
-      return void (trial.instance && this.#reconfigure(trial.instance, spec))
+      return void trial.instance?.reconfigure(spec)
     // An exclusive server's process is already the new one, so its trial goes on with the new settings.
     if (trial?.instance && trial.isInPlace && this.#keeps(trial.instance, spec)) {
       this.trial = { ...trial, spec, gate: gate?.rollout ? { ...trial.gate, rollout: gate.rollout } : trial.gate }
-      return void this.#reconfigure(trial.instance, spec)
+      return void trial.instance.reconfigure(spec)
     }
     if (gate !== null && this.#mustServeQueue(spec)) return void (this.postponed = { spec, gate })
     this.#cancelTrial()
@@ -154,24 +185,24 @@ export class ReplicaLifecycle {
     if (current?.spec.epoch !== spec.epoch || !isExclusive(current.spec, spec) || satisfies(current.spec, spec))
       return false
     if (!this.#options.hasQueue()) return false
-    return isStarting(current) ? !this.#isDue(this.#handoverEndsAt) : ['serving', 'trial'].includes(current.phase)
+    return current.isStarting ? !this.#agenda.isDue(this.#handoverEndsAt) : current.isConnected
   }
 
   /** An instance that has failed, and holds nobody's state, starts over with new settings instead of waiting for its backoff. */
   #keeps(instance: Instance, spec: ReplicaSpec): boolean {
     if (!satisfies(instance.spec, spec)) return false
     if (instance.phase !== 'failed' || startsAlike(instance.spec.server, spec.server)) return true
-    return this.#options.usageOf(instance).hasOwnConnections
+    return instance.traffic.table.size > 0
   }
 
   /** With a gate, a new health check must pass at once. Otherwise the old settings return. */
   #applySettings(instance: Instance, spec: ReplicaSpec, gate: Gate | null): void {
     const previous = instance.spec
-    if (!this.#reconfigure(instance, spec)) return
+    if (!instance.reconfigure(spec)) return
     for (const old of this.draining)
-      this.#reconfigure(old, { ...old.spec, server: withLiveSettings(old.spec.server, spec.server) })
+      old.reconfigure({ ...old.spec, server: withLiveSettings(old.spec.server, spec.server) })
     // Only the server knows the entries that the old filters have hidden.
-    if (!filtersAlike(previous.server, spec.server)) this.#wake(instance)
+    if (!filtersAlike(previous.server, spec.server)) instance.wake()
     if (gate === null || instance.phase !== 'serving' || instance.reason !== '') return
     if (probesAlike(previous.server, spec.server)) return
     instance.phase = 'trial'
@@ -180,28 +211,20 @@ export class ReplicaLifecycle {
     this.lastFailure = null
   }
 
-  /** Returns whether any setting has changed. */
-  #reconfigure(instance: Instance, spec: ReplicaSpec): boolean {
-    const isChanged = instance.spec.server !== spec.server && !sameValue(instance.spec.server, spec.server)
-    instance.spec = spec
-    if (isChanged) this.#effects.push({ kind: 'reconfigure', instance })
-    return isChanged
-  }
-
   #set(spec: ReplicaSpec): void {
-    this.#log('info', this.current === null ? 'replica-starting' : 'replica-restarting')
+    this.#agenda.log('info', this.current === null ? 'replica-starting' : 'replica-restarting')
     this.#replace(spec, succession(this.current?.spec, spec))
   }
 
   /** Stops every instance for a new one. If the replica accepted calls, it still does, and they wait for the new one. */
   #replace(spec: ReplicaSpec, { graceMs, mayOverlap }: Succession): Instance {
     const others = [...this.instances]
-    for (const other of others) this.#stop(other, graceMs)
+    for (const other of others) other.stop(graceMs)
     const next = (this.current = this.#add(spec))
     this.startFailures = null
     const wasAccepting = this.published !== null && acceptsCalls(this.published, 'serving')
-    this.#handoverEndsAt = wasAccepting ? this.#now + handoverMs : -Infinity
-    if (mayOverlap && others.some((other) => this.#options.usageOf(other).isBusy)) this.#start(next)
+    this.#handoverEndsAt = wasAccepting ? this.#agenda.now + handoverMs : -Infinity
+    if (mayOverlap && others.some((other) => other.traffic.isBusy)) next.start()
     return next
   }
 
@@ -210,10 +233,10 @@ export class ReplicaLifecycle {
     const { server, epoch } = spec
     if (this.current === null || epoch > 0 || spec.units !== undefined || runsAlike(this.current.spec.server, server))
       return false
-    const old = this.draining.find((instance) => isReady(instance) && runsAlike(instance.spec.server, server))
+    const old = this.draining.find((instance) => instance.isReady && runsAlike(instance.spec.server, server))
     if (old === undefined) return false
-    this.#log('info', 'replica-reinstated')
-    this.#reconfigure(old, spec)
+    this.#agenda.log('info', 'replica-reinstated')
+    old.reconfigure(spec)
     this.#promote(old)
     return true
   }
@@ -227,11 +250,10 @@ export class ReplicaLifecycle {
     const { server } = next.spec
     const old = previous.spec.server
     const keepsSessions = !hasOneProcessPerUser(old) && grantsAlike(old, server)
-    const movesUsers = isReady(previous) && keepsUsers(old, server)
-    this.#retire(previous, keepsSessions ? rolloutSettingsOf(server).drainMs : 0)
-    if (movesUsers) return void this.#effects.push({ kind: 'move-users', instance: previous })
-    for (const older of this.draining)
-      if (this.#options.usageOf(older).hasUsers) this.#stop(older, older.spec.server.timeoutMaxMs)
+    const movesUsers = previous.isReady && keepsUsers(old, server)
+    previous.retire(keepsSessions ? rolloutSettingsOf(server).drainMs : 0)
+    if (movesUsers) return this.#agenda.add({ kind: 'move-users', instance: previous })
+    for (const older of this.draining) if (this.#options.hasUsers(older)) older.stop()
   }
 
   #remove(lease: Lease | null): void {
@@ -239,20 +261,20 @@ export class ReplicaLifecycle {
     this.#cancelTrial()
     if (current === null) return
     const graceMs = lease?.leftMs ?? current.spec.server.timeoutMaxMs
-    this.#log('info', 'replica-stopping', { graceMs })
+    this.#agenda.log('info', 'replica-stopping', { graceMs })
     this.current = null
     for (const instance of this.instances) {
-      this.#stop(instance, graceMs)
-      if (lease !== null) instance.killAt = this.#now + graceMs + lease.killAfterMs
+      instance.stop(graceMs)
+      if (lease !== null) instance.killAt = this.#agenda.now + graceMs + lease.killAfterMs
     }
   }
 
   #startTrial(spec: ReplicaSpec, gate: Gate): void {
     const previous = this.current?.spec
     const isInPlace = isExclusive(previous, spec)
-    this.#log('info', 'replica-trial-starting', { healthyMs: gate.healthyMs })
+    this.#agenda.log('info', 'replica-trial-starting', { healthyMs: gate.healthyMs })
     const instance = isInPlace ? this.#replace(spec, succession(previous, spec)) : this.#add(spec)
-    if (!isInPlace) this.#start(instance)
+    if (!isInPlace) instance.start()
     const fallback = isInPlace && previous?.epoch === spec.epoch ? { ...previous, restartedAt: spec.restartedAt } : null
     this.trial = { spec, gate, isInPlace, fallback, instance, checkAt: null, failure: null }
     this.lastFailure = null
@@ -260,20 +282,20 @@ export class ReplicaLifecycle {
 
   #advanceTrial(): void {
     const { trial } = this
-    if (!trial?.instance || isStarting(trial.instance)) return
+    if (!trial?.instance || trial.instance.isStarting) return
     const { instance, gate } = trial
     if (instance.reason !== '') {
       this.#failTrial(instance.reason + this.#adviceFor(instance))
       trial.checkAt = null
       return
     }
-    trial.checkAt ??= this.#now + gate.healthyMs
+    trial.checkAt ??= this.#agenda.now + gate.healthyMs
     // A version that starts is better than one whose credential no longer works.
     const isUrgent =
-      !trial.isInPlace && trial.failure === null && trial.checkAt < Infinity && this.#isLockedOut(this.current)
-    if (isUrgent || this.#isDue(trial.checkAt)) {
+      !trial.isInPlace && trial.failure === null && trial.checkAt < Infinity && this.current?.traffic.isLockedOut
+    if (isUrgent || this.#agenda.isDue(trial.checkAt)) {
       trial.checkAt = Infinity
-      this.#effects.push({ kind: 'check', instance })
+      this.#agenda.add({ kind: 'check', instance })
     }
   }
 
@@ -285,7 +307,7 @@ export class ReplicaLifecycle {
   }
 
   #passTrial(instance: Instance): void {
-    this.#log('info', 'replica-trial-passed')
+    this.#agenda.log('info', 'replica-trial-passed')
     this.trial = this.lastFailure = null
     instance.phase = 'serving'
     this.#promote(instance)
@@ -295,11 +317,11 @@ export class ReplicaLifecycle {
     const { trial } = this
     if (!trial?.instance) return
     const { instance, gate, fallback } = trial
-    if (reason !== trial.failure) this.#log('warn', 'replica-trial-failed', { reason })
-    if (gate.rollout === null && trial.failure === null) this.#effects.push({ kind: 'replacement-failed', reason })
+    if (reason !== trial.failure) this.#agenda.log('warn', 'replica-trial-failed', { reason })
+    if (gate.rollout === null && trial.failure === null) this.#agenda.add({ kind: 'replacement-failed', reason })
     this.lastFailure = { reason, instance }
     trial.failure = reason
-    trial.checkAt = this.#now + trialRetryMs + gate.healthyMs
+    trial.checkAt = this.#agenda.now + trialRetryMs + gate.healthyMs
     // A rollout decides for itself, and each retry of an exclusive server would interrupt it.
     if (gate.rollout === null && !trial.isInPlace) return
     this.#endTrial(trial)
@@ -317,158 +339,32 @@ export class ReplicaLifecycle {
     const { instance } = trial
     trial.instance = null
     if (instance === null) return
-    if (instance !== this.current) this.#stop(instance, 0)
+    if (instance !== this.current) instance.stop(0)
     else if (instance.phase === 'trial') instance.phase = 'serving'
-  }
-
-  #retire(instance: Instance, limitMs: number): void {
-    const { endsAt = Infinity, lastSessionAt = this.#now } = instance.retirement ?? {}
-    instance.retirement = { endsAt: Math.min(endsAt, this.#now + limitMs), lastSessionAt }
   }
 
   #advanceRetirement(instance: Instance): void {
     const { retirement } = instance
+    const agenda = this.#agenda
     if (retirement === null) return
-    if (instance !== this.current && this.#isLockedOut(instance))
-      retirement.endsAt = Math.min(retirement.endsAt, this.#now)
-    const isMoving = this.#effects.some((effect) => effect.kind === 'move-users' && effect.instance === instance)
-    if (isMoving || (isReady(instance) && this.#options.usageOf(instance).hasUsers))
-      return void this.#isDue(this.#now + (isMoving ? 1 : sessionCheckMs))
-    const hasSessions = this.#hasSessions(instance)
-    if (hasSessions === true) retirement.lastSessionAt = this.#now
-    const isOver = hasSessions === null || this.#now - retirement.lastSessionAt >= pinDelayMs
-    if (!isOver && !this.#isDue(retirement.endsAt)) return void this.#isDue(this.#now + sessionCheckMs)
+    if (instance !== this.current && instance.traffic.isLockedOut)
+      retirement.endsAt = Math.min(retirement.endsAt, agenda.now)
+    const isMoving = agenda.effects.some((effect) => effect.kind === 'move-users' && effect.instance === instance)
+    if (isMoving || (instance.isReady && this.#options.hasUsers(instance)))
+      return agenda.tickWithin(isMoving ? 1 : sessionCheckMs)
+    const { hasSessions } = instance
+    if (hasSessions === true) retirement.lastSessionAt = agenda.now
+    const isOver = hasSessions === null || agenda.now - retirement.lastSessionAt >= pinDelayMs
+    if (!isOver && !agenda.isDue(retirement.endsAt)) return agenda.tickWithin(sessionCheckMs)
     if (instance === this.current) return this.#remove(null)
-    this.#effects.push({ kind: 'hand-over', instance })
-    this.#stop(instance, instance.spec.server.timeoutMaxMs)
-  }
-
-  #isLockedOut(instance: Instance | null): boolean {
-    return instance !== null && this.#options.usageOf(instance).isLockedOut
-  }
-
-  #hasSessions(instance: Instance): boolean | null {
-    const { hasSessions } = this.#options.usageOf(instance)
-    return hasSessions && isReady(instance)
+    agenda.add({ kind: 'hand-over', instance })
+    instance.stop()
   }
 
   #add(spec: ReplicaSpec): Instance {
-    const { limits, random } = this.#options
-    const instance: Instance = {
-      version: (this.#versions += 1),
-      launched: spec,
-      spec,
-      phase: 'starting',
-      reason: `server ${spec.server.name} is starting`,
-      offer: null,
-      isolation: isolationOf(spec.server, null),
-      isOpen: false,
-      dueAt: Infinity,
-      killAt: Infinity,
-      connectedAt: Infinity,
-      isUnverified: false,
-      backoff: new Backoff({ minMs: limits.restartDelayMinMs, maxMs: limits.restartDelayMaxMs }, random),
-      restarts: [],
-      retirement: null,
-    }
+    const instance = new Instance(spec, (this.#versions += 1), this.#agenda, this.#options)
     this.instances.add(instance)
     return instance
-  }
-
-  /** Makes the move that the instance's phase has been waiting for. */
-  #advance(instance: Instance): void {
-    const { phase, isOpen } = instance
-    if (phase === 'stopping') this.#advanceStop(instance)
-    else if (phase === 'serving' && instance === this.current) this.#advanceSleep(instance)
-    else if (phase === 'sleeping' && this.idleMs === null) this.#wake(instance)
-    else if (phase === 'failed' && !isOpen && this.#isDue(instance.dueAt)) this.#start(instance)
-    else if (phase === 'starting' && !isOpen && ![...this.instances].some((other) => other.phase === 'stopping'))
-      this.#start(instance)
-  }
-
-  #start(instance: Instance): void {
-    instance.isOpen = true
-    this.#effects.push({ kind: 'start', instance })
-  }
-
-  #onStatus(instance: Instance, report: ConnectionStatus): void {
-    const { status, reason, offer, isolation, isWithheld, isUnverified = false } = report
-    if (instance.phase === 'stopping') return
-    Object.assign(instance, { offer, isolation })
-    if (status === 'failed' && instance.isOpen) this.#onLost(instance, report)
-    if (isWithheld && instance.isOpen) Object.assign(instance, { phase: 'starting', reason })
-    if (status !== 'ready') return
-    if (instance.connectedAt === Infinity) instance.dueAt = this.#now + (this.idleMs ?? 0)
-    instance.connectedAt = Math.min(instance.connectedAt, this.#now)
-    Object.assign(instance, { phase: instance === this.trial?.instance ? 'trial' : 'serving', reason, isOpen: true })
-    instance.isUnverified = isUnverified
-    if (instance === this.current && !isUnverified) this.startFailures = 0
-  }
-
-  /** Schedules the restart. A stdio server that has used up its restarts waits until the oldest has left the window. */
-  #onLost(instance: Instance, { reason, cause, isUnverified }: ConnectionStatus): void {
-    const { restartsMax, restartsWindowMs, restartDelayMaxMs } = this.#options.limits
-    if (instance === this.current && (instance.connectedAt === Infinity || instance.isUnverified))
-      this.startFailures = (this.startFailures ?? 0) + 1
-    this.#disconnect(instance, 'failed')
-    Object.assign(instance, { reason, cause })
-    instance.dueAt = this.#now + instance.backoff.next()
-    if (instance.spec.server.link.kind !== 'stdio') return
-    if (isUnverified)
-      instance.dueAt = Math.max(instance.dueAt, this.#now + Math.min(unverifiedDelayMs, restartDelayMaxMs))
-    const restarts = instance.restarts.filter((at) => this.#now - at < restartsWindowMs)
-    const pauseMs = restarts.length < restartsMax ? 0 : (restarts[0] ?? 0) + restartsWindowMs - this.#now
-    instance.restarts = [...restarts, this.#now + pauseMs]
-    if (pauseMs === 0) return
-    instance.dueAt += pauseMs
-    instance.reason += `; restarts are paused after ${restartsMax} restarts within ${restartsWindowMs / 60_000} minutes and resume automatically`
-    this.#log('error', 'upstream-resting', { reason: instance.reason })
-  }
-
-  /** A connection that lasted long enough clears the backoff and the count of restarts. */
-  #disconnect(instance: Instance, phase: 'failed' | 'sleeping'): void {
-    const { healthyAfterMs, httpHealthyAfterMs } = this.#options.limits
-    const isHttp = instance.spec.server.link.kind === 'http'
-    if (!instance.isUnverified && this.#now - instance.connectedAt >= (isHttp ? httpHealthyAfterMs : healthyAfterMs)) {
-      instance.backoff.reset()
-      instance.restarts = []
-    }
-    Object.assign(instance, { phase, isOpen: false, connectedAt: Infinity })
-  }
-
-  #advanceSleep(instance: Instance): void {
-    if (this.idleMs === null || instance.reason !== '') return
-    // The calls that a replaced instance still takes are about to come here.
-    if (this.draining.length > 0) instance.dueAt = this.#now + this.idleMs + sessionCheckMs
-    const usage = this.#options.usageOf(instance)
-    if (!this.#isDue(Math.max(instance.dueAt, usage.idleAt(this.idleMs)))) return
-    if (!usage.isBusy) this.#effects.push({ kind: 'sleep', instance })
-    this.#isDue((instance.dueAt = this.#now + sleepRetryMs))
-  }
-
-  /** The instance counts as sleeping until it is connected or has failed, so that calls keep waiting for it. */
-  #wake(instance: Instance): void {
-    if (instance.phase !== 'sleeping' || instance.isOpen) return
-    this.#log('info', 'upstream-waking')
-    this.#start(instance)
-  }
-
-  /** Gives the calls in flight `graceMs` to finish. A second stop can only shorten that time. */
-  #stop(instance: Instance, graceMs: number): void {
-    const dueAt = this.#now + graceMs
-    if (instance.phase === 'stopping') return void (instance.dueAt = Math.min(instance.dueAt, dueAt))
-    const reason = `server ${instance.spec.server.name} was stopped`
-    Object.assign(instance, { phase: 'stopping', reason, isOpen: true, dueAt, retirement: null })
-  }
-
-  #advanceStop(instance: Instance): void {
-    if (instance.isOpen && (!this.#options.usageOf(instance).isBusy || this.#isDue(instance.dueAt))) {
-      instance.isOpen = false
-      this.#effects.push({ kind: 'stop', instance })
-    }
-    if (!this.#isDue(instance.killAt)) return
-    instance.killAt = Infinity
-    this.#effects.push({ kind: 'kill', instance })
   }
 
   #status(): ReplicaStatus | null {
@@ -477,20 +373,10 @@ export class ReplicaLifecycle {
       return this.#absence === null
         ? null
         : { status: 'failed', reason: this.#absence, offer: null, isolation: 'shared' }
-    if (published !== null && isStarting(current) && !this.#isDue(this.#handoverEndsAt))
+    if (published !== null && current.isStarting && !this.#agenda.isDue(this.#handoverEndsAt))
       return isSleeping(published) ? { ...published, reason: '' } : published
     this.#handoverEndsAt = -Infinity
-    return statusOf(current)
-  }
-
-  /** If the time has not come yet, the next tick is no later than that. */
-  #isDue(at: number): boolean {
-    if (at > this.#now) this.wakeAt = Math.min(this.wakeAt, at)
-    return at <= this.#now
-  }
-
-  #log(level: 'info' | 'warn' | 'error', event: string, fields: Record<string, string | number> = {}): void {
-    this.#effects.push({ kind: 'log', level, event, fields })
+    return current.status
   }
 }
 
@@ -511,10 +397,6 @@ function isExclusive(old: ReplicaSpec | undefined, next: ReplicaSpec): boolean {
 
 /** A replacement that needs longer than this is published as `starting`, and calls go to other replicas. */
 const handoverMs = 10_000
-/** An unverified replica accepts calls while its processes try to start. With a short delay, it would seldom be seen as failed. */
-const unverifiedDelayMs = 10_000
 const trialRetryMs = 5000
-const sleepRetryMs = 500
-const sessionCheckMs = 250
 /** A pin is replicated shortly after the session's first result, so a shorter time without sessions proves nothing. */
 const pinDelayMs = 500

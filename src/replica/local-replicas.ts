@@ -4,7 +4,6 @@
  */
 import type { Call, CallListener, ControlMessage, ControlSink, Outcome } from '../mcp/calls/call.ts'
 import { ListingFilter } from '../mcp/upstream/listings/listing-filter.ts'
-import type { ActiveUser, Connections } from '../mcp/upstream/server/connections.ts'
 import type { EndpointState } from '../mcp/upstream/server/endpoint-set.ts'
 import type { RecordedRefusal } from '../process/sandbox/refusal-record.ts'
 import type { StderrLine } from '../process/child/stderr-tail.ts'
@@ -12,13 +11,13 @@ import type { Upstreams } from '../mcp/upstream/upstreams.ts'
 import type { ConfiguredServer } from '../model/configured-server.ts'
 import type { NodeId, ServerName, SessionId } from '../model/ids.ts'
 import type { Offer } from '../model/offer.ts'
-import type { OperatingError } from '../model/operating-error.ts'
-import type { Pool, ProcessFigures } from '../process/pool.ts'
 import { deferred } from '../std/deferred.ts'
 import type { KnownSecrets } from '../std/log/known-secrets.ts'
 import type { Signal } from '../std/signal.ts'
-import { statusOf, type ReplicaStatus } from './model.ts'
-import { notHere, Replica, type ReplicaOptions } from './replica.ts'
+import { notHere } from './calls.ts'
+import type { Instance } from './instance.ts'
+import type { ReplicaStatus } from './model.ts'
+import { Replica, type ReplicaOptions } from './replica.ts'
 import type { Traffic } from './traffic.ts'
 
 export type LocalReplicasOptions = Omit<ReplicaOptions, 'upstreams' | 'onEndpoint' | 'onChange'> & {
@@ -79,7 +78,7 @@ export class LocalReplicas {
   forget(name: ServerName): void {
     if (this.get(name)?.state.instances.size !== 0) return
     this.#replicas.delete(name)
-    this.pool.forget(name)
+    this.#options.upstreams.pool.forget(name)
   }
 
   all(): Replica[] {
@@ -87,16 +86,15 @@ export class LocalReplicas {
   }
 
   call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
-    return this.#replicas.get(call.server)?.call(call, listener, cancelled) ?? Promise.resolve(notHere(call.server))
+    return this.get(call.server)?.calls.call(call, listener, cancelled) ?? Promise.resolve(notHere(call.server))
   }
 
   sendControl(session: SessionId, message: ControlMessage): void {
     for (const listener of this.#messageListeners) listener(session, message)
     if (this.#options.upstreams.receive(session, message) || message.kind !== 'notification') return
-    for (const replica of this.#replicas.values()) {
-      const holder = message.server === null || message.server === replica.name ? replica.holderOf(session) : null
-      if (holder !== null) replica.trafficOf(holder).table.notify(session, message)
-    }
+    for (const replica of this.#replicas.values())
+      if (message.server === null || message.server === replica.name)
+        replica.holderOf(session)?.traffic.table.notify(session, message)
   }
 
   /** Releases all state of these sessions. */
@@ -132,33 +130,33 @@ export class LocalReplicas {
 
   /** The definition that takes the server's calls. During an update it may be older than the registry's. */
   definition(name: ServerName): ConfiguredServer | undefined {
-    return this.#replicas.get(name)?.state.current?.spec.server
+    return this.#current(name)?.spec.server
   }
 
   /** The status of the current instance. Unlike the published one, it is `starting` while calls wait for a replacement. */
   status(name: ServerName): ReplicaStatus | undefined {
-    const current = this.get(name)?.state.current
-    return current ? statusOf(current) : undefined
+    return this.#current(name)?.status
   }
 
   statuses(): ReadonlyMap<ServerName, ReplicaStatus> {
-    return new Map(this.all().flatMap(({ name, state }) => (state.current ? [[name, statusOf(state.current)]] : [])))
+    return new Map(this.all().flatMap(({ name, state }) => (state.current ? [[name, state.current.status]] : [])))
   }
 
   /** Filters a server's listings down to what clients may see. */
   allowed(name: ServerName, offer: Offer): Offer {
-    const server = this.definition(name)
-    return this.#connections(name)?.allowed(offer) ?? (server ? new ListingFilter(server).offered(offer) : offer)
+    const current = this.#current(name)
+    if (!current) return offer
+    return current.traffic.connections?.allowed(offer) ?? new ListingFilter(current.spec.server).offered(offer)
   }
 
   /** Why the server's lists are incomplete or out of date, masked. */
   listProblems(name: ServerName): readonly string[] {
-    return this.#connections(name)?.listProblems ?? []
+    return this.#current(name)?.traffic.connections?.listProblems ?? []
   }
 
   /** Empty unless the server runs here with several endpoints. */
   endpoints(name: ServerName): readonly EndpointState[] {
-    return this.#connections(name)?.states?.() ?? []
+    return this.#current(name)?.traffic.connections?.states?.() ?? []
   }
 
   /** Recent stderr lines, masked, with a sequence number above `after`. */
@@ -168,8 +166,7 @@ export class LocalReplicas {
 
   /** What the sandboxes of the current instance have refused. A replaced one ran under other rules. */
   refusals(name: ServerName): readonly RecordedRefusal[] {
-    const replica = this.get(name)
-    return replica?.state.current ? replica.trafficOf(replica.state.current).refusals.all : []
+    return this.#current(name)?.traffic.refusals.all ?? []
   }
 
   /** The secrets that the server's connections hold for that principal. Null if the server does not run here. */
@@ -179,55 +176,21 @@ export class LocalReplicas {
     return traffic.length === 0 ? null : masks.flatMap((mask) => mask.inMessages?.() ?? [])
   }
 
-  /** The users who have a process here and a recent call. */
-  activeUsers(name: ServerName): readonly ActiveUser[] {
-    return this.get(name)?.activeUsers() ?? []
-  }
-
-  /** Starts a user's process in advance, in its turn and without evicting. Resolves with null once it is ready. */
-  async startFor(name: ServerName, user: ActiveUser): Promise<OperatingError | null> {
-    const replica = this.get(name)
-    return replica === undefined ? notHere(name).error : replica.startFor(user)
-  }
-
   /** Moves the users of every replica that is leaving to other nodes. Returns whether any still waits for that. */
   handOverAll(): boolean {
     return this.all().filter(({ mover }) => mover.handOver()).length > 0
   }
 
-  get pool(): Pool {
-    return this.#options.upstreams.pool
+  /** How many connections of the server belong to single owners. */
+  ownConnections(name: ServerName): number {
+    return this.#current(name)?.traffic.table.size ?? 0
   }
 
-  /** Whether a process with the home or the files of this principal or account runs, starts or exits here. */
-  hasProcessOf(name: ServerName, account: string): boolean {
-    return this.pool.ownedBy(name, account).length > 0
-  }
-
-  processFigures(name: ServerName): ProcessFigures {
-    return this.pool.figuresOf(name)
-  }
-
-  /** The server of each child process, by pid. */
-  processes(): ReadonlyMap<number, string> {
-    return this.#options.upstreams.processes()
-  }
-
-  /** The number of per-session connections of each server, and the number of pending server-initiated requests. */
-  figures(): { readonly own: ReadonlyMap<ServerName, number>; readonly serverRequests: number } {
-    const own = this.all().flatMap((replica) =>
-      replica.state.current ? [[replica.name, replica.trafficOf(replica.state.current).table.size] as const] : [],
-    )
-    return { own: new Map(own), serverRequests: this.#options.upstreams.serverRequests.count }
+  #current(name: ServerName): Instance | null {
+    return this.get(name)?.state.current ?? null
   }
 
   #traffic(name: ServerName): Traffic[] {
-    const replica = this.get(name)
-    return replica === undefined ? [] : Array.from(replica.state.instances, (each) => replica.trafficOf(each))
-  }
-
-  #connections(name: ServerName): Connections | null {
-    const replica = this.get(name)
-    return replica?.state.current ? replica.trafficOf(replica.state.current).connections : null
+    return Array.from(this.get(name)?.state.instances ?? [], ({ traffic }) => traffic)
   }
 }

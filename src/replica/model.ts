@@ -1,55 +1,9 @@
-/** The states, events and effects of a replica's lifecycle. */
-import type { UpstreamLimits } from '../mcp/upstream/limits.ts'
+/** The events and effects of a replica's state machine. */
 import type { ConnectionStatus } from '../mcp/upstream/server/connections.ts'
-import { reasonFor, type Phase, type Replica } from '../model/replica.ts'
-import type { Backoff } from '../std/backoff.ts'
-import type { Random } from '../std/random.ts'
+import type { Replica } from '../model/replica.ts'
+import type { LogFields } from '../std/log/log.ts'
+import type { Instance } from './instance.ts'
 import type { ReplicaSpec } from './spec.ts'
-
-/** One definition of the server on this node, from its first start until it has stopped. It outlives crashes and sleep. */
-export type Instance = Pick<ConnectionStatus, 'offer' | 'isolation' | 'cause'> & {
-  /** Numbers the instances of this replica. */
-  readonly version: number
-  /** As it was started. */
-  readonly launched: ReplicaSpec
-  readonly backoff: Backoff
-  /** The latest spec that it satisfies. Its settings are in force. */
-  spec: ReplicaSpec
-  phase: Phase
-  /** Why it takes no calls, or why it is unhealthy although it does. */
-  reason: string
-  /** Whether it is connected or connecting. A stopping instance is open until its calls have had their time. */
-  isOpen: boolean
-  /** The earliest time of its next move: the restart if it has failed, sleep if it serves, the end of a stop's grace. */
-  dueAt: number
-  /** When its processes get SIGKILL, if it is still stopping by then. */
-  killAt: number
-  /** Infinity unless it is connected. */
-  connectedAt: number
-  /** It accepts calls without having shown that it starts, so its next failure is a failed start. */
-  isUnverified: boolean
-  /** The times of its recent restarts. */
-  restarts: number[]
-  /** Set while it runs only for the sessions that are pinned to it, and for users who have not been switched yet. */
-  retirement: { endsAt: number; lastSessionAt: number } | null
-}
-
-/** A replacement that must prove itself. A failed one stays on record for as long as its spec is wanted. */
-export type Trial = {
-  readonly spec: ReplicaSpec
-  readonly gate: Gate
-  /** The instance on trial is the current one, because the old and the new process must not run together, or are the same. */
-  readonly isInPlace: boolean
-  /** Only settings are on trial. */
-  readonly keepsProcess?: boolean
-  /** What runs again if a trial in place fails. */
-  readonly fallback: ReplicaSpec | null
-  /** Null once the trial has failed for good. */
-  instance: Instance | null
-  /** When the final health check is due: null until the instance is healthy, Infinity while the check runs. */
-  checkAt: number | null
-  failure: string | null
-}
 
 /** The replacement must stay healthy for `healthyMs`. `rollout` is the id of the rollout that waits for the result. */
 export type Gate = { readonly healthyMs: number; readonly rollout: number | null }
@@ -100,58 +54,38 @@ export type Effect =
   | { readonly kind: 'move-users'; readonly instance: Instance }
   /** A replacement outside a rollout has failed, and the old definition keeps serving. */
   | { readonly kind: 'replacement-failed'; readonly reason: string }
-  | {
-      readonly kind: 'log'
-      readonly level: 'info' | 'warn' | 'error'
-      readonly event: string
-      readonly fields: Readonly<Record<string, string | number>>
-    }
+  | { readonly kind: 'log'; readonly level: LogLevel; readonly event: string; readonly fields: LogFields }
 
-/** What calls have done to an instance. The lifecycle reads it when it decides, so that no call is an event. */
-export type Usage = {
-  readonly isBusy: boolean
-  /** Whether a session would lose state if it stopped. Null if no live session has used it. */
-  readonly hasSessions: boolean | null
-  /** Whether it has been replaced, and still takes some user's calls. */
-  readonly hasUsers: boolean
-  /** Whether a user or a session has a process or a connection of its own in it. */
-  readonly hasOwnConnections: boolean
-  /** Whether the server has refused its credential, and has given no result since. */
-  readonly isLockedOut: boolean
-  /** When it will have been unused for that long. */
-  idleAt(idleMs: number): number
-}
-
-export type LifecycleOptions = {
-  readonly usageOf: (instance: Instance) => Usage
-  /** Whether calls wait for the current instance to start. */
-  readonly hasQueue: () => boolean
-  readonly limits: UpstreamLimits
-  readonly random: Random
-}
+type LogLevel = 'info' | 'warn' | 'error'
 
 /** The part of a replica's record that its lifecycle decides. */
 export type ReplicaStatus = Pick<Replica, 'status' | 'reason' | 'offer' | 'isolation'>
 
-export function statusOf({ phase, reason, offer, isolation }: Instance): ReplicaStatus {
-  return { status: statuses[phase], reason: phase === 'sleeping' ? reasonFor.sleeping : reason, offer, isolation }
-}
+/** The time of the event that is being handled, and what the driver must do next. The lifecycle and its instances share one. */
+export class Agenda {
+  now = 0
+  effects: Effect[] = []
+  wakeAt = Infinity
 
-/** Whether the instance can answer a call, if need be after waking. */
-export function isReady({ phase }: Instance): boolean {
-  return statuses[phase] === 'ready'
-}
+  begin(nowMs: number): void {
+    Object.assign(this, { now: nowMs, effects: [], wakeAt: Infinity })
+  }
 
-export function isStarting({ phase }: Instance): boolean {
-  return statuses[phase] === 'starting'
-}
+  add(effect: Effect): void {
+    this.effects.push(effect)
+  }
 
-const statuses: Readonly<Record<Phase, Replica['status']>> = {
-  fetching: 'starting',
-  starting: 'starting',
-  trial: 'ready',
-  serving: 'ready',
-  sleeping: 'ready',
-  stopping: 'failed',
-  failed: 'failed',
+  log(level: LogLevel, event: string, fields: LogFields = {}): void {
+    this.add({ kind: 'log', level, event, fields })
+  }
+
+  /** If the time has not come yet, the next tick is no later than that. */
+  isDue(at: number): boolean {
+    if (at > this.now) this.wakeAt = Math.min(this.wakeAt, at)
+    return at <= this.now
+  }
+
+  tickWithin(ms: number): void {
+    this.wakeAt = Math.min(this.wakeAt, this.now + ms)
+  }
 }

@@ -4,14 +4,14 @@
  */
 import type { Call } from '../mcp/calls/call.ts'
 import { preferredNode } from '../mcp/routing/choose.ts'
-import type { ActiveUser, Users } from '../mcp/upstream/server/connections.ts'
+import type { ActiveUser } from '../mcp/upstream/server/connections.ts'
 import type { NodeId, ServerName, SessionId } from '../model/ids.ts'
 import { isHandingOver, nextMoves } from '../process/moves.ts'
 import type { Binding, Move, NextProcess, Place, Proven } from '../process/moves.ts'
-import type { Clock, Timer } from '../std/clock.ts'
-import type { Log } from '../std/log/log.ts'
+import type { Timer } from '../std/clock.ts'
 import { LightSignal, type Signal } from '../std/signal.ts'
-import type { Instance } from './model.ts'
+import type { Instance } from './instance.ts'
+import type { Replica, ReplicaOptions } from './replica.ts'
 
 /** How a replica that is leaving its node reaches the others. */
 export type OtherNodes = {
@@ -23,22 +23,6 @@ export type OtherNodes = {
   start(node: NodeId, server: ServerName, user: ActiveUser, cancelled: Signal): Promise<boolean>
   /** Resolves once the pin is committed or given up. */
   pin(node: NodeId, server: ServerName, route: string): Promise<unknown>
-}
-
-export type MoverOptions = {
-  readonly node: NodeId
-  readonly server: ServerName
-  readonly replica: { readonly current: Instance | null; readonly draining: readonly Instance[] }
-  readonly usersOf: (instance: Instance) => Users | undefined
-  readonly isSharedInUse: () => boolean
-  readonly isPinnedHere: (session: SessionId) => boolean
-  /** These sessions have left the instance with their user. */
-  readonly onSwitched: (from: Instance, sessions: readonly SessionId[]) => void
-  readonly otherNodes: () => OtherNodes | undefined
-  /** `handOver` would now return false. */
-  readonly onHandedOver: () => void
-  readonly clock: Clock
-  readonly log: Log
 }
 
 type Tracked = {
@@ -53,20 +37,22 @@ type Tracked = {
 type Departure = { readonly endsAt: number; readonly failures: Map<NodeId, number>; moved: number; isUnderWay: boolean }
 
 export class Mover {
-  readonly #options: MoverOptions
+  readonly #replica: Replica
+  readonly #options: ReplicaOptions
   readonly #owners = new Map<string, Tracked>()
   #departure: Departure | null = null
   #timer: { readonly at: number; readonly timer: Timer } | null = null
   #isReconciling = false
 
-  constructor(options: MoverOptions) {
+  constructor(replica: Replica, options: ReplicaOptions) {
+    this.#replica = replica
     this.#options = options
   }
 
   /** How many active users are still on a replaced instance. */
   get waiting(): number {
-    return [...this.#owners.values()].filter(({ instance, user }) => user && instance !== this.#options.replica.current)
-      .length
+    const { current } = this.#replica.state
+    return [...this.#owners.values()].filter(({ instance, user }) => user && instance !== current).length
   }
 
   /** The replaced instance that still takes the calls of this call's owner. */
@@ -76,18 +62,17 @@ export class Mover {
 
   /** Whether the instance still takes the calls of an owner other than a session whose time is not up. */
   hasUsers(instance: Instance): boolean {
-    if (instance === this.#options.replica.current) return false
+    if (instance === this.#replica.state.current) return false
     return [...this.#owners].some(([owner, each]) => each.instance === instance && !this.#isKept(owner, instance))
   }
 
   /** The instance has been replaced, and takes its owners' calls until they are switched. */
   replaced(instance: Instance): void {
-    const users = this.#options.usersOf(instance)
-    for (const owner of users?.keys() ?? []) {
-      // An owner who is still on another instance has at most a process here that was started in advance.
-      if (this.#track(owner, instance).instance !== instance)
-        this.#options.onSwitched(instance, users?.end(owner) ?? [])
-    }
+    const { connections, users } = instance.traffic
+    if (connections?.main?.isUsed) this.#replica.state.current?.traffic.connections?.main?.keep()
+    // An owner who is still on another instance has at most a process here that was started in advance.
+    for (const owner of users?.keys() ?? [])
+      if (this.#track(owner, instance).instance !== instance) this.#endProcess(owner, instance)
   }
 
   /** The owner's call needs the current instance, so it cannot wait for the move. */
@@ -98,14 +83,9 @@ export class Mover {
 
   /** Begins or continues to move users to other nodes, if the replica is leaving. Returns whether any still waits for that. */
   handOver(): boolean {
-    const { server, otherNodes, clock } = this.#options
-    if (otherNodes()?.targetsOf(server))
-      this.#departure ??= {
-        endsAt: clock.monotonic() + departureMsMax,
-        failures: new Map(),
-        moved: 0,
-        isUnderWay: false,
-      }
+    const endsAt = this.#options.clock.monotonic() + departureMsMax
+    if (this.#otherNodes?.targetsOf(this.#replica.name))
+      this.#departure ??= { endsAt, failures: new Map(), moved: 0, isUnderWay: false }
     this.reconcile()
     return this.#departure?.isUnderWay === true
   }
@@ -120,10 +100,15 @@ export class Mover {
     }
   }
 
+  get #otherNodes(): OtherNodes | undefined {
+    return this.#options.providers?.().otherNodes
+  }
+
   #reconcile(): void {
-    const { replica, clock } = this.#options
+    const { clock } = this.#options
+    const { current } = this.#replica.state
     const wasUnderWay = this.#departure?.isUnderWay === true
-    const proven = replica.current && this.#proven(replica.current)
+    const proven = current && this.#proven(current)
     this.#observe()
     if (proven) for (const move of nextMoves(this.#bindings(), proven, clock.monotonic())) this.#perform(move)
     const bindings = this.#bindings()
@@ -137,24 +122,22 @@ export class Mover {
   }
 
   #proven(current: Instance): Proven {
-    const { server, otherNodes, clock } = this.#options
-    const targets = this.#departure && otherNodes()?.targetsOf(server)
+    const targets = this.#departure && this.#otherNodes?.targetsOf(this.#replica.name)
     if (!targets) this.#departure = null
     const { endsAt = 0, failures } = this.#departure ?? {}
-    const { others = [], expectsMore = false } = targets && clock.monotonic() < endsAt ? targets : {}
+    const { others = [], expectsMore = false } = targets && this.#options.clock.monotonic() < endsAt ? targets : {}
     const willing = others.filter((node) => (failures?.get(node) ?? 0) < failuresMax)
     return { here: this.#placeOf(current), others: willing, expectsMore, prefer }
   }
 
   /** Brings the tracked owners up to date: all those of replaced instances, and while the replica leaves the active ones of the current. */
   #observe(): void {
-    const { server, replica, usersOf, otherNodes } = this.#options
-    const { current, draining } = replica
+    const { current, inUse } = this.#replica.state
     const isLeaving = this.#departure !== null
-    const nodes = isLeaving ? otherNodes() : undefined
+    const nodes = isLeaving ? this.#otherNodes : undefined
     const known = new Map<Instance, { keys: Set<string>; active: Map<string, ActiveUser> }>()
-    for (const instance of current === null ? [] : [current, ...draining]) {
-      const users = usersOf(instance)
+    for (const instance of inUse) {
+      const { users } = instance.traffic
       const active = new Map(users?.active().map((user) => [user.key, user]))
       known.set(instance, { keys: new Set(users?.keys()), active })
       if (isLeaving && instance === current) for (const owner of active.keys()) this.#track(owner, instance)
@@ -162,7 +145,7 @@ export class Mover {
     for (const [owner, tracked] of this.#owners) {
       const { instance, next } = tracked
       const user = (tracked.user = known.get(instance)?.active.get(owner))
-      tracked.route = (user && nodes?.routeOf(server, user)) ?? null
+      tracked.route = (user && nodes?.routeOf(this.#replica.name, user)) ?? null
       const isSettled = instance === current && !(isLeaving && user)
       const isRestarting = instance === current && next?.place.version === instance.version
       if (!isRestarting && (isSettled || known.get(instance)?.keys.has(owner) !== true)) this.#forget(owner)
@@ -192,61 +175,68 @@ export class Mover {
     if (move.kind === 'start') return void this.#start(tracked, user, move)
     if (next?.place.version === null && route !== null) return void this.#switchAway(tracked, next.place, route)
     this.#end(move.owner)
-    const { current } = this.#options.replica
+    const { current } = this.#replica.state
     if (next?.state !== 'failed' || current === null) return
     // The old process may have held the room or a lock that the new one needs.
-    this.#options.log.info('process-not-started-in-advance')
+    this.#options.log.info('process-not-started-in-advance', { server: this.#replica.name })
     void this.#start(this.#track(move.owner, current), user, { to: next.place, mayWaitForRoom: false })
   }
 
   async #start(tracked: Tracked, user: ActiveUser, move: { to: Place; mayWaitForRoom: boolean }): Promise<void> {
-    const { server, replica, usersOf, otherNodes, isSharedInUse, clock } = this.#options
+    const { name: server, state: replica } = this.#replica
     const { to: place, mayWaitForRoom } = move
     const cancelled = this.#setNext(tracked, { place, state: 'starting', dueAt: Infinity })
     let state: NextProcess['state'] | null = 'ready'
     if (place.version === null) {
       const failures = this.#departure?.failures
-      const sent = { ...user, isBesideShared: isSharedInUse() }
-      const isReady = await otherNodes()?.start(place.node, server, sent, cancelled)
+      const isBesideShared = replica.inUse.some(({ traffic }) => traffic.connections?.main?.isUsed)
+      const isReady = await this.#otherNodes?.start(place.node, server, { ...user, isBesideShared }, cancelled)
       if (cancelled.aborted) return
       failures?.set(place.node, isReady ? 0 : (failures.get(place.node) ?? 0) + 1)
       if (!isReady) tracked.refusedBy.push(place.node)
       if (!isReady) state = null
     } else {
-      const problem = replica.current && (await usersOf(replica.current)?.start(user, cancelled))
+      const problem = replica.current && (await replica.current.traffic.users?.start(user, cancelled))
       if (cancelled.aborted) return
       if (problem) state = problem.code === 'overloaded' && mayWaitForRoom ? 'no-room' : 'failed'
       if (tracked.instance.version === place.version) state = null
     }
     // An owner whose calls always overlap is switched in the end, and those in flight finish on the old process.
-    const dueAt = clock.monotonic() + tracked.instance.spec.server.timeoutMaxMs
+    const dueAt = this.#options.clock.monotonic() + tracked.instance.spec.server.timeoutMaxMs
     this.#setNext(tracked, state && { place, state, dueAt })
     this.#reconcileWithin(soonMs)
   }
 
   async #switchAway(tracked: Tracked, place: Place, route: string): Promise<void> {
-    const { server, otherNodes, clock } = this.#options
     const cancelled = this.#setNext(tracked, { place, state: 'switched', dueAt: Infinity })
     if (this.#departure !== null) this.#departure.moved += 1
     // No pin leads a session that follows no principal. Routing takes it there once its replica has ended.
-    if (route !== tracked.user?.key) await otherNodes()?.pin(place.node, server, route)
+    if (route !== tracked.user?.key) await this.#otherNodes?.pin(place.node, this.#replica.name, route)
     if (cancelled.aborted) return
-    this.#setNext(tracked, { place, state: 'switched', dueAt: clock.monotonic() + pinSpreadMs })
+    this.#setNext(tracked, { place, state: 'switched', dueAt: this.#options.clock.monotonic() + pinSpreadMs })
     this.#reconcileWithin(soonMs)
   }
 
   #end(owner: string): void {
     const instance = this.#owners.get(owner)?.instance
     this.#forget(owner)
-    if (instance !== undefined) this.#options.onSwitched(instance, this.#options.usersOf(instance)?.end(owner) ?? [])
+    if (instance !== undefined) this.#endProcess(owner, instance)
+  }
+
+  /** The sessions that have used the process leave the instance with their user. */
+  #endProcess(owner: string, { traffic }: Instance): void {
+    const sessions = traffic.users?.end(owner) ?? []
+    for (const session of sessions) traffic.sessions.delete(session)
+    for (const session of sessions) if (this.#replica.isPinnedHere(session)) this.#replica.adopt(session)
   }
 
   #handedOver(bindings: readonly Binding[]): void {
+    const { name: server } = this.#replica
     const left = bindings.filter(({ route, next }) => route !== null && next?.state !== 'switched').length
-    this.#options.log.info('users-handed-over', { moved: this.#departure?.moved ?? 0, left })
+    this.#options.log.info('users-handed-over', { server, moved: this.#departure?.moved ?? 0, left })
     if (this.#departure !== null) this.#departure.moved = 0
     // The listener may command the replica, whose own change may have caused this pass.
-    queueMicrotask(this.#options.onHandedOver)
+    queueMicrotask(() => this.#options.onChange(server))
   }
 
   #track(owner: string, instance: Instance): Tracked {
@@ -270,16 +260,15 @@ export class Mover {
 
   /** The tracked owner of the call, if a replaced instance takes its calls. */
   #ownerOf(call: Call): string | undefined {
-    const { replica, usersOf } = this.#options
-    for (const instance of this.#owners.size === 0 ? [] : replica.draining) {
-      const owner = usersOf(instance)?.keyOf(call) ?? ''
+    for (const instance of this.#owners.size === 0 ? [] : this.#replica.state.draining) {
+      const owner = instance.traffic.users?.keyOf(call) ?? ''
       if (this.#owners.get(owner)?.instance === instance && !this.#isKept(owner, instance)) return owner
     }
     return undefined
   }
 
   #keptUntil(owner: string, { retirement }: Instance): number {
-    return retirement !== null && this.#options.isPinnedHere(owner as SessionId) ? retirement.endsAt : -Infinity
+    return retirement !== null && this.#replica.isPinnedHere(owner as SessionId) ? retirement.endsAt : -Infinity
   }
 
   #isKept(owner: string, instance: Instance): boolean {
@@ -304,11 +293,8 @@ export class Mover {
 }
 
 function prefer(key: string, nodes: readonly NodeId[]): NodeId | undefined {
-  return preferredNode(
-    nodes.map((node) => ({ node })),
-    { key, pin: undefined },
-    () => 0,
-  )?.node
+  const candidates = nodes.map((node) => ({ node }))
+  return preferredNode(candidates, { key, pin: undefined }, () => 0)?.node
 }
 
 /** A pass looks at every owner, so the ends of many starts share one. It is also how often a busy owner is checked for a gap. */

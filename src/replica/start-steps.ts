@@ -17,7 +17,8 @@ import { OperatingError } from '../model/operating-error.ts'
 import { hasUserVolumes } from '../model/volume.ts'
 import { assert } from '../std/assert.ts'
 import type { Signal } from '../std/signal.ts'
-import { asksForGpu, type ReplicaSpec } from './spec.ts'
+import type { Instance } from './instance.ts'
+import { asksForGpu } from './spec.ts'
 
 const startSteps: readonly StartStep[] = [packaged, credentials, fencingToken, devices, volume, sandbox]
 
@@ -25,14 +26,10 @@ const startSteps: readonly StartStep[] = [packaged, credentials, fencingToken, d
 type StartStep = (launch: Launch, context: StartContext) => Launch | Promise<Launch>
 
 export type StartContext = StartProviders & {
-  readonly spec: ReplicaSpec
-  /** The definition with the settings that have changed since. */
-  readonly latest: () => ConfiguredServer
+  readonly instance: Instance
   readonly programs: Programs
   /** Shows the replica as `fetching` until `work` has ended. `what` completes "is fetching". */
   fetching<Result>(what: string, work: Promise<Result>): Promise<Result>
-  /** Aborts once the instance has stopped and its processes are gone. */
-  stopped(): Signal
 }
 
 /** What the steps need from the node's features. */
@@ -53,7 +50,7 @@ export type PackageProvider = {
 
 /** Runs the steps. The result is a promise only if a step had to wait. */
 export function prepareLaunch(context: StartContext): Launch | Promise<Launch> {
-  const { server, links, lookup } = context.spec
+  const { server, links, lookup } = context.instance.launched
   return startSteps.reduce<Launch | Promise<Launch>>(
     (launch, step) =>
       launch instanceof Promise ? launch.then((ready) => step(ready, context)) : step(launch, context),
@@ -69,7 +66,7 @@ function packaged(launch: Launch, context: StartContext): Launch | Promise<Launc
     if (server.package.upload === undefined) return launch
     throw new OperatingError('bad-config', 'an uploaded package runs only on a node')
   }
-  const preparing = context.packages.prepare(server, context.stopped())
+  const preparing = context.packages.prepare(server, context.instance.traffic.stopped)
   return context.fetching('its package', preparing).then((prepared) => ({ ...launch, ...prepared }))
 }
 
@@ -82,7 +79,8 @@ function credentials(launch: Launch, { tokensOf }: StartContext): Launch {
 }
 
 /** An exclusive stdio server gets its epoch, and no per-session processes unless it asks for them. */
-function fencingToken(launch: Launch, { spec: { epoch } }: StartContext): Launch {
+function fencingToken(launch: Launch, { instance }: StartContext): Launch {
+  const { epoch } = instance.launched
   const { link, isolation } = launch.server
   if (epoch === 0 || link.kind !== 'stdio') return launch
   const env = { ...link.env, QUORATE_PLACEMENT_EPOCH: String(epoch) }
@@ -93,7 +91,7 @@ function fencingToken(launch: Launch, { spec: { epoch } }: StartContext): Launch
 /** Holds the replica's named units until it has stopped, also while it sleeps or restarts, and tells its processes. */
 function devices(launch: Launch, context: StartContext): Launch | Promise<Launch> {
   const { name, link } = launch.server
-  const { units: amounts } = context.spec
+  const { units: amounts } = context.instance.launched
   if (amounts === undefined) return launch
   assert(context.units !== undefined, 'only a node that names units gives a replica some')
   const told = (names: UnitNames): Launch =>
@@ -104,7 +102,7 @@ function devices(launch: Launch, context: StartContext): Launch | Promise<Launch
           ...(names['gpu'] && { gpus: names['gpu'] }),
         })
       : launch
-  const held = context.units.holdForReplica(name, amounts, context.stopped())
+  const held = context.units.holdForReplica(name, amounts, context.instance.traffic.stopped)
   if (!(held instanceof Promise)) return told(held)
   return context.fetching(`its ${Object.keys(amounts).join(' and ')}, which others still hold`, held).then(told)
 }
@@ -121,7 +119,7 @@ function volume(launch: Launch, context: StartContext): Launch {
   if (!settings) return launch
   assert(volumes !== undefined, 'a server with a volume runs only on a node')
   const volumeOf = (owner: string | undefined): ProcessVolume => {
-    const { bytesMax } = context.latest().volume ?? settings
+    const { bytesMax } = context.instance.spec.server.volume ?? settings
     const own = volumes.forProcess({ ...server, volume: { ...settings, bytesMax } }, owner)
     // One user's wait is not the replica's.
     if (hasUserVolumes(server)) return own

@@ -2,7 +2,8 @@
 import { isBound } from '../mcp/calls/affinity.ts'
 import type { Call, CallListener, Outcome } from '../mcp/calls/call.ts'
 import { resultTypeOf } from '../mcp/protocol/modern.ts'
-import type { Connections } from '../mcp/upstream/server/connections.ts'
+import { resultOutline } from '../mcp/protocol/results.ts'
+import type { Connections, Users } from '../mcp/upstream/server/connections.ts'
 import { isPassive } from '../mcp/upstream/server/passive-calls.ts'
 import { ProcessTable } from '../mcp/upstream/server/process-table.ts'
 import type { StderrTail } from '../process/child/stderr-tail.ts'
@@ -10,20 +11,18 @@ import { RefusalRecord } from '../process/sandbox/refusal-record.ts'
 import type { SessionId } from '../model/ids.ts'
 import { assert } from '../std/assert.ts'
 import type { Clock } from '../std/clock.ts'
-import type { Signal } from '../std/signal.ts'
-import type { Instance, Usage } from './model.ts'
-import { resultOutline } from '../mcp/protocol/results.ts'
+import { LightSignal, type Signal } from '../std/signal.ts'
+import type { Instance } from './instance.ts'
 
 export type TrafficOptions = {
   readonly clock: Clock
   readonly isPinnedHere: (session: SessionId) => boolean
-  readonly hasUsers: () => boolean
   readonly maySleep: () => boolean
   /** The last call of a stopping instance has ended. */
   readonly onDrained: () => void
 }
 
-export class Traffic implements Usage {
+export class Traffic {
   /** Null until the start steps have run. */
   connections: Connections | null = null
   readonly table = new ProcessTable()
@@ -33,6 +32,9 @@ export class Traffic implements Usage {
   readonly refusals = new RefusalRecord()
   /** The live sessions that have used the instance. */
   readonly sessions = new Set<SessionId>()
+  /** Aborts once the instance has stopped and its processes are gone. */
+  readonly stopped = new LightSignal()
+  /** Whether the server has refused its credential, and has given no result since. */
   isLockedOut = false
   readonly #instance: Instance
   readonly #options: TrafficOptions
@@ -56,14 +58,11 @@ export class Traffic implements Usage {
     return this.sessions.size === 0 ? null : this.isBusy || [...this.sessions].some(this.#options.isPinnedHere)
   }
 
-  get hasUsers(): boolean {
-    return this.#options.hasUsers()
+  get users(): Users | undefined {
+    return this.connections?.users
   }
 
-  get hasOwnConnections(): boolean {
-    return this.table.size > 0
-  }
-
+  /** When it will have been unused for that long. */
   idleAt(idleMs: number): number {
     const usedAt = this.#startsInAdvance > 0 ? this.#options.clock.monotonic() : this.#usedAt
     return Math.max(usedAt + idleMs, this.#unfinishedUntil)

@@ -66,7 +66,7 @@ function scenario({ entry = spread, node = {}, policies = [], users = 2 }, play)
       await cluster.admin('PATCH /servers/notes', change)
       return settled()
     }
-    const pool = () => cluster.machines[0].parts.servers.upstreams.pool
+    const pool = () => cluster.machines[0].parts.servers.connections.pool
     await play({ cluster, keys, call, sleep, keepCalling, update, settled, pool })
   })
 }

@@ -69,7 +69,7 @@ it('serves from the old process until a trial is accepted, and keeps it if the t
   t.run(broken(echo), { gate: { healthyMs: 0, rollout: 1 } })
   const { reason, instance } = await waitFor('the failure', () => replica().state.lastFailure ?? undefined)
   expect(reason).toBe('server echo exited with code 2: bad flag')
-  expect(replica().trafficOf(instance).stderr.after(0)).toMatchObject([{ text: 'bad flag' }])
+  expect(instance.traffic.stderr.after(0)).toMatchObject([{ text: 'bad flag' }])
   t.run(echo, { rolledAt: 2, gate: { healthyMs: 1000, rollout: 2 } })
   expect(await pid('echo')).toBe(first)
   await waitFor('the trial to pass', () => replica().state.trial === null)

@@ -21,7 +21,7 @@ afterEach(() => t.stop())
 
 const pid = async (options = {}) => resultOf(await t.call('s', 'pid', {}, options)).structuredContent['pid'] as number
 const isAsleep = () => isSleeping(t.upstreams.status('s'))
-const asleep = () => waitFor('sleep', () => isAsleep() && t.upstreams.processes().size === 0)
+const asleep = () => waitFor('sleep', () => isAsleep() && t.connections.programs.records.running.size === 0)
 const wakings = () => t.log.lines.filter(({ event }) => event === 'upstream-waking').length
 
 async function start(server = stdioServer('s', {}, 'echo')) {

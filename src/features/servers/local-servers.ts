@@ -62,7 +62,7 @@ export type LocalServers = {
   /** By server, the paths that its sandbox on this node could not protect. */
   readonly missingSandboxPaths: () => ReadonlyMap<string, readonly string[]>
   readonly sandboxHost: NodeSandboxHost
-  readonly connections: Pick<Upstreams, 'programs' | 'limits'>
+  readonly connections: Pick<Upstreams, 'programs' | 'limits' | 'pool' | 'serverRequests'>
   /** Whether the node's replica only finishes its sessions. */
   readonly isLeaving: (server: string, node: string) => boolean
   /** Adds or replaces a server on this node alone. With `links`, it runs in this process and `server.link` is ignored. */

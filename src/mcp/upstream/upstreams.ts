@@ -191,9 +191,4 @@ export class Upstreams {
   kill(server: ServerName): void {
     this.programs.kill(server)
   }
-
-  /** The server of each child process, by pid. */
-  processes(): ReadonlyMap<number, string> {
-    return this.programs.records.running
-  }
 }

@@ -80,7 +80,7 @@ it("starts the process of a caller without a session before a drain moves it, wi
     await cluster.time.sleep(4000)
     await call('read')
     await cluster.time.sleep(4000)
-    const host = cluster.machines.find(({ parts }) => parts.servers.upstreams.activeUsers('notes').length > 0)
+    const host = cluster.machines.find(({ parts }) => parts.servers.upstreams.get('notes')?.activeUsers().length > 0)
     const machine = cluster.machines.find((each) => each !== host)
     await cluster.admin(`POST /nodes/${host.id}/drain`, {})
     const waits = []
@@ -96,7 +96,7 @@ it('tells a caller whose call a thawed node has run on a process that was replac
   scenario({ entry: { isolation: 'principal' }, nodes: 3 }, async ({ cluster, call }) => {
     await call('unlock')
     await cluster.time.sleep(1000)
-    const host = cluster.machines.find(({ parts }) => parts.servers.upstreams.activeUsers('notes').length > 0)
+    const host = cluster.machines.find(({ parts }) => parts.servers.upstreams.get('notes')?.activeUsers().length > 0)
     const machine = cluster.machines.find((each) => each !== host)
     const thaw = host.freeze()
     await cluster.time.sleep(10_000)
@@ -200,7 +200,7 @@ describe("a session's own process", () => {
     const call = (machine?) => post('tools/call', { name: 'notes__unlock' }, machine)
     await call()
     await cluster.time.sleep(1000)
-    const host = cluster.machines.find(({ parts }) => parts.servers.upstreams.activeUsers('notes').length > 0)
+    const host = cluster.machines.find(({ parts }) => parts.servers.upstreams.get('notes')?.activeUsers().length > 0)
     return { call, host, others: cluster.machines.filter((each) => each !== host) }
   }
 

@@ -26,7 +26,7 @@ export const clusterMutants: readonly Mutant[] = [
     name: 'update-starts-no-process-in-advance',
     what: "an update proves a process that no user gets, and the users' calls wait for their own",
     file: 'src/replica/lifecycle.ts',
-    search: 'const movesUsers = isReady(previous) && keepsUsers(old, server)',
+    search: 'const movesUsers = previous.isReady && keepsUsers(old, server)',
     replace: 'const movesUsers = false',
     within: inSoak('isolation=principal,start=slow,update'),
   },

@@ -1,6 +1,7 @@
 /** Metrics of sessions, of this node's servers, and of what it retains for clients that reconnect. */
 import type { NotificationQueues } from '../../../mcp/calls/notification-queues.ts'
 import type { ResumableCalls } from '../../../mcp/calls/resumable-calls.ts'
+import type { Upstreams } from '../../../mcp/upstream/upstreams.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
 import type { MetricRow, Metrics } from '../../../std/metrics.ts'
 import type { ClientSessions } from '../../clients/sessions/client-sessions.ts'
@@ -9,7 +10,6 @@ import { upstreamStates } from '../../servers/management/operations.ts'
 export function addMcpMetrics(metrics: Metrics, sources: McpSources): void {
   const { sessions, upstreams, notificationQueues, peers } = sources
   const resumable = metrics.oncePerScrape(() => sources.resumableCalls.counters)
-  const figures = metrics.oncePerScrape(() => upstreams.figures())
 
   metrics.gauge('quorate_sessions', 'MCP sessions in the whole cluster.', () => sessions.count)
   metrics.counter(
@@ -40,9 +40,9 @@ export function addMcpMetrics(metrics: Metrics, sources: McpSources): void {
     'quorate_upstream_sessions',
     'Sessions with their own connection to a server on this node.',
     ['server'],
-    () => Array.from(upstreams.statuses().keys(), (server) => [server, figures().own.get(server) ?? 0]),
+    () => Array.from(upstreams.statuses().keys(), (server) => [server, upstreams.ownConnections(server)]),
   )
-  const { pool } = upstreams
+  const { pool, serverRequests } = sources.connections
   metrics.gauge('quorate_process_memory_bytes', "Memory of users' processes on this node.", () => pool.usedBytes)
   metrics.gauge('quorate_process_memory_budget_bytes', "This node's node.processMemory.", () => pool.budgetBytes)
   metrics.counter(
@@ -58,7 +58,7 @@ export function addMcpMetrics(metrics: Metrics, sources: McpSources): void {
   metrics.gauge(
     'quorate_questions',
     "Server-initiated requests that wait for a client's response.",
-    () => figures().serverRequests,
+    () => serverRequests.count,
   )
   metrics.gauge('quorate_kept_calls', 'Resumable calls: running without a client, or ended.', 'state', () => ({
     unattended: resumable().unattended,
@@ -111,7 +111,8 @@ export function addMcpMetrics(metrics: Metrics, sources: McpSources): void {
 
 type McpSources = {
   readonly sessions: ClientSessions
-  readonly upstreams: Pick<LocalReplicas, 'statuses' | 'figures' | 'pool'>
+  readonly upstreams: Pick<LocalReplicas, 'statuses' | 'ownConnections'>
+  readonly connections: Pick<Upstreams, 'pool' | 'serverRequests'>
   readonly resumableCalls: Pick<ResumableCalls, 'counters'>
   readonly notificationQueues: Pick<NotificationQueues, 'counters'>
   readonly peers: { figures(): PeerFigures }

@@ -14,6 +14,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { effectiveAffinity } from '../../../model/routing-policy.ts'
 import { hasUserVolumes } from '../../../model/volume.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
+import { notHere } from '../../../replica/calls.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
 import type { OtherNodes } from '../../../replica/mover.ts'
 import type { Clock } from '../../../std/clock.ts'
@@ -29,7 +30,7 @@ export type OtherNodesOptions = {
   readonly isStopping: () => boolean
   readonly pins: PinTable<string>
   readonly registry: Pick<Registry, 'entries' | 'state'>
-  readonly replicas: Pick<LocalReplicas, 'definition' | 'startFor'>
+  readonly replicas: Pick<LocalReplicas, 'definition' | 'get'>
   readonly rpc: Rpc
   readonly clock: Clock
   readonly log: Log
@@ -39,7 +40,8 @@ export function reachOtherNodes(options: OtherNodesOptions): OtherNodes {
   const { view, isStopping, pins, registry, replicas, rpc, clock, log } = options
   const limit = pLimit(startsMax)
   rpc.handle(startProcess, async ({ server, user }) => {
-    const failure = await replicas.startFor(server, user)
+    const replica = replicas.get(server)
+    const failure = replica === undefined ? notHere(server).error : await replica.startFor(user)
     if (failure !== null) throw failure
     return null
   })

@@ -37,10 +37,8 @@ export class AffectedUsers {
   constructor(parts: AffectedUsersParts) {
     this.#parts = parts
     parts.rpc.handle(readUsers, ({ server, resources }) => {
-      const replica = parts.upstreams.get(server)
-      const { current = null, draining = [] } = replica?.state ?? {}
-      const instances = current === null ? draining : [current, ...draining]
-      const owners = instances.flatMap((each) => replica?.trafficOf(each).table.owners() ?? [])
+      const { current = null, inUse = [] } = parts.upstreams.get(server)?.state ?? {}
+      const owners = inUse.flatMap(({ traffic }) => traffic.table.owners())
       return {
         // The key of a session's connection is the session's id.
         users: [...new Set(owners)].map((owner) => sha256Hex(owner).slice(0, 16)),

@@ -1,4 +1,5 @@
 import type { StderrLine } from '../../../process/child/stderr-tail.ts'
+import type { Pool, ProcessFigures } from '../../../process/pool.ts'
 import { levelOf } from '../../../model/feature-level.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
@@ -34,7 +35,7 @@ export class Diagnostics {
     })
     rpc.handle(readReplacement, ({ server }) => this.#replacement(server))
     rpc.handle(readListProblems, ({ server }) => upstreams.listProblems(server))
-    rpc.handle(readProcesses, ({ server }) => upstreams.processFigures(server))
+    rpc.handle(readProcesses, ({ server }) => options.pool.figuresOf(server))
     rpc.handle(readDefinition, ({ server }) => this.#fileDefinition(server))
   }
 
@@ -131,7 +132,7 @@ export class Diagnostics {
     const { trial, lastFailure: failure, draining } = replica.state
     const settled = draining.length > 0 ? 'draining' : 'none'
     // Read late, because a process's last lines may arrive after its exit.
-    const lines = (failure && replica.trafficOf(failure.instance).stderr?.after(0)) ?? []
+    const lines = failure?.instance.traffic.stderr?.after(0) ?? []
     const active = replica.activeUsers().length
     const isAllDue = trial?.failure === null && trial.keepsProcess !== true
     return {
@@ -156,7 +157,8 @@ export type DiagnosticsOptions = {
   readonly rpc: Rpc
   readonly reachable: (node: NodeId) => boolean
   readonly registry: Registry
-  readonly upstreams: Pick<LocalReplicas, 'processFigures' | 'stderr' | 'status' | 'listProblems' | 'get'>
+  readonly upstreams: Pick<LocalReplicas, 'stderr' | 'status' | 'listProblems' | 'get'>
+  readonly pool: Pick<Pool, 'figuresOf'>
   readonly reloader: Pick<Reloader, 'variables'>
 }
 
@@ -177,8 +179,6 @@ const readStderr: RpcMethod<
 > = { name: 'servers.stderr' }
 const readDefinition: RpcMethod<{ server: string }, Definition> = { name: 'servers.definition' }
 const readListProblems: RpcMethod<{ server: ServerName }, readonly string[]> = { name: 'servers.list-problems' }
-type ProcessFigures = ReturnType<LocalReplicas['processFigures']>
-
 const readProcesses: RpcMethod<{ server: ServerName }, ProcessFigures> = { name: 'servers.processes' }
 const isReady: RpcMethod<{ server: ServerName }, boolean> = { name: 'servers.is-ready' }
 const hasFailed: RpcMethod<{ server: ServerName; revision: number }, boolean> = { name: 'servers.has-failed' }

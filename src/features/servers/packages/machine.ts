@@ -7,6 +7,7 @@ import { readLauncherCommand } from '../../../model/launcher-command.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { hasUserVolumes, refersToVolume } from '../../../model/volume.ts'
 import type { WrittenCopy } from '../volumes/users/left-files.ts'
+import type { Pool } from '../../../process/pool.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
 import type { PackageProvider } from '../../../replica/start-steps.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
@@ -30,7 +31,8 @@ export type MachinePorts = ProcessPorts &
     readonly blobs: BlobStore
     readonly state: ModuleHandle<typeof packagesState>
     readonly registry: Registry
-    readonly replicas: Pick<LocalReplicas, 'get' | 'hasProcessOf'>
+    readonly replicas: Pick<LocalReplicas, 'get'>
+    readonly pool: Pick<Pool, 'ownedBy'>
   }
 
 /** As many as a server has versions. */
@@ -191,12 +193,12 @@ export class LocalMachine implements Machine, PackageProvider {
 
   /** Nothing announces the end of a token, so a principal's copy also goes once it is unused, if it holds no data. */
   async #expire(): Promise<void> {
-    const { replicas, clock, log } = this.#ports
+    const { pool, clock, log } = this.#ports
     this.#expiryTimer = clock.after(expiryEveryMs, () => void this.#expire())
     try {
       for (const { directory, server, account = baseAccount } of this.#copies.all()) {
         if (account === baseAccount || this.#stopping.signal.aborted || !this.#copies.has(directory)) continue
-        if (replicas.hasProcessOf(server as ServerName, account)) this.#copies.touch(directory)
+        if (pool.ownedBy(server, account).length > 0) this.#copies.touch(directory)
         else if (await this.#copies.isAbandoned(directory, unusedCopyMs)) await this.#copies.remove(directory)
       }
     } catch (error) {

@@ -7,7 +7,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { reasonFor } from '../../../model/replica.ts'
 import { rolloutSettingsOf } from '../../../model/rollout-settings.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
-import { isReady, type Gate } from '../../../replica/model.ts'
+import type { Gate } from '../../../replica/model.ts'
 import { confinesMore, differsBySecrets, runsAlike, satisfies, type ReplicaSpec } from '../../../replica/spec.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { LoopPorts } from '../../../state/reconcile-loop.ts'
@@ -225,7 +225,7 @@ export class Runner {
     if (source === 'mounted' || placement.featureLevel < levelOf.rollouts) return null
     if (turn === 'trial') return { healthyMs: keepsProcess(entry, spec) ? 0 : healthyMs, rollout: rollout?.id ?? null }
     const running = upstreams.get(name)?.state.current
-    if (!running || !isReady(running)) return null
+    if (!running?.isReady) return null
     const { spec: current } = running
     if (current.epoch !== spec.epoch || spec.restartedAt > current.restartedAt) return null
     // A process that exceeds the node's guards serves while its replacement starts, but is no fallback.

@@ -101,11 +101,8 @@ function nodeMetrics(raft = leading) {
   })
   addMcpMetrics(metrics, {
     sessions: { count: 4, figures: { opened: 6, seeks: 2, touched: 9 } },
-    upstreams: {
-      pool: { usedBytes: 0, budgetBytes: 0, evictions: new Map() },
-      statuses: () => statuses,
-      figures: () => ({ own: new Map([['files', 8]]), serverRequests: 3 }),
-    },
+    upstreams: { statuses: () => statuses, ownConnections: (server) => (server === 'files' ? 8 : 0) },
+    connections: { pool: { usedBytes: 0, budgetBytes: 0, evictions: new Map() }, serverRequests: { count: 3 } },
     resumableCalls: { counters: { unattended: 1, ended: 2, bytes: 300, resumed: 4, givenUp: 5, eventsLost: 6 } },
     notificationQueues: { counters: { notifications: 7, bytes: 800, lost: 9 } },
     peers: {

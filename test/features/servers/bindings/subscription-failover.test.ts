@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { SubscriptionFailover } from '../../../../src/features/servers/bindings/subscription-failover.ts'
+import { failOverSubscriptions } from '../../../../src/features/servers/bindings/subscription-failover.ts'
 import { View } from '../../../../src/mcp/routing/view.ts'
 import type { Member } from '../../../../src/model/member.ts'
 import type { Replica } from '../../../../src/model/replica.ts'
@@ -27,7 +27,7 @@ function leader(options: { isLeader?: boolean; subscriptions?: string[] } = {}) 
     replicas: () => replicas,
     members: () => members,
   }
-  const driver = new SubscriptionFailover({
+  failOverSubscriptions({
     state: state as StateReader,
     view: new View({
       self: 'n4' as NodeId,
@@ -45,7 +45,6 @@ function leader(options: { isLeader?: boolean; subscriptions?: string[] } = {}) 
       },
     },
   })
-  driver.start()
   return { pins, unreachable, alive, check: () => check() }
 }
 

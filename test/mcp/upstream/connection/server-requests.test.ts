@@ -58,14 +58,14 @@ describe('a server-initiated request', () => {
     expect(first.text).toBe(
       `{"jsonrpc":"2.0","id":"${id}","method":"elicitation/create","params":{"message":"Who?","_meta":{"progressToken":"${id}","x":1}}}`,
     )
-    expect(test.upstreams.figures().serverRequests).toBe(1)
+    expect(test.connections.serverRequests.count).toBe(1)
     test.upstreams.sendControl(a, {
       kind: 'answer',
       serverRequestId: id,
       result: asJsonText('{"action":"accept","content":{"n":12345678901234567890}}'),
     })
     expect(await answered(call)).toMatchObject({ answer: { id: 'ask-1', result: { action: 'accept' } } })
-    expect(test.upstreams.figures().serverRequests).toBe(0)
+    expect(test.connections.serverRequests.count).toBe(0)
   })
 
   it("gets the client's error unchanged", async () => {
@@ -210,7 +210,7 @@ describe('a server-initiated request', () => {
     await test.call(name, 'die', {}, { session: a })
     expect((await call).kind).toBe('unknown')
     expect(received[1]).toMatchObject({ method: 'notifications/cancelled', params: { requestId: id } })
-    expect(test.upstreams.figures().serverRequests).toBe(0)
+    expect(test.connections.serverRequests.count).toBe(0)
   })
 
   it('is cancelled when too many newer ones are pending', async () => {
@@ -220,7 +220,7 @@ describe('a server-initiated request', () => {
     expect(await answered(first?.call ?? Promise.reject(new Error('no call')))).toMatchObject({
       answer: { error: { code: -32_603, message: '2 newer server-initiated requests are pending' } },
     })
-    expect(test.upstreams.figures().serverRequests).toBe(2)
+    expect(test.connections.serverRequests.count).toBe(2)
   })
 
   it('on a shared process is rejected, because it cannot be attributed', async () => {

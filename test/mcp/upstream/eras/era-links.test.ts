@@ -156,7 +156,7 @@ it('ends a legacy call whose input is impossible, endless, late or cancelled', a
   const abort = new AbortController()
   expect(await call({ signal: abort.signal, flows: () => abort.abort() })).toEqual({ kind: 'cancelled' })
   expect(received.at(-1).method).toBe('notifications/cancelled')
-  expect(under.upstreams.figures().serverRequests).toBe(0)
+  expect(under.connections.serverRequests.count).toBe(0)
 })
 
 it("gives a modern server the node's roots, whatever the client sends", async () => {

@@ -398,7 +398,7 @@ describe('a Streamable HTTP server', () => {
         /retry in \d{3} ms/.test(messageOf(await test.call('http', 'x', {}, { session }))),
       )
       takesSessions = true
-      await waitFor('its connection', () => test.upstreams.figures().own.get(server) === 1)
+      await waitFor('its connection', () => test.upstreams.ownConnections(server) === 1)
     } finally {
       await close()
     }

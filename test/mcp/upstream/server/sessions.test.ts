@@ -102,7 +102,7 @@ describe('a stdio server with isolation auto', () => {
     })
     expect(plain.client).toMatchObject({ capabilities: {}, clientInfo: { name: 'quorate' } })
     expect(first.said).toEqual(['notifications/initialized'])
-    expect([...test.upstreams.figures().own]).toEqual([[name, 2]])
+    expect(test.upstreams.ownConnections(name)).toBe(2)
   })
 
   it('starts a process for every session if it supports tasks', async () => {
@@ -192,7 +192,7 @@ describe('a per-session process', () => {
     expect(messageOf(outcome)).toBe(
       'server sessions failed to open a per-session connection (server sessions uses MCP revision 1999-01-01, which is not supported)',
     )
-    expect([...test.upstreams.figures().own]).toEqual([[name, 0]])
+    expect(test.upstreams.ownConnections(name)).toBe(0)
   })
 
   it('that fails to start is not respawned by every call', async () => {
@@ -267,7 +267,7 @@ describe('a per-session process', () => {
     addSession(test, 'a', { subscriptions: subscriptionsTo('a://1'), ...pinned })
     for (const session of [a, b]) await test.call(name, 'die', {}, { session })
     await waitFor('the process of a', () => pids().length === 4)
-    expect([...test.upstreams.figures().own]).toEqual([[name, 1]])
+    expect(test.upstreams.ownConnections(name)).toBe(1)
     expect((await who(test, a)).said).toContain('subscribe a://1')
     expect(pids()).toHaveLength(4)
   })
@@ -304,7 +304,7 @@ describe('a per-session process', () => {
     const test = await startUpstreams(servers)
     running.push(test)
     const [a] = [addSession(test, 'a', { ...subscribed, ...pinned }), addSession(test, 'b', subscribed)]
-    await waitFor('the upstream of a', () => test.upstreams.figures().own.get(name) === 1)
+    await waitFor('the upstream of a', () => test.upstreams.ownConnections(name) === 1)
     await expectStateLoss(test, a)
     expect((await who(test, a)).said).toContain('subscribe a://1')
     expect(pids()).toHaveLength(2)
@@ -315,7 +315,7 @@ describe('a per-session process', () => {
     running.push(test)
     const a = addSession(test, 'a', { subscriptions: subscriptionsTo('a://1'), ...pinned })
     test.upstreams.pinned({ session: a, server: name, node: testNode })
-    await waitFor('the upstream of a', () => test.upstreams.figures().own.get(name) === 1)
+    await waitFor('the upstream of a', () => test.upstreams.ownConnections(name) === 1)
     await expectStateLoss(test, a)
     expect([(await who(test, a)).said, (await who(test)).said]).toEqual([
       ['notifications/initialized', 'subscribe a://1'],
@@ -457,7 +457,7 @@ describe('a session that lost its process', () => {
     const a = addSession(test, 'a', session)
     const { pid } = await who(test, a)
     addSession(test, 'a', { ...session, ...pinned })
-    const count = (): number => test.upstreams.figures().own.get(name) ?? 0
+    const count = (): number => test.upstreams.ownConnections(name)
     const before = count()
     process.kill(pid, 'SIGKILL')
     await waitFor('its end to be seen', () => count() < before)

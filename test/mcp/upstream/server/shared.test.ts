@@ -128,7 +128,7 @@ describe('a server-initiated request on a shared connection', () => {
     await waitFor('the answer', () => server.received.some(({ message }) => message.id === 'first'))
     call.end()
     expect((await outcome).kind).toBe('result')
-    await waitFor('the end of the other', () => test.upstreams.figures().serverRequests === 0)
+    await waitFor('the end of the other', () => test.connections.serverRequests.count === 0)
     expect(test.notified.map(({ message }) => parseMessage(message).method)).toEqual(['notifications/cancelled'])
   })
 
@@ -143,7 +143,7 @@ describe('a server-initiated request on a shared connection', () => {
     const before = dropped({ server, test })
     server.announce(cancel)
     await waitFor('what follows', () => dropped({ server, test }) > before + 1)
-    expect(test.upstreams.figures().serverRequests).toBe(2)
+    expect(test.connections.serverRequests.count).toBe(2)
     two.call.send(cancel)
     await waitFor('the cancel', () => two.received.length === 2)
     server.announce(cancel)

@@ -98,7 +98,7 @@ describe('the last words', () => {
     const crash = 'process.on("SIGUSR2", () => { throw new Error("no row for alice") })'
     const { t, failure } = await start(`${crash}; import(${echo})`)
     await t.ready('s')
-    process.kill([...t.upstreams.processes().keys()][0], 'SIGUSR2')
+    process.kill([...t.connections.programs.records.running.keys()][0], 'SIGUSR2')
     expect((await failure()).reason).toBe('server s exited with code 1; its last words: Error: no row for alice')
     expect(messageOf(await t.call('s', 'pid'))).not.toContain('alice')
   })
