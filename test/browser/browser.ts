@@ -1,36 +1,16 @@
 /** Drives the system's Chromium. A test fails if its page throws, violates its CSP or contacts another origin. */
-import { existsSync } from 'node:fs'
 import path from 'node:path'
 import axe from 'axe-core'
-import { chromium, type Browser, type Locator, type Page } from 'playwright-core'
+import type { Browser, Locator, Page } from 'playwright-core'
 import { afterAll, beforeAll, expect, onTestFinished } from 'vitest'
+import { launchChromium } from '../../scripts/lib/chromium.ts'
 
 let browser: Browser
 
 beforeAll(async () => {
-  const offline = [
-    '--disable-quic',
-    '--disable-background-networking',
-    '--disable-component-update',
-    '--disable-sync',
-    '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost',
-  ]
-  browser = await chromium.launch({
-    executablePath: findChromium(),
-    args: ['--disable-gpu', '--no-first-run', ...offline],
-  })
+  browser = await launchChromium()
 })
 afterAll(() => browser?.close())
-
-function findChromium() {
-  const folders = (process.env.PATH ?? '').split(path.delimiter)
-  const candidates = ['chromium', 'chromium-browser', 'google-chrome'].flatMap((name) =>
-    folders.map((folder) => path.join(folder, name)),
-  )
-  const found = process.env.CHROMIUM_PATH ?? candidates.find((file) => existsSync(file))
-  if (found === undefined) throw new Error('Chromium is not in PATH; install it or set CHROMIUM_PATH')
-  return found
-}
 
 export async function open(url: string, key?: string, otherOrigins: readonly string[] = []) {
   const page = await browser.newPage({ viewport: { width: 1440, height: 800 }, reducedMotion: 'reduce' })
