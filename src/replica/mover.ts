@@ -5,10 +5,12 @@
 import type { Call } from '../mcp/calls/call.ts'
 import { preferredNode } from '../mcp/routing/choose.ts'
 import type { ActiveUser } from '../mcp/upstream/server/connections.ts'
+import { activeMs } from '../mcp/upstream/server/owners.ts'
 import type { NodeId, ServerName, SessionId } from '../model/ids.ts'
 import { isHandingOver, nextMoves } from '../process/moves.ts'
 import type { Binding, Move, NextProcess, Place, Proven } from '../process/moves.ts'
 import type { Timer } from '../std/clock.ts'
+import { ExpiringMap } from '../std/expiring-map.ts'
 import { LightSignal, type Signal } from '../std/signal.ts'
 import type { Instance } from './instance.ts'
 import type { Replica, ReplicaOptions } from './replica.ts'
@@ -40,6 +42,8 @@ export class Mover {
   readonly #replica: Replica
   readonly #options: ReplicaOptions
   readonly #owners = new Map<string, Tracked>()
+  /** The users who were active when their instance was replaced. They count as active even while they have no process. */
+  readonly #updated: ExpiringMap<string, null>
   #departure: Departure | null = null
   #timer: { readonly at: number; readonly timer: Timer } | null = null
   #isReconciling = false
@@ -47,12 +51,21 @@ export class Mover {
   constructor(replica: Replica, options: ReplicaOptions) {
     this.#replica = replica
     this.#options = options
+    this.#updated = new ExpiringMap({ clock: options.clock, max: updatedMax, keptMs: activeMs })
   }
 
-  /** How many active users are still on a replaced instance. */
-  get waiting(): number {
+  /** How many users are active, and how many of them are still on a replaced instance. */
+  get progress(): { readonly active: number; readonly waiting: number } {
     const { current } = this.#replica.state
-    return [...this.#owners.values()].filter(({ instance, user }) => user && instance !== current).length
+    const active = new Set(this.#replica.activeUsers().map(({ key }) => key))
+    for (const [key] of this.#updated.entries()) active.add(key)
+    const waiting = [...this.#owners.values()].filter(({ instance, user }) => user && instance !== current)
+    return { active: active.size, waiting: waiting.length }
+  }
+
+  /** Another instance has just become the current one. */
+  countUsersOf(replaced: Instance): void {
+    for (const { key } of replaced.traffic.users?.active() ?? []) this.#updated.set(key, null)
   }
 
   /** The replaced instance that still takes the calls of this call's owner. */
@@ -210,6 +223,7 @@ export class Mover {
   async #switchAway(tracked: Tracked, place: Place, route: string): Promise<void> {
     const cancelled = this.#setNext(tracked, { place, state: 'switched', dueAt: Infinity })
     if (this.#departure !== null) this.#departure.moved += 1
+    if (tracked.user !== undefined) this.#updated.delete(tracked.user.key)
     // No pin leads a session that follows no principal. Routing takes it there once its replica has ended.
     if (route !== tracked.user?.key) await this.#otherNodes?.pin(place.node, this.#replica.name, route)
     if (cancelled.aborted) return
@@ -303,5 +317,6 @@ const pollMs = 250
 /** How long other nodes may still send a user's calls here after the pin has moved. */
 const pinSpreadMs = 1000
 const departureMsMax = 600_000
+const updatedMax = 100_000
 /** That node is then taken to be unable to run the server. */
 const failuresMax = 8

@@ -162,7 +162,9 @@ export class Replica {
    * work, to the event before it.
    */
   #handle(event: Command | Observation): boolean {
+    const { current: before } = this.state
     const effects = this.#lifecycle.handle(event, this.#options.clock.monotonic())
+    if (before !== null && this.state.current !== null && before !== this.state.current) this.mover.countUsersOf(before)
     this.#effects.push(...effects)
     if (this.#isPerforming) return false
     this.#isPerforming = true

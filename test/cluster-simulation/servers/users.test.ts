@@ -169,17 +169,26 @@ it('takes the users of a node that stops during an update to a node that has the
     for (const name of names) expect(tagsOf(calls, name)).toMatch(/^1+2+$/)
   }))
 
-it('counts the users whom an update has moved', () =>
+it.each([
+  ['in advance', {}, 8],
+  // The five users of the last node move all at once, which ends the update.
+  ['only at their next call', { deny: { tools: ['other'] } }, 7],
+])('counts the users whom an update moves %s', (_, change, lastCountMin) =>
   withUsers({ users: 12 }, async (cluster, { callAll }) => {
     await callAll()
-    await cluster.admin('PATCH /servers/s', { env: { TAG: '2' } })
-    const counts = []
+    await cluster.admin('PATCH /servers/s', { env: { TAG: '2' }, ...change })
+    const [counts, totals] = [[], new Set()]
     await cluster.serverWhen('s', ({ rollout }) => {
-      counts.push(...(/; (\d+) of 12 users moved$/.exec(rollout.reason)?.slice(1).map(Number) ?? []))
+      for (const [, moved, total] of rollout.reason.matchAll(/; (\d+) of (\d+) users? moved$/g)) {
+        counts.push(Number(moved))
+        totals.add(Number(total))
+      }
       return rollout.status === 'complete'
     })
-    expect([counts[0], counts.at(-1) >= 8, counts]).toEqual([0, true, counts.toSorted((a, b) => a - b)])
-  }))
+    expect([...totals]).toEqual([12])
+    expect([counts[0], counts.at(-1) >= lastCountMin, counts]).toEqual([0, true, counts.toSorted((a, b) => a - b)])
+  }),
+)
 
 it('shows the replica of a node that was drained, stopped or killed as that', () =>
   withUsers({ users: 0 }, async (cluster) => {

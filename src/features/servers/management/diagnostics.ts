@@ -133,10 +133,10 @@ export class Diagnostics {
     const settled = draining.length > 0 ? 'draining' : 'none'
     // Read late, because a process's last lines may arrive after its exit.
     const lines = failure?.instance.traffic.stderr?.after(0) ?? []
-    const active = replica.activeUsers().length
+    const { active, waiting } = replica.mover.progress
     const isAllDue = trial?.failure === null && trial.keepsProcess !== true
     return {
-      users: { active, due: isAllDue ? active : replica.mover.waiting },
+      users: { active, due: isAllDue ? active : waiting },
       state: trial === null ? settled : trial.failure === null ? 'starting' : 'failed',
       failure: failure && {
         reason: failure.reason,
