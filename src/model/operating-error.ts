@@ -91,6 +91,12 @@ export class OperatingError extends Error {
   }
 }
 
+/** Turns a caught OperatingError into a value. Any other error is thrown again. */
+export function operatingErrorOf(error: unknown): OperatingError {
+  if (error instanceof OperatingError) return error
+  throw error
+}
+
 /** Joins the messages of an error and its causes, outermost first. */
 export function describeError(error: unknown): string {
   const parts: string[] = []

@@ -4,8 +4,7 @@ import type { ServerRoute } from '../routing/router.ts'
 import type { View } from '../routing/view.ts'
 import { jsonMember, mayContain } from '../../std/json-text.ts'
 import type { NodeId, ServerName, SessionId } from '../../model/ids.ts'
-import { isIsolated } from '../../model/isolation.ts'
-import type { Isolation } from '../../model/isolation.ts'
+import { isIsolated, type Isolation } from '../../model/isolation.ts'
 import type { Call, Outcome } from './call.ts'
 
 /** Why a call belongs on a particular replica. */

@@ -1,5 +1,5 @@
 import { builtinServerName } from '../../model/builtin-server.ts'
-import type { NodeId, ServerName } from '../../model/ids.ts'
+import type { NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Log } from '../../std/log/log.ts'
 import { pause } from '../../std/pause.ts'
@@ -53,6 +53,7 @@ const noAffinity = { affinity: 'none', isolation: 'auto' } as const
  * repeats it where `Attempts` allows. A call hops at most once. Every attempt feeds the replica's latency average and breaker.
  */
 export class Dispatch implements Calls {
+  readonly router: Router
   readonly #options: DispatchOptions
   #isStopped = false
   readonly #counters = { active: 0, forwarded: 0, retries: 0, retriesDenied: 0 }
@@ -61,6 +62,7 @@ export class Dispatch implements Calls {
 
   constructor(options: DispatchOptions) {
     this.#options = options
+    this.router = options.router
   }
 
   /** Installs the stages that every call passes before it is routed. */
@@ -107,14 +109,9 @@ export class Dispatch implements Calls {
 
   /** Accounts for an attempt that reaches another node by other means. Call the result once, with the outcome. */
   track(node: NodeId, call: Call): (outcome: Outcome) => void {
-    const route = this.#options.router.of(call.server)
+    const route = this.router.of(call.server)
     const target = route.targetOn(node)
     return target === undefined ? () => undefined : this.#begin(target, call, new Attempts(call, route, node))
-  }
-
-  /** The moving average of this node's successful calls of a tool, by the server's own name for it. */
-  latencyOf(server: ServerName, tool: string): number | null {
-    return this.#options.router.of(server).latencyOf(tool)
   }
 
   /** Reattaches to a call on that node. The outcome is `unknown` if the node is unreachable. */
@@ -131,10 +128,6 @@ export class Dispatch implements Calls {
   /** Calls that wait for a replica or a retry end at their next check, instead of keeping the process alive. */
   stop(): void {
     this.#isStopped = true
-  }
-
-  get router(): Router {
-    return this.#options.router
   }
 
   get counters(): DispatchCounters {

@@ -1,5 +1,5 @@
 /** Lets the stages of a call read and edit a result without decoding its bulk. See std/large-json.ts. */
-import { jsonScalarAt, mayContain, type JsonText } from '../../std/json-text.ts'
+import { asJsonText, jsonScalarAt, mayContain, type JsonText } from '../../std/json-text.ts'
 import { editOutline, type Json, type LargeJson } from '../../std/large-json.ts'
 
 export type ResultOutcome = {
@@ -8,6 +8,8 @@ export type ResultOutcome = {
   readonly result: JsonText
   readonly large?: LargeJson
 }
+
+export const emptyResult: ResultOutcome = { kind: 'result', result: asJsonText('{}') }
 
 export function resultOutcome(json: Json): ResultOutcome {
   if (typeof json === 'string') return { kind: 'result', result: json }

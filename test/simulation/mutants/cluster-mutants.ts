@@ -34,7 +34,7 @@ export const clusterMutants: readonly Mutant[] = [
     name: 'state-is-lost-silently',
     what: 'a user gets a new process without a notice',
     file: 'src/mcp/upstream/server/connection-loop.ts',
-    search: 'if (!owesNotice || bound.notifies !== true) return outcome',
+    search: 'if (!notifies) return outcome',
     replace: 'if (outcome) return outcome',
     within: inCi('isolation=principal'),
   },

@@ -10,7 +10,7 @@
  * Each user keeps its own table, and decides when a call may be claimed and who waits for it.
  */
 import type { Outcome } from '../../../mcp/calls/call.ts'
-import { OperatingError } from '../../../model/operating-error.ts'
+import { OperatingError, operatingErrorOf } from '../../../model/operating-error.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { deferred } from '../../../std/deferred.ts'
 import type { Log } from '../../../std/log/log.ts'
@@ -115,9 +115,4 @@ export class Claims {
     }
     return undefined
   }
-}
-
-function operatingErrorOf(error: unknown): OperatingError {
-  if (error instanceof OperatingError) return error
-  throw error
 }

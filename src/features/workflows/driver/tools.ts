@@ -156,7 +156,7 @@ export function makeTools(options: ToolsOptions): Tools {
     requires: (tool) => requiredTools(tool, catalog().all.tools, options.registered()),
     latencyOf(tool) {
       const entry = find(tool)
-      return entry === undefined ? null : calls.latencyOf(entry.server, entry.own)
+      return entry === undefined ? null : calls.router.of(entry.server).latencyOf(entry.own)
     },
     route(action, prefer, mayStay, affinity) {
       const call = callOf(action)

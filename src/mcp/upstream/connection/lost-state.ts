@@ -24,8 +24,6 @@ import { unknownOutcome } from './unanswered.ts'
 
 /** One client's side of a binding. */
 export type ClientBinding = {
-  /** The call runs after a loss, and its result says so. */
-  readonly notifies?: boolean
   /** Whether the connection may hold state that a new one lacks. */
   appliesTo(connection: McpConnection): boolean
   /** Whether the client is owed a notice before it relies on this process. */
@@ -84,13 +82,11 @@ export function sessionBinding(isContinued: boolean, appliesTo: ClientBinding['a
   }
 }
 
-/** A caller that has only read has nothing to lose, so it gets no record until a call `mayWrite`. */
 export function callerBinding(
   records: ProcessRecords,
   use: Omit<ProcessUse, 'process'>,
-  { appliesTo, mayWrite }: Pick<ClientBinding, 'appliesTo'> & { readonly mayWrite: () => boolean },
-): ClientBinding | undefined {
-  if (!records.has(use.server, use.owner) && !mayWrite()) return undefined
+  appliesTo: ClientBinding['appliesTo'],
+): ClientBinding {
   return {
     appliesTo,
     isBroken: (process) => records.isBroken({ ...use, process }),
@@ -146,7 +142,7 @@ export function noteOnFiles(server: FixedDefinition, binding: ClientBinding, con
 }
 
 /** The notice. It is `unknown` because no client or node retries that kind by itself. */
-export function lostState(server: string, files = ''): Outcome {
+export function lostState(server: string, files: string): Outcome {
   const what = "lost this session's state when its process or node stopped"
   const message = `server ${server} ${what}; this call was not sent, and the next call starts with fresh state`
   return withLoss(files === '' ? message : `${message}. ${files}`, false)
@@ -165,17 +161,7 @@ export function trustsReadOnlyHints({ lostState: policy }: ConfiguredServer, cal
   return !policy || (policy === 'notify' && !hasReader(call))
 }
 
-export function forCall(
-  binding: ClientBinding | undefined,
-  server: ConfiguredServer,
-  call: Call,
-): ClientBinding | undefined {
-  return binding !== undefined && server.lostState === 'notify' && hasReader(call)
-    ? { ...binding, notifies: true }
-    : binding
-}
-
-export function withNotice(result: JsonText, call: Call, files = ''): { result: JsonText; isTold: boolean } {
+export function withNotice(result: JsonText, call: Call, files: string): { result: JsonText; isTold: boolean } {
   const text = `Note: server ${call.server} was restarted before this call. The call ran, but what the server remembered from your earlier calls may be gone.`
   return withNote(result, call, { member: noticeMember, text: `${text} ${files}`.trimEnd() })
 }

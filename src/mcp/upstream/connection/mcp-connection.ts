@@ -24,7 +24,7 @@ import type { Mask } from '../mask.ts'
 import type { Link, LinkEnd, LinkEvents } from './link.ts'
 import { LogBudget } from '../../../process/child/log-budget.ts'
 import { listingsTooLarge, type ListReply } from '../listings/listings.ts'
-import type { Requester } from './server-requests.ts'
+import type { Requester, ServerRequests } from './server-requests.ts'
 import { Requests, type CallTime, type ConnectionOutcome, type Party, type InFlightCall } from './requests.ts'
 import { maskFailure, maskMessage } from './mask-message.ts'
 import { TaskOwners } from './task-owners.ts'
@@ -53,8 +53,11 @@ export type ConnectionOptions = {
   /** Masks secrets in the server's output. */
   readonly mask: Mask
   readonly audience: Audience
+  readonly serverRequests: ServerRequests
   /** Where the refusals of a sandbox are recorded. */
   readonly refusals?: Pick<WatchOptions, 'server' | 'record'> | undefined
+  /** Delivers a message that belongs to no call in flight. */
+  notifySession(session: SessionId, message: JsonText): void
   openLink(events: LinkEvents): Link
   /** Called once, when the connection stops accepting calls. Calls in flight may still complete (see `LinkEnd`). */
   ended(connection: McpConnection, end: LinkEnd): void
@@ -78,12 +81,8 @@ export type Audience = {
   asked(connection: McpConnection, request: ServerRequest, on: InFlightCall | null): void
   /** The server has answered a call with this error. */
   refused?(call: Call, error: JsonText): void
-  /** Progress of a task whose originating call has already returned. */
-  taskProgress(session: SessionId, message: JsonText): void
   /** Messages that belong to no request may have been missed. */
-  missed(): void
-  /** The server can no longer receive responses. May be called more than once. */
-  disconnected(connection: McpConnection): void
+  missed?(): void
 }
 
 /** `unauthenticated`: HTTP status 401. `refused`: 400 or 403, or an error in answer to `initialize`. */
@@ -103,6 +102,8 @@ export class McpConnection {
   /** Holds this connection's pending server-initiated requests. */
   readonly requester: Requester
   readonly tasks: TaskOwners
+  /** The server's result of `initialize`. It is empty until the handshake has ended. */
+  initialize: JsonText = asJsonText('{}')
   /** Null unless the link has started a process. */
   pid: number | null = null
   /** Set if the server has refused the latest request that failed, or the link itself. */
@@ -135,7 +136,7 @@ export class McpConnection {
         const { refusals, mask } = options
         this.#watch = refusals && new RefusalWatch(sandbox, { ...refusals, mask, clock })
       },
-      missed: () => options.audience.missed(),
+      missed: () => options.audience.missed?.(),
       ended: (end) => this.#onEnded(end),
     })
     this.#requests = new Requests(
@@ -149,15 +150,12 @@ export class McpConnection {
     }
   }
 
-  /**
-   * Performs the handshake and returns the `initialize` result. After an OperatingError, the connection is unusable.
-   */
-  async start(): Promise<JsonText> {
-    const initialize = await this.#handshake()
+  /** Performs the handshake. After an OperatingError, the connection is unusable. */
+  async start(): Promise<void> {
+    this.initialize = await this.#handshake()
     await this.#link.notify(notificationText('notifications/initialized'))
     const rootsChanged = (): void => this.notify(notificationText('notifications/roots/list_changed'))
     if (this.#end === null) this.#unwatchRoots = this.#options.roots?.onChange(rootsChanged)
-    return initialize
   }
 
   /** Starts receiving messages that belong to no call. Call it after the handshake. See `Link.listen`. */
@@ -176,10 +174,6 @@ export class McpConnection {
 
   get hasNewVolume(): boolean {
     return this.#link.hasNewVolume === true
-  }
-
-  get hasStreams(): boolean {
-    return this.#link.hasStreams
   }
 
   call(call: Call, time: CallTime, party: Party, cancelled: Signal): Promise<ConnectionOutcome> {
@@ -238,13 +232,14 @@ export class McpConnection {
     return this.#requests.allInFlight()
   }
 
-  newestCall(): InFlightCall | null {
-    return this.#requests.newest()
+  /** Without per-request streams, a server message is attributed to the most recent call. */
+  likelyCall(): InFlightCall | null {
+    return this.#link.hasStreams ? null : this.#requests.newest()
   }
 
   /** The call that a stdio server's log message belongs to, if it can belong to no other session. */
   callOfLogMessage(): InFlightCall | null {
-    return this.#requests.ownerOfLogMessage()
+    return this.#link.hasStreams ? null : this.#requests.ownerOfLogMessage()
   }
 
   /** Resolves when no request is in flight. */
@@ -343,6 +338,8 @@ export class McpConnection {
         return
       case 'notification':
         if (message.method === 'notifications/progress') this.#onProgress(message)
+        else if (message.method === 'notifications/cancelled')
+          this.#options.serverRequests.cancelled(this.requester, message, on)
         else this.#options.audience.notified(this, message, on)
         return
       case 'rubbish':
@@ -362,7 +359,7 @@ export class McpConnection {
   #onProgress(notification: ServerNotification): void {
     if (this.#requests.progress(notification)) return
     const progress = this.tasks.progress(notification)
-    if (progress !== null) this.#options.audience.taskProgress(progress.session, progress.message)
+    if (progress !== null) this.#options.notifySession(progress.session, progress.message)
   }
 
   #onMalformed(text: string, requestId: number | null): void {
@@ -387,7 +384,7 @@ export class McpConnection {
       this.#options.ended(this, end)
     }
     // A server that is merely unreachable may still be waiting for responses within its calls in flight.
-    if (end.kind !== 'unreachable') this.#options.audience.disconnected(this)
+    if (end.kind !== 'unreachable') this.#options.serverRequests.lost(this.requester)
     if (end.kind === 'dead') this.#requests.end(this.#end)
   }
 }

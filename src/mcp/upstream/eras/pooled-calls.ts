@@ -7,7 +7,8 @@ import { LightSignal, type Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
 import type { StreamAddress } from '../../calls/stateless.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
-import { emptyObject, patched, type ClientEnvelope } from '../../protocol/modern.ts'
+import { patched, type ClientEnvelope } from '../../protocol/modern.ts'
+import { emptyResult } from '../../protocol/results.ts'
 import { latestSessionRevision } from '../../protocol/revisions.ts'
 import { nodeIdentity } from '../connection/mcp-connection.ts'
 import type { PooledClient } from '../connection/clients.ts'
@@ -112,8 +113,8 @@ export class PooledCalls {
     const { subscriptions } = profile
     const uri = String(jsonScalarAt(call.params, 'uri'))
     return this.#serialized(profile, async (send) => {
-      if (call.method === 'resources/unsubscribe') return subscriptions.remove(uri, stream) ? send(call) : done
-      const outcome = subscriptions.has(uri) ? done : await send(call)
+      if (call.method === 'resources/unsubscribe') return subscriptions.remove(uri, stream) ? send(call) : emptyResult
+      const outcome = subscriptions.has(uri) ? emptyResult : await send(call)
       if (outcome.kind === 'result') subscriptions.renew(uri, stream, this.#options.clock.monotonic())
       return outcome
     })
@@ -160,7 +161,7 @@ export class PooledCalls {
       },
     })
     const asks = clients.asks(client)
-    const profile = { key, leases, subscriptions, asks, calls: 0, usedAtMs: 0, turn: Promise.resolve(done) }
+    const profile = { key, leases, subscriptions, asks, calls: 0, usedAtMs: 0, turn: Promise.resolve(emptyResult) }
     this.#profiles.set(key, profile)
     this.#sweeper ??= clock.after(sweepMs, () => this.#sweep())
     return profile
@@ -200,7 +201,9 @@ export class PooledCalls {
           timeoutMs: null,
           origin: null,
         }
-        void this.#serialized(profile, (send) => (profile.subscriptions.has(uri) ? Promise.resolve(done) : send(call)))
+        void this.#serialized(profile, (send) =>
+          profile.subscriptions.has(uri) ? Promise.resolve(emptyResult) : send(call),
+        )
       }
       if (isIdle(profile) && nowMs - profile.usedAtMs >= idleMs) this.#end(profile)
     }
@@ -241,7 +244,6 @@ const profilesMax = 4096
 const idleMs = 600_000
 const sweepMs = 60_000
 const processGrowthMs = 200
-const done: Outcome = { kind: 'result', result: emptyObject }
 const noCaller = rpcError(rpcCodes.invalidRequest, 'a stateless client can provide input only during a request')
 
 function isIdle({ calls, subscriptions }: Profile): boolean {

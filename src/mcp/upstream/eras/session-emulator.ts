@@ -5,6 +5,7 @@ import type { Log } from '../../../std/log/log.ts'
 import type { Random } from '../../../std/random.ts'
 import { errorText, parseObject, resultText, rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import { emptyObject, metaKeys, modernCodes, objectAt, patched, textAt } from '../../protocol/modern.ts'
+import { emptyResult } from '../../protocol/results.ts'
 import { errorCodeOf } from '../../protocol/server-messages.ts'
 import type { UpstreamLimits } from '../limits.ts'
 import type { LinkEnd, LinkEvents } from '../connection/link.ts'
@@ -47,19 +48,19 @@ export class SessionEmulator {
   }
 
   async #emulate(method: string, params: JsonText): Promise<InternalOutcome> {
-    if (method === 'logging/setLevel') return done
+    if (method === 'logging/setLevel') return emptyResult
     if (method === 'ping') return this.#ping()
     const uri = jsonScalarAt(params, 'uri')
     if (typeof uri !== 'string') return invalid('params.uri must be a string')
     if (method === 'resources/unsubscribe') this.#listener.unsubscribe(uri)
     else if (!(await this.#listener.subscribe(uri))) return invalid('the server did not accept the subscription')
-    return done
+    return emptyResult
   }
 
   async #ping(): Promise<InternalOutcome> {
     const outcome = await this.#requests.discover(this.#options.clock, this.#options.limits.handshakeTimeoutMs)
     if (provesLegacy(outcome)) this.#events.ended(eraChanged)
-    return outcome.kind === 'result' ? done : outcome
+    return outcome.kind === 'result' ? emptyResult : outcome
   }
 }
 
@@ -80,8 +81,6 @@ export const emulatedMethods: ReadonlySet<string> = new Set([
 ])
 
 export const eraChanged: LinkEnd = { kind: 'session-lost', reason: 'changed its MCP revision' }
-
-const done: InternalOutcome = { kind: 'result', result: emptyObject }
 
 function invalid(message: string): InternalOutcome {
   return { kind: 'error', error: rpcError(rpcCodes.invalidParams, message) }

@@ -31,7 +31,7 @@ export type SessionListingsOptions = {
   readonly log: Log
   readonly limits: UpstreamLimits
   /** The session's connection, if it accepts calls. */
-  find(session: SessionId): Listed | undefined
+  find(session: SessionId): McpConnection | null
   /** Resolves with the shared connection's listings once all announced changes have been fetched. */
   offered(): Promise<Offer | null>
   /** Filters a list down to what clients may see. */
@@ -40,8 +40,6 @@ export type SessionListingsOptions = {
 }
 
 export type ListCaller = { readonly session: SessionId; readonly cancelled: Signal }
-
-export type Listed = { readonly connection: McpConnection; readonly initialize: JsonText }
 
 export class SessionListings {
   readonly #options: SessionListingsOptions
@@ -88,16 +86,16 @@ export class SessionListings {
    * Resolves with a connection's list, filtered, if it differs from the shared one. Rejects with an OperatingError.
    * The answer is kept until `outdate` or a change of the shared list, and for one polling interval if the server announces no changes.
    */
-  async differing(listed: Listed, kind: ListKind): Promise<JsonText | null> {
+  async differing(connection: McpConnection, kind: ListKind): Promise<JsonText | null> {
     const { clock, limits } = this.#options
-    const { connection, initialize } = listed
+    const { initialize } = connection
     if (!declares(initialize, capabilityOf(kind))) return null
     const answers = this.#answers.get(connection) ?? new Map<ListKind, Answer>()
     this.#answers.set(connection, answers)
     const shared = await this.#sharedList(kind)
     const kept = answers.get(kind)
     if (kept?.shared === shared && clock.monotonic() < kept.until) return kept.list
-    const list = this.#fetch(listed, [kind]).then(async (offer) => {
+    const list = this.#fetch(connection, [kind]).then(async (offer) => {
       const own = this.#options.allowed(kind, offer[kind])
       return difference(own, await this.#sharedList(kind)) === '' ? null : own
     })
@@ -158,15 +156,14 @@ export class SessionListings {
 
   async #check(session: SessionId, known: SeenLists): Promise<void> {
     const { log } = this.#options
-    const listed = this.#options.find(session)
-    if (listed === undefined) return
+    const connection = this.#options.find(session)
+    if (connection === null) return
     const kinds = [...known.stale]
     known.stale.clear()
     known.isChecking = true
-    const { connection } = listed
     try {
       const shared = await this.#options.offered()
-      const offer = await this.#fetch(listed, kinds)
+      const offer = await this.#fetch(connection, kinds)
       if (this.#bySession.get(session) === known) this.#notify(session, known, { kinds, offer, shared })
       known.isChecking = false
       this.recheck(session)
@@ -175,12 +172,13 @@ export class SessionListings {
       log.debug('own-lists-unknown', { error })
       for (const kind of kinds) known.stale.add(kind)
       known.isChecking = false
-      if (this.#options.find(session)?.connection !== connection) this.recheck(session)
+      if (this.#options.find(session) !== connection) this.recheck(session)
     }
   }
 
   /** Rejects with an OperatingError. */
-  async #fetch({ connection, initialize }: Listed, kinds: readonly ListKind[]): Promise<Offer> {
+  async #fetch(connection: McpConnection, kinds: readonly ListKind[]): Promise<Offer> {
+    const { initialize } = connection
     const { server, limits } = this.#options
     const ask = (method: string, params: JsonText): ReturnType<McpConnection['ask']> => connection.ask(method, params)
     const source = { server, limits, ask, isListed: () => true }

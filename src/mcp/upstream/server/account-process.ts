@@ -7,7 +7,7 @@ import { deferred } from '../../../std/deferred.ts'
 import type { Call } from '../../calls/call.ts'
 import { dependsOnState } from '../connection/lost-state.ts'
 import type { Account, AccountUser } from './accounts.ts'
-import type { Cause } from './connections.ts'
+import type { ConnectionStatus } from './connections.ts'
 import { connectEndpoints, type EndpointSet } from './endpoint-set.ts'
 import type { KnownUser } from './owners.ts'
 import { ServerUpstreams, type ServerOptions } from './server-upstreams.ts'
@@ -24,8 +24,7 @@ export class AccountProcess extends PooledProcess {
   /** Its listings, after the server's filters. Null until it has been ready. */
   offer: Offer | null = null
   /** Why it never became ready. */
-  failure: string | null = null
-  cause: Cause | null = null
+  failure: ConnectionStatus | null = null
   wasCalled = false
   readonly #options: ServerOptions
   #isWritten = false
@@ -42,7 +41,7 @@ export class AccountProcess extends PooledProcess {
   }
 
   get pid(): number | null {
-    return this.upstream instanceof ServerUpstreams ? this.upstream.main.pid : null
+    return this.upstream instanceof ServerUpstreams ? (this.upstream.main.loop.connection?.pid ?? null) : null
   }
 
   get loss(): Loss {

@@ -11,14 +11,22 @@ import { showsConflict } from '../../../process/child/last-words.ts'
 import { ProcessLifecycle, type Event, type Restart } from '../../../process/lifecycle.ts'
 import { unreachable } from '../../../std/assert.ts'
 import type { Timer } from '../../../std/clock.ts'
-import { deferred, type Deferred } from '../../../std/deferred.ts'
+import { deferred } from '../../../std/deferred.ts'
 import type { JsonText } from '../../../std/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { pause } from '../../../std/pause.ts'
 import { within } from '../../../std/within.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
 import type { LinkEnd, LinkSource } from '../connection/link.ts'
-import { clientKeyOf, lostDuring, lostState, noteOnFiles, receiptKeyOf, withNotice } from '../connection/lost-state.ts'
+import {
+  clientKeyOf,
+  hasReader,
+  lostDuring,
+  lostState,
+  noteOnFiles,
+  receiptKeyOf,
+  withNotice,
+} from '../connection/lost-state.ts'
 import type { ClientBinding, ProcessRecords } from '../connection/lost-state.ts'
 import { McpConnection, type ConnectionOptions } from '../connection/mcp-connection.ts'
 import { notSent } from '../connection/unanswered.ts'
@@ -27,10 +35,7 @@ import type { Cause } from './connections.ts'
 import { HealthMonitor, type MonitorOptions } from './health-monitor.ts'
 
 /** What all loops of one server have in common. */
-export type LoopSettings = Pick<
-  ConnectionOptions,
-  'roots' | 'log' | 'clock' | 'random' | 'limits' | 'mask' | 'transit' | 'refusals'
-> &
+export type LoopSettings = Omit<ConnectionOptions, 'server' | 'identity' | 'audience' | 'openLink' | 'ended'> &
   Pick<MonitorOptions, 'ping'> & {
     /** What its processes were started with. */
     readonly server: FixedDefinition
@@ -55,7 +60,7 @@ export type LoopOptions = LoopSettings &
     /** Whether another connection to the server is open on this node. */
     readonly hasSiblings: () => boolean
     /** Runs between the handshake and the first call. Resolves with a function to call once the connection accepts calls. */
-    prepare(connection: McpConnection, initialize: JsonText): Promise<() => void>
+    prepare(connection: McpConnection): Promise<() => void>
     /** An attempt or a connection has ended, other than by `close`. */
     lost(loss: Loss): void
   }
@@ -77,17 +82,17 @@ export type Sending = {
   readonly binding?: ClientBinding | undefined
 }
 
-type Attempt = {
-  readonly opened: Deferred<OperatingError | null>
-  connection: McpConnection | null
-  monitor: HealthMonitor | null
-  isReady: boolean
+class Attempt {
+  readonly opened = deferred<OperatingError | null>()
+  connection: McpConnection | null = null
+  monitor: HealthMonitor | null = null
+  isReady = false
   /** Whether a call has had a result, and so may have left state. */
-  hasAnswered: boolean
+  hasAnswered = false
   /** The clients for which an unattended call has had the notice of lost state. */
-  notified?: Set<string>
-  reason: string | null
-  cause: Cause | null
+  readonly notified = new Set<string>()
+  reason: string | null = null
+  cause: Cause | null = null
 }
 
 export class ConnectionLoop {
@@ -173,7 +178,9 @@ export class ConnectionLoop {
         const { process } = this
         const bound = binding?.appliesTo(connection) === true ? binding : undefined
         const owesNotice = bound !== undefined && (bound.follow(process) || wasBroken)
-        if (owesNotice && bound.notifies !== true && (isRefused(call, attempt) || wasBroken)) {
+        // With `notify`, the call runs after a loss, and its result says so.
+        const notifies = owesNotice && settings.lostState === 'notify' && hasReader(call)
+        if (owesNotice && !notifies && (isRefused(call, attempt) || wasBroken)) {
           this.#whenRead(call, listener, () => bound.told(process))
           return lostState(server.name, noteOnFiles(server, bound, connection))
         }
@@ -183,7 +190,7 @@ export class ConnectionLoop {
         if (outcome.kind === 'session-lost') continue
         if (outcome.kind === 'result') {
           attempt.hasAnswered = true
-          if (!owesNotice || bound.notifies !== true) return outcome
+          if (!notifies) return outcome
           const { result, isTold } = withNotice(outcome.result, call, noteOnFiles(server, bound, connection))
           // The receipt for a result that has only the mark must not count for an earlier notice, which nobody read.
           this.#whenRead(call, listener, () => isTold && bound.told(process))
@@ -253,19 +260,12 @@ export class ConnectionLoop {
   }
 
   #begin(): Attempt {
-    const opened = deferred<OperatingError | null>()
-    const attempt = {
-      opened,
-      connection: null,
-      monitor: null,
-      isReady: false,
-      hasAnswered: false,
-      reason: null,
-      cause: null,
-    }
+    const attempt = new Attempt()
     this.#attempt = attempt
     const cleared = (): void =>
-      attempt === this.#attempt ? void this.#handle({ kind: 'cleared' }) : opened.resolve(this.#failure(attempt))
+      attempt === this.#attempt
+        ? void this.#handle({ kind: 'cleared' })
+        : attempt.opened.resolve(this.#failure(attempt))
     const exits = this.#options.server.link.kind === 'stdio' ? [...this.exits, ...this.#options.awaitedExits()] : []
     if (exits.length === 0) cleared()
     else void Promise.all(exits).then(cleared)
@@ -283,7 +283,8 @@ export class ConnectionLoop {
     attempt.connection = connection
     let announce: () => void
     try {
-      announce = await this.#options.prepare(connection, await connection.start())
+      await connection.start()
+      announce = await this.#options.prepare(connection)
     } catch (error) {
       // If the link ended, its more specific reason came first.
       const said = error instanceof OperatingError ? error.said : undefined
@@ -343,9 +344,9 @@ function endedByStop({ code, message, details }: OperatingError): Outcome {
 }
 
 /** Only a client's first unattended call is refused. Otherwise a client that never waits for its approvals could run none. */
-function isRefused(call: Call, attempt: Attempt): boolean {
+function isRefused(call: Call, { notified }: Attempt): boolean {
   if (call.isUnattended !== true) return true
-  const [notified, client] = [(attempt.notified ??= new Set()), clientKeyOf(call)]
+  const client = clientKeyOf(call)
   const isFirst = !notified.has(client)
   notified.add(client)
   return isFirst

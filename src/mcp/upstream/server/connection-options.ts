@@ -20,14 +20,14 @@ export type ConnectionHost = Omit<HttpServerOptions, 'server' | 'link' | 'tokens
     readonly volume?: ((owner: string | undefined) => ProcessVolume) | undefined
     readonly stderr: readonly StderrTail[]
     /** Every process runs with one principal's credentials. */
-    readonly isOwnAccount?: boolean
+    readonly isOwnAccount: boolean
     /** Those of an in-process server. */
     readonly links: LinkSource | undefined
   }
 
 export function connectionOptions(
   { server, secrets, tokens }: ConnectionCredentials,
-  { programs, volume, stderr, links: given, isOwnAccount = false, ...host }: ConnectionHost,
+  { programs, volume, stderr, links: given, isOwnAccount, ...host }: ConnectionHost,
 ): ConnectionOptions {
   const { link, endpoints } = server
   const mask = makeMask(link, programs.env, {
@@ -36,20 +36,16 @@ export function connectionOptions(
     credentials: secrets,
   })
   const common = { ...host, server, mask, tokens }
-  const recorder =
-    (isOfOne: boolean) =>
-    (text: string, isPrivate = false) =>
-      stderr.forEach((tail) => tail.add(text, host.clock.now(), mask, isOfOne || isPrivate))
   const linksOf = (owner?: string): LinkSource => {
     assert(link.kind === 'stdio', 'only a command has processes')
     const own = owner === undefined ? server : { ...server, account: owner }
-    const onStderr = recorder(isOwnAccount || owner !== undefined)
+    const onStderr = (text: string, isPrivate = false): void =>
+      stderr.forEach((tail) => tail.add(text, host.clock.now(), mask, isOwnAccount || owner !== undefined || isPrivate))
     const start = (filled: typeof link): LinkSource =>
       programs.stdio({ ...common, server: own, link: filled, onStderr })
     return withVolume(server, link, volume && (() => volume(owner)), start, programs)
   }
   const links = link.kind === 'stdio' ? linksOf() : link.kind === 'http' ? programs.http({ ...common, link }) : given
   assert(links !== undefined, 'an in-process server comes with its links')
-  const linksWith = link.kind === 'stdio' ? linksOf : (): LinkSource => links
-  return { server, links, linksWith, mask, tokens }
+  return { server, links, linksWith: linksOf, mask, tokens }
 }

@@ -6,16 +6,16 @@ import { isIsolated } from '../../../model/isolation.ts'
 import type { Offer } from '../../../model/offer.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { assert } from '../../../std/assert.ts'
+import { ExpiringMap } from '../../../std/expiring-map.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { isBound } from '../../calls/affinity.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
 import { verdictOf } from '../../calls/verdict.ts'
-import type { BreakerState } from '../../routing/breaker.ts'
-import { breakerOpenError } from '../../routing/choose.ts'
-import { healthOf, healthStates, type Health } from '../../routing/health.ts'
-import { preferredNode } from '../../routing/choose.ts'
+import { breakerOpenError, preferredNode } from '../../routing/choose.ts'
+import { healthOf, healthStates } from '../../routing/health.ts'
 import { Balancer, Target } from '../../routing/pool.ts'
+import type { ReplicaState } from '../../routing/router.ts'
 import { ownListMethod, refreshListMethod } from '../listings/listings.ts'
 import { ServerUpstreams, type ServerOptions } from './server-upstreams.ts'
 import { timeOf } from './call-time.ts'
@@ -33,15 +33,14 @@ export class EndpointSet implements Connections {
   readonly #pool: Balancer<Endpoint>
   readonly #pins = new Map<SessionId, Endpoint>()
   /** Where recent calls got no answer, so that a retry by the calling node goes elsewhere. */
-  readonly #unanswered = new Map<CallId, Endpoint[]>()
-  readonly #unwatch: () => void
+  readonly #unanswered: ExpiringMap<CallId, Endpoint[]>
   #published: ConnectionStatus | null = null
   /** The best endpoint before the set was closed. The call that opens it again must not go to a lower tier that was faster. */
   #awaited: Endpoint | null = null
 
   constructor(options: ServerOptions) {
     this.#options = options
-    this.#unwatch = options.table.onSessionGone((session) => this.#pins.delete(session))
+    this.#unanswered = new ExpiringMap({ clock: options.clock, max: unansweredMax, keptMs: Infinity })
     this.#endpoints = options.server.endpoints
       .map((each, index) => this.#connect(each, index))
       .sort((a, b) => a.tierRank - b.tierRank)
@@ -99,7 +98,6 @@ export class EndpointSet implements Connections {
   }
 
   async stop(): Promise<void> {
-    this.#unwatch()
     await Promise.all(this.#endpoints.map(({ upstream }) => upstream.stop()))
   }
 
@@ -134,7 +132,7 @@ export class EndpointSet implements Connections {
       const durationMs = nowMs - begunAt
       const verdict = verdictOf(attempt, outcome, durationMs, timeOf({ ...call, timeoutMs: null }, server))
       this.#pool.end(endpoint, server.circuitBreaker, { ticket, verdict, durationMs, nowMs })
-      if (outcome.kind === 'unknown') this.#remember(call.id, [...avoided, endpoint])
+      if (outcome.kind === 'unknown') this.#unanswered.set(call.id, [...avoided, endpoint])
       if (outcome.kind !== 'not-sent' && (outcome.kind !== 'rejected' || endpoint === holder)) break
       refused.push(endpoint)
       if (call.timeoutMs === null) continue
@@ -163,6 +161,7 @@ export class EndpointSet implements Connections {
       links: options.programs.http({ ...options, link }),
       isEndpoint: true,
       reconnects: true,
+      onSessionGone: (session) => this.#pins.get(session) === endpoint && this.#pins.delete(session),
       onStatus: (status) => this.#onStatus(endpoint, status),
     })
     const endpoint: Endpoint = new Endpoint(definition, index, upstream)
@@ -258,14 +257,8 @@ export class EndpointSet implements Connections {
     const previous = this.#pins.get(session)
     this.#pins.set(session, endpoint)
     if (previous === undefined || previous === endpoint) return
-    previous.upstream.release(session)
+    this.#options.table.release(session, previous.upstream)
     endpoint.upstream.adopt(session)
-  }
-
-  #remember(id: CallId, failed: Endpoint[]): void {
-    const [oldest] = this.#unanswered.keys()
-    if (oldest !== undefined && this.#unanswered.size >= unansweredMax) this.#unanswered.delete(oldest)
-    this.#unanswered.set(id, failed)
   }
 
   #unavailable(): OperatingError {
@@ -282,39 +275,31 @@ export function connectEndpoints(options: ServerOptions): ServerUpstreams | Endp
 }
 
 /** Identifies an endpoint by its position in the definition, because URLs can hold secrets. */
-export type EndpointState = {
+export type EndpointState = Omit<ReplicaState, 'node' | 'isServing'> & {
   readonly index: number
   readonly tier: EndpointTier
   readonly weight: number
-  readonly health: Health
-  readonly reason: string
-  readonly breaker: BreakerState
-  readonly active: number
-  readonly attempts: number
-  readonly latencyMs: number | null
 }
 
 const unansweredMax = 1024
 
 class Endpoint extends Target {
   readonly upstream: ServerUpstreams
+  readonly index: number
+  readonly tier: EndpointTier
   readonly tierRank: number
-  readonly #identity: Pick<EndpointState, 'index' | 'tier' | 'weight'>
   /** A closed endpoint keeps its last status until it has connected again, or has failed to. */
   status: ConnectionStatus
   isClosed = false
 
   constructor({ weight, tier }: ServerEndpoint, index: number, upstream: ServerUpstreams) {
     super()
+    this.index = index
+    this.tier = tier
     this.weight = weight
     this.tierRank = endpointTiers.indexOf(tier)
     this.upstream = upstream
     this.status = upstream.status
-    this.#identity = { index, tier, weight }
-  }
-
-  get index(): number {
-    return this.#identity.index
   }
 
   get isReady(): boolean {
@@ -322,16 +307,9 @@ class Endpoint extends Target {
   }
 
   state(nowMs: number): EndpointState {
-    const { status, active, attempts, latencyMs } = this
+    const { index, tier, weight, status, active, attempts, latencyMs } = this
     const breaker = this.breaker.state(nowMs)
-    return {
-      ...this.#identity,
-      health: healthOf(status, breaker),
-      reason: status.reason,
-      breaker,
-      active,
-      attempts,
-      latencyMs,
-    }
+    const health = healthOf(status, breaker)
+    return { index, tier, weight, health, reason: status.reason, breaker, active, attempts, latencyMs }
   }
 }

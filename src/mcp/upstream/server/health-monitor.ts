@@ -24,17 +24,13 @@ export class HealthMonitor {
    * The calls in flight when the server stopped responding. Later calls would let traffic keep a frozen server alive.
    */
   #blockingCalls: readonly PendingCall[] | null = null
+  /** Why the server is unhealthy; empty while it is healthy. */
   #reason = ''
 
   constructor(options: MonitorOptions) {
     this.#options = options
     this.#policy = options.latest().healthCheck
     this.#probe = this.#start(this.#policy.intervalMs)
-  }
-
-  /** Why the server is unhealthy; empty while it is healthy. */
-  get reason(): string {
-    return this.#reason
   }
 
   /** Checks immediately instead of at the next interval. Called when a call got no response. */

@@ -69,14 +69,12 @@ export class HealthProbe {
 /** `isSilent`: the server gave no MCP response, so a restart may help. */
 export type ProbeFailure = { readonly reason: string; readonly isSilent: boolean }
 
-/** Shared by all connections to a server, so that it outlives restarts. Null: not tried yet. */
-export type PingSupport = { isSupported: boolean | null }
-
 export type ProbeOptions = {
   readonly connection: Pick<McpConnection, 'probe'>
   readonly links: Pick<LinkSource, 'check'>
   readonly policy: HealthCheckPolicy
-  readonly ping: PingSupport
+  /** Shared by all connections to a server, so that it outlives restarts. Null: not tried yet. */
+  readonly ping: { isSupported: boolean | null }
   readonly clock: Clock
   readonly stopped: Signal
 }

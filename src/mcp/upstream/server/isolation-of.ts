@@ -19,7 +19,7 @@ export function isolationOf(server: FixedDefinition, shown: Handshake | null): I
 }
 
 /** What the handshake revealed about a server. */
-export type Handshake = { readonly initialize: JsonText; readonly hasSession: boolean }
+type Handshake = { readonly initialize: JsonText; readonly hasSession: boolean }
 
 /** Whether an `initialize` result declares the capability. */
 export function declares(initialize: JsonText | null, capability: string): boolean {

@@ -11,59 +11,59 @@ import type { Offer } from '../../../model/offer.ts'
 import type { Isolation } from '../../../model/isolation.ts'
 import { reasonForCallers } from '../../../model/replica.ts'
 import type { Timer } from '../../../std/clock.ts'
-import { jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
+import { jsonScalarAt } from '../../../std/json-text.ts'
+import { sameValue } from '../../../std/same-value.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
-import { emptyObject } from '../../protocol/modern.ts'
+import { emptyResult } from '../../protocol/results.ts'
 import { dependsOnState } from '../connection/lost-state.ts'
 import { nodeIdentity, type McpConnection } from '../connection/mcp-connection.ts'
 import { notSent } from '../connection/unanswered.ts'
 import { ListingTracker } from '../listings/listing-tracker.ts'
 import { allLists, type ListKind } from '../listings/listings.ts'
-import { ConnectionLoop, type LoopSettings, type Loss, type Sending } from './connection-loop.ts'
+import { ConnectionLoop, type Loss, type Sending } from './connection-loop.ts'
 import type { ConnectionStatus } from './connections.ts'
 import type { PendingCall } from './health-monitor.ts'
 import { HealthProbe } from './health-probe.ts'
 import { isolationOf } from './isolation-of.ts'
 import { isPassive, passiveAnswer } from './passive-calls.ts'
-import type { ServerOptions } from './server-upstreams.ts'
+import type { HostOptions } from './server-upstreams.ts'
 import { SharedSessions } from './shared-sessions.ts'
 
-export type MainOptions = LoopSettings &
-  Pick<ServerOptions, 'node' | 'version' | 'clients' | 'serverRequests' | 'notifySession' | 'reconnects'> & {
-    /** Calls that reach the same server over other connections. */
-    readonly otherCalls: ReadonlySet<PendingCall>
-    /** Whether a client's own connection has a process or a socket. */
-    readonly hasSiblings: () => boolean
-    /** Whether the server's `allow` and `deny` patterns let an entry pass. */
-    readonly isListed: (kind: ListKind, name: string) => boolean
-    /** `offer` is not filtered yet. */
-    onStatus(status: ConnectionStatus): void
-  }
+export type MainOptions = HostOptions & {
+  /** Calls that reach the same server over other connections. */
+  readonly otherCalls: ReadonlySet<PendingCall>
+  /** Whether a client's own connection has a process or a socket. */
+  readonly hasSiblings: () => boolean
+  /** Whether the server's `allow` and `deny` patterns let an entry pass. */
+  readonly isListed: (kind: ListKind, name: string) => boolean
+  /** `offer` is not filtered yet. */
+  onStatus(status: ConnectionStatus): void
+}
 
 export class MainConnection {
   readonly sessions: SharedSessions
+  readonly loop: ConnectionLoop
+  status: ConnectionStatus
+  /** Whether the process has had a call that may have left state. */
+  isUsed = false
   readonly #options: MainOptions
-  readonly #loop: ConnectionLoop
   readonly #stopped = new LightSignal()
   #tracker: ListingTracker | null = null
-  #status: ConnectionStatus
   #isOnStandby = false
-  /** Whether the process has had a call that may have left state. */
-  #isUsed = false
   #returning: Timer | null = null
   /** The attempt that `verify` has begun. Other processes wait for its result. */
   #verifying: Promise<void> | null = null
 
   constructor(options: MainOptions) {
     this.#options = options
-    this.#status = this.#closedStatus(isolationOf(options.server, null), null)
+    this.status = this.#closedStatus(isolationOf(options.server, null), null)
     this.sessions = new SharedSessions({
       ...options,
       send: (call, sending) => this.#send(call, sending),
       listsChanged: (kinds) => this.markStale(kinds),
     })
-    this.#loop = new ConnectionLoop({
+    this.loop = new ConnectionLoop({
       ...options,
       title: 'shared connection',
       identity: nodeIdentity(options.version),
@@ -71,30 +71,18 @@ export class MainConnection {
       health: { otherCalls: options.otherCalls, changed: (reason) => this.#report({ reason }) },
       awaitedExits: () => [],
       restart: () => (this.#isDispensable ? 'never' : options.reconnects === true ? 'always' : 'renewable'),
-      prepare: (connection, initialize) => this.#prepare(connection, initialize),
+      prepare: (connection) => this.#prepare(connection),
       lost: (loss) => this.#lost(loss),
     })
   }
 
-  get status(): ConnectionStatus {
-    return this.#status
-  }
-
   get isActive(): boolean {
-    return this.#loop.isActive && this.#verifying === null
-  }
-
-  get pid(): number | null {
-    return this.#loop.connection?.pid ?? null
-  }
-
-  get isUsed(): boolean {
-    return this.#isUsed
+    return this.loop.isActive && this.#verifying === null
   }
 
   /** The callers of the process that this one replaces are about to come, so it must not go on standby. */
   keep(): void {
-    this.#isUsed = true
+    this.isUsed = true
   }
 
   get listProblems(): readonly string[] {
@@ -102,43 +90,39 @@ export class MainConnection {
   }
 
   open(): void {
-    if (this.#status.status !== 'ready') void this.#loop.open()
+    if (this.status.status !== 'ready') void this.loop.open()
   }
 
   /** Closes until the next `open`, and reports nothing. */
   close(): void {
     this.#disconnect()
     this.#isOnStandby = false
-    this.#status = this.#closedStatus(this.#status.isolation, this.#status.offer)
+    this.status = this.#closedStatus(this.status.isolation, this.status.offer)
   }
 
   async stop(): Promise<void> {
     this.#stopped.abort()
     this.#disconnect()
-    await this.#loop.stop()
+    await this.loop.stop()
   }
 
   /** Ends the process if nobody relies on it. Returns the exits that another process should wait for. */
   standBy(): readonly Promise<void>[] {
     if (this.#verifying !== null) return [this.#verifying.then(async () => void (await Promise.all(this.standBy())))]
-    const { status, reason } = this.#status
-    const isNeeded = this.#isWatched || this.#isUsed || this.#loop.callers > 0 || this.sessions.hasSubscribers
+    const { status, reason } = this.status
+    const isNeeded = this.#isWatched || this.isUsed || this.loop.callers > 0 || this.sessions.hasSubscribers
     if (status === 'ready' && reason === '' && !isNeeded) {
       this.#disconnect()
       this.#isOnStandby = true
     }
-    return this.#loop.exits
-  }
-
-  reconfigure(): void {
-    this.#loop.reconfigure()
+    return this.loop.exits
   }
 
   /** Fetches the entries that earlier filters have dropped. A process on standby returns for that. */
   relist(): void {
     this.markStale(allLists)
     if (!this.#isOnStandby) return
-    void this.#loop
+    void this.loop
       .open()
       .then(() => this.settled())
       .then(() => this.#options.hasSiblings() && this.standBy())
@@ -151,7 +135,7 @@ export class MainConnection {
     this.#returning?.cancel()
     this.#returning = clock.after(limits.mainReturnMs, () => {
       if (this.#options.hasSiblings()) this.returnLater()
-      else if (this.#isOnStandby) void this.#loop.open()
+      else if (this.#isOnStandby) void this.loop.open()
     })
   }
 
@@ -159,7 +143,7 @@ export class MainConnection {
   verify(exits: readonly Promise<void>[]): void {
     if (!this.#isOnStandby || this.#verifying !== null) return
     this.#verifying = Promise.all(exits).then(async () => {
-      if (this.#isOnStandby) await this.#loop.open()
+      if (this.#isOnStandby) await this.loop.open()
       this.#verifying = null
     })
   }
@@ -167,12 +151,12 @@ export class MainConnection {
   /** The session has subscriptions that this connection must hold. */
   adopt(...session: Parameters<SharedSessions['adopt']>): void {
     this.sessions.adopt(...session)
-    if (this.#isOnStandby && this.sessions.hasSubscribers) void this.#loop.open()
+    if (this.#isOnStandby && this.sessions.hasSubscribers) void this.loop.open()
   }
 
   /** Checks the server now. Resolves with null if it passed. It avoids `ping`, on which some servers exit. */
   async checkHealth(): Promise<string | null> {
-    const { connection } = this.#loop
+    const { connection } = this.loop
     const { healthCheck } = this.#options.latest()
     if (connection === null || !healthCheck.enabled) return null
     const policy = { ...healthCheck, method: healthCheck.method === 'http' ? 'http' : 'list' } as const
@@ -192,22 +176,22 @@ export class MainConnection {
   async refreshList({ params }: Call): Promise<Outcome> {
     await this.#tracker?.refresh(jsonScalarAt(params, 'list') === 'prompts' ? 'prompts' : 'tools')
     // A redeployed server has forgotten the session, and its lists arrive with the new one.
-    if (this.#loop.isActive) await this.#loop.open()
-    return { kind: 'result', result: emptyObject }
+    if (this.loop.isActive) await this.loop.open()
+    return emptyResult
   }
 
   #send(call: Call, sending: Sending): Promise<Outcome> {
-    const { status, reason, offer } = this.#status
+    const { status, reason, offer } = this.status
     if (status !== 'ready') {
       const { name } = this.#options.server
       return Promise.resolve(notSent(name, reasonForCallers(reason).replace(`server ${name} `, '')))
     }
     if (this.#isOnStandby && isPassive(call)) return Promise.resolve(passiveAnswer(call, offer))
-    this.#isUsed ||= dependsOnState(call)
-    return this.#loop.call(call, sending)
+    this.isUsed ||= dependsOnState(call)
+    return this.loop.call(call, sending)
   }
 
-  async #prepare(connection: McpConnection, initialize: JsonText): Promise<() => void> {
+  async #prepare(connection: McpConnection): Promise<() => void> {
     const { server, log, clock, limits, isListed } = this.#options
     this.#tracker = new ListingTracker({
       server: server.name,
@@ -220,12 +204,11 @@ export class MainConnection {
       changed: (offer) => this.#report({ offer }),
     })
     void connection.listen()
-    const offer = await this.#tracker.start(initialize)
+    const offer = await this.#tracker.start(connection.initialize)
     return () => {
       this.#isOnStandby = false
-      void this.sessions.attach(connection, initialize)
-      const isolation = isolationOf(server, { initialize, hasSession: connection.hasSession })
-      this.#report({ status: 'ready', reason: '', cause: null, offer, isolation })
+      void this.sessions.attach(connection)
+      this.#report({ status: 'ready', reason: '', cause: null, offer, isolation: isolationOf(server, connection) })
     }
   }
 
@@ -250,13 +233,13 @@ export class MainConnection {
   #disconnect(): void {
     this.#returning?.cancel()
     this.#detach()
-    this.#loop.close()
+    this.loop.close()
   }
 
   #detach(): void {
     this.#tracker?.end()
     this.#tracker = null
-    this.#isUsed = false
+    this.isUsed = false
     this.sessions.detach()
   }
 
@@ -266,15 +249,8 @@ export class MainConnection {
 
   #report(change: Partial<ConnectionStatus>): void {
     if (this.#stopped.aborted) return
-    const before = this.#status
-    this.#status = { ...before, ...change }
-    if (change.status === 'failed' || !isSameStatus(before, this.#status)) this.#options.onStatus(this.#status)
+    const before = this.status
+    this.status = { ...before, ...change }
+    if (change.status === 'failed' || !sameValue(before, this.status)) this.#options.onStatus(this.status)
   }
-}
-
-function isSameStatus(a: ConnectionStatus, b: ConnectionStatus): boolean {
-  if (a.status !== b.status || a.reason !== b.reason || a.isolation !== b.isolation) return false
-  const [one, other] = [a.offer, b.offer]
-  if (one === null || other === null) return one === other
-  return (Object.keys(one) as (keyof Offer)[]).every((part) => one[part] === other[part])
 }

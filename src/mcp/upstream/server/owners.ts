@@ -49,7 +49,7 @@ export function ownerOf(facts: Facts, isolation: Isolation, call: Call, client: 
   const { origin, context } = call
   if (server.isolation === 'principal') return callerOwner(server, callerKeyOf(context), version)
   if (origin !== null) {
-    if (client === null || !hasOwnSession(facts, isolation, client)) return null
+    if (client === null || !isIsolated(isolation, { asks: clients.asks(client) })) return null
     const pooled = clients.pooled.get(origin.session)
     return pooled === undefined ? sessionOwner(origin.session, client) : statelessOwner(server, pooled)
   }
@@ -64,10 +64,6 @@ export function ownerOf(facts: Facts, isolation: Isolation, call: Call, client: 
 export function ownerKeyOf(server: FixedDefinition, { origin, context, client }: Call, isModern: boolean): string {
   if (server.isolation === 'principal') return callerKeyOf(context)
   return origin?.session ?? (client && !isModern ? statelessKeyOf(server, context, client) : callerKeyOf(context))
-}
-
-export function hasOwnSession({ clients }: Facts, isolation: Isolation, client: ClientSession): boolean {
-  return isIsolated(isolation, { asks: clients.asks(client) })
 }
 
 export function sessionOwner(session: SessionId, client: ClientSession): Owner {

@@ -12,13 +12,14 @@ import { callerKeys, credentialIn } from '../../../model/caller.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { SessionId } from '../../../model/ids.ts'
 import type { Offer } from '../../../model/offer.ts'
-import { OperatingError } from '../../../model/operating-error.ts'
+import { OperatingError, operatingErrorOf } from '../../../model/operating-error.ts'
 import { isSessionOf } from '../../../model/session-owner.ts'
 import type { Claim, Quota } from '../../../process/pool.ts'
 import { toJsonText } from '../../../std/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
+import { emptyResult } from '../../protocol/results.ts'
 import { toolNameOf } from '../../routing/demand.ts'
 import { connectTool, placeholderOffer } from '../../routing/personal-servers.ts'
 import { notSent } from '../connection/unanswered.ts'
@@ -162,7 +163,7 @@ export class PersonalConnections implements Connections {
     })
     if (own instanceof OperatingError) return own
     if (own.offer === null) {
-      const code = own.failure === null || own.cause === 'conflict' ? 'server-unavailable' : 'server-failed'
+      const code = own.failure === null || own.failure.cause === 'conflict' ? 'server-unavailable' : 'server-failed'
       return new OperatingError(code, `server ${server.name} did not start for the account`)
     }
     const hasOwn = user.owner !== undefined || server.isolation === 'principal'
@@ -180,7 +181,7 @@ export class PersonalConnections implements Connections {
       if (call.timeoutMs !== null) sent = { ...call, timeoutMs: Math.max(1, Math.floor(endsAt - clock.monotonic())) }
     }
     if (own.offer === null) {
-      const reason = own.failure ?? `server ${server.name} did not start in time`
+      const reason = own.failure?.reason ?? `server ${server.name} did not start in time`
       const message = `cannot connect as ${own.account.principal?.id ?? 'this caller'}: ${reason}`
       const details = { isOfAccount: true }
       return {
@@ -208,8 +209,7 @@ export class PersonalConnections implements Connections {
       if (own !== known && !(own instanceof OperatingError)) own.open()
       return own
     } catch (error) {
-      if (error instanceof OperatingError) return error
-      throw error
+      return operatingErrorOf(error)
     }
   }
 
@@ -230,13 +230,14 @@ export class PersonalConnections implements Connections {
     return own
   }
 
-  #onStatus(own: AccountProcess, { status, reason, cause = null, offer }: ConnectionStatus): void {
+  #onStatus(own: AccountProcess, reported: ConnectionStatus): void {
+    const { status, reason, offer } = reported
     if (status === 'starting') return
     if (status === 'ready' && offer !== null && offer !== own.offer) {
       own.offer = offer
       void this.#publish(own)
     } else if (own.offer === null) {
-      Object.assign(own, { failure: reason, cause })
+      own.failure = reported
       void own.remove()
     }
     if (status === 'ready') this.#noteStart()
@@ -335,7 +336,5 @@ function isOwnSession({ id, principal }: Account, session: SessionId): boolean {
 function isListingPing({ method, origin }: Call): boolean {
   return method === 'ping' && origin === null
 }
-
-const emptyResult: Outcome = { kind: 'result', result: toJsonText({}) }
 
 const noAccount = 'no account is connected, and the latest attempt to connect one failed'

@@ -7,44 +7,19 @@
  */
 import type { SessionId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { Claim, Quota } from '../../../process/pool.ts'
+import type { FixedDefinition } from '../../../model/server-keys.ts'
+import type { Claim } from '../../../process/pool.ts'
 import type { Timer } from '../../../std/clock.ts'
 import type { JsonText } from '../../../std/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
-import type { Call } from '../../calls/call.ts'
 import { notificationText } from '../../protocol/json-rpc.ts'
-import type { ClientBinding } from '../connection/lost-state.ts'
 import { notSent } from '../connection/unanswered.ts'
-import type { SessionListings } from '../listings/session-listings.ts'
 import type { Mask } from '../mask.ts'
 import type { AccountProcess } from './account-process.ts'
-import type { LoopSettings } from './connection-loop.ts'
 import type { ActiveUser, Users } from './connections.ts'
-import type { MainConnection } from './main-connection.ts'
 import { activeAmong, callerOwner, hasOneProcessPerUser, type Owner } from './owners.ts'
 import { ServerProcess } from './server-process.ts'
-import type { ServerOptions } from './server-upstreams.ts'
-import type { Spare } from './spare.ts'
-
-export type Host = ServerOptions &
-  LoopSettings & {
-    readonly quota: Quota
-    readonly main: MainConnection
-    readonly lists: SessionListings
-    readonly spare: Spare
-    /** Its processes, until they have stopped. */
-    readonly members: Set<ServerProcess>
-    isStopped: boolean
-    readonly keepsState: ClientBinding['appliesTo']
-    readonly mayWrite: (call: Call) => boolean
-    /** Undefined if nobody has to be told when this owner's process is replaced. */
-    bindingOf(owner: string, call: Call): ClientBinding | undefined
-    /** Whether the server's filters let the notification pass. */
-    admits(notification: ClientNotification): boolean
-    /** The owner's process has connected, or has ended before that. */
-    noteStart(owner: string): void
-    reconfigure(): void
-  }
+import type { ServerUpstreams as Host } from './server-upstreams.ts'
 
 export type ClientNotification = { readonly method: string; readonly params: JsonText | null }
 
@@ -56,7 +31,6 @@ export class ProcessTable {
   readonly #hosts = new Set<Host>()
   /** Subscribed sessions that wait for room. */
   readonly #adoptions = new Map<SessionId, { readonly host: Host; readonly timer: Timer }>()
-  readonly #sessionListeners = new Set<(session: SessionId) => void>()
   #unwatch: (() => void)[] | null = null
 
   get accounts(): AccountProcess[] {
@@ -76,16 +50,8 @@ export class ProcessTable {
     return this.#byKey.get(id)?.find((row): row is AccountProcess => !(row instanceof ServerProcess))
   }
 
-  at(host: Host): ServerProcess[] {
-    return [...host.members].filter(({ phase }) => phase === 'open')
-  }
-
-  activeAt(host: Host): ServerProcess[] {
-    return this.at(host).filter(({ isActive }) => isActive)
-  }
-
   usedBy(session: SessionId, host: Host): ServerProcess | undefined {
-    return this.find(session, host) ?? this.at(host).find(({ sessions }) => sessions.has(session))
+    return this.find(session, host) ?? host.openProcesses.find(({ sessions }) => sessions.has(session))
   }
 
   add<Added extends Row>(row: Added): Added {
@@ -101,10 +67,10 @@ export class ProcessTable {
 
   /** Returns the owner's process, with room for it, and adds one if necessary. */
   use(host: Host, owner: Owner, isContinued: boolean, claim: Claim): ServerProcess | OperatingError {
-    const { pool, quota, account } = host
-    if (host.isStopped) return notSent(quota.server, 'is being stopped').error
+    const { pool, server, account } = host.options
+    if (host.isStopped) return notSent(server.name, 'is being stopped').error
     const known = this.find(owner.key, host) ?? host.spare.giveTo(owner)
-    return pool.use(known, { quota, claim, parent: account }, () => {
+    return pool.use(known, { quota: host.quota, claim, parent: account }, () => {
       const process = this.add(new ServerProcess(host, owner, isContinued))
       host.members.add(process)
       this.#unwatch ??= this.#watchCallers(host)
@@ -114,7 +80,7 @@ export class ProcessTable {
 
   /** Starts a user's process in advance. See `Users`. */
   start(host: Host, { key, context, owner }: ActiveUser, cancelled: Signal): Promise<OperatingError | null> {
-    const { server, version, pool } = host
+    const { server, version, pool } = host.options
     return pool.advanceStarts.run(async () => {
       const isKnown = (owner === undefined) === (server.isolation === 'principal')
       if (cancelled.aborted || !isKnown) return notSent(server.name, 'does not need the process').error
@@ -128,24 +94,24 @@ export class ProcessTable {
     })
   }
 
-  /** Opens the process that a subscribed session needs. If there is no room, `retry` is called later. */
-  adopt(host: Host, owner: Owner, session: SessionId, retry: () => void): void {
+  /** Opens the process that a subscribed session needs. If there is no room, the host tries again later. */
+  adopt(host: Host, owner: Owner, session: SessionId): void {
+    const { clock, limits } = host.options
     if (host.isStopped) return
     const isKnown = this.find(owner.key, host) !== undefined
     const process = this.#useIfFree(host, owner, 'any')
     this.#cancelAdoption(session)
-    if (process instanceof OperatingError)
-      return void this.#adoptions.set(session, {
-        host,
-        timer: host.clock.after(host.limits.isolatedRetryAfterMs, retry),
-      })
+    if (process instanceof OperatingError) {
+      const timer = clock.after(limits.isolatedRetryAfterMs, () => host.adopt(session))
+      return void this.#adoptions.set(session, { host, timer })
+    }
     process.join(session)
     if (!isKnown) void process.loop.open()
     else if (!process.loop.isActive) process.loop.reopenLater()
   }
 
   /** What the replica's mover needs. */
-  usersWith({ keyOf, start }: Pick<Users, 'keyOf' | 'start'>, server: Host['server']): Users {
+  usersWith({ keyOf, start }: Pick<Users, 'keyOf' | 'start'>, server: FixedDefinition): Users {
     return {
       keyOf,
       start,
@@ -171,17 +137,14 @@ export class ProcessTable {
 
   /** The masks of the connections that this principal's calls use. */
   masksOf(principal: string | null): Mask[] {
-    const isUsed = ({ account }: Host): boolean => !account || (account.account.principal?.id ?? null) === principal
-    return [...this.#hosts].filter(isUsed).map(({ mask }) => mask)
+    return Array.from(this.#hosts, ({ options }) => options)
+      .filter(({ account }) => !account || (account.account.principal?.id ?? null) === principal)
+      .map(({ mask }) => mask)
   }
 
   /** The settings have changed. Most are read when they are needed; this applies those that are not. */
   reconfigure(): void {
-    for (const host of this.#hosts) {
-      host.reconfigure()
-      for (const { loop } of host.members) loop.reconfigure()
-      host.spare.reconfigure()
-    }
+    for (const host of this.#hosts) host.reconfigure()
   }
 
   notify(session: SessionId, notification: ClientNotification): void {
@@ -192,32 +155,24 @@ export class ProcessTable {
   /** Another node now serves the session, or another host than `only`. Its own process ends once its calls have. */
   release(session: SessionId, only?: Host): void {
     for (const host of only ? [only] : this.#hosts) {
-      for (const process of this.at(host)) if (process.sessions.delete(session)) process.shared?.release(session)
+      for (const process of host.openProcesses) if (process.sessions.delete(session)) process.shared?.release(session)
       this.#forget(session, host, { now: false })
       host.main.sessions.release(session)
     }
-    if (only === undefined) for (const listener of this.#sessionListeners) listener(session)
   }
 
   sessionsEnded(ended: ReadonlySet<SessionId>, only?: Host): void {
     for (const host of only ? [only] : this.#hosts) {
       host.main.sessions.sessionsEnded(ended)
-      for (const { shared, sessions } of this.at(host)) {
+      for (const { shared, sessions } of host.openProcesses) {
         const used = shared ? [...sessions].filter((session) => ended.has(session) && sessions.delete(session)) : []
         if (used.length > 0) shared?.sessionsEnded(new Set(used))
       }
       for (const session of ended) {
         this.#forget(session, host, { now: true })
-        host.account?.sessions.delete(session)
+        host.options.account?.sessions.delete(session)
       }
     }
-    for (const listener of this.#sessionListeners) ended.forEach((session) => listener(session))
-  }
-
-  /** Calls the listener when a session has ended or left this node. Returns a function that unsubscribes. */
-  onSessionGone(listener: (session: SessionId) => void): () => void {
-    this.#sessionListeners.add(listener)
-    return () => this.#sessionListeners.delete(listener)
   }
 
   addHost(host: Host): void {
@@ -242,15 +197,13 @@ export class ProcessTable {
 
   /** Only a call takes a user's volume from another version. The refusal counts as a lack of room, so owners follow one by one. */
   #useIfFree(host: Host, owner: Owner, claim: Claim): ServerProcess | OperatingError {
-    if (host.pool.rivalsOf(host.quota, owner.key).length === 0) return this.use(host, owner, true, claim)
-    return new OperatingError(
-      'overloaded',
-      `the user's volume is in use by another version of server ${host.server.name}`,
-    )
+    const { pool, server } = host.options
+    if (pool.rivalsOf(host.quota, owner.key).length === 0) return this.use(host, owner, true, claim)
+    return new OperatingError('overloaded', `the user's volume is in use by another version of server ${server.name}`)
   }
 
   /** A process ends with the credential that it serves, and a caller's also when another node has started one for it. */
-  #watchCallers({ processes, server }: Host): (() => void)[] {
+  #watchCallers({ options: { processes, server } }: Host): (() => void)[] {
     if (processes === undefined) return []
     return [
       processes.onRevoked((hasEnded) => {
@@ -269,6 +222,7 @@ export class ProcessTable {
     if (this.#adoptions.get(session)?.host === host) this.#cancelAdoption(session)
     host.lists.forget(session)
     void this.find(session, host)?.remove(when)
+    host.options.onSessionGone?.(session)
   }
 
   #cancelAdoption(session: SessionId): void {

@@ -2,21 +2,20 @@
 import type { SessionId } from '../../../model/ids.ts'
 import type { Principal } from '../../../model/principal.ts'
 import { PooledProcess, type Loss } from '../../../process/pooled-process.ts'
-import { jsonMember, type JsonText } from '../../../std/json-text.ts'
+import { jsonMember } from '../../../std/json-text.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
 import { notificationText } from '../../protocol/json-rpc.ts'
-import { dependsOnState, forCall, sessionBinding, type ClientBinding } from '../connection/lost-state.ts'
+import { dependsOnState, sessionBinding, type ClientBinding } from '../connection/lost-state.ts'
 import { listAskedBy, listingsTooLarge, type ListKind } from '../listings/listings.ts'
-import type { Listed } from '../listings/session-listings.ts'
 import { ConnectionLoop, type Sending } from './connection-loop.ts'
 import { LikelyClient } from './likely-client.ts'
 import { activeMs, callerKeyOf, type KnownUser, type Owner } from './owners.ts'
-import type { Host } from './process-table.ts'
+import type { ServerUpstreams } from './server-upstreams.ts'
 import { SharedSessions } from './shared-sessions.ts'
 import { SingleSession } from './single-session.ts'
 
 export class ServerProcess extends PooledProcess {
-  readonly host: Host
+  readonly host: ServerUpstreams
   readonly loop: ConnectionLoop
   /** Null if it belongs to one session. */
   readonly shared: SharedSessions | null
@@ -30,42 +29,45 @@ export class ServerProcess extends PooledProcess {
   principal: Principal | null | undefined
   readonly #audience: SharedSessions | SingleSession
   readonly #binding: ClientBinding | undefined
-  #initialize: JsonText | null = null
   #isWritten = false
 
   /** `isContinued`: the session has used the server on an earlier connection. */
-  constructor(host: Host, owner: Owner, isContinued: boolean) {
-    super(owner.key, { ...host, parent: host.account })
-    const { server, main, table, pool, roots, log } = host
+  constructor(host: ServerUpstreams, owner: Owner, isContinued: boolean) {
+    const { options, main } = host
+    const { server, pool, roots, log } = options
+    super(owner.key, { pool, quota: host.quota, parent: options.account })
     const session = owner.kind === 'session' ? (owner.key as SessionId) : null
     this.host = host
     this.owner = owner
     const send = (call: Call, sending: Sending): Promise<Outcome> => this.loop.call(call, sending)
-    const ports = { ...host, send, listsChanged: (kinds: readonly ListKind[]) => this.#onListsChanged(kinds) }
+    const listsChanged = (kinds: readonly ListKind[]): void => {
+      main.markStale(kinds)
+      this.relist(kinds)
+    }
+    const ports = { ...options, send, listsChanged }
     const knowsCapabilities = server.isolation !== 'principal'
     this.#audience =
       session === null
-        ? new SharedSessions(ports, new LikelyClient(host.clients, { knowsCapabilities }))
+        ? new SharedSessions(ports, new LikelyClient(options.clients, { knowsCapabilities }))
         : new SingleSession(ports, session, isContinued)
     this.shared = this.#audience instanceof SharedSessions ? this.#audience : null
     if (session !== null) this.#binding = sessionBinding(isContinued, host.keepsState)
     this.loop = new ConnectionLoop({
-      ...host,
+      ...options,
       title: server.isolation === 'principal' ? 'per-principal connection' : 'per-session connection',
       identity: owner.identity,
       audience: this.#audience,
-      links: owner.home === undefined || server.link.kind !== 'stdio' ? host.links : host.linksWith(owner.home),
+      links: owner.home === undefined || server.link.kind !== 'stdio' ? options.links : options.linksWith(owner.home),
       roots: roots && { ...roots, list: () => roots.list(this.principal) },
       log: log.child({ [session === null ? 'caller' : 'session']: owner.key.slice(0, keyShown) }),
       restart: () => (this.hasSubscribers ? 'always' : 'never'),
       // A process can freeze by itself. An HTTP server is checked once, on its main connection.
       health: server.link.kind === 'stdio' ? {} : null,
       awaitedExits: () => pool.awaitedExits(this, main.standBy()),
-      hasSiblings: () => main.isActive || table.activeAt(host).some((other) => other !== this),
-      prepare: async (connection, initialize) => {
+      hasSiblings: () => main.isActive || host.openProcesses.some((other) => other !== this && other.isActive),
+      prepare: async (connection) => {
         // Open the GET stream before the first call, or a server-initiated request sent on it would be lost.
-        await Promise.all([connection.listen(), this.#audience.attach(connection, initialize)])
-        this.#initialize = initialize
+        await Promise.all([connection.listen(), this.#audience.attach(connection)])
         return () => {
           for (const each of this.sessions) host.lists.recheck(each)
           host.spare.replenish(this)
@@ -111,22 +113,17 @@ export class ServerProcess extends PooledProcess {
     const { protocolVersion, capabilities, clientInfo } = identity
     const owner = { kind, idleMs, identity: { protocolVersion, capabilities, clientInfo } }
     const user = { key, principal: this.principal, idleMs: this.hasSubscribers ? this.idleMs && 0 : this.idleMs }
-    return this.host.server.isolation === 'principal' ? user : { ...user, owner }
-  }
-
-  /** Undefined unless the connection accepts calls. */
-  get listed(): Listed | undefined {
-    const { connection } = this.loop
-    return connection === null || this.#initialize === null ? undefined : { connection, initialize: this.#initialize }
+    return this.host.options.server.isolation === 'principal' ? user : { ...user, owner }
   }
 
   call(call: Call, sending: Sending): Promise<Outcome> {
-    const { lists, limits, server } = this.host
+    const { lists, options } = this.host
     const send = (): Promise<Outcome> => this.#send(call, sending)
     if (call.method === 'tools/call') return this.during(send, () => lists.outdate(this.loop.connection))
     const list = listAskedBy(call.method)
     if (list === undefined) return this.during(send)
     const bounded = async (): Promise<Outcome> => {
+      const { server, limits } = options
       const outcome = await this.during(send)
       const isTooLarge = outcome.kind === 'result' && outcome.result.length > limits.offerBytesMax
       return isTooLarge ? { kind: 'rejected', error: listingsTooLarge(server.name, limits) } : outcome
@@ -153,28 +150,29 @@ export class ServerProcess extends PooledProcess {
 
   /** Names the principal whose roots the server gets. A connection that a subscription opened has none yet. */
   actFor(principal: Principal | null | undefined): void {
-    const mustAskAgain = !this.principal && principal && this.host.roots !== undefined
+    const mustAskAgain = !this.principal && principal && this.host.options.roots !== undefined
     this.principal ??= principal
     if (mustAskAgain) this.loop.connection?.notify(notificationText('notifications/roots/list_changed'))
   }
 
   /** Its sessions may now see other lists. */
   relist(kinds: readonly ListKind[]): void {
-    const { lists, clients, isStopped } = this.host
+    const { lists, options, isStopped } = this.host
     lists.outdate(this.loop.connection)
-    for (const session of this.sessions) if (!isStopped && !clients.pooled.has(session)) lists.changed(session, kinds)
+    for (const session of this.sessions)
+      if (!isStopped && !options.clients.pooled.has(session)) lists.changed(session, kinds)
   }
 
   protected keptMs(unusedMs: number): number {
     const { idleMs, kind, key } = this.owner
     // Only the cluster knows when a session ends: an open stream on any node counts as use, and an outage does not count as idle.
-    if (this.hasSubscribers || (kind === 'session' && this.host.clients.find(key as SessionId))) return idleMs
+    if (this.hasSubscribers || (kind === 'session' && this.host.options.clients.find(key as SessionId))) return idleMs
     return (!this.wasCalled && kind === 'caller' ? activeMs : idleMs) - unusedMs
   }
 
   protected onRemoved(): void {
-    const { table, spare, main } = this.host
-    table.delete(this)
+    const { options, spare, main } = this.host
+    options.table.delete(this)
     spare.endIfAlone()
     main.returnLater()
   }
@@ -192,17 +190,13 @@ export class ServerProcess extends PooledProcess {
     this.#isWritten ||= dependsOnState(call) && host.mayWrite(call)
     this.actFor(call.context?.principal)
     if (call.origin !== null) this.join(call.origin.session)
-    if (this.owner.kind === 'session' && dependsOnState(call)) host.processes?.usedBySession(call.server, this.key)
+    if (this.owner.kind === 'session' && dependsOnState(call))
+      host.options.processes?.usedBySession(call.server, this.key)
     // The record also says which process a subscriber needs after a restart. Subscribing must not use up its notice.
     const ofSubscriber = call.method === 'resources/subscribe' ? bindingOf() : undefined
     if (ofSubscriber?.isBroken(loop.process) === false && this.shared) ofSubscriber.follow(loop.process)
-    const binding = dependsOnState(call) ? forCall(bindingOf(), host.latest(), call) : undefined
+    const binding = dependsOnState(call) ? bindingOf() : undefined
     return this.#audience.call(call, { listener, cancelled, binding })
-  }
-
-  #onListsChanged(kinds: readonly ListKind[]): void {
-    this.host.main.markStale(kinds)
-    this.relist(kinds)
   }
 
   #onLost(wasReady: boolean): void {

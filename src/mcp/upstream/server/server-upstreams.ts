@@ -1,5 +1,6 @@
 /**
- * One server as this node, one of its endpoints or one account sees it: its listings, its filters and its main connection.
+ * One server as this node, one of its endpoints or one account sees it: its listings, its filters and its main connection. It is the
+ * _host_ of the processes that are started for it.
  *
  * A call passes the listing filter and the era bridge, and then goes to the process of its owner (`owners.ts`): the main one, or one
  * from the instance's table. Nothing here decides when the server starts, restarts or sleeps; the replica does that through the
@@ -8,12 +9,13 @@
 import { nameOf } from '../../../model/caller.ts'
 import type { ToolPolicy } from '../../../model/configured-server.ts'
 import type { NodeId, SessionId } from '../../../model/ids.ts'
+import { isIsolated } from '../../../model/isolation.ts'
 import type { Offer } from '../../../model/offer.ts'
-import { OperatingError } from '../../../model/operating-error.ts'
+import { OperatingError, operatingErrorOf } from '../../../model/operating-error.ts'
 import { systemContext } from '../../../model/principal.ts'
 import { effectiveAffinity } from '../../../model/routing-policy.ts'
 import { hasUserVolumes } from '../../../model/volume.ts'
-import type { Pool } from '../../../process/pool.ts'
+import type { Pool, Quota } from '../../../process/pool.ts'
 import { asJsonText, jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
@@ -26,13 +28,11 @@ import {
   callerBinding,
   clientKeyOf,
   dependsOnState,
-  forCall,
   sessionKeyOf,
   type ClientBinding,
   trustsReadOnlyHints,
 } from '../connection/lost-state.ts'
 import type { McpConnection } from '../connection/mcp-connection.ts'
-import type { ServerRequests } from '../connection/server-requests.ts'
 import { EraBridge } from '../eras/era-bridge.ts'
 import { EraLinks } from '../eras/era-links.ts'
 import { Filters } from '../listings/filters.ts'
@@ -47,9 +47,10 @@ import type { EndpointState } from './endpoint-set.ts'
 import { FailedStarts, whereToLook } from './failed-starts.ts'
 import type { PendingCall } from './health-monitor.ts'
 import { MainConnection } from './main-connection.ts'
-import { callerOwner, claimOf, hasOwnSession, ownerKeyOf, ownerOf, quotaOf, sessionOwner } from './owners.ts'
+import { callerOwner, claimOf, ownerKeyOf, ownerOf, quotaOf, sessionOwner } from './owners.ts'
 import { isPassive, passiveAnswer } from './passive-calls.ts'
-import type { Host, ProcessTable } from './process-table.ts'
+import type { ClientNotification, ProcessTable } from './process-table.ts'
+import type { ServerProcess } from './server-process.ts'
 import { Spare } from './spare.ts'
 import type { ClientSession } from './upstream.ts'
 
@@ -59,7 +60,6 @@ export type ServerOptions = Omit<LoopSettings, 'ping'> & {
   readonly version: string
   readonly programs: Programs
   readonly clients: Clients
-  readonly serverRequests: ServerRequests
   readonly pins?: ToolPins | undefined
   /** The links of processes that have this sandbox home. */
   linksWith(home: string): LinkSource
@@ -67,23 +67,32 @@ export type ServerOptions = Omit<LoopSettings, 'ping'> & {
   readonly reconnects?: boolean
   /** It is one of several endpoints, whose `EndpointSet` decides which holds a session's subscriptions. */
   readonly isEndpoint?: boolean
+  /** The session has ended, or is now served by another node or host. */
+  readonly onSessionGone?: (session: SessionId) => void
   /** Set if the main connection, too, belongs to one caller. */
   readonly account?: AccountProcess
   readonly pool: Pool
   readonly table: ProcessTable
   onStatus(status: ConnectionStatus): void
-  notifySession(session: SessionId, message: JsonText): void
   /** Sends a resource update to a stateless client's listen stream. */
   readonly notifyStream?: ((stream: StreamAddress, message: JsonText) => void) | undefined
   /** An endpoint's health or breaker has changed. */
   readonly onEndpoint?: (state: EndpointState) => void
 }
 
+export type HostOptions = ServerOptions & LoopSettings
+
 export class ServerUpstreams implements Connections {
+  readonly options: HostOptions
   readonly users: Users
-  readonly #options: ServerOptions
-  readonly #main: MainConnection
-  readonly #host: Host
+  /** The connection in the node's name, or in an account's. */
+  readonly main: MainConnection
+  readonly quota: Quota
+  readonly lists: SessionListings
+  readonly spare: Spare = new Spare(this)
+  /** Its processes, until they have stopped. */
+  readonly members = new Set<ServerProcess>()
+  isStopped = false
   readonly #bridge: EraBridge
   readonly #filters: Filters
   readonly #failedStarts: FailedStarts
@@ -104,61 +113,47 @@ export class ServerUpstreams implements Connections {
       if (!this.#bridge.pooled.receive(session, message)) given.notifySession(session, message)
     }
     const links = new EraLinks(given.links, given)
-    const options = { ...given, links, notifySession, ping: { isSupported: null } }
-    this.#options = options
+    const linksWith = (home: string): LinkSource => links.over(given.linksWith(home))
+    const options = { ...given, links, linksWith, notifySession, ping: { isSupported: null } }
+    this.options = options
     if (server.link.kind !== 'stdio' || server.isolation !== 'auto' || given.account !== undefined)
       this.#soleUser = null
-    this.#filters = new Filters(given.latest, given.pins, () => this.#main.status.status === 'ready' && this.#publish())
-    this.#failedStarts = new FailedStarts(given.clock, () => this.#main.status.status === 'ready' && this.#publish())
-    this.#main = new MainConnection({
+    this.#filters = new Filters(given.latest, given.pins, () => this.main.status.status === 'ready' && this.#publish())
+    this.#failedStarts = new FailedStarts(given.clock, () => this.main.status.status === 'ready' && this.#publish())
+    this.main = new MainConnection({
       ...options,
       otherCalls: this.#otherCalls,
-      hasSiblings: () => [...this.#host.members].some(({ loop }) => loop.isActive || loop.exits.length > 0),
+      hasSiblings: () => [...this.members].some(({ loop }) => loop.isActive || loop.exits.length > 0),
       isListed: (kind, name) => this.#filters.listing.isListed(kind, name),
       onStatus: (status) => this.#onStatus(status),
     })
-    this.#host = {
+    this.quota = given.account?.quota ?? quotaOf(given.latest)
+    this.lists = new SessionListings({
       ...options,
-      main: this.#main,
-      quota: given.account?.quota ?? quotaOf(given.latest),
-      members: new Set(),
-      spare: new Spare(() => this.#host),
-      isStopped: false,
-      lists: new SessionListings({
-        ...options,
-        server: server.name,
-        find: (session) => table.usedBy(session, this.#host)?.listed,
-        offered: () => this.#main.settled().then(() => this.#offer),
-        allowed: (kind, list) => this.#filters.listing.listed(kind, list),
-      }),
-      linksWith: (home) => links.over(given.linksWith(home)),
-      keepsState: this.#keepsState,
-      mayWrite: (call) => this.mayWrite(call),
-      bindingOf: (owner, call) => this.#bindingOf(owner, call),
-      // A server may execute a method without an id, so a notification is filtered like a call.
-      admits: ({ method, params }) => !this.#filters.listing.refusal({ method, params: params ?? asJsonText('{}') }),
-      noteStart: (owner) => this.#noteStart(owner),
-      reconfigure: () => this.#reconfigure(),
-    }
-    table.addHost(this.#host)
+      server: server.name,
+      find: (session) => table.usedBy(session, this)?.loop.connection ?? null,
+      offered: () => this.main.settled().then(() => this.#offer),
+      allowed: (kind, list) => this.#filters.listing.listed(kind, list),
+    })
+    table.addHost(this)
     const keyOf: Users['keyOf'] = (call) => ownerKeyOf(server, call, links.era === 'modern')
-    this.users = table.usersWith({ keyOf, start: (...request) => table.start(this.#host, ...request) }, server)
+    this.users = table.usersWith({ keyOf, start: (...request) => table.start(this, ...request) }, server)
     this.#bridge = new EraBridge({
       ...options,
-      isolation: () => this.#main.status.isolation,
+      isolation: () => this.main.status.isolation,
       perform: (call, listener, cancelled) => this.#perform(call, { listener, cancelled }),
       relistTools: () => {
-        this.#main.markStale(['tools'])
-        return this.#main.settled()
+        this.main.markStale(['tools'])
+        return this.main.settled()
       },
       seek: (session) => this.#seek(session),
-      sessionsEnded: (ended) => table.sessionsEnded(ended, this.#host),
+      sessionsEnded: (ended) => table.sessionsEnded(ended, this),
     })
   }
 
   get status(): ConnectionStatus {
-    const status = { ...this.#main.status, offer: this.#offer }
-    const { name } = this.#options.server
+    const status = { ...this.main.status, offer: this.#offer }
+    const { name } = this.options.server
     if (status.status !== 'ready') return status
     if (this.#filters.pin?.isWaiting) {
       const reason = `server ${name} waits for its tools to be pinned, which needs a quorum and feature level 2`
@@ -169,31 +164,36 @@ export class ServerUpstreams implements Connections {
   }
 
   get listProblems(): readonly string[] {
-    return this.#main.listProblems
+    return this.main.listProblems
   }
 
   /** Whether the call would use a process of its own. One of a session does even after that process has moved. */
   hasProcessFor(call: Call): boolean {
-    const { server, clients, table } = this.#options
+    const { server, clients, table } = this.options
     const client = call.origin && clients.find(call.origin.session)
     if (server.isolation !== 'principal' && !!client && this.#isIsolated(client)) return true
-    return table.find(this.users.keyOf(call), this.#host) !== undefined
+    return table.find(this.users.keyOf(call), this) !== undefined
   }
 
-  /** The connection in the node's name, or in an account's. */
-  get main(): Pick<MainConnection, 'isActive' | 'pid' | 'isUsed' | 'keep'> {
-    return this.#main
+  /** Its processes that take calls. */
+  get openProcesses(): ServerProcess[] {
+    return [...this.members].filter(({ phase }) => phase === 'open')
   }
 
   /** Whether a client would lose a subscription, or the state of a session that is known to have some. */
   get holdsState(): boolean {
-    const processes = this.#options.table.at(this.#host)
-    if ([this.#main.sessions, this.#bridge.pooled, ...processes].some((each) => each.hasSubscribers)) return true
+    const processes = this.openProcesses
+    if ([this.main.sessions, this.#bridge.pooled, ...processes].some((each) => each.hasSubscribers)) return true
     return this.#isOfSessions && processes.some(({ isActive, owner }) => isActive && owner.kind === 'session')
   }
 
   allowed(offer: Offer): Offer {
     return this.#filters.listing.offered(offer)
+  }
+
+  /** A server may execute a method without an id, so a notification is filtered like a call. */
+  admits({ method, params }: ClientNotification): boolean {
+    return !this.#filters.listing.refusal({ method, params: params ?? asJsonText('{}') })
   }
 
   mayWrite(call: Call): boolean {
@@ -203,29 +203,29 @@ export class ServerUpstreams implements Connections {
   }
 
   checkHealth(): Promise<string | null> {
-    return this.#main.checkHealth()
+    return this.main.checkHealth()
   }
 
   open(): void {
     this.#filters.attach()
-    this.#main.open()
+    this.main.open()
   }
 
   closeIfUnused(): boolean {
     if (this.holdsState) return false
     this.#wasReady = false
-    this.#main.close()
-    for (const process of this.#host.members) void process.remove()
+    this.main.close()
+    for (const process of this.members) void process.remove()
     return true
   }
 
   async stop(): Promise<void> {
     this.#filters.detach()
     this.#failedStarts.clear()
-    const stopped = this.#options.table.stopHost(this.#host)
+    const stopped = this.options.table.stopHost(this)
     this.#bridge.pooled.stop()
     await stopped
-    await this.#options.links.close()
+    await this.options.links.close()
   }
 
   call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
@@ -234,7 +234,7 @@ export class ServerUpstreams implements Connections {
       return Promise.resolve({ kind: 'not-sent', error })
     }
     if (call.method === ownListMethod) return this.#ownList(call)
-    if (call.method === refreshListMethod && call.origin === null) return this.#main.refreshList(call)
+    if (call.method === refreshListMethod && call.origin === null) return this.main.refreshList(call)
     const refusal = this.#filters.listing.refusal(call)
     if (refusal !== null) return Promise.resolve(refusal)
     return this.#filters.listing.answered(call.method, this.#bridge.call(call, listener, cancelled))
@@ -246,47 +246,43 @@ export class ServerUpstreams implements Connections {
   }
 
   adopt(session: SessionId): void {
-    const { clients, server, processes, table, version, node } = this.#options
+    const { clients, server, processes, table, version, node } = this.options
     const client = clients.find(session)
     if (client === undefined || !this.#wasReady) return
-    if (!this.#isIsolated(client)) return this.#main.adopt(session)
+    if (!this.#isIsolated(client)) return this.main.adopt(session)
     if (client.pins.get(server.name) !== node || !isSubscribed(client, server.name)) return
     const key = server.isolation === 'principal' ? processes?.ownerOf(server.name, sessionKeyOf(session)) : null
     if (key === undefined) return
     const owner = key === null ? sessionOwner(session, client) : callerOwner(server, key, version)
-    table.adopt(this.#host, owner, session, () => this.adopt(session))
+    table.adopt(this, owner, session)
   }
 
-  /** Another endpoint now serves the session. */
-  release(session: SessionId): void {
-    this.#options.table.release(session, this.#host)
-  }
-
-  #reconfigure(): void {
-    const { status, offer } = this.#main.status
+  reconfigure(): void {
+    const { status, offer } = this.main.status
     this.#writing = null
     if (this.#filters.update(status === 'ready' ? (offer?.tools ?? null) : null)) {
-      this.#main.relist()
-      for (const process of this.#options.table.at(this.#host)) process.relist(allLists)
+      this.main.relist()
+      for (const process of this.openProcesses) process.relist(allLists)
       if (status === 'ready') this.#publish()
     }
-    this.#main.reconfigure()
+    for (const { loop } of [this.main, ...this.members]) loop.reconfigure()
+    this.spare.reconfigure()
   }
 
   async #perform(call: Call, sending: Sending): Promise<Outcome> {
     const { origin } = call
-    const { clients, server, table, pool } = this.#options
-    const { isolation } = this.#main.status
+    const { clients, server, table, pool } = this.options
+    const { isolation } = this.main.status
     let client: ClientSession | OperatingError | null = null
     if (origin !== null && (isolation !== 'shared' || sessionStateMethods.has(call.method)))
       client = clients.find(origin.session) ?? (await this.#seek(origin.session))
     if (sending.cancelled.aborted) return { kind: 'cancelled' }
     if (client instanceof OperatingError) return { kind: 'rejected', error: client }
-    const owner = ownerOf(this.#options, isolation, call, client)
+    const owner = ownerOf(this.options, isolation, call, client)
     if (owner === null) return this.#callMain(call, sending)
-    if (table.find(owner.key, this.#host) === undefined)
-      for (const rival of pool.rivalsOf(this.#host.quota, owner.key)) void rival.remove()
-    const process = table.use(this.#host, owner, origin?.isContinued === true, claimOf(call))
+    if (table.find(owner.key, this) === undefined)
+      for (const rival of pool.rivalsOf(this.quota, owner.key)) void rival.remove()
+    const process = table.use(this, owner, origin?.isContinued === true, claimOf(call))
     if (process instanceof OperatingError)
       return { kind: process.code === 'overloaded' ? 'rejected' : 'not-sent', error: process }
     const pending = { isOver: false }
@@ -300,89 +296,84 @@ export class ServerUpstreams implements Connections {
   }
 
   #callMain(call: Call, sending: Sending): Promise<Outcome> {
-    const { latest } = this.#options
-    const { account } = this.#options.account ?? {}
-    // A caller who changes its credentials knows that it gets a new process.
-    const owner = account && `${account.id}+${account.version}`
+    const { account } = this.options.account ?? {}
     if (this.#soleUser !== null) this.#noteUser(call)
-    const binding = owner !== undefined && dependsOnState(call) ? this.#bindingOf(owner, call) : undefined
-    return this.#main.sessions.call(
-      call,
-      binding === undefined ? sending : { ...sending, binding: forCall(binding, latest(), call) },
-    )
+    // A caller who changes its credentials knows that it gets a new process.
+    const binding = account && dependsOnState(call) && this.bindingOf(`${account.id}+${account.version}`, call)
+    return this.main.sessions.call(call, binding ? { ...sending, binding } : sending)
   }
 
   /** The filtered list of the caller's own process, unless the main connection lists the same. */
   async #ownList(call: Call): Promise<Outcome> {
     const kind = allLists.find((each) => each === jsonScalarAt(call.params, 'list')) ?? 'tools'
-    try {
-      const listed = this.#options.table.find(this.users.keyOf(call), this.#host)?.listed
-      const list = listed === undefined ? null : await this.#host.lists.differing(listed, kind)
-      return { kind: 'result', result: asJsonText(list === null ? '{}' : `{"${kind}":${list}}`) }
-    } catch (error) {
-      if (error instanceof OperatingError) return { kind: 'rejected', error }
-      throw error
-    }
+    const connection = this.options.table.find(this.users.keyOf(call), this)?.loop.connection
+    const list = connection ? await this.lists.differing(connection, kind).catch(operatingErrorOf) : null
+    if (list instanceof OperatingError) return { kind: 'rejected', error: list }
+    return { kind: 'result', result: asJsonText(list === null ? '{}' : `{"${kind}":${list}}`) }
   }
 
   get #isOfSessions(): boolean {
-    return this.#main.status.isolation === 'session' && this.#options.server.isolation !== 'principal'
+    return this.main.status.isolation === 'session' && this.options.server.isolation !== 'principal'
   }
 
   /**
    * Nearly every HTTP server issues sessions, and few keep anything in them, so there the operator has to say so. A process may keep
    * anything, unless all its tools are read-only and the entry takes their word for it.
    */
-  readonly #keepsState = ({ hasSession }: McpConnection, trustsHints = !this.#options.latest().lostState): boolean => {
-    const { link, isolation } = this.#options.server
+  readonly keepsState = ({ hasSession }: McpConnection, trustsHints = !this.options.latest().lostState): boolean => {
+    const { link, isolation } = this.options.server
     if (link.kind !== 'stdio') return isolation !== 'auto' && (hasSession || link.kind === 'in-process')
     return !trustsHints || this.#isOfSessions || this.#writingTools.size > 0
   }
 
   get #writingTools(): ReadonlySet<string> {
-    const { tools } = this.#options.latest()
+    const { tools } = this.options.latest()
     const policyOf = (tool: string): ToolPolicy | undefined => (Object.hasOwn(tools, tool) ? tools[tool] : undefined)
     return (this.#writing ??= new Set(writingTools([{ offer: this.#offer }], policyOf)))
   }
 
-  #bindingOf(owner: string, call: Call): ClientBinding | undefined {
-    const { processes, server, latest } = this.#options
+  /** Undefined if nobody has to be told when this owner's process is replaced. */
+  bindingOf(owner: string, call: Call): ClientBinding | undefined {
+    const { processes, server, latest } = this.options
     // Where calls without a session are balanced, every call may find another process.
     if (processes === undefined || (server.isolation !== 'session' && effectiveAffinity(latest()) === 'none'))
       return undefined
     const use = { server: server.name, owner, client: clientKeyOf(call) }
     const trustsHints = trustsReadOnlyHints(latest(), call)
-    return callerBinding(processes, use, {
-      appliesTo: (connection) => this.#keepsState(connection, trustsHints),
-      mayWrite: () => this.mayWrite(call) || (!trustsHints && this.#isUnmarkedTool(call)),
-    })
+    // A caller that has only read has nothing to lose, so it gets no record until a call may write.
+    const isRecorded =
+      processes.has(server.name, owner) || this.mayWrite(call) || (!trustsHints && this.#isUnmarkedTool(call))
+    return isRecorded ? callerBinding(processes, use, (each) => this.keepsState(each, trustsHints)) : undefined
   }
 
   /** A tool that the operator has not marked as read-only. */
   #isUnmarkedTool(call: Call): boolean {
     const tool = toolNameOf(call)
-    return tool !== null && this.#options.latest().tools[tool]?.readOnly !== true
+    return tool !== null && this.options.latest().tools[tool]?.readOnly !== true
   }
 
-  /** The main process has no user's files, so it may start where none of theirs does. An account's starts are judged with the others'. */
-  #noteStart(owner: string): void {
-    const { latest, account } = this.#options
-    if (account !== undefined || this.#host.isStopped || !hasUserVolumes(latest())) return
+  /**
+   * The owner's process has connected, or has ended before that. The main process has no user's files, so it may start where none of
+   * theirs does. An account's starts are judged with the others'.
+   */
+  noteStart(owner: string): void {
+    const { latest, account } = this.options
+    if (account !== undefined || this.isStopped || !hasUserVolumes(latest())) return
     const wereSeveral = this.#failedStarts.areSeveral
-    if ([...this.#host.members].some(({ loop }) => loop.connection !== null)) this.#failedStarts.clear()
+    if ([...this.members].some(({ loop }) => loop.connection !== null)) this.#failedStarts.clear()
     else this.#failedStarts.add(owner)
-    if (this.#failedStarts.areSeveral !== wereSeveral && this.#main.status.status === 'ready') this.#publish()
+    if (this.#failedStarts.areSeveral !== wereSeveral && this.main.status.status === 'ready') this.#publish()
   }
 
   #noteUser(call: Call): void {
     const user = nameOf(call.context)
     if (user === null || user === this.#soleUser || user === nameOf(systemContext) || !dependsOnState(call)) return
-    if (this.#soleUser !== undefined) this.#options.processes?.shared(this.#options.server.name)
+    if (this.#soleUser !== undefined) this.options.processes?.shared(this.options.server.name)
     this.#soleUser = this.#soleUser === undefined ? user : null
   }
 
   #onStatus({ status, offer }: ConnectionStatus): void {
-    const { clients, server, node, isEndpoint } = this.#options
+    const { clients, server, node, isEndpoint } = this.options
     if (status === 'ready' && offer !== null) {
       this.#filters.pin?.observeShared(offer.tools)
       this.#bridge.setTools(offer.tools)
@@ -396,26 +387,20 @@ export class ServerUpstreams implements Connections {
   }
 
   #publish(): void {
-    const { offer } = this.#main.status
+    const { offer } = this.main.status
     this.#offer = offer && this.#filters.listing.offered(offer)
     this.#writing = null
-    this.#options.onStatus(this.status)
+    this.options.onStatus(this.status)
   }
 
   async #seek(session: SessionId): Promise<ClientSession | OperatingError> {
-    const { clients, server } = this.#options
-    try {
-      const client = await clients.seek(session)
-      if (client !== undefined) return client
-      return new OperatingError('not-found', `cannot call server ${server.name}: the client session has ended`)
-    } catch (error) {
-      if (error instanceof OperatingError) return error
-      throw error
-    }
+    const { clients, server } = this.options
+    const client = await clients.seek(session).catch(operatingErrorOf)
+    return client ?? new OperatingError('not-found', `cannot call server ${server.name}: the client session has ended`)
   }
 
   #isIsolated(client: ClientSession): boolean {
-    return hasOwnSession(this.#options, this.#main.status.isolation, client)
+    return isIsolated(this.main.status.isolation, { asks: this.options.clients.asks(client) })
   }
 }
 

@@ -1,17 +1,10 @@
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { SessionId } from '../../../model/ids.ts'
 import { isLogLevel, type LogLevel } from '../../../model/log-level.ts'
-import {
-  asJsonText,
-  editJson,
-  jsonMember,
-  jsonScalar,
-  jsonScalarAt,
-  toJsonText,
-  type JsonText,
-} from '../../../std/json-text.ts'
+import { editJson, jsonMember, jsonScalar, jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
 import { rpcError } from '../../protocol/json-rpc.ts'
+import { emptyResult } from '../../protocol/results.ts'
 import { ElicitationOwners } from '../connection/elicitation-owners.ts'
 import { paramOf, type ServerNotification, type ServerRequest } from '../../protocol/server-messages.ts'
 import type { McpConnection } from '../connection/mcp-connection.ts'
@@ -62,9 +55,9 @@ export class SharedSessions implements Sessions {
     return this.#subscriptions.uris().length > 0
   }
 
-  async attach(connection: McpConnection, initialize: JsonText): Promise<void> {
+  async attach(connection: McpConnection): Promise<void> {
     this.#connection = connection
-    this.#canLog = declares(initialize, 'logging')
+    this.#canLog = declares(connection.initialize, 'logging')
     await Promise.all([this.#syncLevel(), ...this.#subscriptions.uris().map((uri) => this.#syncSubscribe(uri))])
   }
 
@@ -127,8 +120,6 @@ export class SharedSessions implements Sessions {
     const stale = listsChangedBy(method)
     if (stale.length > 0) return this.#options.listsChanged(stale)
     switch (method) {
-      case 'notifications/cancelled':
-        return this.#options.serverRequests.cancelled(connection.requester, notification, on)
       case 'notifications/resources/updated':
         return this.#resourceUpdated(notification)
       case 'notifications/elicitation/complete': {
@@ -138,7 +129,7 @@ export class SharedSessions implements Sessions {
       }
       case 'notifications/message': {
         // On the GET stream, a message may be about any session's call, so nobody receives it.
-        const call = on ?? (connection.hasStreams ? null : this.#callOfLogMessage(connection))
+        const call = on ?? (this.#likely ? connection.likelyCall() : connection.callOfLogMessage())
         if (call === null) break
         if (this.#passesLevel(call.party, notification)) call.onEvent(text)
         return
@@ -148,22 +139,19 @@ export class SharedSessions implements Sessions {
         if (session !== null) return this.#options.notifySession(session, text)
       }
     }
-    const call = on ?? (this.#likely && !connection.hasStreams ? connection.newestCall() : null)
+    const call = on ?? (this.#likely ? connection.likelyCall() : null)
     if (call !== null) call.onEvent(text)
     else if (this.#likely?.latest && method !== 'notifications/message')
       this.#options.notifySession(this.#likely.latest, text)
     else this.#options.log.debug('upstream-notification-dropped', { method: method.slice(0, 100) })
   }
 
-  asked(connection: McpConnection, request: ServerRequest, on: InFlightCall | null): void {
-    this.#route(connection, request, on, on === null ? connection.callsInFlight() : [on])
-  }
-
-  #route(
+  /** `causes` are the calls that may have caused the request. */
+  asked(
     connection: McpConnection,
     request: ServerRequest,
     on: InFlightCall | null,
-    causes: readonly InFlightCall[],
+    causes: readonly InFlightCall[] = on === null ? connection.callsInFlight() : [on],
   ): void {
     const { clients, serverRequests } = this.#options
     const guess = this.#likely?.ask(request.method, causes)
@@ -186,7 +174,7 @@ export class SharedSessions implements Sessions {
       },
       alternative: () => {
         const others = causes.filter((other) => other !== call && !other.isOver)
-        return call === null || others.length === 0 ? undefined : () => this.#route(connection, request, on, others)
+        return call === null || others.length === 0 ? undefined : () => this.asked(connection, request, on, others)
       },
     })
   }
@@ -195,20 +183,8 @@ export class SharedSessions implements Sessions {
     if (origin !== null) this.#elicitations.refused(error, origin.session)
   }
 
-  taskProgress(session: SessionId, message: JsonText): void {
-    this.#options.notifySession(session, message)
-  }
-
   missed(): void {
     this.#options.listsChanged(allLists)
-  }
-
-  disconnected({ requester }: McpConnection): void {
-    this.#options.serverRequests.lost(requester)
-  }
-
-  #callOfLogMessage(connection: McpConnection): InFlightCall | null {
-    return this.#likely === undefined ? connection.callOfLogMessage() : connection.newestCall()
   }
 
   #resourceUpdated(notification: ServerNotification): void {
@@ -273,7 +249,7 @@ export class SharedSessions implements Sessions {
     const recorded = this.#options.clients.find(session)?.level ?? null
     this.#levels.set(session, level, recorded)
     const { wanted } = this.#levels
-    if (wanted === null || wanted === this.#level) return done
+    if (wanted === null || wanted === this.#level) return emptyResult
     const said = this.#level
     this.#level = wanted
     const params = editJson(call.params, [{ ...range, text: JSON.stringify(wanted) }])
@@ -297,7 +273,7 @@ export class SharedSessions implements Sessions {
     const isNew = !this.#subscriptions.has(session, uri)
     if (!this.#subscriptions.add(session, uri)) return { kind: 'rejected', error: this.#tooManySubscriptions() }
     const outcome = await this.#serialized(uri, async () => {
-      if (this.#subscribed.has(uri)) return done
+      if (this.#subscribed.has(uri)) return emptyResult
       const said = await this.#options.send(call, sending)
       if (said.kind === 'result') this.#subscribed.add(uri)
       return said
@@ -310,16 +286,14 @@ export class SharedSessions implements Sessions {
 
   async #unsubscribe(call: Call, session: SessionId, sending: Sending): Promise<Outcome> {
     const uri = jsonScalarAt(call.params, 'uri')
-    if (typeof uri === 'string') {
-      this.#manageLocally(session)
-      this.#subscriptions.remove(session, uri)
-      return this.#serialized(uri, async () => {
-        if (this.#subscriptions.isWanted(uri)) return done
-        this.#subscribed.delete(uri)
-        return this.#options.send(call, sending)
-      })
-    }
-    return this.#options.send(call, sending)
+    if (typeof uri !== 'string') return this.#options.send(call, sending)
+    this.#manageLocally(session)
+    this.#subscriptions.remove(session, uri)
+    return this.#serialized(uri, async () => {
+      if (this.#subscriptions.isWanted(uri)) return emptyResult
+      this.#subscribed.delete(uri)
+      return this.#options.send(call, sending)
+    })
   }
 
   /** Serializes requests per URI. HTTP requests can be reordered, so an unsubscribe could cancel a later subscribe. */
@@ -350,25 +324,19 @@ export class SharedSessions implements Sessions {
     const { wanted } = this.#levels
     if (wanted === null || wanted === this.#level || this.#connection === null || !this.#canLog) return undefined
     this.#level = wanted
-    return this.#restore('logging/setLevel', { level: wanted })
+    return this.#connection.restore('logging/setLevel', toJsonText({ level: wanted }))
   }
 
   #syncSubscribe(uri: string): Promise<void> | undefined {
     if (this.#subscribed.has(uri) || this.#connection === null) return undefined
     this.#subscribed.add(uri)
-    return this.#restore('resources/subscribe', { uri })
+    return this.#connection.restore('resources/subscribe', toJsonText({ uri }))
   }
 
   #syncUnsubscribe(uri: string): void {
-    if (this.#subscribed.delete(uri)) void this.#restore('resources/unsubscribe', { uri })
-  }
-
-  #restore(method: string, params: Record<string, string>): Promise<void> | undefined {
-    return this.#connection?.restore(method, toJsonText(params))
+    if (this.#subscribed.delete(uri)) void this.#connection?.restore('resources/unsubscribe', toJsonText({ uri }))
   }
 }
 
 /** Matches a server's response to an unknown task id. */
 const noSuchTask: Outcome = { kind: 'error', error: rpcError(-32_602, 'Task not found') }
-
-const done: Outcome = { kind: 'result', result: asJsonText('{}') }

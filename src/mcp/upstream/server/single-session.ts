@@ -15,7 +15,7 @@ import type { ServerOptions } from './server-upstreams.ts'
 export type Sessions = Audience & {
   readonly hasSubscribers: boolean
   /** Resolves when the log level and the subscriptions are restored on a new connection. */
-  attach(connection: McpConnection, initialize: JsonText): Promise<void>
+  attach(connection: McpConnection): Promise<void>
   detach(): void
   call(call: Call, sending: Sending): Promise<Outcome>
 }
@@ -28,7 +28,7 @@ export type SessionsOptions = Pick<
   listsChanged(kinds: readonly ListKind[]): void
 }
 
-/** The only session of a connection. Every message belongs to it, and passes unchanged. */
+/** The only session of a connection. Every message belongs to it, and passes unchanged. The main connection tracks the listings. */
 export class SingleSession implements Sessions {
   readonly #options: SessionsOptions
   readonly #session: SessionId
@@ -49,11 +49,11 @@ export class SingleSession implements Sessions {
     return client?.pins.get(server.name) === node && isSubscribed(client, server.name)
   }
 
-  async attach(connection: McpConnection, initialize: JsonText): Promise<void> {
+  async attach(connection: McpConnection): Promise<void> {
     const { server, clients } = this.#options
     const { level = null, subscriptions = [] } = clients.find(this.#session) ?? {}
     this.#connection = connection
-    const setsLevel = level !== null && declares(initialize, 'logging')
+    const setsLevel = level !== null && declares(connection.initialize, 'logging')
     await Promise.all([
       ...(setsLevel ? [connection.restore('logging/setLevel', toJsonText({ level }))] : []),
       ...subscriptions
@@ -77,14 +77,12 @@ export class SingleSession implements Sessions {
     const { method, text } = notification
     const stale = listsChangedBy(method)
     if (stale.length > 0) return this.#options.listsChanged(stale)
-    if (method === 'notifications/cancelled')
-      return this.#options.serverRequests.cancelled(connection.requester, notification, on)
     const isOfNoCall = method === 'notifications/resources/updated' || method === 'notifications/tasks/status'
-    this.#deliver(text, on ?? (isOfNoCall ? null : likelyCall(connection)))
+    this.#deliver(text, on ?? (isOfNoCall ? null : connection.likelyCall()))
   }
 
   asked(connection: McpConnection, request: ServerRequest, on: InFlightCall | null): void {
-    const call = on ?? likelyCall(connection)
+    const call = on ?? connection.likelyCall()
     this.#options.serverRequests.ask(request, {
       requester: connection.requester,
       on,
@@ -95,25 +93,8 @@ export class SingleSession implements Sessions {
     })
   }
 
-  taskProgress(session: SessionId, message: JsonText): void {
-    this.#options.notifySession(session, message)
-  }
-
-  missed(): void {
-    // The main connection tracks the listings.
-  }
-
-  disconnected({ requester }: McpConnection): void {
-    this.#options.serverRequests.lost(requester)
-  }
-
   #deliver(message: JsonText, call: InFlightCall | null): void {
     if (call === null || call.isOver) this.#options.notifySession(this.#session, message)
     else call.onEvent(message)
   }
-}
-
-/** Without per-request streams, a server message is attributed to the most recent call. */
-function likelyCall(connection: McpConnection): InFlightCall | null {
-  return connection.hasStreams ? null : connection.newestCall()
 }

@@ -4,32 +4,32 @@
  */
 import { OperatingError } from '../../../model/operating-error.ts'
 import { callerOwner, keepsSpare, type Owner } from './owners.ts'
-import type { Host } from './process-table.ts'
 import type { ServerProcess } from './server-process.ts'
+import type { ServerUpstreams } from './server-upstreams.ts'
 
 const spareKey = 'spare'
 
 export class Spare {
-  readonly #host: () => Host
+  readonly #host: ServerUpstreams
   #isStarting = false
 
-  constructor(host: () => Host) {
+  constructor(host: ServerUpstreams) {
     this.#host = host
   }
 
   get process(): ServerProcess | undefined {
-    return this.#host().table.find(spareKey, this.#host())
+    return this.#host.options.table.find(spareKey, this.#host)
   }
 
   /** A user's process has started, or has taken the spare. */
   replenish(beside: ServerProcess): void {
-    const host = this.#host()
-    const { server, latest, version, pool, table } = host
+    const host = this.#host
+    const { server, latest, version, pool, table } = host.options
     if (beside.key === spareKey || !keepsSpare(latest()) || this.#isStarting) return
     this.#isStarting = true
     void pool.advanceStarts.run(async () => {
       this.#isStarting = false
-      if (this.process !== undefined || !table.activeAt(host).some(({ pid }) => pid !== null)) return
+      if (this.process !== undefined || !host.openProcesses.some(({ pid }) => pid !== null)) return
       // Its links are a principal's, so that its stderr is private.
       const spare = table.use(host, { ...callerOwner(server, spareKey, version), kind: 'spare' }, false, 'free')
       if (!(spare instanceof OperatingError)) await spare.loop.open()
@@ -38,7 +38,7 @@ export class Spare {
 
   /** The owner has no process. One who has written before gets a new one, since the spare may have read that user's files too early. */
   giveTo(owner: Owner): ServerProcess | undefined {
-    const { processes, server, table } = this.#host()
+    const { processes, server, table } = this.#host.options
     const spare = owner.home === undefined ? undefined : this.process
     if (spare?.isActive !== true || processes?.has(server.name, owner.key) === true) return undefined
     table.delete(spare)
@@ -50,12 +50,11 @@ export class Spare {
   endIfAlone({ countsClosed = true } = {}): void {
     const { process: spare } = this
     const isOther = (each: ServerProcess): boolean => each !== spare && (countsClosed || each.isActive)
-    if (spare !== undefined && !this.#host().table.at(this.#host()).some(isOther)) void spare.remove()
+    if (spare !== undefined && !this.#host.openProcesses.some(isOther)) void spare.remove()
   }
 
   reconfigure(): void {
-    const host = this.#host()
-    if (!keepsSpare(host.latest()) || host.table.at(host).length > host.latest().isolatedMax)
-      void this.process?.remove()
+    const server = this.#host.options.latest()
+    if (!keepsSpare(server) || this.#host.openProcesses.length > server.isolatedMax) void this.process?.remove()
   }
 }

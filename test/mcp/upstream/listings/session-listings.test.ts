@@ -5,7 +5,7 @@ import { asJsonText } from '../../../../src/std/json-text.ts'
 import { defaultLimits } from '../../../../src/mcp/upstream/limits.ts'
 import type { McpConnection } from '../../../../src/mcp/upstream/connection/mcp-connection.ts'
 import type { ListReply } from '../../../../src/mcp/upstream/listings/listings.ts'
-import { SessionListings, type Listed } from '../../../../src/mcp/upstream/listings/session-listings.ts'
+import { SessionListings } from '../../../../src/mcp/upstream/listings/session-listings.ts'
 import type { ConfiguredServer } from '../../../../src/model/configured-server.ts'
 import type { ServerName, SessionId } from '../../../../src/model/ids.ts'
 import { countingClock } from '../../../counting-clock.ts'
@@ -197,7 +197,10 @@ describe('per-session lists', () => {
 })
 
 /** Tracks one session, whose current connection is `test.upstream`. */
-function listsOf(test: { upstream: Listed; readonly notified: string[] }, timers = new Set<object>()): SessionListings {
+function listsOf(
+  test: { upstream: McpConnection; readonly notified: string[] },
+  timers = new Set<object>(),
+): SessionListings {
   return new SessionListings({
     server: name,
     clock: countingClock(timers),
@@ -210,11 +213,8 @@ function listsOf(test: { upstream: Listed; readonly notified: string[] }, timers
   })
 }
 
-function upstreamThat(ask: () => Promise<ListReply>): Listed {
-  return {
-    connection: { ask } as unknown as McpConnection,
-    initialize: asJsonText('{"capabilities":{"tools":{}}}'),
-  }
+function upstreamThat(ask: () => Promise<ListReply>): McpConnection {
+  return { ask, initialize: asJsonText('{"capabilities":{"tools":{}}}') } as unknown as McpConnection
 }
 
 const one = 'a' as SessionId
