@@ -39,7 +39,7 @@ export function wireVolumes(
   void Promise.all([consensus.regained, upstreams.reaped]).then(() => stops.isRunning || volumes.start())
   const ofUsers = cluster.module(userVolumesState)
   const publish: HandlerParts['publish'] = (kind, data) => events.publish(kind, data)
-  const common = { blobs, random, registry, rpc: peers.rpc, publish }
+  const common = { blobs, clock, random, registry, rpc: peers.rpc, publish }
   handleVolumes(operations, { ...common, state, userVolumes: ofUsers.tables.volumes })
   handleUserVolumes(operations, {
     ...common,

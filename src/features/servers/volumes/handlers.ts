@@ -7,6 +7,8 @@ import { pageOf } from '../../../operations/paging.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { ByteStream } from '../../../operations/streams.ts'
 import { quoted } from '../../../operations/validation.ts'
+import { pause } from '../../../std/pause.ts'
+import { readLeaseWaitMs } from '../placement/leases.ts'
 import { notFound } from '../registry/changes.ts'
 import type { Registry } from '../registry/registry.ts'
 import { volumeDelete, volumeExport, volumeImport, volumeList, type VolumeView } from './operations.ts'
@@ -14,7 +16,7 @@ import { userVolumesView, userVolumesViews, type UserVolumeTable } from './users
 import { sharedVolumeView } from './views.ts'
 import type { CopyOptions } from './working-copy.ts'
 
-export type HandlerParts = Pick<CopyOptions, 'state' | 'blobs' | 'random'> & {
+export type HandlerParts = Pick<CopyOptions, 'state' | 'blobs' | 'clock' | 'random'> & {
   readonly registry: Pick<Registry, 'entries'>
   readonly userVolumes: UserVolumeTable
   readonly rpc: Rpc
@@ -64,7 +66,7 @@ export function handleVolumes(operations: OperationRegistry, parts: HandlerParts
     if (hasUserVolumes(policy))
       throw new OperatingError('conflict', `server "${name}" has a volume for each user; name one with --user`)
     await importVolume(parts, { name, archive, bytesMax: policy.volume.bytesMax })
-    await awaitHolder(rpc, volumes.get(name)?.node)
+    await awaitHolder(parts, volumes.get(name)?.node)
     return viewOf(name)
   })
 
@@ -80,9 +82,15 @@ export function handleVolumes(operations: OperationRegistry, parts: HandlerParts
   watchChanges(state, (server, change) => parts.publish('volume-changed', { server, ...change }))
 }
 
-/** The old process must stop serving before the caller reads what it has imported or deleted. */
-export async function awaitHolder(rpc: Rpc, holder: string | null | undefined): Promise<void> {
-  if (holder) await rpc.request(holder as NodeId, catchUp, null).catch(() => null)
+/**
+ * The old process must stop serving before the caller reads what it has imported or deleted. A node that does not confirm that stops
+ * with its read lease, which it cannot renew without learning of the change.
+ */
+export async function awaitHolder(
+  { rpc, clock }: Pick<HandlerParts, 'rpc' | 'clock'>,
+  holder: string | null | undefined,
+): Promise<void> {
+  if (holder) await rpc.request(holder as NodeId, catchUp, null).catch(() => pause(readLeaseWaitMs, { clock }))
 }
 
 type Change = { readonly change: string; readonly node?: string | null; readonly reason?: string }

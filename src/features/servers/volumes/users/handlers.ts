@@ -27,7 +27,7 @@ type UserHandlerParts = Omit<HandlerParts, 'userVolumes'> & {
 type Found = UserVolumeView & { readonly record: VolumeRecord }
 
 export function handleUserVolumes(operations: OperationRegistry, parts: UserHandlerParts): void {
-  const { state, registry, rpc, principals, isAdmin, publish } = parts
+  const { state, registry, principals, isAdmin, publish } = parts
   const { volumes } = state.tables
   const find = ({ name, user }: { name?: string | undefined; user: string }): Found[] => {
     const active = principals()
@@ -91,7 +91,7 @@ export function handleUserVolumes(operations: OperationRegistry, parts: UserHand
       throw new OperatingError('too-large', message)
     }
     await importVolume(parts, { name: key, principal, archive, bytesMax, checkSize })
-    await awaitHolder(rpc, volumes.get(key)?.node)
+    await awaitHolder(parts, volumes.get(key)?.node)
     return withoutRecord(findOne({ name, user: owner }))
   })
 
@@ -110,7 +110,7 @@ export function handleUserVolumes(operations: OperationRegistry, parts: UserHand
     const results = await pLimit(deletionsMax).map(doomed, ({ owner }) =>
       state.propose('delete', { name: userVolumeKey(name, owner) }, { timeoutMs }),
     )
-    await Promise.all([...new Set(doomed.map(({ node }) => node))].map((node) => awaitHolder(rpc, node)))
+    await Promise.all([...new Set(doomed.map(({ node }) => node))].map((node) => awaitHolder(parts, node)))
     return { name, deleted: results.filter(Boolean).length }
   })
 
