@@ -69,7 +69,7 @@ function checkClaims(stage: Stage, { node, alerts = [], warnings = [] }): void {
     if (!(alertGrounds[alert.rule]?.(stage, alert.subject, node) ?? false))
       stage.cluster.violate('false-alert', `${node} shows the alert ${alert.rule}: ${alert.message}`)
   for (const warning of warnings)
-    if (!warningGrounds.some(([pattern, holds]) => pattern.test(warning) && holds(stage)))
+    if (!warningGrounds.some(([pattern, holds]) => pattern.test(warning) && holds(stage, warning)))
       stage.cluster.violate('false-alert', `${node} warns: ${String(warning)}`)
 }
 
@@ -92,6 +92,10 @@ function hasMovedTwice(stage: Stage, server: string): boolean {
   )
   return (exclusive || volume) && start === 'slow' && stops.length >= 2
 }
+
+/** The cluster cannot know that a file would have changed if its node had not been lost. */
+const missedPolicyChange = ({ troubles }: Stage, node: string): boolean =>
+  troubles.all(['down', 'members'], node).some(({ from, to }) => troubles.between(from, to, ['policy']))
 
 /** What must have been true for each alert. An alert that is not listed has no cause in these seeds. */
 const alertGrounds = {
@@ -125,7 +129,7 @@ const alertGrounds = {
     stage.troubles.within(Infinity, [...outages, 'crash']) || stage.plan.servers.some(({ flaw }) => flaw !== 'none'),
 }
 
-const warningGrounds: [RegExp, (stage: Stage) => boolean][] = [
+const warningGrounds: [RegExp, (stage: Stage, warning: string) => boolean][] = [
   [/feature level/, ({ plan }) => plan.heldAt !== null],
   [
     /even number of voters/,
@@ -141,6 +145,7 @@ const warningGrounds: [RegExp, (stage: Stage) => boolean][] = [
   [/clock/, ({ troubles }) => troubles.within(60_000, ['clock'])],
   // Two wrong clocks can be a majority, and log time then needs many minutes to return.
   [/^log time is up to/, ({ troubles }) => troubles.count('clock') >= 2],
+  [/^only the lost file of/, (stage, warning) => missedPolicyChange(stage, /file of (\w+)/.exec(warning)[1])],
   [/polic|differs between nodes/, (stage) => recently(stage, [...outages, 'reload'])],
   [/stored|cop(?:y|ies)|unreachable|not reachable|autopilot/, (stage) => recently(stage, [...outages, 'members'])],
 ]
