@@ -2,7 +2,14 @@
 import type { Stage } from '../stage.ts'
 import { forbiddenWrites, writesPastPolicies } from './access.ts'
 import { wrongRepeats } from './keys.ts'
-import { callsOnDrainedNodes, earlyStarts, falseNotices, processesOfRevokedKeys, splitUsers } from './processes.ts'
+import {
+  callsOnDrainedNodes,
+  earlyStarts,
+  falseNotices,
+  processesOfRevokedKeys,
+  splitUsers,
+  trustsHint,
+} from './processes.ts'
 import { leaks, lostWrites, wrongEffects } from './promises.ts'
 import { mayGoUnnoticed } from './unnoticed-losses.ts'
 import { staleAnswers } from './versions.ts'
@@ -19,10 +26,8 @@ export const historyChecks: Record<string, (stage: Stage) => string[]> = {
   drain: callsOnDrainedNodes,
 }
 
-function lostWritesOf(stage: Stage, { name, hint, lostState }): string[] {
-  // With `notify`, the manual lets a call that needed an approval trust the tool's hint.
-  const trustsHint = ({ word }): boolean => hint === 'false' && lostState === 'notify' && stage.approvedAt.has(word)
+function lostWritesOf(stage: Stage, { name }): string[] {
   const calls = stage.calls.filter(({ client }) => client.server === name)
-  const isExcused = (write): boolean => trustsHint(write) || mayGoUnnoticed(stage, write)
+  const isExcused = (write): boolean => trustsHint(stage, write) || mayGoUnnoticed(stage, write)
   return lostWrites(calls, isExcused).map((detail) => `${name}: ${detail}`)
 }

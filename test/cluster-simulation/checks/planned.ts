@@ -39,7 +39,16 @@ function failureOf(stage: Stage, call, previous): string | null {
   if (call.error === undefined || isRefusedByRule(stage, call)) return null
   // A held call goes on without its node, which tells the caller to collect the outcome from another.
   if (call.error.code === 'approval-pending' && troubles.between(call.began, call.ended, moves)) return null
+  if (hasWaitedTooLong(stage, call)) return null
   return `a call failed with ${call.error.code} (${call.error.message})`
+}
+
+/** A call waits for a server that stops before it starts, but only until its timeout. Several changes of a slow one take longer. */
+function hasWaitedTooLong(stage: Stage, { client, error, began, ended }): boolean {
+  const { exclusive, volume, device, start } = stage.server(client.server)
+  const changes = stage.troubles.all(replacements).filter(({ from, to }) => from <= ended && to >= began)
+  const isLate = error.code === 'abandoned' || /did not start (?:in time|within)/.test(error.message)
+  return (exclusive || volume || device) && start === 'slow' && changes.length > 2 && isLate
 }
 
 /** A server that is exclusive, or holds a device or a user's volume, must stop before it starts, and a first call, a waking one or that of an evicted user starts a process. */
@@ -53,6 +62,16 @@ function waitOf(stage: Stage, call, previous): string | null {
     return null
   // Calls without state go to every replica in turn, and wake one that has had none for a while.
   if (sleep && replicas !== 1 && call.client.state === 'shared') return null
+  // So does the first that finds a replica whose shared process has given way to those of sessions.
+  if (call.client.state === 'shared' && isFirstOnNode(stage, call)) return null
   const ms = call.ended - call.began
   return ms >= slowStartMs ? `a call waited ${ms} ms for a start` : null
+}
+
+function isFirstOnNode({ calls, troubles }: Stage, { client, process, began, ended }): boolean {
+  const there = calls.filter(
+    (each) => each.client.server === client.server && each.process?.machine === process?.machine && each.ended <= began,
+  )
+  const hasOnlyOwners = there.length > 0 && there.every((each) => each.client.state !== 'shared')
+  return hasOnlyOwners && !troubles.between(began - 30_000, ended, moves)
 }

@@ -15,6 +15,14 @@ const hasOwnProcess = (stage: Stage, { state, server }): boolean =>
 const describe = ({ server, machine, openedAt }: ScriptedProcess): string =>
   `the process of ${server} that ${machine.id} started at ${openedAt / 1000} s`
 
+/** With `notify`, the manual lets a workflow step and a call that needed an approval trust the tool's hint. */
+export function trustsHint(stage: Stage, { client, word }): boolean {
+  const { hint, lostState } = stage.server(client.server)
+  return hint === 'false' && lostState === 'notify' && (isRun(client.kind) || stage.approvedAt.has(word))
+}
+
+const isWrite = (stage: Stage, call): boolean => call.tool === 'put' && !call.error && !trustsHint(stage, call)
+
 /** A user's process starts only when their last one has exited, and when there is room for it. */
 export function earlyStarts(stage: Stage): string[] {
   const owned = stage.processes.filter((process) => isPerUser(stage, process.server) && ownerOf(process))
@@ -38,9 +46,14 @@ export function earlyStarts(stage: Stage): string[] {
   })
 }
 
-/** All clients of a user reach the same process, so a user never returns to one that they have left. */
+/** All clients of a user reach the same process, so a user who has written never returns to one that they have left. */
 export function splitUsers(stage: Stage): string[] {
-  const { troubles } = stage
+  const { troubles, calls } = stage
+  const hasWritten = ({ person, server }, by: number): boolean =>
+    calls.some(
+      (call) =>
+        call.client.person === person && call.client.server === server && call.ended <= by && isWrite(stage, call),
+    )
   const answered = stage.calls.filter(
     ({ client, tool, process }) => process && tool !== 'repeat' && isPerUser(stage, client.server),
   )
@@ -51,6 +64,7 @@ export function splitUsers(stage: Stage): string[] {
     if (previous?.ended > call.began) return []
     last.set(`${server} ${person.mark}`, { before: previous?.process === call.process ? before : previous, call })
     if (before?.process !== call.process || !troubles.wasCalm(before.began, call.ended)) return []
+    if (!hasWritten(call.client, previous.ended)) return []
     return `at ${call.began / 1000} s, ${person.name} returned to ${describe(call.process)}`
   })
 }

@@ -6,11 +6,11 @@ import { outages } from '../troubles.ts'
 /** For the nodes to start, link and elect a leader. */
 const recordingMs = 10_000
 
-/** A caller's first process began without a majority, and its node stopped before one had returned to record it. */
+/** A process began without a majority, and its node stopped before one had returned to record it. */
 function wasNeverRecorded({ cluster: { machines }, troubles }: Stage, { client, ended, process }): boolean {
   const lacksMajority = (at: number): boolean =>
     2 * machines.filter(({ id }) => troubles.between(at, at, outages, id)).length >= machines.length
-  const writes = client.calls.filter((call) => call.tool === 'put' && !call.error && call.ended <= ended)
+  const writes = client.calls.filter((call) => call.tool === 'put' && call.process === process && call.ended <= ended)
   const stops = troubles.all(['down'], process?.machine.id).map(({ from }) => Math.max(from, ended))
   const stoppedAt = Math.min(...stops.filter((at) => troubles.between(at, at, ['down'], process?.machine.id)))
   const hasReturnedBy = (at: number): boolean =>
