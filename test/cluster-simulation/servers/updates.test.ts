@@ -171,3 +171,15 @@ describe.each(['n1', 'n2', 'n3'])('a failed server on %s, while commits are slow
   it('stops updating if its next version fails too', () =>
     onThreeNodes(async (world) => expect((await resultOf(world, { env: { A: '1' } })).status).toBe('failed')))
 })
+
+it('rolls back a bad update that comes while an exclusive server is between two nodes', () =>
+  onThreeNodes(async ({ cluster, add, api, update, call, serverWhen }) => {
+    const { echo: quick } = cluster.scripts
+    cluster.scripts.echo = async (process) => Object.assign(await quick(process), { stopMs: 3000 })
+    const [host] = await add('db', { placement: { exclusive: true } })
+    await api(`POST /nodes/${host}/drain`, {})
+    await serverWhen('db', ({ replicas }) => replicas.every(({ cause }) => cause === 'moved'))
+    expect((await update('db', { args: crashing })).rollout.status).toBe('rolled-back')
+    await serverWhen('db', ({ isServing }) => isServing)
+    await call('db__read')
+  }))

@@ -1,6 +1,7 @@
 import { spreadsUsers, type ConfiguredServer } from '../../../model/configured-server.ts'
 import { levelNeededBy } from '../../../model/key-levels.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { causeOf, type Replica } from '../../../model/replica.ts'
 import type { ReplicaIndex } from '../../../model/replica-table.ts'
 import { withNamedHosts } from '../../../model/server-defaults.ts'
 import { isObject } from '../../../std/is-object.ts'
@@ -101,7 +102,9 @@ export class Revisions {
   hasFallback({ name, version, update, disabled }: RegistryEntry): boolean {
     const replicas = [...(this.#replicas().get(name)?.values() ?? [])]
     if (update !== undefined) return true
-    if (disabled || (replicas.length > 0 && replicas.every(({ status }) => status === 'failed'))) return false
+    // An exclusive server's replica counts as failed while it moves, which says nothing against its version.
+    const isBroken = (replica: Replica): boolean => replica.status === 'failed' && causeOf(replica) !== 'moved'
+    if (disabled || (replicas.length > 0 && replicas.every(isBroken))) return false
     const history = historyOf(this.#registry.state.tables, name)
     const wasHealthy = history.some((each) => each.version === version && each.status === 'healthy')
     return wasHealthy || replicas.some(({ offer }) => offer !== null)
