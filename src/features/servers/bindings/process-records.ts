@@ -114,11 +114,11 @@ export class StoredProcessRecords implements ProcessRecords {
     dropOldest(this.#sessionUses.set(`${server}/${session}`, this.#options.clock.now()), processRecordsMax)
   }
 
-  /** Whether this node has served the session after it had moved to another. Call it once for each pin. */
+  /** Whether this node has served the session after it had moved to another, or beside its first node. Call it once for each pin. */
   hasServedSince(pin: { server: string; session: string; node: string; movedAt?: number }): boolean {
     const key = `${pin.server}/${pin.session}`
     const usedAt = this.#sessionUses.get(key) ?? -Infinity
-    return pin.node !== this.#options.node && this.#sessionUses.delete(key) && usedAt > (pin.movedAt ?? Infinity)
+    return pin.node !== this.#options.node && this.#sessionUses.delete(key) && usedAt > (pin.movedAt ?? -Infinity)
   }
 
   ownerOf(server: string, client: string): string | undefined {

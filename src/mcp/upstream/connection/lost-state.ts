@@ -63,8 +63,16 @@ export type ProcessRecords = Pick<Revocations, 'onRevoked'> & {
   shared(server: string): void
 }
 
-/** `isContinued`: the session has used the server on an earlier connection. */
-export function sessionBinding(isContinued: boolean, appliesTo: ClientBinding['appliesTo']): ClientBinding {
+export type SessionFacts = Pick<ClientBinding, 'appliesTo'> & {
+  /** The session has used the server on an earlier connection. */
+  readonly isContinued: boolean
+  /** A node that was cut off routes a session's call as its first, and may learn otherwise while the process starts. */
+  readonly isPinnedElsewhere: () => boolean
+  /** Called when a call reaches a running process. */
+  readonly onUse: () => void
+}
+
+export function sessionBinding({ isContinued, isPinnedElsewhere, appliesTo, onUse }: SessionFacts): ClientBinding {
   let last: string | null = null
   let isOwed = isContinued
   const isBroken = (process: string): boolean => isOwed || (last !== null && last !== process)
@@ -72,7 +80,8 @@ export function sessionBinding(isContinued: boolean, appliesTo: ClientBinding['a
     appliesTo,
     isBroken,
     follow(process) {
-      isOwed = isBroken(process)
+      onUse()
+      isOwed = isBroken(process) || (last === null && isPinnedElsewhere())
       last = process
       return isOwed
     },

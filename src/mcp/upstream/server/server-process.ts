@@ -51,7 +51,14 @@ export class ServerProcess extends PooledProcess {
         ? new SharedSessions(ports, new LikelyClient(options.clients, { knowsCapabilities }))
         : new SingleSession(ports, session, isContinued)
     this.shared = this.#audience instanceof SharedSessions ? this.#audience : null
-    if (session !== null) this.#binding = sessionBinding(isContinued, host.keepsState)
+    if (session !== null)
+      this.#binding = sessionBinding({
+        isContinued,
+        appliesTo: host.keepsState,
+        isPinnedElsewhere: () =>
+          (options.clients.find(session)?.pins.get(server.name) ?? options.node) !== options.node,
+        onUse: () => options.processes?.usedBySession(server.name, session),
+      })
     this.loop = new ConnectionLoop({
       ...options,
       title: server.isolation === 'principal' ? 'per-principal connection' : 'per-session connection',
@@ -190,8 +197,6 @@ export class ServerProcess extends PooledProcess {
     this.#isWritten ||= dependsOnState(call) && host.mayWrite(call)
     this.actFor(call.context?.principal)
     if (call.origin !== null) this.join(call.origin.session)
-    if (this.owner.kind === 'session' && dependsOnState(call))
-      host.options.processes?.usedBySession(call.server, this.key)
     // The record also says which process a subscriber needs after a restart. Subscribing must not use up its notice.
     const ofSubscriber = call.method === 'resources/subscribe' ? bindingOf() : undefined
     if (ofSubscriber?.isBroken(loop.process) === false && this.shared) ofSubscriber.follow(loop.process)

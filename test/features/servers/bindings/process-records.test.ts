@@ -131,3 +131,11 @@ it('tells only the runs that used the replaced process, and lets no number of ru
     true,
   ])
 })
+
+it('takes a session back whose first pin names another node than one that has served it', () => {
+  const { records } = cluster().node('a')
+  const pin = { server: 'notes', session: 's1', node: 'b' }
+  expect(records.hasServedSince(pin)).toBe(false)
+  records.usedBySession('notes', 's1')
+  expect([records.hasServedSince({ ...pin, node: 'a' }), records.hasServedSince(pin)]).toEqual([false, true])
+})

@@ -5,7 +5,7 @@ import { awaitHolder } from '../../../../src/features/servers/volumes/handlers.t
 import { ManualClock } from '../../../cluster/consensus/manual-clock.ts'
 
 it('waits out the read lease of a holder that does not confirm an import', async () => {
-  const [clock, answered] = [new ManualClock(), vi.fn()]
+  const [clock, answered] = [new ManualClock(), vi.fn<() => void>()]
   const rpc = { request: () => Promise.reject(new Error('no link')) }
   void awaitHolder({ rpc, clock }, 'n2').then(answered)
   for (const calls of [0, 1]) {
