@@ -122,9 +122,12 @@ describe('a Streamable HTTP server', () => {
     const test = await start()
     await test.ready('http')
     const other = test.call('http', 'count', { steps: 20, delayMs: 10 })
-    const before = performance.now()
     const notifications: Received[] = []
-    const outcome = await test.call('http', 'break', {}, { meta: { progressToken: 1 }, received: notifications })
+    const cut = test.call('http', 'break', { waits: true }, { meta: { progressToken: 1 }, received: notifications })
+    await waitFor('the progress', () => notifications.length > 0)
+    const before = performance.now()
+    await test.call('http', 'break', { releases: true })
+    const outcome = await cut
     recordDuration(performance.now() - before, 1500)
     expect(notifications).toHaveLength(1)
     expect(outcome).toMatchObject({ kind: 'unknown', error: { code: 'outcome-unknown' } })
