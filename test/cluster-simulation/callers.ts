@@ -74,6 +74,8 @@ export function connect(stage: Stage, client) {
     }
     const shown = await cluster.time.until(ended, patienceMs, 300)
     if (shown === undefined) return { error: { code: 'abandoned', message: `run ${body.id} has not ended` } }
+    // The key was revoked while the run was read.
+    if (typeof shown.outputs === 'string') return { error: { code: 'abandoned', message: shown.outputs } }
     return shown.error ? outcomeOf(shown) : { text: shown.outputs.text }
   }
 

@@ -6,7 +6,7 @@ import { checkRollout } from './checks/versions.ts'
 import * as machines from './machines.ts'
 import * as people from './people.ts'
 import { operatorKey, type Stage } from './stage.ts'
-import { outages } from './troubles.ts'
+import { changes, outages } from './troubles.ts'
 import { adminKey } from './world/cluster.ts'
 import type { SeededRandom } from './world/time.ts'
 
@@ -120,12 +120,14 @@ const planned = {
     }
   },
   async rollback(context: EventContext) {
-    const { versions } = context.stage
-    const earlier = new Map(versions)
+    const { versions, troubles, cluster } = context.stage
+    const [earlier, beganAt] = [new Map(versions), cluster.time.elapsed]
     await planned.update({ ...context, meet: () => undefined })
+    // Another change may have come between the update and its rollback.
+    const isNext = (name: string): boolean => troubles.all(changes, name).filter(({ to }) => to >= beganAt).length === 1
     await changeServers(context, {
       request: ({ name }) => [`POST /servers/${name}/rollback`, {}],
-      version: (before, { name }) => before && earlier.get(name),
+      version: (before, { name }) => (isNext(name) ? before && earlier.get(name) : null),
     })
   },
   restart: (context: EventContext) =>

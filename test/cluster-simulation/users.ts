@@ -3,6 +3,7 @@ import { connect, outcomeOf } from './callers.ts'
 import { isLossNotice, isOpen } from './checks/promises.ts'
 import { isRun, stateOf } from './plan.ts'
 import { paddingOf } from './scripts.ts'
+import { grantTo } from './sign-in.ts'
 import type { Stage } from './stage.ts'
 import { outages } from './troubles.ts'
 import { adminKey } from './world/cluster.ts'
@@ -55,6 +56,15 @@ async function callNext(stage: Stage, client): Promise<void> {
   const key = isKeyed ? `${holder}${server}-${place}-${calls.length}` : undefined
   const call = await record(stage, { client, tool, ...input }, () => client.call(tool, input, key))
   calls.push(call)
+  // Two wrong clocks can be a majority, and then expire a grant. The person connects again, as the error says.
+  if (
+    /grant has ended/.test(call.error?.message) &&
+    person.revokedAt === undefined &&
+    stage.troubles.count('clock') >= 2
+  ) {
+    const path = stage.mcpPath(server)
+    person.tokens[path] = (await grantTo(stage, person.key, path)) ?? person.tokens[path]
+  }
   // A client repeats a keyed call whose outcome is open, and now and then one whose answer it has.
   if (isKeyed && !isLossNotice(call) && (call.error ? isOpen(call) : calls.length % 5 === 4))
     await record(stage, { client, tool: 'repeat', first: call, isLarge: input.isLarge }, () =>

@@ -28,6 +28,6 @@ export const historyChecks: Record<string, (stage: Stage) => string[]> = {
 
 function lostWritesOf(stage: Stage, { name }): string[] {
   const calls = stage.calls.filter(({ client }) => client.server === name)
-  const isExcused = (write): boolean => trustsHint(stage, write) || mayGoUnnoticed(stage, write)
+  const isExcused = (write, read): boolean => trustsHint(stage, write) || mayGoUnnoticed(stage, write, read)
   return lostWrites(calls, isExcused).map((detail) => `${name}: ${detail}`)
 }

@@ -45,10 +45,10 @@ function failureOf(stage: Stage, call, previous): string | null {
 
 /** A call waits for a server that stops before it starts, but only until its timeout. Several changes of a slow one take longer. */
 function hasWaitedTooLong(stage: Stage, { client, error, began, ended }): boolean {
-  const { exclusive, volume, device, start } = stage.server(client.server)
+  const { exclusive, volume, userVolumes, device, start } = stage.server(client.server)
   const changes = stage.troubles.all(replacements).filter(({ from, to }) => from <= ended && to >= began)
   const isLate = error.code === 'abandoned' || /did not start (?:in time|within)/.test(error.message)
-  return (exclusive || volume || device) && start === 'slow' && changes.length > 2 && isLate
+  return (exclusive || volume || userVolumes || device) && start === 'slow' && changes.length > 2 && isLate
 }
 
 /** A server that is exclusive, or holds a device or a user's volume, must stop before it starts, and a first call, a waking one or that of an evicted user starts a process. */
@@ -63,15 +63,15 @@ function waitOf(stage: Stage, call, previous): string | null {
   // Calls without state go to every replica in turn, and wake one that has had none for a while.
   if (sleep && replicas !== 1 && call.client.state === 'shared') return null
   // So does the first that finds a replica whose shared process has given way to those of sessions.
-  if (call.client.state === 'shared' && isFirstOnNode(stage, call)) return null
+  if (call.client.state === 'shared' && isFirstOnNode(stage, call, previous)) return null
   const ms = call.ended - call.began
   return ms >= slowStartMs ? `a call waited ${ms} ms for a start` : null
 }
 
-function isFirstOnNode({ calls, troubles }: Stage, { client, process, began, ended }): boolean {
+function isFirstOnNode({ calls, troubles }: Stage, { client, process, began }, previous): boolean {
   const there = calls.filter(
     (each) => each.client.server === client.server && each.process?.machine === process?.machine && each.ended <= began,
   )
   const hasOnlyOwners = there.length > 0 && there.every((each) => each.client.state !== 'shared')
-  return hasOnlyOwners && !troubles.between(began - 30_000, ended, moves)
+  return hasOnlyOwners && !troubles.between(began - 30_000, began, moves, previous.process?.machine.id)
 }

@@ -21,7 +21,17 @@ export function trustsHint(stage: Stage, { client, word }): boolean {
   return hint === 'false' && lostState === 'notify' && (isRun(client.kind) || stage.approvedAt.has(word))
 }
 
-const isWrite = (stage: Stage, call): boolean => call.tool === 'put' && !call.error && !trustsHint(stage, call)
+/** The cluster records a user's process only from their first write on. */
+const hasWritten = (stage: Stage, { person, server }, by = Infinity): boolean =>
+  stage.calls.some(
+    (call) =>
+      call.client.person === person &&
+      call.client.server === server &&
+      call.ended <= by &&
+      call.tool === 'put' &&
+      !call.error &&
+      !trustsHint(stage, call),
+  )
 
 /** A user's process starts only when their last one has exited, and when there is room for it. */
 export function earlyStarts(stage: Stage): string[] {
@@ -48,12 +58,7 @@ export function earlyStarts(stage: Stage): string[] {
 
 /** All clients of a user reach the same process, so a user who has written never returns to one that they have left. */
 export function splitUsers(stage: Stage): string[] {
-  const { troubles, calls } = stage
-  const hasWritten = ({ person, server }, by: number): boolean =>
-    calls.some(
-      (call) =>
-        call.client.person === person && call.client.server === server && call.ended <= by && isWrite(stage, call),
-    )
+  const { troubles } = stage
   const answered = stage.calls.filter(
     ({ client, tool, process }) => process && tool !== 'repeat' && isPerUser(stage, client.server),
   )
@@ -64,18 +69,20 @@ export function splitUsers(stage: Stage): string[] {
     if (previous?.ended > call.began) return []
     last.set(`${server} ${person.mark}`, { before: previous?.process === call.process ? before : previous, call })
     if (before?.process !== call.process || !troubles.wasCalm(before.began, call.ended)) return []
-    if (!hasWritten(call.client, previous.ended)) return []
+    if (!hasWritten(stage, call.client, previous.ended)) return []
     return `at ${call.began / 1000} s, ${person.name} returned to ${describe(call.process)}`
   })
 }
 
 /** A client is told of lost state only if its process has changed. */
-export function falseNotices({ calls, troubles }: Stage): string[] {
+export function falseNotices(stage: Stage): string[] {
+  const { calls, troubles } = stage
   const clients = new Set(calls.map(({ client }) => client).filter((client) => !isRun(client.kind)))
   return [...clients].flatMap(({ calls: own, kind }) =>
     own.flatMap((call, index) => {
       if (!isLossNotice(call) || call.hasLostSession) return []
-      const before = own.slice(0, index).findLast(({ process }) => process)
+      // A call that trusts the hint leaves the notice to the next.
+      const before = own.slice(0, index).findLast((each) => each.process && !trustsHint(stage, each))
       const after = own.slice(index).find(({ process }) => process)
       if (after === undefined || before?.process !== after.process || !troubles.wasCalm(before.began, after.ended))
         return []
@@ -119,7 +126,7 @@ export function needlessProcess(stage: Stage): string | undefined {
     if (!process?.isAlive || !hasOwnProcess(stage, client)) continue
     if (client.person.revokedAt !== undefined) return `${describe(process)} outlives its user's key`
     const key = `${client.server} ${client.person.mark}`
-    if (isPerUser(stage, client.server) && (holders.get(key) ?? process) !== process)
+    if (isPerUser(stage, client.server) && (holders.get(key) ?? process) !== process && hasWritten(stage, client))
       return `${client.person.name} has both ${describe(holders.get(key))} and ${describe(process)}`
     holders.set(key, process)
   }

@@ -34,14 +34,15 @@ export function wrongEffects(calls, effects: string[]): string[] {
 }
 
 /** A client reads its own writes, or is told that they are gone. */
-export function lostWrites(calls, isExcused = (_write) => false): string[] {
+export function lostWrites(calls, isExcused = (_write, _read) => false): string[] {
   // Each workflow run is a new client, so only a durable write is its own.
   const isPromised = ({ kind, state }) =>
     state === 'durable' || (state !== 'shared' && kind !== 'workflow' && kind !== 'one-off')
   const reads = calls.filter(({ tool, error, client }) => tool === 'get' && !error && isPromised(client))
   const byPerson = new Map()
   for (const call of calls) byPerson.set(call.client.person, [...(byPerson.get(call.client.person) ?? []), call])
-  return reads.flatMap(({ client, text, began }) => {
+  return reads.flatMap((read) => {
+    const { client, text, began } = read
     const [own, words] = [byPerson.get(client.person), new Set(text.split(' '))]
     // Each client of a principal's process is told, but clients with the same `name` count as one. The notice is one call's
     // answer, so a client that got no answer to a call may have missed it.
@@ -54,7 +55,7 @@ export function lostWrites(calls, isExcused = (_write) => false): string[] {
     return own
       .filter((call) => call.client === client && call.tool === 'put' && !call.error && call.ended < began)
       .filter((write) => !words.has(write.word) && !notices.some(({ ended }) => ended > write.began))
-      .filter((write) => !isExcused(write))
+      .filter((write) => !isExcused(write, read))
       .slice(0, 1)
       .map(({ word }) => `a ${client.kind} client with ${client.state} state lost ${word} and was not told`)
   })

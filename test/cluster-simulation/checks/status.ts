@@ -126,14 +126,19 @@ const alertGrounds = {
       ({ event, fields }) => event === 'run-finished' && fields.workflow === workflow && fields.status === 'failed',
     ),
   run_stuck: (stage) =>
-    stage.troubles.within(Infinity, [...outages, 'crash']) || stage.plan.servers.some(({ flaw }) => flaw !== 'none'),
+    stage.troubles.within(Infinity, [...outages, 'crash']) ||
+    stage.plan.servers.some(({ flaw }) => flaw !== 'none') ||
+    // A revocation ends the process of a running step.
+    stage.cluster.lines.some(({ event, fields }) => event === 'event-began' && fields.name === 'revoke'),
 }
 
 const warningGrounds: [RegExp, (stage: Stage, warning: string) => boolean][] = [
   [/feature level/, ({ plan }) => plan.heldAt !== null],
   [
     /even number of voters/,
-    ({ cluster, troubles }) => cluster.machines.length % 2 === 0 || troubles.within(60_000, [...outages, 'members']),
+    ({ cluster, troubles }) =>
+      cluster.lines.findLast(({ event }) => event === 'raft-configuration').fields.voters.length % 2 === 0 ||
+      troubles.within(60_000, [...outages, 'members']),
   ],
   [
     /^the drain of \w+ cannot finish/,

@@ -10,7 +10,7 @@ const recordingMs = 10_000
 function wasNeverRecorded({ cluster: { machines }, troubles }: Stage, { client, ended, process }): boolean {
   const lacksMajority = (at: number): boolean =>
     2 * machines.filter(({ id }) => troubles.between(at, at, outages, id)).length >= machines.length
-  const writes = client.calls.filter((call) => call.tool === 'put' && call.process === process && call.ended <= ended)
+  const served = client.calls.filter((call) => call.process === process && call.ended <= ended)
   const stops = troubles.all(['down'], process?.machine.id).map(({ from }) => Math.max(from, ended))
   const stoppedAt = Math.min(...stops.filter((at) => troubles.between(at, at, ['down'], process?.machine.id)))
   const hasReturnedBy = (at: number): boolean =>
@@ -19,7 +19,7 @@ function wasNeverRecorded({ cluster: { machines }, troubles }: Stage, { client, 
     !lacksMajority(at - recordingMs)
   if (stoppedAt === Infinity) return false
   for (let at = ended + recordingMs; at < stoppedAt; at += 500) if (hasReturnedBy(at)) return false
-  return writes.every((write) => lacksMajority(write.ended))
+  return served.every((call) => lacksMajority(call.ended))
 }
 
 /** A cluster that was not yet upgraded served a session on both sides of a partition. */
@@ -30,6 +30,7 @@ function wasSplitBeforeUpgrade({ cluster, troubles }: Stage, { client, began, en
   return client.kind === 'editor' && ended < (raised?.at ?? Infinity) && troubles.between(began, ended, ['cut'])
 }
 
-export function mayGoUnnoticed(stage: Stage, write): boolean {
-  return write.client.state !== 'durable' && (wasNeverRecorded(stage, write) || wasSplitBeforeUpgrade(stage, write))
+export function mayGoUnnoticed(stage: Stage, write, read): boolean {
+  if (write.client.state === 'durable') return false
+  return wasNeverRecorded(stage, write) || wasNeverRecorded(stage, read) || wasSplitBeforeUpgrade(stage, write)
 }

@@ -56,6 +56,7 @@ export class Cluster {
   readonly #founders: number
   #added = 0
   #turn = 0
+  readonly #joinTokens = new Map<Machine, string>()
 
   constructor({ seed = 1, nodes = 3, config = {}, scripts = {} }: ClusterOptions) {
     this.random = new SeededRandom(seed)
@@ -92,7 +93,12 @@ export class Cluster {
 
   /** Starts a machine with an empty disk, which joins with a token. */
   async join(machine = this.addMachine({})): Promise<Machine> {
-    const { token } = await this.admin('POST /tokens', {})
+    // A token that has admitted the node before it was killed is in the way of a new one, as the refusal says.
+    const earlier = this.#joinTokens.get(machine)
+    const revoked = earlier === undefined ? null : await this.send(adminKey, `DELETE /tokens/${earlier}`)
+    if (revoked && ![200, 404].includes(revoked.status)) throw new Error(`the old token stays: ${revoked.text}`)
+    const { id: tokenId, token } = await this.admin('POST /tokens', {})
+    this.#joinTokens.set(machine, tokenId)
     const tokenFile = `${machine.dataDir}.token`
     machine.disk.system.put(tokenFile, token)
     machine.disk.system.syncAll()
