@@ -5,7 +5,7 @@ import { levelOf } from '../model/feature-level.ts'
 import type { NodeId } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { Draining } from '../features/cluster/drain/draining.ts'
-import { closingKey, keepsUsersKey } from '../features/cluster/drain/draining-members.ts'
+import { closingKey, drainedAtKey, keepsUsersKey } from '../features/cluster/drain/draining-members.ts'
 import { DrainRequests } from '../features/cluster/drain/requests.ts'
 import { forcedDrainsState } from '../features/cluster/drain/state.ts'
 import { leaveBlockerKey } from '../features/cluster/membership/missing-copies.ts'
@@ -48,7 +48,17 @@ export function wireDraining(
     leaveBlocker = text
     parts().peers.gossip.setState(leaveBlockerKey, text.slice(0, stateValueBytesMax))
   }
-  return new Draining({
+  const publishDrainedAt = (): void => {
+    if (cluster.state.featureLevel >= levelOf.drainedAt)
+      parts().peers.gossip.setState(drainedAtKey, String(cluster.state.appliedIndex))
+  }
+  // A drain that is cancelled and repeated within one batch of entries leaves the phase as it is.
+  cluster.watch(({ members }) => {
+    if (!members || draining.acceptsCalls) return
+    draining.reconcile()
+    if (draining.accepts === 'nothing') publishDrainedAt()
+  })
+  const draining = new Draining({
     node,
     limitMs: config.node.drainTimeoutMs,
     traffic,
@@ -72,6 +82,7 @@ export function wireDraining(
     publish(how) {
       publishLeaveBlocker('')
       parts().selfReport.draining(how)
+      if (how === 'drained') publishDrainedAt()
       events.drainingChanged(node, how)
     },
     publishClosing(isClosing) {
@@ -99,6 +110,7 @@ export function wireDraining(
     clock,
     log,
   })
+  return draining
 }
 
 /** Connects the requests of operators to what the servers need of a drain. */

@@ -39,6 +39,8 @@ export type StateReader = MachineReader & {
   readonly nextSessionEnd: number | null
   /** The drains and leaves that operators have requested. */
   drains(): ReadonlyMap<NodeId, Drain>
+  /** The log index at which a drain of the node was last cancelled. 0 if this node has not seen that happen. */
+  drainCancelledAt(node: NodeId): number
 }
 
 /** The changes made by one applied batch of entries. `kv` lists every change in the order applied. */

@@ -112,6 +112,10 @@ export class ClusterState extends StateMachine<FeatureCommand, FeatureLists> imp
     return this.#members.drains()
   }
 
+  drainCancelledAt(node: NodeId): number {
+    return this.#members.drainCancelledAt(node)
+  }
+
   /** The changes since the last call. */
   takeChange(): StateChange {
     return {

@@ -73,6 +73,9 @@ export type DrainStatus = 'serving' | 'draining' | 'drained'
 /** The gossip state key. Its value is `false`, `draining` or `drained`. */
 export const drainingKey = 'draining'
 
+/** A log index at which the node was still `drained`. Published from feature level 6. */
+export const drainedAtKey = 'drainedAt'
+
 /** `true` while a node that is still `draining` accepts no calls. Published from feature level 4. */
 export const closingKey = 'draining.closing'
 

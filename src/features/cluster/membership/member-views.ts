@@ -6,7 +6,7 @@ import type { GossipDriver } from '../../../cluster/gossip-driver/gossip-driver.
 import type { RaftStatus } from '../../../cluster/raft/effects.ts'
 import type { Drain, Member } from '../../../model/member.ts'
 import { publishedCapacity } from './capacity.ts'
-import { drainingKey } from '../drain/draining-members.ts'
+import { drainedAtKey, drainingKey } from '../drain/draining-members.ts'
 
 /**
  * Combines the gossip and Raft views of the members. It includes every node known to gossip, Raft or the directory,
@@ -45,6 +45,7 @@ export type MemberSources = {
   readonly directory: readonly Member[]
   /** The drains and leaves that operators have requested. */
   readonly drains: ReadonlyMap<NodeId, Drain>
+  readonly drainCancelledAt: (node: NodeId) => number
   /** Null before the cluster has formed. */
   readonly raft: RaftStatus | null
   readonly gossip: Pick<GossipDriver, 'members' | 'published' | 'status'>
@@ -77,9 +78,12 @@ function describe(
   }
 }
 
-function drainingOf(id: NodeId, { drains, gossip }: MemberSources): MemberView['draining'] {
-  const says = gossip.published(id).state.get(drainingKey)
-  if (says === 'draining' || says === 'drained') return says
+function drainingOf(id: NodeId, { drains, drainCancelledAt, gossip }: MemberSources): MemberView['draining'] {
+  const { state } = gossip.published(id)
+  const says = state.get(drainingKey)
+  // Gossip may still carry the end of an earlier drain, after which the node has served again.
+  const isOutdated = says === 'drained' && Number(state.get(drainedAtKey) ?? Infinity) < drainCancelledAt(id)
+  if (says === 'draining' || (says === 'drained' && !isOutdated)) return says
   return drains.has(id) ? 'wanted' : 'no'
 }
 

@@ -93,6 +93,7 @@ export class NodeStatus {
       generation,
       directory: cluster.state.members(),
       drains: cluster.state.drains(),
+      drainCancelledAt: (member) => cluster.state.drainCancelledAt(member),
       raft: consensus().raft,
       gossip,
     }).map((member) => {

@@ -40,6 +40,7 @@ function sources(options: {
       return { node: node as NodeId, generation: 1, addresses, labels: { zone: 'old' }, version: '1', startedAt: 1 }
     }),
     drains,
+    drainCancelledAt: () => 0,
     raft: isFormed ? (raft as unknown as MemberSources['raft']) : null,
     gossip: {
       members: () =>

@@ -14,6 +14,8 @@ export class MemberDirectory {
   readonly #events: MemberEvents
   #members = new Map<NodeId, Member>()
   #drains = new Map<NodeId, Drain>()
+  /** Not replicated: it holds only what this node has applied since its last snapshot was loaded. */
+  readonly #drainsCancelledAt = new Map<NodeId, Revision>()
   #sorted: readonly Member[] | null = null
 
   constructor(events: MemberEvents) {
@@ -33,6 +35,10 @@ export class MemberDirectory {
     return this.#drains
   }
 
+  drainCancelledAt(node: NodeId): Revision {
+    return this.#drainsCancelledAt.get(node) ?? 0
+  }
+
   capture(): MemberLists {
     return { members: [...this.#members.values()], drains: [...this.#drains].map(([node, drain]) => ({ node, drain })) }
   }
@@ -40,6 +46,7 @@ export class MemberDirectory {
   restore({ members, drains }: MemberLists): void {
     this.#members = new Map(members.map((member) => [member.node, member]))
     this.#drains = new Map(drains.map(({ node, drain }) => [node, drain]))
+    this.#drainsCancelledAt.clear()
     this.#sorted = null
   }
 
@@ -80,6 +87,7 @@ export class MemberDirectory {
     this.#events.member(node, { before: known, after: undefined })
     this.#members.delete(node)
     this.#setDrain(node, null)
+    this.#drainsCancelledAt.delete(node)
     this.#sorted = null
     this.#events.removed(node)
     return { kind: 'done', revision: index }
@@ -93,6 +101,7 @@ export class MemberDirectory {
 
   #requestDrain({ node, drain }: MemberCommand & { kind: 'member-drain' }, index: Revision): CommandResult {
     if (!this.#members.has(node)) return { kind: 'not-found' }
+    if (drain === null && this.#drains.has(node)) this.#drainsCancelledAt.set(node, index)
     this.#setDrain(node, drain)
     return { kind: 'done', revision: index }
   }
