@@ -123,10 +123,11 @@ export function startAccess(
 }
 
 function wireStartGate(parts: Parts<'consensus' | 'catchUp' | 'access' | 'peers' | 'policies'>): StartGate {
-  const { config, access, consensus, catchUp, peers, clock } = parts
+  const { config, access, consensus, catchUp, peers, stops, clock } = parts
   return new StartGate({
     start: consensus.hadState ? 'restart' : config.cluster.bootstrapExpect === null ? 'join' : 'bootstrap',
     isCaughtUp: () => catchUp.isDone,
+    isStopped: () => stops.isRunning,
     // Policies are rules too: a node must not serve calls before it has those of its peers.
     isEnabled: () => access.isEnabled || parts.policies.declared.current.length > 0,
     isDialing: () => peers.isDialing(),

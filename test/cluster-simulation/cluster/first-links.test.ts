@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { echo, onThreeNodes } from '../servers/three-nodes.ts'
+import { adminKey } from '../world/cluster.ts'
 
 /** Restarts a node whose peer links cannot open before `delayMs`. Its consensus links open at once. */
 async function restartWithLateLinks({ network, time }, machine, delayMs) {
@@ -45,6 +46,19 @@ describe('a restarted node whose peer links open after its consensus links', () 
       const other = node === 'n2' ? 'n3' : 'n2'
       await restartWithLateLinks(cluster, cluster.machine(other), 1900)
       expect(await client.call('many__read', other)).toMatchObject({ node, notes: ['kept'] })
+    }))
+
+  it('holds no request beyond its stop', () =>
+    onThreeNodes(async ({ cluster }) => {
+      const machine = cluster.machine('n2')
+      for (const other of cluster.machines) other.kill()
+      await machine.start()
+      const { process, node } = machine
+      void cluster.send(adminKey, 'GET /tools', undefined, { machine })
+      await cluster.time.sleep(100)
+      await node.stop()
+      await cluster.time.sleep(200)
+      expect(process.timers.size).toBe(0)
     }))
 
   it('stops waiting for links that never open', () =>

@@ -36,10 +36,10 @@ export class StartGate {
   }
 
   async #poll(): Promise<void> {
-    const { clock, isCaughtUp, awaitsLinks } = this.#options
+    const { clock, isCaughtUp, awaitsLinks, isStopped } = this.#options
     const deadline = clock.monotonic() + waitMs
     while ((!isCaughtUp() && !(await this.#mayUseStoredRules())) || awaitsLinks()) {
-      if (clock.monotonic() >= deadline)
+      if (isStopped() || clock.monotonic() >= deadline)
         throw new OperatingError('no-leader', 'this node has not caught up with the cluster yet', {
           retry: 'elsewhere',
         })
@@ -99,6 +99,7 @@ export function recheckAfterCatchUp(access: Authorizer, isCaughtUp: () => boolea
 export type StartGateOptions = {
   readonly start: 'bootstrap' | 'join' | 'restart'
   readonly isCaughtUp: () => boolean
+  readonly isStopped: () => boolean
   readonly isEnabled: () => boolean
   /** Whether the node is still making its first attempt to reach some peer. */
   readonly isDialing: () => boolean

@@ -238,6 +238,7 @@ it.each([
     return realClock.after(0, fire)
   }
   const gate = new StartGate({
+    isStopped: () => false,
     start,
     leader: () => leader,
     isCaughtUp: () => false,
