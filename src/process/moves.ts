@@ -86,10 +86,12 @@ export function nextMoves(bindings: readonly Binding[], proven: Proven, nowMs: n
 }
 
 /** Whether the replica must stay because an owner is on its way to another node, or waits for one. */
-export function isHandingOver(bindings: readonly Binding[], { expectsMore }: Proven): boolean {
+export function isHandingOver(bindings: readonly Binding[], { expectsMore, others }: Proven): boolean {
   return bindings.some((binding) => {
-    const { next } = binding
-    if (next?.place.version !== null) return expectsMore && canLeave(binding)
+    const { next, isSession } = binding
+    // A session follows an update on this node first, and only then gets a successor on another.
+    const leavesLater = expectsMore || (isSession && next !== null && others.length > 0)
+    if (next?.place.version !== null) return leavesLater && canLeave(binding)
     return next.state !== 'switched' || next.dueAt === Infinity
   })
 }

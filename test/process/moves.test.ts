@@ -63,4 +63,6 @@ it('holds a replica for owners who are on their way, or wait for a node', () => 
   const holds = (binding, proven) => isHandingOver([{ ...plain, ...binding }], proven)
   expect([holds(next(n2, 'starting'), leaving), holds({}, awaiting)]).toEqual([true, true])
   expect([holds(next(n2, 'switched'), leaving), holds({ route: null }, awaiting)]).toEqual([false, false])
+  const updating = { isSession: true, ...next(here, 'starting') }
+  expect([holds(updating, leaving), holds(updating, staying)]).toEqual([true, false])
 })

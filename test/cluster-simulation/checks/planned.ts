@@ -54,7 +54,9 @@ function hasWaitedTooLong(stage: Stage, { client, error, began, ended }): boolea
 /** A server that is exclusive, or holds a device or a user's volume, must stop before it starts, and a first call, a waking one or that of an evicted user starts a process. */
 function waitOf(stage: Stage, call, previous): string | null {
   const { exclusive, volume, userVolumes, device, sleep, start, replicas, room } = stage.server(call.client.server)
-  const isActive = previous !== undefined && call.began - previous.ended < (sleep ? 4000 : 30_000)
+  // The first call of a new session starts that session's process.
+  const isActive =
+    previous !== undefined && !previous.hasLostSession && call.began - previous.ended < (sleep ? 4000 : 30_000)
   if (exclusive || volume || userVolumes || device || room === 'tight' || start !== 'slow' || !isActive) return null
   if (!stage.troubles.between(0, call.began + 500, replacements)) return null
   // Older nodes cannot be asked to start a user's process.

@@ -201,7 +201,7 @@ describe("a session's own process", () => {
     await call()
     await cluster.time.sleep(1000)
     const host = cluster.machines.find(({ parts }) => parts.servers.upstreams.get('notes')?.activeUsers().length > 0)
-    return { call, host, others: cluster.machines.filter((each) => each !== host) }
+    return { session, call, host, others: cluster.machines.filter((each) => each !== host) }
   }
 
   it('is given up with a notice if a node that was cut off has served the session from an older one', () =>
@@ -257,6 +257,17 @@ describe("a session's own process", () => {
         calls.push(await cluster.time.sleep(1000).then(() => call(others[0])))
       expect(calls.at(-1).isTold).toBe(true)
       expect(Math.max(...calls.map(({ ms }) => ms))).toBeLessThan(1000)
+    }))
+
+  it('keeps its successor if news of its pin to the draining node arrives late', () =>
+    scenario({ entry: { isolation: 'session', env: { START_MS: '3000' } }, nodes: 3 }, async ({ cluster, key }) => {
+      const { session, call, host, others } = await openSession(cluster, key)
+      await cluster.admin(`POST /nodes/${host.id}/drain`, {})
+      await cluster.time.sleep(1000)
+      for (const { parts } of others) parts.servers.upstreams.pinned({ session, server: 'notes', node: host.id })
+      await cluster.waitFor('the drain', () => host.parts.draining.phase === 'drained')
+      const { isTold, ms } = await call(others[0])
+      expect([isTold, ms < 1000]).toEqual([true, true])
     }))
 
   // Routing prefers one of the two other nodes, so in one case the first successor is in the wrong place.

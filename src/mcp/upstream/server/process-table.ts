@@ -155,8 +155,9 @@ export class ProcessTable {
   /** Another node now serves the session, or another host than `only`. Its own process ends once its calls have. */
   release(session: SessionId, only?: Host): void {
     for (const host of only ? [only] : this.#hosts) {
+      const isExpected = this.find(session, host)?.awaitsOwner === true
       for (const process of host.openProcesses) if (process.sessions.delete(session)) process.shared?.release(session)
-      this.#forget(session, host, { now: false })
+      if (!isExpected) this.#forget(session, host, { now: false })
       host.main.sessions.release(session)
     }
   }
@@ -211,9 +212,8 @@ export class ProcessTable {
           if (row instanceof ServerProcess && hasEnded(row.credential)) void row.remove({ now: true })
       }),
       processes.onMoved((name, key) => {
-        // A process that was started in advance is the one that the user is about to move to.
         for (const row of (name === server.name && this.#byKey.get(key)) || [])
-          if (row instanceof ServerProcess && (row.wasCalled || row.sessions.size > 0)) void row.remove()
+          if (row instanceof ServerProcess && !row.awaitsOwner) void row.remove()
       }),
     ]
   }

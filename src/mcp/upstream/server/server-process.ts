@@ -101,6 +101,11 @@ export class ServerProcess extends PooledProcess {
     return this.#audience.hasSubscribers
   }
 
+  /** It was started in advance, so news that its owner is on another node is no reason to end it. */
+  get awaitsOwner(): boolean {
+    return !this.wasCalled && this.sessions.size === 0
+  }
+
   /** The key of the credential that it serves. A session's has none before its first call. */
   get credential(): string {
     return this.owner.kind === 'session' ? callerKeyOf({ principal: this.principal ?? null }) : this.key
