@@ -14,6 +14,9 @@ import type { CommandResult } from './result.ts'
 export class IdempotencyCache {
   /** In order of first application. Log time never decreases, so this is also expiry order. */
   #records = new Map<string, IdempotencyRecord>()
+  /** A new iterator would first skip every evicted record that the Map has not yet cleared away: tens of thousands when it is full. */
+  #cursor = this.#records.values()
+  #oldest: IdempotencyRecord | undefined
   readonly #onChange: (key: string, change: RecordChange<IdempotencyRecord>) => void
 
   /** `onChange` is called before each record is added or removed, except by `restore`. */
@@ -27,10 +30,7 @@ export class IdempotencyCache {
 
   /** Evicts the records that have expired at this log time. */
   advance(time: number): void {
-    for (const record of this.#records.values()) {
-      if (record.time + idempotencyWindowMs > time) return
-      this.#evict(record)
-    }
+    while (this.#oldest !== undefined && this.#oldest.time + idempotencyWindowMs <= time) this.#evict(this.#oldest)
   }
 
   find(key: string): IdempotencyRecord | undefined {
@@ -42,9 +42,8 @@ export class IdempotencyCache {
     assert(!this.#records.has(record.key), 'an idempotency key is recorded once')
     this.#onChange(record.key, { before: undefined, after: record })
     this.#records.set(record.key, record)
-    if (this.#records.size <= idempotencyRecordsMax) return
-    const [oldest] = this.#records.values()
-    if (oldest !== undefined) this.#evict(oldest)
+    if (this.#oldest === undefined) this.#rewind()
+    else if (this.#records.size > idempotencyRecordsMax) this.#evict(this.#oldest)
   }
 
   /** Oldest first. */
@@ -55,11 +54,18 @@ export class IdempotencyCache {
   /** Replaces all records. They must be ordered oldest first. */
   restore(records: Map<string, IdempotencyRecord>): void {
     this.#records = records
+    this.#rewind()
+  }
+
+  #rewind(): void {
+    this.#cursor = this.#records.values()
+    this.#oldest = this.#cursor.next().value
   }
 
   #evict(record: IdempotencyRecord): void {
     this.#onChange(record.key, { before: record, after: undefined })
     this.#records.delete(record.key)
+    this.#oldest = this.#cursor.next().value
   }
 }
 
