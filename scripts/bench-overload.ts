@@ -1,7 +1,8 @@
 /**
  * What a node does for others while one key offers more than it can serve, and what the sharing costs a call without contention.
  * `team` measures one user's event among `--users`, on `--nodes`.
- * `--rows` chooses the tables. `--cli` measures another build, and `--baseline` is the build that `cost` compares with.
+ * `--rows` chooses the tables, and `--times` the multiples of the capacity that are offered.
+ * `--cli` measures another build, and `--baseline` is the build that `cost` compares with.
  */
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -20,6 +21,7 @@ const { values } = parseArgs({
     users: { type: 'string', default: '50,500' },
     nodes: { type: 'string', default: '1' },
     seconds: { type: 'string', default: '10' },
+    times: { type: 'string', default: '2,5' },
     rounds: { type: 'string', default: '5' },
     bytes: { type: 'string', default: '100' },
     connections: { type: 'string', default: '10000' },
@@ -63,9 +65,9 @@ async function overload(): Promise<void> {
   const greedy = { url: node.url, key: keyOf('greedy'), tool: 'stdio__echo', bytes, connections, seconds }
   const modest = { ...greedy, key: keyOf('modest'), tool: 'http__echo', bytes: 100, rate: 5, reconnects: true }
   const closedLoop = { ...greedy, rate: null, connections: 64, seconds: 3 }
-  await load({ ...closedLoop, seconds })
+  await load({ ...closedLoop, seconds: 6 })
   const rows: string[][] = []
-  for (const times of [2, 5]) {
+  for (const times of values.times.split(',').map(Number)) {
     const capacity = (await load(closedLoop)).served / closedLoop.seconds
     const connected = load({ ...modest, reconnects: false, seconds: seconds + 1 })
     await sleep(1000)

@@ -31,6 +31,7 @@ export function wireApi(
     draining,
     traffic,
     transit: parts.transit,
+    clock,
   })
 }
 

@@ -4,6 +4,7 @@ import type { ActiveWork } from '../../features/cluster/drain/traffic.ts'
 import type { RequestContext } from '../../model/principal.ts'
 import { authenticated, contextOf, type AuthenticationOptions } from './authentication.ts'
 import { listenMethod } from '../../mcp/protocol/modern.ts'
+import type { Clock } from '../../std/clock.ts'
 import type { Transit } from '../../std/transit.ts'
 import { chargeTo } from '../../std/response-writer.ts'
 import { holderOf } from '../../model/caller.ts'
@@ -22,6 +23,7 @@ export type HttpFrontOptions = {
   readonly admin: RequestListener
   readonly draining: Pick<Draining, 'phase'>
   readonly traffic: Pick<ActiveWork, 'beginUntilClosed'>
+  readonly clock: Clock
 }
 
 export function makeHttpFront({
@@ -32,6 +34,7 @@ export function makeHttpFront({
   draining,
   traffic,
   transit,
+  clock,
 }: HttpFrontOptions): RequestListener {
   const route: RequestListener = (req, res) => {
     const path = pathOf(req.url)
@@ -46,7 +49,7 @@ export function makeHttpFront({
     else res.setHeader('Connection', 'close')
     gateway.handle(req, res, contextOf(req))
   }
-  return authenticated(shedding(route, shedder, authentication.gateway), authentication)
+  return authenticated(shedding(route, shedder, authentication.gateway, clock), authentication)
 }
 
 export function pathOf(url: string | undefined): string {

@@ -136,7 +136,7 @@ export class HttpListener {
         )
       }
       this.#server.once('error', fail)
-      this.#server.listen(address.port, address.host, () => {
+      this.#server.listen(address.port, address.host, backlog, () => {
         this.#server.off('error', fail)
         const bound = this.#server.address()
         resolve(bound !== null && typeof bound === 'object' ? { host: address.host, port: bound.port } : address)
@@ -238,3 +238,6 @@ const httpLimits: HttpLimits = {
   unreadTimeout: 60_000,
   maxHeaderSize: 32_768,
 }
+
+/** Connections that wait to be accepted. The system drops further attempts, and their clients repeat them only after 1, 3 and 7 s. */
+const backlog = 4096

@@ -6,7 +6,8 @@
  * turns. A light caller therefore waits for one turn, whatever others send.
  *
  * A burst is served in full. A queue is shed only when it has grown or stood for seconds, or when it is the longest of a
- * full node. It then keeps two turns of work, and its other requests are refused at once, until it has been calm for a second.
+ * full node. It then keeps two turns of work, and its other requests are refused, until it has been calm for a second.
+ * `slow-refusals.ts` paces those refusals.
  */
 import { Budget } from '../../std/budget.ts'
 import type { Clock } from '../../std/clock.ts'
@@ -49,10 +50,10 @@ const allowanceMax = 256
 const refusalCost = 0.25
 /**
  * Node.js accepts one connection in each turn, so this many such turns in a row mean that more wait unseen. They must get in to be
- * refused, so new work then waits for up to `acceptMs` at a time.
+ * refused, so new work then waits for up to `acceptMs` at a time. The work that has already started uses a part of that time.
  */
 const acceptingTurnsMin = 8
-const acceptMs = 50
+const acceptMs = 200
 /** Each request that waits makes its client open another connection, so a backlog this long ends only if requests are refused. */
 const floodConnections = 1024
 const waitingMax = 4096
@@ -181,13 +182,15 @@ export class LoadShedder {
     this.#beginRound(nowMs)
     if (this.#queues.size === 0) return
     this.#shedOverdue(nowMs)
-    this.#startWaiting()
+    this.#startWaiting(isAccepting)
   }
 
-  #startWaiting(): void {
+  #startWaiting(isAccepting: boolean): void {
     // A queue that is put back comes up again in this loop, after all others.
     for (const [name, queue] of this.#queues) {
       if (this.#started >= this.#allowance) return
+      // Other callers wait among the connections that a flood opens, so accepting those comes before the flood's work.
+      if (isAccepting && this.#started >= allowanceMin && this.#shed.has(name)) continue
       const request = queue.waiters.shift()?.request
       this.#waiting.release(name)
       this.#queues.delete(name)

@@ -4,11 +4,13 @@ import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http
 import { rpcCodes } from '../../mcp/protocol/json-rpc.ts'
 import { holderOf } from '../../model/caller.ts'
 import { OperatingError } from '../../model/operating-error.ts'
+import type { Clock } from '../../std/clock.ts'
 import { contextOf, type AuthenticationOptions } from './authentication.ts'
 import { ClientConnections } from './client-connections.ts'
 import { answerError } from './error-response.ts'
 import type { LoadShedder } from './load-shedder.ts'
 import { rawPath } from './request-input.ts'
+import { SlowRefusals } from './slow-refusals.ts'
 
 type Refuse = (res: ServerResponse, isMcp: boolean) => void
 type Gateway = AuthenticationOptions['gateway']
@@ -16,13 +18,14 @@ type Gateway = AuthenticationOptions['gateway']
 /** The routes that programs use. The others are for operating the cluster. */
 const workPath = /^\/v1\/(?:tools|prompts|resources|query|runs|kv|signals|workflows\/[^/]+\/runs)(?:\/|$)/
 
-export function shedding(next: RequestListener, shedder: LoadShedder, gateway: Gateway): RequestListener {
+export function shedding(next: RequestListener, shedder: LoadShedder, gateway: Gateway, clock: Clock): RequestListener {
   // A flood comes from few callers, and its refusals must be cheap.
   let latest: { readonly caller: string; readonly refuse: Refuse } | undefined
   const refuse = (caller: string, req: IncomingMessage, res: ServerResponse, isMcp: boolean): void => {
     if (latest?.caller !== caller) latest = { caller, refuse: refusalOf(caller, req, gateway) }
     if (!res.destroyed) latest.refuse(res, isMcp)
   }
+  const refusals = new SlowRefusals(clock)
   const connections = new ClientConnections()
   return (req, res) => {
     const path = rawPath(req)
@@ -39,7 +42,7 @@ export function shedding(next: RequestListener, shedder: LoadShedder, gateway: G
       isWork,
       isGone: () => res.destroyed || req.destroyed,
       start: () => next(req, res),
-      refuse: () => refuse(caller, req, res, isMcp),
+      refuse: () => refusals.send(caller, res, () => refuse(caller, req, res, isMcp)),
     })
   }
 }

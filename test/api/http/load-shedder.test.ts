@@ -110,7 +110,7 @@ it('serves the other requests of a caller whose work it sheds, and its bursts on
 
 it('spends most turns on accepting while connections keep arriving', () => {
   const { shedder, send, turn, settle, of } = loop({ costMs: 10 })
-  for (let turns = 0; turns < 1500; turns++) {
+  for (let turns = 0; turns < 3000; turns++) {
     shedder.connectionAccepted()
     send('a')
     turn()
@@ -118,6 +118,24 @@ it('spends most turns on accepting while connections keep arriving', () => {
   expect(of('a', 'served').length).toBeLessThan(500)
   expect(of('a', 'refused').length).toBeGreaterThan(0)
   settle()
+})
+
+it("accepts a flood's connections before it does the flood's work, but not before that of others", () => {
+  const { shedder, node, send, turn, offer, of } = loop()
+  offer({ greedy: 5000 }, 5)
+  const flood = (turns) => {
+    for (let count = 0; count < turns; count++) {
+      shedder.connectionAccepted()
+      send('greedy', 2)
+      turn()
+    }
+  }
+  flood(20)
+  node.requests.length = 0
+  send('modest', 20)
+  flood(4000)
+  expect(of('modest', 'served')).toHaveLength(20)
+  expect(of('greedy', 'served').length).toBeLessThan(40)
 })
 
 it('starts nothing for a client that has left', () => {

@@ -22,7 +22,7 @@ export class SimulatedServer extends Server {
     this.process.onEnd(() => this.close().closeAllConnections())
   }
 
-  override listen(port, host, onListening) {
+  override listen(port, host, _backlog, onListening) {
     this.#bound = { address: host, port }
     this.#network.listeners.set(`${host}:${port}`, this)
     queueMicrotask(onListening)
