@@ -51,14 +51,16 @@ describe('a restarted node whose peer links open after its consensus links', () 
   it('holds no request beyond its stop', () =>
     onThreeNodes(async ({ cluster }) => {
       const machine = cluster.machine('n2')
-      for (const other of cluster.machines) other.kill()
-      await machine.start()
+      await restartWithLateLinks(cluster, machine, Infinity)
       const { process, node } = machine
-      void cluster.send(adminKey, 'GET /tools', undefined, { machine })
+      await cluster.time.sleep(500)
+      let isAnswered = false
+      void cluster.send(adminKey, 'GET /tools', undefined, { machine }).then(() => (isAnswered = true))
       await cluster.time.sleep(100)
+      expect(isAnswered).toBe(false)
       await node.stop()
       await cluster.time.sleep(200)
-      expect(process.timers.size).toBe(0)
+      expect([...process.timers].map(({ fire }) => String(fire))).toEqual([])
     }))
 
   it('stops waiting for links that never open', () =>
