@@ -5,7 +5,7 @@ import type { Socket } from 'node:net'
 export class IdleConnections {
   /** By the client's address, which a TLS socket shares with its connection. The one that has been idle longest comes first. */
   readonly #idle = new Map<string, Socket>()
-  readonly #requests = new WeakMap<Socket, number>()
+  readonly #requests = new WeakMap<Socket, { readonly key: string; count: number }>()
 
   opened(socket: Socket): void {
     const key = keyOf(socket)
@@ -15,13 +15,13 @@ export class IdleConnections {
 
   serving(res: ServerResponse): void {
     const { socket } = res.req
-    const key = keyOf(socket)
-    this.#idle.delete(key)
-    this.#requests.set(socket, (this.#requests.get(socket) ?? 0) + 1)
-    res.once('finish', () => {
-      const left = (this.#requests.get(socket) ?? 1) - 1
-      this.#requests.set(socket, left)
-      if (left === 0 && !socket.destroyed) this.#idle.set(key, socket)
+    const requests = this.#requests.get(socket) ?? { key: keyOf(socket), count: 0 }
+    this.#requests.set(socket, requests)
+    this.#idle.delete(requests.key)
+    requests.count += 1
+    res.on('finish', () => {
+      requests.count -= 1
+      if (requests.count === 0 && !socket.destroyed) this.#idle.set(requests.key, socket)
     })
   }
 
