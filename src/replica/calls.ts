@@ -46,7 +46,8 @@ export class ReplicaCalls {
     const { current, published, instances } = this.#replica.state
     if (current === null || published === null) return Promise.resolve(notHere(this.#replica.name))
     const refusal = refusalOf(published, 'serving')
-    if (refusal !== null) return Promise.resolve(unavailable(reasonForCallers(refusal)))
+    if (refusal !== null)
+      return Promise.resolve(unavailable(reasonForCallers(refusal), published.status === 'starting'))
     const instance = instances.size === 1 ? current : this.#instanceFor(call, current)
     if (instance.phase === 'sleeping') {
       const answer = instance.traffic.connections?.answerClosed(call)
@@ -105,8 +106,9 @@ export function notHere(server: ServerName): Outcome & { readonly error: Operati
   return { kind: 'not-sent', error: new OperatingError('not-here', message, { retry: 'elsewhere' }) }
 }
 
-function unavailable(message: string): Outcome {
-  return { kind: 'not-sent', error: new OperatingError('server-unavailable', message, { retry: 'elsewhere' }) }
+function unavailable(message: string, isStarting = false): Outcome {
+  const advice = { retry: 'elsewhere', ...(isStarting && { details: { isStarting } }) } as const
+  return { kind: 'not-sent', error: new OperatingError('server-unavailable', message, advice) }
 }
 
 function lists({ offer }: Instance, tool: string): boolean {

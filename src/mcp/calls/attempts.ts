@@ -117,10 +117,13 @@ export class Attempts implements RouteRequest {
     return triesAll ? Math.max(maxAttempts, Math.min(this.route.replicaCount, slotProbesMax)) : maxAttempts
   }
 
-  /** Call after `recordFailure`. A replica that moves is gone from its node a moment before the cluster's state says so. */
+  /** Call after `recordFailure`. A replica that moves, or whose replacement is slow, refuses calls a moment before the cluster's state says so. */
   recordGone(replica: Replica, { kind, error }: Failure, nowMs: number): void {
     const isGone = kind !== 'unknown' && (error.code === 'not-here' || error.code === 'draining')
-    this.#gone = isGone && this.policy.isRescheduled && !this.hasFallback ? { replica, atMs: nowMs } : null
+    const isAwaited = isGone
+      ? this.policy.isRescheduled
+      : error.details?.['isStarting'] === true && this.#startWaitMs > 0
+    this.#gone = isAwaited && !this.hasFallback ? { replica, atMs: nowMs } : null
   }
 
   /** Whether the best replica is the one that is gone, so that the call should wait for the state to change. */

@@ -183,3 +183,14 @@ it('rolls back a bad update that comes while an exclusive server is between two 
     await serverWhen('db', ({ isServing }) => isServing)
     await call('db__read')
   }))
+
+it('keeps the calls that wait for an exclusive server waiting if its new process needs more than ten seconds', () =>
+  onThreeNodes(async ({ cluster, add, api, call }) => {
+    await add('db', { placement: { exclusive: true }, timeoutMs: 60_000 })
+    const { echo: quick } = cluster.scripts
+    cluster.scripts.echo = (process) => process.sleep(12_000).then(() => quick(process))
+    await api('PATCH /servers/db', { env: { A: '1' } })
+    await cluster.time.sleep(2000)
+    const answers = await Promise.all(['n1', 'n2', 'n3'].map((node) => call('db__write', node, { note: node })))
+    expect(answers.map(({ notes }) => notes.length).sort((a, b) => a - b)).toEqual([1, 2, 3])
+  }))
