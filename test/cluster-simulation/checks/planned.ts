@@ -43,11 +43,19 @@ function failureOf(stage: Stage, call, previous): string | null {
   return `a call failed with ${call.error.code} (${call.error.message})`
 }
 
-/** A call waits for a server that stops before it starts, but only until its timeout. Several changes of a slow one take longer. */
+/**
+ * A call waits for a server that stops before it starts, but only until its timeout, or that of its node's drain. Several changes of a
+ * slow one take longer.
+ */
 function hasWaitedTooLong(stage: Stage, { client, error, began, ended }): boolean {
   const { exclusive, volume, userVolumes, device, start } = stage.server(client.server)
   const changes = stage.troubles.all(replacements).filter(({ from, to }) => from <= ended && to >= began)
-  const isLate = error.code === 'abandoned' || /did not start (?:in time|within)/.test(error.message)
+  const outlastsDrain =
+    ended - began >= stage.cluster.config.node.drainTimeoutMs && stage.troubles.between(began, ended, moves)
+  const isLate =
+    (outlastsDrain && error.code === 'connection-lost') ||
+    error.code === 'abandoned' ||
+    /did not start (?:in time|within)/.test(error.message)
   return (exclusive || volume || userVolumes || device) && start === 'slow' && changes.length > 2 && isLate
 }
 
