@@ -16,6 +16,8 @@ export type CallAffinity = Affinity & {
   /** The pins that the call maintains, as they were when it was routed. */
   readonly session: Pinned<SessionId> | null
   readonly principal: Pinned<string> | null
+  /** The node that serves the principal, if the session stays on another. */
+  readonly apartFrom?: NodeId | undefined
 }
 
 type Pinned<Id> = { readonly id: Id; readonly pin: NodeId | undefined }
@@ -54,8 +56,10 @@ export function affinityOf(call: Call, route: Stickiness, ports: AffinityPorts):
   const session = { id: origin.session, pin: ports.sessions.pinOf(origin.session, server) }
   // A session follows its principal, unless that would cost it the state of its connection.
   const staysApart = isOnConnection && route.isolation !== 'principal' && session.pin !== principal?.pin
-  if (principal === null || (staysApart && isServing(server, session.pin, ports)))
-    return { key: session.id, pin: session.pin, keepsState, isOnConnection, session, principal: null }
+  if (principal === null || (staysApart && isServing(server, session.pin, ports))) {
+    const apartFrom = isServing(server, principal?.pin, ports) ? principal?.pin : undefined
+    return { key: session.id, pin: session.pin, keepsState, isOnConnection, session, principal: null, apartFrom }
+  }
   const pin = principal.pin ?? (route.isolation === 'principal' ? undefined : session.pin)
   return { ...principal, pin, isOnConnection, session }
 }
@@ -84,6 +88,22 @@ export function updatePins(
   if (session !== null && sessions.pinOf(session.id, server) === session.pin) sessions.pin(session.id, server, node)
   if (principal !== null && principals.pinOf(principal.id, server) === principal.pin)
     principals.pin(principal.id, server, node)
+}
+
+/**
+ * Only the executing node knows whether a session of a personal server has a connection of its own. One that has none shares its
+ * account's process, which must be on one node. Returns whether the outcome says so, and pins the session to that node.
+ */
+export function rejoinPrincipal(
+  { sessions }: AffinityPorts,
+  server: ServerName,
+  affinity: CallAffinity | null,
+  outcome: Outcome,
+): boolean {
+  if (outcome.kind !== 'rejected' || outcome.error.details?.['isApart'] !== true) return false
+  if (affinity?.session && affinity.apartFrom !== undefined)
+    sessions.pin(affinity.session.id, server, affinity.apartFrom)
+  return true
 }
 
 /** Marks a call that may meet a loss of state. Only the executing node knows whether the server still has that state. */

@@ -8,7 +8,14 @@ import { compose, type Stage } from '../../std/stage.ts'
 import { toolNameOf } from '../routing/demand.ts'
 import type { Affinity } from '../routing/choose.ts'
 import type { NodeTarget, Router } from '../routing/router.ts'
-import { affinityOf, plannedAffinity, updatePins, withAffinity, type CallAffinity } from './affinity.ts'
+import {
+  affinityOf,
+  plannedAffinity,
+  rejoinPrincipal,
+  updatePins,
+  withAffinity,
+  type CallAffinity,
+} from './affinity.ts'
 import { Attempts, isFailure } from './attempts.ts'
 import type { Call, Caller, CallRef, Calls, Outcome, Peers, Resumable } from './call.ts'
 import { mayFallBack } from './fallback.ts'
@@ -189,10 +196,12 @@ export class Dispatch implements Calls {
         let sent = isFirst || leftMs === Infinity ? whole : { ...whole, timeoutMs: Math.max(1, Math.ceil(leftMs)) }
         if (attempts.skipsQueueOn(node)) sent = { ...sent, skipsQueue: true }
         if (attempts.skipsEvictionOn(node)) sent = { ...sent, skipsEviction: true }
+        if (affinity?.apartFrom !== undefined && delivery.attempts.length === 0) sent = { ...sent, isApart: true }
         if (failed.length > 0) this.#counters.retries += 1
         delivery.node = node
         const outcome = await this.#attempt(target, sent, caller, attempts)
         delivery.attempts.push({ node, outcome })
+        if (sent.isApart && rejoinPrincipal(this.#options, call.server, affinity, outcome)) continue
         if (!isFailure(outcome) || !attempts.recordFailure(node, outcome)) {
           if (affinity !== null) updatePins(this.#options, call.server, affinity, { outcome, node })
           else if (only !== null) passPinOn(this.#options, call, node, outcome)

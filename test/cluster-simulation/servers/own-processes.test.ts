@@ -259,6 +259,24 @@ describe("a session's own process", () => {
       expect(Math.max(...calls.map(({ ms }) => ms))).toBeLessThan(1000)
     }))
 
+  it("is not its account's, so a session without one follows its principal and is told once", () => {
+    const entry = { env: { T: '${personal:token}' } }
+    return scenario({ entry, nodes: 3 }, async ({ cluster, key, call: callByApi }) => {
+      await cluster.must(key, 'PUT /credentials/token?personal=true', { value: 'token-1' })
+      await callByApi('unlock')
+      const { call, host, others } = await openSession(cluster, key)
+      // The principal moves while the session is silent.
+      host.kill()
+      await cluster.time.sleep(20_000)
+      await callByApi('unlock', { machine: others[0] })
+      await host.start()
+      await cluster.time.sleep(10_000)
+      const turns = []
+      while (turns.length < 3) turns.push([(await call()).isTold, (await callByApi('unlock')).error])
+      expect(turns).toEqual([true, false, false].map((isTold) => [isTold, undefined]))
+    })
+  })
+
   it('keeps its successor if news of its pin to the draining node arrives late', () =>
     scenario({ entry: { isolation: 'session', env: { START_MS: '3000' } }, nodes: 3 }, async ({ cluster, key }) => {
       const { session, call, host, others } = await openSession(cluster, key)

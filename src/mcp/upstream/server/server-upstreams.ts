@@ -300,6 +300,11 @@ export class ServerUpstreams implements Connections {
     if (this.#soleUser !== null) this.#noteUser(call)
     // A caller who changes its credentials knows that it gets a new process.
     const binding = account && dependsOnState(call) && this.bindingOf(`${account.id}+${account.version}`, call)
+    if (binding && call.isApart) {
+      const message = `the account's process of server ${call.server} is on another node`
+      const error = new OperatingError('not-here', message, { retry: 'elsewhere', details: { isApart: true } })
+      return Promise.resolve({ kind: 'rejected', error })
+    }
     return this.main.sessions.call(call, binding ? { ...sending, binding } : sending)
   }
 
