@@ -50,13 +50,12 @@ function failureOf(stage: Stage, call, previous): string | null {
 function hasWaitedTooLong(stage: Stage, { client, error, began, ended }): boolean {
   const { exclusive, volume, userVolumes, device, start } = stage.server(client.server)
   const changes = stage.troubles.all(replacements).filter(({ from, to }) => from <= ended && to >= began)
+  const isCutOff = error.code === 'connection-lost' || /was drained and ended the call/.test(error.message)
   const outlastsDrain =
     ended - began >= stage.cluster.config.node.drainTimeoutMs && stage.troubles.between(began, ended, moves)
-  const isLate =
-    (outlastsDrain && error.code === 'connection-lost') ||
-    error.code === 'abandoned' ||
-    /did not start (?:in time|within)/.test(error.message)
-  return (exclusive || volume || userVolumes || device) && start === 'slow' && changes.length > 2 && isLate
+  const isLate = error.code === 'abandoned' || /did not start (?:in time|within)/.test(error.message)
+  const isSlow = (exclusive || volume || userVolumes || device) && start === 'slow'
+  return isSlow && ((isCutOff && outlastsDrain) || (isLate && changes.length > 2))
 }
 
 /** A server that is exclusive, or holds a device or a user's volume, must stop before it starts, and a first call, a waking one or that of an evicted user starts a process. */
