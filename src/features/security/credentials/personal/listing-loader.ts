@@ -83,13 +83,15 @@ export class ListingLoader {
   }
 
   /** Loads the listings for a call that must not run without them. Resolves to that call's refusal, or to null. */
-  async require(call: Subject, cancelled: Signal): Promise<Outcome | null> {
+  async require(call: Subject, cancelled: Signal, isRepeat = false): Promise<Outcome | null> {
     if (this.#ports.own.lacks(call)) return this.#ports.own.require(call, cancelled)
     const timeoutMs = call.timeoutMs ?? this.servers.find(({ name }) => name === call.server)?.timeoutMs ?? null
     const outcome = await this.#fetch({ ...call, timeoutMs }, cancelled)
     if (cancelled.aborted) return { kind: 'cancelled' }
     if (!this.lacks(call, outcome.kind === 'result' && jsonScalarAt(outcome.result, 'instance'))) return null
     if (outcome.kind === 'rejected' || outcome.kind === 'not-sent') return outcome
+    // A version on trial may have stored its listings just after the one that answered, and before the cluster knew of it.
+    if (outcome.kind === 'result' && !isRepeat) return this.require(call, cancelled, true)
     const message = `policies need your tool list of server ${call.server}, which has not reached this node; the call did not run, so try again`
     const error = new OperatingError('server-unavailable', message, { retry: 'after', retryAfterMs: catchUpMs })
     return { kind: 'rejected', error }
