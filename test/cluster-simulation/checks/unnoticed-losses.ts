@@ -2,11 +2,15 @@
 import { levelOf } from '../../../src/model/feature-level.ts'
 import type { Stage } from '../stage.ts'
 import { outages } from '../troubles.ts'
+import { isLossNotice } from './promises.ts'
 
 /** For the nodes to start, link and elect a leader. */
 const recordingMs = 10_000
 
-/** A process began without a majority, and its node stopped before one had returned to record it. */
+/**
+ * A node served the call without a majority, and stopped before one had returned to record that. The process had only such calls, or
+ * the client had meanwhile been told on the other side that the process was gone.
+ */
 function wasNeverRecorded({ cluster: { machines }, troubles }: Stage, { client, ended, process }): boolean {
   const lacksMajority = (at: number): boolean =>
     2 * machines.filter(({ id }) => troubles.between(at, at, outages, id)).length >= machines.length
@@ -19,7 +23,11 @@ function wasNeverRecorded({ cluster: { machines }, troubles }: Stage, { client, 
     !lacksMajority(at - recordingMs)
   if (stoppedAt === Infinity) return false
   for (let at = ended + recordingMs; at < stoppedAt; at += 500) if (hasReturnedBy(at)) return false
-  return served.every((call) => lacksMajority(call.ended))
+  const isToldElsewhere = (call): boolean =>
+    isLossNotice(call) && call.ended > served[0].ended && call.ended < ended && lacksMajority(call.ended)
+  return (
+    served.every((call) => lacksMajority(call.ended)) || (lacksMajority(ended) && client.calls.some(isToldElsewhere))
+  )
 }
 
 /** A cluster that was not yet upgraded served a session on both sides of a partition. */
