@@ -16,7 +16,9 @@ export function checkPlanned(stage: Stage): void {
     if (server.start === 'one-machine') continue
     const calls = client.calls.filter(({ ended }) => ended < (client.person.revokedAt ?? Infinity))
     for (const [index, call] of calls.entries()) {
-      const problem = failureOf(stage, call, calls[index - 1]) ?? waitOf(stage, call, calls[index - 1])
+      // A call that a rule has refused does not keep a server awake.
+      const lastUse = calls.slice(0, index).findLast((each) => !each.error || !isRefusedByRule(stage, each))
+      const problem = failureOf(stage, call, calls[index - 1]) ?? waitOf(stage, call, lastUse)
       if (problem === null) continue
       const who = `a ${client.kind} client with ${client.state} state`
       stage.cluster.violate(
