@@ -202,7 +202,8 @@ export class Mover {
     let state: NextProcess['state'] | null = 'ready'
     if (place.version === null) {
       const failures = this.#departure?.failures
-      const isBesideShared = replica.inUse.some(({ traffic }) => traffic.connections?.main?.isUsed)
+      const isBesideShared =
+        user.isBesideShared ?? replica.inUse.some(({ traffic }) => traffic.connections?.main?.isUsed)
       const isReady = await this.#otherNodes?.start(place.node, server, { ...user, isBesideShared }, cancelled)
       if (cancelled.aborted) return
       failures?.set(place.node, isReady ? 0 : (failures.get(place.node) ?? 0) + 1)

@@ -235,18 +235,22 @@ describe("a session's own process", () => {
       expect([await call(others[0]), await call(others[0])]).toMatchObject([{ isTold: true }, { isTold: false }])
     }))
 
-  it('does not displace the shared process that other callers need after a drain', () => {
-    const entry = { env: { START_MS: '3000' }, placement: { replicas: 1 } }
-    return scenario({ entry, nodes: 3 }, async ({ cluster, key, call }) => {
-      await call('read')
-      const { host, others } = await openSession(cluster, key, { elicitation: {} })
-      await cluster.admin(`POST /nodes/${host.id}/drain`, {})
-      const waits = []
-      while (waits.length < 15)
-        waits.push((await cluster.time.sleep(1000).then(() => call('read', { machine: others[0] }))).ms)
-      expect(Math.max(...waits)).toBeLessThan(1000)
-    })
-  })
+  it.each([{}, { T: '${personal:token}' }])(
+    'does not displace the process that other callers need after a drain, with %o',
+    (env) => {
+      const entry = { env: { ...env, START_MS: '3000' }, placement: { replicas: 1 } }
+      return scenario({ entry, nodes: 3 }, async ({ cluster, key, call }) => {
+        if (env.T) await cluster.must(key, 'PUT /credentials/token?personal=true', { value: 'token-1' })
+        await call('read')
+        const { host, others } = await openSession(cluster, key, { elicitation: {} })
+        await cluster.admin(`POST /nodes/${host.id}/drain`, {})
+        const waits = []
+        while (waits.length < 15)
+          waits.push((await cluster.time.sleep(1000).then(() => call('read', { machine: others[0] }))).ms)
+        expect(Math.max(...waits)).toBeLessThan(1000)
+      })
+    },
+  )
 
   it('has a successor on another node before a drain ends', () =>
     scenario({ entry: { isolation: 'session', env: { START_MS: '3000' } }, nodes: 3 }, async ({ cluster, key }) => {

@@ -68,7 +68,7 @@ export type ActiveUser = {
   readonly isAtWork?: boolean
   /** Set unless the process is a principal's or an account's. */
   readonly owner?: Omit<Owner, 'key' | 'home'> | undefined
-  /** Other callers use the shared process beside it, and will follow to another node. */
+  /** Other callers use the shared process beside it, or its account's, and will follow to another node. */
   readonly isBesideShared?: boolean
 }
 

@@ -124,7 +124,7 @@ export function activeAmong(users: readonly KnownUser[]): ActiveUser[] {
     }))
 }
 
-export type KnownUser = Pick<ActiveUser, 'key' | 'owner'> & {
+export type KnownUser = Pick<ActiveUser, 'key' | 'owner' | 'isBesideShared'> & {
   readonly principal: Principal | null | undefined
   readonly idleMs: number | null
 }

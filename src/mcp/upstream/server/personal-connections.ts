@@ -158,6 +158,7 @@ export class PersonalConnections implements Connections {
       if (cancelled.aborted || account.admit) return notSent(server.name, 'starts only with a call').error
       const used = this.#use(account, 'free')
       if (used instanceof OperatingError) return used
+      if (user.isBesideShared && used.upstream instanceof ServerUpstreams) used.upstream.main.keep()
       if (!used.wasCalled) used.caller = { context: user.context }
       return used.during(() => used.opened.promise).then(() => used)
     })

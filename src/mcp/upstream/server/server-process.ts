@@ -125,7 +125,9 @@ export class ServerProcess extends PooledProcess {
     const { protocolVersion, capabilities, clientInfo } = identity
     const owner = { kind, idleMs, identity: { protocolVersion, capabilities, clientInfo } }
     const user = { key, principal: this.principal, idleMs: this.hasSubscribers ? this.idleMs && 0 : this.idleMs }
-    return this.host.options.server.isolation === 'principal' ? user : { ...user, owner }
+    const { options, main } = this.host
+    if (options.server.isolation === 'principal') return user
+    return { ...user, owner, ...(options.account && main.isUsed && { isBesideShared: true }) }
   }
 
   call(call: Call, sending: Sending): Promise<Outcome> {
