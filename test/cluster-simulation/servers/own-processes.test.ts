@@ -162,8 +162,11 @@ it('starts a one-off run without waiting for a restarted personal server that it
     },
   ))
 
-it("keeps a caller's process of a server with isolation: 'session' where a move would improve the balance", () =>
-  scenario({ entry: { isolation: 'session', placement: { replicas: 2 } }, nodes: 3 }, async ({ cluster }) => {
+it.each([
+  { isolation: 'session' },
+  { isolation: 'principal', lostState: 'fail', tools: { read: { readOnly: true }, unlock: { readOnly: true } } },
+])("keeps a caller's process of a server with isolation: $isolation where a move would improve the balance", (keys) =>
+  scenario({ entry: { ...keys, placement: { replicas: 2 } }, nodes: 3 }, async ({ cluster }) => {
     const hosts = async () => (await cluster.admin('GET /servers/notes')).replicas.map(({ node }) => node)
     const before = await hosts()
     for (const name of ['a', 'b'])
@@ -174,7 +177,8 @@ it("keeps a caller's process of a server with isolation: 'session' where a move 
       })
     await cluster.time.sleep(120_000)
     expect(await hosts()).toEqual(before)
-  }))
+  }),
+)
 
 describe("a session's own process", () => {
   async function openSession(cluster, key, capabilities = {}) {

@@ -76,7 +76,8 @@ export function holdsState(
   // With `isolation: session`, a caller without a session has a process too, and no move can wait for that to end.
   const isPerCaller = effectiveAffinity(policy) === 'principal' || policy.isolation === 'session'
   if (policy.transport !== 'stdio' || (placement.replicas !== 1 && !isPerCaller)) return false
-  return writingToolsOf(policy, replicas).length > 0
+  // An entry with `lostState` does not take the server's word that a tool only reads.
+  return Boolean(policy.lostState) || writingToolsOf(policy, replicas).length > 0
 }
 
 const unwanted = { replicas: 0, spread: null, leaseMs: 0, resources: {}, toolResources: [], exclusion: () => null }
