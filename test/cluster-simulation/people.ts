@@ -1,5 +1,4 @@
 /** Events that concern people and their keys. Below its feature level, the cluster refuses a rotation or an invitation. */
-import { levelOf } from '../../src/model/feature-level.ts'
 import { connect } from './callers.ts'
 import type { EventContext } from './events.ts'
 import { outsiderKey, type Stage } from './stage.ts'
@@ -89,9 +88,7 @@ export async function greed({ stage, random, meet }: EventContext): Promise<void
     const call = connect(stage, { person, server: server.name, kind: 'http' })
     const inputs = Array.from({ length: 16 }, (_, at) => (at < 12 ? { waitMs: 3000 } : { isLarge: true }))
     const flood = Promise.all(inputs.map((input) => call('get', { box: 'empty', ...input })))
-    // Below this level, one key can take every session.
-    const hasShares = (plan.heldAt ?? Infinity) >= levelOf.holders
-    for (let count = 0; count < (hasShares ? stage.sessionsMax : 0) && (await open(person.key));) count += 1
+    for (let count = 0; count < (stage.hasShares ? stage.sessionsMax : 0) && (await open(person.key));) count += 1
     const isFirst = troubles.count('greed') === 1
     // A node counts the sessions that others have opened only once a second.
     const isLetIn = async () => (await open(outsiderKey)) || cluster.time.sleep(1100).then(() => open(outsiderKey))

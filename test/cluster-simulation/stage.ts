@@ -1,4 +1,5 @@
 /** One seed's cluster with its servers, staff and users, and the record of what happens to them. */
+import { levelOf } from '../../src/model/feature-level.ts'
 import type { Plan } from './plan.ts'
 import { boxes, ledger, unwantedRelease } from './scripts.ts'
 import { grantTo, publicUrl } from './sign-in.ts'
@@ -76,7 +77,7 @@ export class Stage {
     const config = {
       cluster: plan.heldAt === null ? {} : { featureLevelMax: plan.heldAt },
       auth: { apiKeys, roles, authorizationServer: plan.users.some(({ signIn }) => signIn === 'grant') },
-      ...(this.plays('greed') && { mcp: { sessionsMax: this.sessionsMax } }),
+      ...(this.plays('greed') && this.hasShares && { mcp: { sessionsMax: this.sessionsMax } }),
       http: { publicUrl },
       registry: { allowCommands: true },
       node: { drainTimeoutMs: 8000, capacity: { gpu: Array.from({ length: 16 }, (_, index) => `gpu${index}`) } },
@@ -91,6 +92,11 @@ export class Stage {
     this.cluster.onEnding = (machine, why) =>
       (this.inTransit.has(machine) && ['removed', 'clock-skew', 'token-refused'].includes(why.code)) ||
       Cluster.prototype.onEnding.call(this.cluster, machine, why)
+  }
+
+  /** Below this level, one key can take every session, and nobody's gives way. */
+  get hasShares(): boolean {
+    return (this.plan.heldAt ?? Infinity) >= levelOf.holders
   }
 
   /** Few, so that a greedy key takes all that the users leave at little cost. */
