@@ -180,6 +180,22 @@ it.each([
   }),
 )
 
+it('ends a process that a waiting call starts after its key was revoked', () => {
+  const entry = { isolation: 'principal', env: { START_MS: '3000' }, concurrencyMax: 1 }
+  return scenario({ entry }, async ({ cluster, call }) => {
+    const other = (await cluster.admin('POST /keys', { name: 'bob', roles: ['client'] })).key
+    const owners = () => cluster.machines[0].parts.servers.upstreams.get('notes').activeUsers()
+    const first = cluster.send(other, 'POST /tools/notes__unlock/call', {})
+    await cluster.time.sleep(100)
+    const waiting = call('unlock')
+    await cluster.time.sleep(1000)
+    await cluster.admin('DELETE /keys/ada')
+    await Promise.all([first, waiting])
+    await cluster.time.sleep(2000)
+    expect(owners().map(({ context }) => context.principal.id)).toEqual(['key:bob'])
+  })
+})
+
 describe("a session's own process", () => {
   async function openSession(cluster, key, capabilities = {}) {
     let [session, id] = [undefined, 0]

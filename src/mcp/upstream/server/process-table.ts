@@ -32,6 +32,8 @@ export class ProcessTable {
   /** Subscribed sessions that wait for room. */
   readonly #adoptions = new Map<SessionId, { readonly host: Host; readonly timer: Timer }>()
   #unwatch: (() => void)[] | null = null
+  /** Also true of a key that is too new for this node, so it is only a reason to ask again. */
+  #mayHaveEnded: (key: string) => boolean = () => false
 
   get accounts(): AccountProcess[] {
     return this.#rows.filter((row): row is AccountProcess => !(row instanceof ServerProcess))
@@ -74,6 +76,8 @@ export class ProcessTable {
       const process = this.add(new ServerProcess(host, owner, isContinued))
       host.members.add(process)
       this.#unwatch ??= this.#watchCallers(host)
+      // A call that has waited for its server may outlive its key. Subscribing makes the node report ended keys again.
+      queueMicrotask(() => this.#mayHaveEnded(process.credential) && host.options.processes?.onRevoked(() => {})())
       return process
     })
   }
@@ -208,6 +212,7 @@ export class ProcessTable {
     if (processes === undefined) return []
     return [
       processes.onRevoked((hasEnded) => {
+        this.#mayHaveEnded = hasEnded
         for (const row of this.#rows)
           if (row instanceof ServerProcess && hasEnded(row.credential)) void row.remove({ now: true })
       }),
