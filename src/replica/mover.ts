@@ -5,7 +5,7 @@
 import type { Call } from '../mcp/calls/call.ts'
 import { preferredNode } from '../mcp/routing/choose.ts'
 import type { ActiveUser } from '../mcp/upstream/server/connections.ts'
-import { activeMs } from '../mcp/upstream/server/owners.ts'
+import { activeMs, callerKeyOf } from '../mcp/upstream/server/owners.ts'
 import type { NodeId, ServerName, SessionId } from '../model/ids.ts'
 import { isHandingOver, nextMoves } from '../process/moves.ts'
 import type { Binding, Move, NextProcess, Place, Proven } from '../process/moves.ts'
@@ -275,9 +275,12 @@ export class Mover {
 
   /** The tracked owner of the call, if a replaced instance takes its calls. */
   #ownerOf(call: Call): string | undefined {
-    for (const instance of this.#owners.size === 0 ? [] : this.#replica.state.draining) {
+    const { current, draining } = this.#replica.state
+    for (const instance of this.#owners.size === 0 ? [] : draining) {
       const owner = instance.traffic.users?.keyOf(call) ?? ''
-      if (this.#owners.get(owner)?.instance === instance && !this.#isKept(owner, instance)) return owner
+      if (this.#owners.get(owner)?.instance !== instance || this.#isKept(owner, instance)) continue
+      // An account stands in for a client that has no process yet, but not for one whose process is on the current instance.
+      if (owner !== callerKeyOf(call.context) || (current?.traffic.users?.keyOf(call) ?? owner) === owner) return owner
     }
     return undefined
   }

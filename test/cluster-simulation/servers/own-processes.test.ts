@@ -5,7 +5,8 @@ import { isolate, simulate } from '../world/cluster.ts'
 function notes(lists) {
   return async (process) => {
     await process.sleep(Number(process.link.env.START_MS ?? 0))
-    const tools = { read: () => 'ok', unlock: () => ((tools.secret = () => 'ok'), 'ok') }
+    const read = ({ ms = 0 }) => process.sleep(ms).then(() => 'ok')
+    const tools = { read, unlock: () => ((tools.secret = () => 'ok'), 'ok') }
     const list = () => {
       lists.push(process)
       return { tools: Object.keys(tools).map((name) => ({ name, inputSchema: { type: 'object' } })) }
@@ -179,6 +180,41 @@ it.each([
     expect(await hosts()).toEqual(before)
   }),
 )
+
+it("leaves a client on its new process while its account's calls keep the old version", () => {
+  const entry = { isolation: 'session', env: { T: '${personal:token}', START_MS: '3000' } }
+  return scenario({ entry }, async ({ cluster, key }) => {
+    await cluster.must(key, 'PUT /credentials/token?personal=true', { value: 'token-1' })
+    const headers = {
+      authorization: `Bearer ${key}`,
+      accept: 'application/json, text/event-stream',
+      'content-type': 'application/json',
+      'mcp-protocol-version': '2026-07-28',
+      'mcp-method': 'tools/call',
+      'mcp-name': 'notes__unlock',
+    }
+    const _meta = {
+      'io.modelcontextprotocol/protocolVersion': '2026-07-28',
+      'io.modelcontextprotocol/clientCapabilities': {},
+    }
+    const body = JSON.stringify({
+      jsonrpc: '2.0',
+      id: 1,
+      method: 'tools/call',
+      params: { name: 'notes__unlock', _meta },
+    })
+    const isTold = async () =>
+      (await cluster.fetch('/mcp', { method: 'POST', headers, body, timeoutMs: 60_000 })).text.includes('lost')
+    await isTold()
+    const long = cluster.send(key, 'POST /tools/notes__read/call', { arguments: { ms: 25_000 } })
+    await cluster.time.sleep(4000)
+    await cluster.admin('PATCH /servers/notes', { env: { ...entry.env, TAG: '2' } })
+    const notices = []
+    while (notices.length < 40) notices.push(await cluster.time.sleep(1000).then(isTold))
+    expect((await long).body.error).toBeUndefined()
+    expect(notices.filter(Boolean)).toHaveLength(1)
+  })
+})
 
 it('ends a process that a waiting call starts after its key was revoked', () => {
   const entry = { isolation: 'principal', env: { START_MS: '3000' }, concurrencyMax: 1 }
