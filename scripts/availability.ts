@@ -33,7 +33,10 @@ type User = { readonly name: string; readonly client: Client }
 type Result = {
   readonly kind: Kind
   readonly key: string
+  /** That of the period in which the call ended. */
   readonly fault: string
+  /** The call was in flight when that fault began. */
+  readonly isEarlier: boolean
   readonly ms: number
   readonly error?: string
 }
@@ -123,10 +126,10 @@ const faults: Record<string, (victim: LocalNode, other: LocalNode) => Promise<un
 
 const results: Result[] = []
 const wrongAnswers: string[] = []
-let fault = 'none'
+let fault = { name: 'none', beganAt: 0 }
 
 async function call({ name: user, client }: User, kind: Kind, key: string): Promise<void> {
-  const [during, startedAt] = [fault, performance.now()]
+  const startedAt = performance.now()
   const entities = [{ name: key, entityType: 'call', observations: [] }]
   const params = {
     'read-only': { name: 'everything__echo', arguments: { message: key } },
@@ -143,7 +146,8 @@ async function call({ name: user, client }: User, kind: Kind, key: string): Prom
     },
     (thrown: Error) => thrown.message,
   )
-  results.push({ kind, key, fault: during, ms: performance.now() - startedAt, ...(error !== undefined && { error }) })
+  const [ms, isEarlier] = [performance.now() - startedAt, startedAt < fault.beganAt]
+  results.push({ kind, key, fault: fault.name, isEarlier, ms, ...(error !== undefined && { error }) })
 }
 
 async function connect(name: string, first: number): Promise<User> {
@@ -183,7 +187,8 @@ function report(stored: string): boolean {
   printTable(['kind', 'fault', 'calls', 'failed', 'succeeded, %', 'p99, ms', 'slowest, ms'], rows)
   const errors = new Map<string, number>()
   for (const each of results.filter(({ error }) => error !== undefined)) {
-    const text = `${each.kind}, ${each.fault}: ${each.error?.replaceAll(/\bn\d\b/g, 'NODE').slice(0, 160)}`
+    const when = `${each.isEarlier ? 'in flight at' : 'sent during'} ${each.fault}`
+    const text = `${each.kind}, ${when}: ${each.error?.replaceAll(/\bn\d\b/g, 'NODE').slice(0, 160)}`
     errors.set(text, (errors.get(text) ?? 0) + 1)
   }
   for (const [text, count] of errors) console.log(`${count} × ${text}`)
@@ -220,7 +225,9 @@ try {
   // The numbers of faults and of nodes have no common factor, so five periods for each fault give every node every fault.
   for (let period = 0; period < periods; period += 1) {
     const name = chosen[period % chosen.length] ?? ''
-    fault = name
+    // A period is a multiple of the pace, so every fault would otherwise meet the calls at the same point.
+    await sleep(Math.random() * paceMs)
+    fault = { name, beganAt: performance.now() }
     console.error(`${period + 1} of ${periods}: ${name}${name === 'update' ? '' : ` ${nodeAt(period).id}`}`)
     await Promise.all([faults[name]?.(nodeAt(period), nodeAt(period + 1)), sleep(periodMs)])
   }
