@@ -92,8 +92,7 @@ export class Attempts implements RouteRequest {
     this.failed.push(node)
     const failure = lacksRoom ? noRoom(given, this.failed) : given
     this.#latest = failure
-    // Once the call may have run, a later refusal must not claim that it did not.
-    if (this.failure?.kind !== 'unknown' || failure.kind === 'unknown') this.failure = failure
+    if (this.failure === null || rankOf(failure) >= rankOf(this.failure)) this.failure = failure
     if (this.only !== null || this.failed.length >= this.#attemptsMax(failure)) return false
     const { affinity } = this
     this.returnsToPin = failure.kind === 'unknown' && affinity?.keepsState === true
@@ -171,6 +170,11 @@ export type Failure = Extract<Outcome, { error: OperatingError }>
 
 export function isFailure(outcome: Outcome): outcome is Failure {
   return outcome.kind === 'not-sent' || outcome.kind === 'rejected' || outcome.kind === 'unknown'
+}
+
+/** Once a call may have run, a later refusal must not claim that it did not. That a replica has gone tells the caller least. */
+function rankOf({ kind, error }: Failure): number {
+  return kind === 'unknown' ? 2 : error.code === 'not-here' ? 0 : 1
 }
 
 function noRoom({ error }: Failure, nodes: readonly NodeId[]): Failure {

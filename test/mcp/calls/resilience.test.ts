@@ -296,6 +296,14 @@ describe('retries', () => {
     expect(await world.call('read')).toBe(unknown)
   })
 
+  it('report the refusal of a replica, and not that others have gone', async () => {
+    const world = simulate()
+    const full = { kind: 'rejected', error: new OperatingError('overloaded', 'full') }
+    const gone = { kind: 'not-sent', error: new OperatingError('not-here', 'gone') }
+    world.answer = (node) => (node === 'a' ? full : gone)
+    expect(await world.call('write')).toBe(full)
+  })
+
   it('stay within the budget', async () => {
     const world = simulate({
       nodes: ['a'],
