@@ -16,7 +16,11 @@ function wasNeverRecorded({ cluster: { machines }, troubles }: Stage, { client, 
     2 * machines.filter(({ id }) => troubles.between(at, at, outages, id)).length >= machines.length
   const served = client.calls.filter((call) => call.process === process && call.ended <= ended)
   const stops = troubles.all(['down'], process?.machine.id).map(({ from }) => Math.max(from, ended))
-  const stoppedAt = Math.min(...stops.filter((at) => troubles.between(at, at, ['down'], process?.machine.id)))
+  const stoppedAt = Math.min(
+    ...stops.filter((at) => troubles.between(at, at, ['down'], process?.machine.id)),
+    // The notice would come with a later call, which a revoked key does not make.
+    client.person.revokedAt ?? Infinity,
+  )
   const hasReturnedBy = (at: number): boolean =>
     !lacksMajority(at) &&
     !troubles.between(at - recordingMs, at, outages, process?.machine.id) &&
