@@ -89,18 +89,19 @@ class Evaluation {
   }
 
   #removalOfVoter(): Decision | null {
-    const { voters } = this.#configuration
+    const { voters, learners } = this.#configuration
     const span = seconds(this.#options.deadVoterMs)
+    const areFew = voters.length <= votersLeftMin
     for (const node of voters) {
       if (!this.#healthOf(node).isDead) continue
       if (this.#isAwaited(node)) {
         const way = `if it does not return: quorate node remove ${node}`
         this.#hold('awaited', node, `${node} is down but drained, so it is expected back; ${way}`)
-      } else if (!this.#isLongDead(node)) {
+      } else if (!this.#isLongDead(node) && !(areFew && learners.length === 0)) {
         this.#hold('not-long-dead', node, `${node} is dead: it will be replaced or removed after ${span}`)
-      } else if (voters.length <= votersLeftMin) {
+      } else if (areFew) {
         const left = `${node} is dead, and without it too few voters would be left (${voters.length - 1})`
-        this.#hold('too-few-left', node, `${left}: it is replaced once a learner is ready, or removed by an operator`)
+        this.#hold('too-few-left', node, `${left}: start it again, or it stays until a new node can replace it`)
       } else {
         const decision = this.#safe({ kind: 'remove', node, why: `the voter has been dead for ${span}` })
         if (decision !== null) return decision

@@ -56,6 +56,7 @@ const rules: Readonly<Record<string, readonly Row[]>> = {
     ],
     ['of five is not removed when it was drained', ['99 s: 1 2 3 4 5:down'], 'awaited 5'],
     ['is replaced once the drain is cancelled', ['60 s: 1 2 3:down | 4', '0 s: 1 2 3:dead | 4'], 'promote 4'],
+    ['of three is not announced as replaced without a learner', ['9 s: 1 2 3:dead'], 'too-few-left 3'],
     ['of three is not removed without a learner', ['99 s: 1 2 3:dead'], 'too-few-left 3'],
     [
       'of three is not removed while the learner is not ready',
@@ -155,7 +156,7 @@ describe('autopilot', () => {
 
   it('explains its decisions in stable sentences', () => {
     expect(played(['60 s: 1 2 3:dead | 4']).decision?.why).toBe('it replaces 3')
-    const [earlier, later] = ['3 s: 1 2 3:dead', '9 s: 1 2 3:dead'].map((phase) => played([phase]).holds)
+    const [earlier, later] = ['3 s: 1 2 3:dead 4 5', '9 s: 1 2 3:dead 4 5'].map((phase) => played([phase]).holds)
     expect(earlier).toEqual(later)
     expect(later?.map(({ why }) => why)).toEqual(['3 is dead: it will be replaced or removed after 60 s'])
   })
