@@ -134,7 +134,12 @@ export function loadListingsFirst({
     const isNamed = (server: string): boolean =>
       typeof readsCatalog !== 'object' ||
       (text ??= JSON.stringify(invocation.input?.[readsCatalog.namedIn] ?? '')).includes(`${server}__`)
-    await Promise.all([listingLoader.load(request, isNamed), ownListings.load(request, { list: 'tools' })])
+    const [refusal] = await Promise.all([
+      listingLoader.load(request, isNamed),
+      ownListings.load(request, { list: 'tools' }),
+    ])
+    // The operation would take that server's tools for unknown ones.
+    if (refusal !== null && typeof readsCatalog === 'object') throw refusal
     return next(invocation)
   }
   return (next) => (invocation) => (invocation.operation.readsCatalog ? load(invocation, next) : next(invocation))

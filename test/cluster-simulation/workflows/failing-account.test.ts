@@ -36,3 +36,24 @@ it("moves a user's steps on from a node on which their account's process does no
     expect((await cluster.must(key, `GET /runs/${id}`)).status).toBe('succeeded')
   })
 })
+
+it('refuses a one-off run as overloaded, not as invalid, while there is no room to list its tools', () => {
+  const notes = (process) => ({ tools: { wait: () => process.sleep(10_000).then(() => 'ok') } })
+  return simulate({ nodes: 1, scripts: { notes } }, async (cluster) => {
+    const entry = { command: 'notes', isolation: 'principal', isolatedMax: 1, env: { TOKEN: '${personal:token}' } }
+    await cluster.admin('POST /servers', { name: 'notes', ...entry })
+    await cluster.serverWhen('notes', ({ isServing }) => isServing)
+    async function connect(name) {
+      const { key } = await cluster.admin('POST /keys', { name, roles: ['client'] })
+      await cluster.must(key, 'PUT /credentials/token?personal=true', { value: `the token of ${name}` })
+      return key
+    }
+    const busy = cluster.send(await connect('ann'), 'POST /tools/notes__wait/call', {})
+    await cluster.time.sleep(2000)
+    const key = await connect('bob')
+    const run = () => cluster.send(key, 'POST /runs', { definition: { steps: { wait: { tool: 'notes__wait' } } } })
+    expect((await run()).body.error).toMatchObject({ code: 'overloaded' })
+    await busy
+    expect((await run()).body.error).toBeUndefined()
+  })
+})

@@ -24,7 +24,7 @@ export type GatewayOptions = {
   /** The current catalog. Returns the same object until it changes. */
   catalog(): Catalog
   /** Fetches the caller's listings of personal servers, if this node lacks them. Never rejects. */
-  readonly loadListings?: (context: RequestContext) => Promise<void>
+  readonly loadListings?: (context: RequestContext) => Promise<unknown>
   readonly ownListings?: OwnListingsPort
   /** Default: everything is allowed. */
   readonly access?: GatewayAccess

@@ -22,7 +22,7 @@ import type { PersonalCredentials } from './personal-credentials.ts'
 export class ListingLoader {
   readonly #ports: LoaderPorts
   /** Recent attempts, by everything that decides their result. A server that fails delays only one list in a while. */
-  readonly #attempts: ExpiringMap<string, Promise<unknown>>
+  readonly #attempts: ExpiringMap<string, Promise<OperatingError | null>>
   #servers: readonly ServerPolicy[] | null = null
 
   constructor(ports: LoaderPorts) {
@@ -40,12 +40,16 @@ export class ListingLoader {
 
   /**
    * Resolves when the listings have reached this node, or after a few seconds. A later arrival is announced. Never rejects. For a
-   * server that the request does not name, listings from an earlier start will do.
+   * server that the request does not name, listings from an earlier start will do. The result is the refusal of a named server that
+   * has never listed its tools for the caller, and has no room to.
    */
-  async load(context: RequestContext, isNamed: (server: ServerName) => boolean = () => true): Promise<void> {
+  async load(
+    context: RequestContext,
+    isNamed: (server: ServerName) => boolean = () => true,
+  ): Promise<OperatingError | null> {
     const { personal, runningInstances, mayUse, catalogOf } = this.#ports
     const account = this.servers.length === 0 ? null : personal.owners.accountOf(context.principal)
-    if (account === null) return
+    if (account === null) return null
     const { offers } = personal.state.tables
     const attempts = this.servers.flatMap((server) => {
       const { name } = server
@@ -54,9 +58,10 @@ export class ListingLoader {
       if (offers.has(`${account}/${name}`) && !isNamed(name) && catalogOf(context).all.naming === 'always') return []
       const versions = this.#credentialVersions(server, account, context)
       if (versions === null || !mayUse(context, name)) return []
-      return [this.#attempt(JSON.stringify([account, instances, versions]), name, context)]
+      const attempt = this.#attempt(JSON.stringify([account, instances, versions]), name, context)
+      return [attempt.then((refusal) => (isNamed(name) && !offers.has(`${account}/${name}`) ? refusal : null))]
     })
-    await Promise.all(attempts)
+    return (await Promise.all(attempts)).find((refusal) => refusal !== null) ?? null
   }
 
   /** Whether the caller has connected to this personal server, but this node does not know what it lists. */
@@ -113,7 +118,7 @@ export class ListingLoader {
     return needed.map((each) => (typeof each === 'object' ? [each.version, each.recipients] : each))
   }
 
-  #attempt(key: string, server: ServerName, context: RequestContext): Promise<unknown> {
+  #attempt(key: string, server: ServerName, context: RequestContext): Promise<OperatingError | null> {
     const { clock } = this.#ports
     const known = this.#attempts.get(key)
     if (known !== undefined) return known
@@ -122,12 +127,14 @@ export class ListingLoader {
       clock,
       ms: waitMs,
       cancelled,
+    }).then((outcome) => {
+      if (outcome === 'late' || !isFailure(outcome) || outcome.error.code !== 'overloaded') return null
+      // A refusal for lack of room cost no wait, and may be over in a moment.
+      this.#attempts.delete(key)
+      return outcome.error
     })
     this.#attempts.set(key, attempt)
-    // A refusal for lack of room cost no wait, and may be over in a moment.
-    return attempt.then((outcome) => {
-      if (outcome !== 'late' && isFailure(outcome) && outcome.error.code === 'overloaded') this.#attempts.delete(key)
-    })
+    return attempt
   }
 
   async #fetch({ server, context, timeoutMs }: Subject, cancelled: Signal): Promise<Outcome> {
