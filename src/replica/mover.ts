@@ -3,7 +3,6 @@
  * after every change, and performs them. It decides nothing itself.
  */
 import type { Call } from '../mcp/calls/call.ts'
-import { preferredNode } from '../mcp/routing/choose.ts'
 import type { ActiveUser } from '../mcp/upstream/server/connections.ts'
 import { activeMs, callerKeyOf } from '../mcp/upstream/server/owners.ts'
 import type { NodeId, ServerName, SessionId } from '../model/ids.ts'
@@ -20,7 +19,9 @@ export type OtherNodes = {
   /** Null unless the replica is leaving. */
   targetsOf(server: ServerName): Pick<Proven, 'others' | 'expectsMore'> | null
   /** The key by which routing could follow the user to another node, or null. */
-  routeOf(server: ServerName, user: ActiveUser): string | null
+  routeOf(server: ServerName, user: ActiveUser, endsSessions: boolean): string | null
+  /** The one of these nodes that routing would choose for the key. */
+  prefer(server: ServerName, route: string, nodes: readonly NodeId[]): NodeId | undefined
   /** Resolves with whether the user's process is ready there. Never rejects. */
   start(node: NodeId, server: ServerName, user: ActiveUser, cancelled: Signal): Promise<boolean>
   /** Resolves once the pin is committed or given up. */
@@ -35,8 +36,15 @@ type Tracked = {
   readonly refusedBy: NodeId[]
 }
 
-/** `failures` counts each node's refusals in a row. */
-type Departure = { readonly endsAt: number; readonly failures: Map<NodeId, number>; moved: number; isUnderWay: boolean }
+type Departure = {
+  readonly endsAt: number
+  /** Each node's refusals in a row. */
+  readonly failures: Map<NodeId, number>
+  moved: number
+  isUnderWay: boolean
+  /** The replica will not stay until its sessions have ended. */
+  endsSessions: boolean
+}
 
 export class Mover {
   readonly #replica: Replica
@@ -95,10 +103,11 @@ export class Mover {
   }
 
   /** Begins or continues to move users to other nodes, if the replica is leaving. Returns whether any still waits for that. */
-  handOver(): boolean {
+  handOver({ endsSessions = false } = {}): boolean {
     const endsAt = this.#options.clock.monotonic() + departureMsMax
     if (this.#otherNodes?.targetsOf(this.#replica.name))
-      this.#departure ??= { endsAt, failures: new Map(), moved: 0, isUnderWay: false }
+      this.#departure ??= { endsAt, failures: new Map(), moved: 0, isUnderWay: false, endsSessions }
+    if (endsSessions && this.#departure !== null) this.#departure.endsSessions = true
     this.reconcile()
     return this.#departure?.isUnderWay === true
   }
@@ -140,6 +149,7 @@ export class Mover {
     const { endsAt = 0, failures } = this.#departure ?? {}
     const { others = [], expectsMore = false } = targets && this.#options.clock.monotonic() < endsAt ? targets : {}
     const willing = others.filter((node) => (failures?.get(node) ?? 0) < failuresMax)
+    const prefer: Proven['prefer'] = (route, nodes) => this.#otherNodes?.prefer(this.#replica.name, route, nodes)
     return { here: this.#placeOf(current), others: willing, expectsMore, prefer }
   }
 
@@ -158,7 +168,7 @@ export class Mover {
     for (const [owner, tracked] of this.#owners) {
       const { instance, next } = tracked
       const user = (tracked.user = known.get(instance)?.active.get(owner))
-      tracked.route = (user && nodes?.routeOf(this.#replica.name, user)) ?? null
+      tracked.route = (user && nodes?.routeOf(this.#replica.name, user, this.#departure?.endsSessions === true)) ?? null
       const isSettled = instance === current && !(isLeaving && user)
       const isRestarting = instance === current && next?.place.version === instance.version
       if (!isRestarting && (isSettled || known.get(instance)?.keys.has(owner) !== true)) this.#forget(owner)
@@ -308,11 +318,6 @@ export class Mover {
     })
     this.#timer = { at, timer }
   }
-}
-
-function prefer(key: string, nodes: readonly NodeId[]): NodeId | undefined {
-  const candidates = nodes.map((node) => ({ node }))
-  return preferredNode(candidates, { key, pin: undefined }, () => 0)?.node
 }
 
 /** A pass looks at every owner, so the ends of many starts share one. It is also how often a busy owner is checked for a gap. */

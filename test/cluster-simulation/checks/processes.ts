@@ -33,6 +33,17 @@ const hasWritten = (stage: Stage, { person, server }, by = Infinity): boolean =>
       !trustsHint(stage, call),
   )
 
+/** A node that has missed a change makes its trial after the change has ended. */
+const followsTrial = ({ cluster }: Stage, { server, machine, openedAt }: ScriptedProcess): boolean =>
+  cluster.lines.some(
+    ({ event, node, fields, at }) =>
+      event === 'replica-trial-starting' &&
+      node === machine.id &&
+      fields.server === server &&
+      at <= openedAt &&
+      at > openedAt - 5000,
+  )
+
 /** A user's process starts only when their last one has exited, and when there is room for it. */
 export function earlyStarts(stage: Stage): string[] {
   const owned = stage.processes.filter((process) => isPerUser(stage, process.server) && ownerOf(process))
@@ -42,7 +53,8 @@ export function earlyStarts(stage: Stage): string[] {
     const running = earlier.filter(({ exitedAt }) => exitedAt > openedAt)
     // The trial of a personal server runs beside the account's old process, even if that is being evicted.
     const isTrial =
-      stage.server(server).credential === 'personal' && stage.troubles.between(openedAt, openedAt, changes, server)
+      stage.server(server).credential === 'personal' &&
+      (stage.troubles.between(openedAt, openedAt, changes, server) || followsTrial(stage, process))
     if (!isTrial && running.some((each) => ownerOf(each) === ownerOf(process) && each.closedAt < openedAt))
       return `${describe(process)} did not wait for the exit of its user's last one`
     // Each definition has a limit of its own, which leaves out a process that only finishes its last calls.

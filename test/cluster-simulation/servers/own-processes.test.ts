@@ -319,6 +319,39 @@ describe("a session's own process", () => {
       expect(Math.max(...calls.map(({ ms }) => ms))).toBeLessThan(1000)
     }))
 
+  it('has a successor on another node if an update takes the server off its node', () => {
+    const entry = { isolation: 'session', env: { START_MS: '3000' }, placement: { replicas: 1 } }
+    return scenario({ entry, nodes: 3 }, async ({ cluster, key }) => {
+      const { call, others } = await openSession(cluster, key)
+      await cluster.admin('PATCH /servers/notes', {
+        env: { ...entry.env, TAG: '2' },
+        placement: { where: { node: others[0].id } },
+        rollout: { drainMs: 5000 },
+      })
+      const calls = []
+      while (!calls.at(-1)?.isTold && calls.length < 100)
+        calls.push(await cluster.time.sleep(1000).then(() => call(others[0])))
+      expect(calls.at(-1).isTold).toBe(true)
+      expect(Math.max(...calls.map(({ ms }) => ms))).toBeLessThan(1000)
+    })
+  })
+
+  it.each([0, 1])('has a successor on other node %i if its principal is pinned there', (index) => {
+    const entry = { isolation: 'session', env: { T: '${personal:token}', START_MS: '3000' } }
+    return scenario({ entry, nodes: 3 }, async ({ cluster, key }) => {
+      await cluster.must(key, 'PUT /credentials/token?personal=true', { value: 'token-1' })
+      const { call, host, others } = await openSession(cluster, key)
+      void host.parts.servers.bindings.principals.move('key:ada', 'notes', others[index].id)
+      await cluster.time.sleep(1000)
+      await cluster.admin(`POST /nodes/${host.id}/drain`, {})
+      const calls = []
+      while (!calls.at(-1)?.isTold && calls.length < 100)
+        calls.push(await cluster.time.sleep(1000).then(() => call(others[0])))
+      expect(calls.at(-1).isTold).toBe(true)
+      expect(Math.max(...calls.map(({ ms }) => ms))).toBeLessThan(1000)
+    })
+  })
+
   it("is not its account's, so a session without one follows its principal and is told once", () => {
     const entry = { env: { T: '${personal:token}' } }
     return scenario({ entry, nodes: 3 }, async ({ cluster, key, call: callByApi }) => {

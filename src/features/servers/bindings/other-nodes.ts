@@ -5,6 +5,7 @@
  * the pin moves only when that process is ready. A user whom no node takes stays until the replica ends, and is then routed anew.
  */
 import pLimit from 'p-limit'
+import { preferredNode } from '../../../mcp/routing/choose.ts'
 import type { View } from '../../../mcp/routing/view.ts'
 import type { ActiveUser } from '../../../mcp/upstream/server/connections.ts'
 import { callerKeys } from '../../../model/caller.ts'
@@ -86,18 +87,27 @@ export function reachOtherNodes(options: OtherNodesOptions): OtherNodes {
       )
       return { others: expectsMore ? ready.filter((node) => !isDue(node)) : ready, expectsMore }
     },
-    routeOf(server, { key, context, owner, isAtWork }) {
+    routeOf(server, { key, context, owner, isAtWork }, endsSessions) {
       const definition = replicas.definition(server)
       // A node that stops may be back before an idle user's next call, with that user's files.
       if (isStopping() && !(isAtWork && definition?.isolation === 'principal')) return null
       const followsPrincipal = definition !== undefined && effectiveAffinity(definition) === 'principal'
-      // A session keeps its replica for as long as it lasts, but a drain does not wait for ever.
+      // A session keeps its replica for as long as it lasts, but neither a drain nor an update waits for ever.
       const isMovable =
-        owner?.kind === 'session' ? view.isDraining(view.self) : followsPrincipal || owner?.kind === 'caller'
+        owner?.kind === 'session'
+          ? endsSessions || view.isDraining(view.self)
+          : followsPrincipal || owner?.kind === 'caller'
       if (!isMovable) return null
       if (owner?.kind === 'session' && !followsPrincipal) return key
       const principal = callerKeys.affinity(context) ?? ''
-      return (pins.pinOf(principal, server) ?? view.self) === view.self ? principal : null
+      return owner?.kind === 'session' || (pins.pinOf(principal, server) ?? view.self) === view.self ? principal : null
+    },
+    prefer(server, key, nodes) {
+      const pin = pins.pinOf(key, server) ?? view.self
+      // A session may have stayed behind its principal, whose pin must not move for it.
+      if (pin !== view.self) return nodes.find((node) => node === pin)
+      const candidates = nodes.map((node) => ({ node }))
+      return preferredNode(candidates, { key, pin: undefined }, () => 0)?.node
     },
     start: (...request) => limit(() => start(...request)),
     pin: async (node, server, route) => pins.move(route, server, node),

@@ -257,7 +257,7 @@ export class Runner {
   #withdraw(entry: RegistryEntry): void {
     const replica = this.#options.upstreams.get(entry.name)
     const limitMs = replica?.state.current ? this.#sessionsMs(entry, replica.state.current.spec) : 0
-    if (limitMs > 0 && replica?.mover.handOver() === true) return
+    if (limitMs > 0 && replica?.mover.handOver({ endsSessions: limitMs < Infinity }) === true) return
     if (limitMs > 0) replica?.command({ kind: 'retire', limitMs })
     if (limitMs === 0 || !replica?.state.current) this.#remove(entry.name, entry, null)
   }
