@@ -10,7 +10,7 @@ const session = z.object({
   protocolVersion: z.string(),
   path: z.string().describe('`/mcp`, `/mcp/{server}` or `/mcp/group/{group}`.'),
   startedAt: timestamp,
-  lastUsedAt: timestamp.describe('May lag by up to a quarter of the idle timeout.'),
+  lastUsedAt: timestamp.describe('May be off by up to a quarter of the idle timeout.'),
 })
 export type SessionView = View<typeof session>
 
