@@ -1,5 +1,5 @@
 /** A planned change makes no call wait for a start, and fails none but for one notice of lost state. */
-import { lacksUserProcesses } from '../plan.ts'
+import { isRun, lacksUserProcesses } from '../plan.ts'
 import { slowStartMs } from '../scripts.ts'
 import type { Stage } from '../stage.ts'
 import { moves } from '../troubles.ts'
@@ -75,6 +75,8 @@ function waitOf(stage: Stage, call, previous): string | null {
   if (sleep && replicas !== 1 && call.client.state === 'shared') return null
   // So does the first that finds a replica whose shared process has given way to those of sessions.
   if (call.client.state === 'shared' && isFirstOnNode(stage, call, previous)) return null
+  // A run has several writes of its own, which take seconds on a node that is short of CPU.
+  if (isRun(call.client.kind) && call.process?.openedAt + slowStartMs < call.began) return null
   const ms = call.ended - call.began
   return ms >= slowStartMs ? `a call waited ${ms} ms for a start` : null
 }
