@@ -88,8 +88,8 @@ export const autopilotMutants: readonly Mutant[] = [
     name: 'two-voters-are-enough',
     what: 'the dead one of three voters is removed, and two are left',
     file: core,
-    search: '} else if (voters.length <= votersLeftMin) {',
-    replace: '} else if (voters.length < votersLeftMin) {',
+    search: 'const areFew = voters.length <= votersLeftMin',
+    replace: 'const areFew = voters.length < votersLeftMin',
     within: rules,
   },
   {
