@@ -2,10 +2,12 @@
 import collections
 import json
 import os
+from urllib.parse import unquote
 
 import schemathesis
 
 KNOWN = json.loads(os.environ["KNOWN_OBJECTS"])
+OWN = ("n1", "root", "key:root")
 sent = collections.Counter()
 
 
@@ -19,7 +21,7 @@ def before_call(context, case, kwargs):
         parameters.update({name: value for name, value in known.get(method, known.get("*", {})).items() if name in parameters})
     # The node must stay in service, and the test's key valid.
     if method != "GET":
-        parameters.update({name: "other" for name, value in parameters.items() if value in ("n1", "root")})
+        parameters.update({name: "other" for name, value in parameters.items() if unquote(str(value)) in OWN})
     # These select streams that never end.
     if isinstance(case.query, dict):
         for name in ("follow", "watch"):
