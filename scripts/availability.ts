@@ -1,6 +1,6 @@
 /**
  * The share of calls that succeed while one of five nodes after another is killed, frozen or drained, or the servers are updated.
- * `availability.ts [--minutes 10] [--every 30] [--faults kill,freeze,drain,update] [--users N]`
+ * `availability.ts [--minutes 10] [--every 30] [--faults kill,freeze,drain,update] [--users N] [--release COMMIT]`
  *
  * The clients are the official SDK behind `quorate stdio`, which knows all nodes. They send at a fixed rate, whether or not
  * earlier calls have ended, and never retry. Two published servers run as packages, one of them with a volume, and their
@@ -24,6 +24,7 @@ import type { Effect } from './lib/effects-server.ts'
 import { startLocalCluster, type LocalNode } from './lib/local-cluster.ts'
 import { LocalRegistry } from './lib/local-registry.ts'
 import { builtCli } from './lib/node-process.ts'
+import { releasedBuild } from './lib/released-build.ts'
 import { printTable, quantile } from './lib/table.ts'
 import { untilHealthy } from './lib/unreliable-servers.ts'
 import { api } from './lib/workflow-api.ts'
@@ -47,12 +48,14 @@ const { values: flags } = parseArgs({
     every: { type: 'string', default: '30' },
     faults: { type: 'string', default: 'kill,freeze,drain,update' },
     users: { type: 'string' },
+    release: { type: 'string' },
   },
 })
 if (flags.users !== undefined && !/^[1-9]\d*$/.test(flags.users)) throw new Error('--users must be a positive integer')
 const chosen = [...new Set(flags.faults.split(','))]
 if (!chosen.every((name) => /^(?:kill|freeze|drain|update)$/.test(name)))
   throw new Error(`--faults takes kill, freeze, drain and update, not "${flags.faults}"`)
+const cli = flags.release === undefined ? builtCli : (await releasedBuild({ commit: flags.release })).cli
 const hasUsers = flags.users !== undefined
 const names = Array.from({ length: Number(flags.users ?? 5) }, (_, at) => `user${at}`)
 const frequentKinds: Kind[] = ['read-only', 'unmarked', ...(hasUsers ? ['own process' as const] : [])]
@@ -95,7 +98,7 @@ const apiKeys = ['admin', ...names].map((name) => ({
   roles: [name === 'admin' ? name : 'client'],
 }))
 const config = { registry: { allowCommands: true }, ...(hasUsers && { auth: { apiKeys } }) }
-const cluster = await startLocalCluster({ nodes: 5, env, config })
+const cluster = await startLocalCluster({ nodes: 5, env, config, cli })
 const nodeAt = (index: number): LocalNode => cluster.nodes[index % 5] as LocalNode
 
 /** Each takes half a period, and leaves the other half for recovery. */
@@ -153,7 +156,7 @@ async function call({ name: user, client }: User, kind: Kind, key: string): Prom
 async function connect(name: string, first: number): Promise<User> {
   const urls = cluster.nodes.map((_, at) => nodeAt(first + at).url).join(',')
   const client = new Client({ name: 'availability', version: '1' })
-  const args = [builtCli, 'stdio', '--url', urls]
+  const args = [cli, 'stdio', '--url', urls]
   const env = hasUsers ? { QUORATE_API_KEY: keyOf(name) } : {}
   await client.connect(new StdioClientTransport({ command: process.execPath, args, env, stderr: 'ignore' }))
   return { name, client }
@@ -188,7 +191,8 @@ function report(stored: string): boolean {
   const errors = new Map<string, number>()
   for (const each of results.filter(({ error }) => error !== undefined)) {
     const when = `${each.isEarlier ? 'in flight at' : 'sent during'} ${each.fault}`
-    const text = `${each.kind}, ${when}: ${each.error?.replaceAll(/\bn\d\b/g, 'NODE').slice(0, 160)}`
+    const cause = each.error?.replaceAll(/\bn\d(?:\.\d+)*\b/g, 'NODE').slice(0, 160)
+    const text = `${each.kind}, ${when}: ${cause}`
     errors.set(text, (errors.get(text) ?? 0) + 1)
   }
   for (const [text, count] of errors) console.log(`${count} × ${text}`)
