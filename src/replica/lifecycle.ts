@@ -172,11 +172,12 @@ export class ReplicaLifecycle {
       return void trial.instance.reconfigure(spec)
     }
     if (gate !== null && this.#mustServeQueue(spec)) return void (this.postponed = { spec, gate })
+    const lastStarted = current?.isStarting && trial?.instance === current ? trial.fallback : (current?.spec ?? null)
     this.#cancelTrial()
     if (current !== null && this.#keeps(current, spec)) this.#applySettings(current, spec, gate)
     else if (gate === null || (gate.rollout === null && current && confinesMore(current.spec.server, spec.server)))
       this.#set(spec)
-    else if (!this.#reinstate(spec)) this.#startTrial(spec, gate)
+    else if (!this.#reinstate(spec)) this.#startTrial(spec, gate, lastStarted)
   }
 
   /** Otherwise a call could wait through every one of several updates in a row. */
@@ -269,13 +270,14 @@ export class ReplicaLifecycle {
     }
   }
 
-  #startTrial(spec: ReplicaSpec, gate: Gate): void {
+  #startTrial(spec: ReplicaSpec, gate: Gate, lastStarted: ReplicaSpec | null): void {
     const previous = this.current?.spec
     const isInPlace = isExclusive(previous, spec)
     this.#agenda.log('info', 'replica-trial-starting', { healthyMs: gate.healthyMs })
     const instance = isInPlace ? this.#replace(spec, succession(previous, spec)) : this.#add(spec)
     if (!isInPlace) instance.start()
-    const fallback = isInPlace && previous?.epoch === spec.epoch ? { ...previous, restartedAt: spec.restartedAt } : null
+    const fallback =
+      isInPlace && lastStarted?.epoch === spec.epoch ? { ...lastStarted, restartedAt: spec.restartedAt } : null
     this.trial = { spec, gate, isInPlace, fallback, instance, checkAt: null, failure: null }
     this.lastFailure = null
   }

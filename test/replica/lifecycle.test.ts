@@ -179,6 +179,15 @@ describe('a trial', () => {
       ['ready'],
     ])
   })
+
+  it('of an exclusive server never falls back to an earlier trial that has not started', async () => {
+    const t = await serving('old', { epoch: 1 })
+    t.run('locked', { epoch: 1, gate: rollout })
+    t.run('bad', { epoch: 1, gate: { ...rollout, rollout: rollout.rollout + 1 } })
+    const queued = t.call()
+    await t.pass(1000)
+    expect([queued.ended, t.state.trial.failure, t.commands()]).toEqual(['old', badExit, ['old']])
+  })
 })
 
 describe('sessions', () => {
