@@ -76,7 +76,9 @@ function waitOf(stage: Stage, call, previous): string | null {
   // So does the first that finds a replica whose shared process has given way to those of sessions.
   if (call.client.state === 'shared' && isFirstOnNode(stage, call, previous)) return null
   // A run has several writes of its own, which take seconds on a node that is short of CPU.
-  if (isRun(call.client.kind) && call.process?.openedAt + slowStartMs < call.began) return null
+  const process = call.process ?? previous.process
+  if (isRun(call.client.kind) && process?.openedAt + slowStartMs < call.began && process.closedAt > call.began)
+    return null
   const ms = call.ended - call.began
   return ms >= slowStartMs ? `a call waited ${ms} ms for a start` : null
 }

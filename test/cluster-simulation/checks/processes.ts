@@ -44,6 +44,14 @@ const followsTrial = ({ cluster }: Stage, { server, machine, openedAt }: Scripte
       at > openedAt - 5000,
   )
 
+/** A spare starts for nobody, and belongs to the first who calls it. */
+function hasSameUser({ calls }: Stage, earlier: ScriptedProcess, process: ScriptedProcess): boolean {
+  if (ownerOf(process) === 'spare') return false
+  if (ownerOf(earlier) !== 'spare') return ownerOf(earlier) === ownerOf(process)
+  const [before, now] = [earlier, process].map((each) => calls.find((call) => call.process === each)?.client.person)
+  return before !== undefined && before === now
+}
+
 /** A user's process starts only when their last one has exited, and when there is room for it. */
 export function earlyStarts(stage: Stage): string[] {
   const owned = stage.processes.filter((process) => isPerUser(stage, process.server) && ownerOf(process))
@@ -55,7 +63,7 @@ export function earlyStarts(stage: Stage): string[] {
     const isTrial =
       stage.server(server).credential === 'personal' &&
       (stage.troubles.between(openedAt, openedAt, changes, server) || followsTrial(stage, process))
-    if (!isTrial && running.some((each) => ownerOf(each) === ownerOf(process) && each.closedAt < openedAt))
+    if (!isTrial && running.some((each) => each.closedAt < openedAt && hasSameUser(stage, each, process)))
       return `${describe(process)} did not wait for the exit of its user's last one`
     // Each definition has a limit of its own, which leaves out a process that only finishes its last calls.
     if (stage.server(server).room !== 'tight') return []
