@@ -57,7 +57,7 @@ function hasWaitedTooLong(stage: Stage, { client, error, began, ended }): boolea
     ended - began >= stage.cluster.config.node.drainTimeoutMs && stage.troubles.between(began, ended, moves)
   const isLate = error.code === 'abandoned' || /did not start (?:in time|within)/.test(error.message)
   const isSlow = (exclusive || volume || userVolumes || device || room === 'tight') && start === 'slow'
-  return isSlow && ((isCutOff && outlastsDrain) || (isLate && changes.length > 2))
+  return isSlow && ((isCutOff && outlastsDrain) || ((isCutOff || isLate) && changes.length > 2))
 }
 
 /** A server that is exclusive, or holds a device or a user's volume, must stop before it starts, and a first call, a waking one or that of an evicted user starts a process. */
