@@ -32,7 +32,7 @@ type Trial = {
   readonly isInPlace: boolean
   /** Only settings are on trial. */
   readonly keepsProcess?: boolean
-  /** What runs again if a trial in place fails. */
+  /** What runs again if a trial in place fails. It passes to a trial that interrupts this one. */
   readonly fallback: ReplicaSpec | null
   /** Null once the trial has failed for good. */
   instance: Instance | null
@@ -172,12 +172,12 @@ export class ReplicaLifecycle {
       return void trial.instance.reconfigure(spec)
     }
     if (gate !== null && this.#mustServeQueue(spec)) return void (this.postponed = { spec, gate })
-    const lastStarted = current?.isStarting && trial?.instance === current ? trial.fallback : (current?.spec ?? null)
+    const proven = (trial?.instance === current ? trial.fallback : null) ?? current?.spec
     this.#cancelTrial()
     if (current !== null && this.#keeps(current, spec)) this.#applySettings(current, spec, gate)
     else if (gate === null || (gate.rollout === null && current && confinesMore(current.spec.server, spec.server)))
       this.#set(spec)
-    else if (!this.#reinstate(spec)) this.#startTrial(spec, gate, lastStarted)
+    else if (!this.#reinstate(spec)) this.#startTrial(spec, gate, proven)
   }
 
   /** Otherwise a call could wait through every one of several updates in a row. */
@@ -270,14 +270,13 @@ export class ReplicaLifecycle {
     }
   }
 
-  #startTrial(spec: ReplicaSpec, gate: Gate, lastStarted: ReplicaSpec | null): void {
+  #startTrial(spec: ReplicaSpec, gate: Gate, proven: ReplicaSpec | undefined): void {
     const previous = this.current?.spec
     const isInPlace = isExclusive(previous, spec)
     this.#agenda.log('info', 'replica-trial-starting', { healthyMs: gate.healthyMs })
     const instance = isInPlace ? this.#replace(spec, succession(previous, spec)) : this.#add(spec)
     if (!isInPlace) instance.start()
-    const fallback =
-      isInPlace && lastStarted?.epoch === spec.epoch ? { ...lastStarted, restartedAt: spec.restartedAt } : null
+    const fallback = isInPlace && proven?.epoch === spec.epoch ? { ...proven, restartedAt: spec.restartedAt } : null
     this.trial = { spec, gate, isInPlace, fallback, instance, checkAt: null, failure: null }
     this.lastFailure = null
   }

@@ -180,10 +180,16 @@ describe('a trial', () => {
     ])
   })
 
-  it('of an exclusive server never falls back to an earlier trial that has not started', async () => {
+  it.each([
+    ['has not started', 'locked', false],
+    ['fails while a call waits', 'locked', true],
+    ['has not passed', 'new', true],
+  ])('of an exclusive server does not fall back to an earlier trial that %s', async (_, command, isAwaited) => {
     const t = await serving('old', { epoch: 1 })
-    t.run('locked', { epoch: 1, gate: rollout })
-    t.run('bad', { epoch: 1, gate: { ...rollout, rollout: rollout.rollout + 1 } })
+    t.run(command, { epoch: 1, gate: rollout })
+    if (isAwaited) t.call()
+    t.run('bad', { epoch: 1, gate: { ...rollout, rollout: 2 } })
+    await t.pass(1000)
     const queued = t.call()
     await t.pass(1000)
     expect([queued.ended, t.state.trial.failure, t.commands()]).toEqual(['old', badExit, ['old']])
