@@ -53,8 +53,10 @@ export class Blame {
     const verdict = hasNoExcuse ? 'guilty' : this.#hear(run, witnesses)
     if (verdict === 'undecided') return verdict
     this.#leanings.delete(run)
-    turnMarks.set(verdict === 'guilty' ? run : excused(run), '')
+    // The node may die between two of these writes, and the next process must reach the same verdict.
+    if (verdict === 'guilty') turnMarks.set(run, '')
     turnMarks.delete(inTurn(run))
+    if (verdict === 'innocent') turnMarks.set(excused(run), '')
     return verdict
   }
 
