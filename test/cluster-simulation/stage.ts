@@ -99,9 +99,11 @@ export class Stage {
     return (this.plan.heldAt ?? Infinity) >= levelOf.holders
   }
 
-  /** Few, so that a greedy key takes all that the users leave at little cost. */
+  /** Few, so that a greedy key takes all that the users leave at little cost. A revoked key leaves its sessions to its name. */
   get sessionsMax(): number {
-    return this.plan.users.flatMap(({ clients }) => clients).length + 10
+    const { users, planned, mixed } = this.plan
+    const revocations = [...planned, ...mixed].filter(({ name }) => name === 'revoke').length
+    return users.flatMap(({ clients }) => clients).length + revocations * users[0].clients.length + 10
   }
 
   plays(event: string): boolean {

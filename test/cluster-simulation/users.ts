@@ -109,7 +109,7 @@ async function tour(stage: Stage, server: string, count: number): Promise<void> 
     const send = () => stage.send(person.key, `POST /tools/${server}__${tool}/call`, request, { machine })
     return record(stage, { client, tool, ...given }, async () => outcomeOf((await send()).body))
   }
-  const { error } = await call('put', { word: `${person.mark}tour.${count}` }, stage.entrance())
+  const { error } = await call('put', { word: `${person.mark}tour.${count}`, isRisky: false }, stage.entrance())
   // A read counts as later than a write only from the next millisecond on.
   await stage.cluster.time.sleep(1)
   if (error === undefined) await Promise.all(stage.cluster.machines.map((machine) => call('get', {}, machine)))

@@ -47,6 +47,11 @@ function checkServer(stage: Stage, view, lastExcuses: Map<string, number>): void
   const { cluster, troubles } = stage
   const now = cluster.time.elapsed
   if (givesReason(view)) lastExcuses.set(name, now)
+  // A server that hangs now and then fails every client in turn, so only the time since its last answer counts.
+  if (stage.server(name).flaw === 'hangs') {
+    const answeredAt = stage.calls.findLast(({ process }) => process?.server === name)?.ended ?? 0
+    lastExcuses.set(name, Math.max(answeredAt, lastExcuses.get(name) ?? 0))
+  }
   for (const { server, calls, kind } of stage.clients.filter(Boolean)) {
     if (server !== name) continue
     const streak = calls.slice(calls.findLastIndex((call) => !isServerFailure(stage, call)) + 1)
