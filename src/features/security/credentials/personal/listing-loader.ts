@@ -11,6 +11,7 @@ import type { ServerPolicy } from '../../../../model/server-policy.ts'
 import type { Clock } from '../../../../std/clock.ts'
 import { ExpiringMap } from '../../../../std/expiring-map.ts'
 import { jsonScalarAt, toJsonText } from '../../../../std/json-text.ts'
+import { pause } from '../../../../std/pause.ts'
 import { LightSignal, type Signal } from '../../../../std/signal.ts'
 import { within } from '../../../../std/within.ts'
 import type { OwnListings } from '../../identity/own-listings.ts'
@@ -95,8 +96,11 @@ export class ListingLoader {
     if (cancelled.aborted) return { kind: 'cancelled' }
     if (!this.lacks(call, outcome.kind === 'result' && jsonScalarAt(outcome.result, 'instance'))) return null
     if (outcome.kind === 'rejected' || outcome.kind === 'not-sent') return outcome
-    // A version on trial may have stored its listings just after the one that answered, and before the cluster knew of it.
-    if (outcome.kind === 'result' && !isRepeat) return this.require(call, cancelled, true)
+    if (outcome.kind === 'result' && !isRepeat) {
+      // The leader may have been changing, or a version on trial may have stored its listings just after the one that answered.
+      await pause(repeatAfterMs, { clock: this.#ports.clock, signal: cancelled })
+      return cancelled.aborted ? { kind: 'cancelled' } : this.require(call, cancelled, true)
+    }
     const message = `policies need your tool list of server ${call.server}, which has not reached this node; the call did not run, so try again`
     const error = new OperatingError('server-unavailable', message, { retry: 'after', retryAfterMs: catchUpMs })
     return { kind: 'rejected', error }
@@ -172,3 +176,4 @@ const waitMs = 10_000
 const attemptsMax = 10_000
 const retryMs = 30_000
 const catchUpMs = 1000
+const repeatAfterMs = 100
