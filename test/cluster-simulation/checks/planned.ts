@@ -52,7 +52,9 @@ function failureOf(stage: Stage, call, previous): string | null {
 function hasWaitedTooLong(stage: Stage, { client, error, began, ended }): boolean {
   const { exclusive, volume, userVolumes, device, room, start } = stage.server(client.server)
   const changes = stage.troubles.all(replacements).filter(({ from, to }) => from <= ended && to >= began)
-  const isCutOff = error.code === 'connection-lost' || /was drained and ended the call/.test(error.message)
+  const isCutOff =
+    error.code === 'connection-lost' ||
+    /was drained and ended the call|node stopped during the call/.test(error.message)
   const outlastsDrain =
     ended - began >= stage.cluster.config.node.drainTimeoutMs && stage.troubles.between(began, ended, moves)
   const isLate = error.code === 'abandoned' || /did not start (?:in time|within)/.test(error.message)

@@ -67,11 +67,13 @@ export function earlyStarts(stage: Stage): string[] {
       return `${describe(process)} did not wait for the exit of its user's last one`
     // Each definition has a limit of its own, which leaves out a process that only finishes its last calls.
     if (stage.server(server).room !== 'tight') return []
-    const inUse = running.filter((each) =>
-      stage.calls.some((call) => call.process === each && call.tool !== 'repeat' && call.began > openedAt),
-    )
+    const isInUse = (each): boolean =>
+      stage.calls.some((call) => call.process === each && call.tool !== 'repeat' && call.began > openedAt)
+    const inUse = running.filter(isInUse)
     const isOverLimit =
-      inUse.length >= tightRoom && !stage.troubles.between(inUse[0].openedAt - 5000, openedAt, changes, server)
+      isInUse(process) &&
+      inUse.length >= tightRoom &&
+      !stage.troubles.between(inUse[0].openedAt - 5000, openedAt, changes, server)
     return isOverLimit ? `${describe(process)} exceeds isolatedMax` : []
   })
 }
