@@ -178,6 +178,17 @@ describe('sessions', () => {
       ])
     }))
 
+  it('of a modest holder stay during a burst that this node has not counted yet', () =>
+    withKeys({ nodes: 3, config: { mcp: { sessionsMax: 8 } } }, async ({ cluster, mcp, open }) => {
+      const held = [await open(modest), await open(modest)]
+      await cluster.time.sleep(1500)
+      held.push(await open(modest))
+      for (let n = 0; n < 5; n++) await open(greedy, cluster.machine('n2'))
+      await cluster.time.sleep(100)
+      expect(await open(greedy)).toBeUndefined()
+      for (const id of held) expect((await mcp(modest, id, 'ping', {})).status).toBe(200)
+    }))
+
   it('are refused subscriptions beyond their part of the heap', () =>
     withKeys({ heapBytes: 6 * MiB }, async ({ mcp, open }) => {
       const subscribe = (key, id, n) => mcp(key, id, 'resources/subscribe', { uri: `x://${n}/${'€'.repeat(4000)}` })

@@ -23,7 +23,7 @@ export type SessionUse = 'idle' | 'listening' | 'calling'
 
 export type SessionSharesOptions = {
   readonly state: ModuleHandle<typeof sessionSettingsState>
-  readonly sessions: Pick<ClientSessions, 'all' | 'find' | 'close'>
+  readonly sessions: Pick<ClientSessions, 'count' | 'all' | 'find' | 'close'>
   readonly useOf: (id: SessionId) => SessionUse
   readonly rpc: Rpc
   /** The other nodes that are reachable now. */
@@ -89,7 +89,8 @@ export class SessionShares {
     const { sessions, log } = this.#options
     const tally = this.#current().sessions
     const victim = tally.victimFor(holder)
-    if (victim === undefined) return false
+    // After a burst through other nodes, the largest holder may be one whose sessions this node has not counted yet.
+    if (victim === undefined || sessions.count - tally.used >= tally.heldBy(victim)) return false
     const ids: SessionId[] = []
     for (const { id } of sessions.all())
       if (this.#holderOf(id) === victim && !this.#ending.has(id) && ids.push(id) === candidatesMax) break
