@@ -93,7 +93,8 @@ export class ReplicaCalls {
     if (call.origin === null) return current
     const holder = this.#replica.holderOf(call.origin.session) ?? current
     if (holder === current) return current
-    if (!call.origin.isContinued || hasOneProcessPerUser(holder.spec.server)) {
+    const followsUser = hasOneProcessPerUser(holder.spec.server) || holder.traffic.users?.isLeftBehind?.(call)
+    if (!call.origin.isContinued || followsUser) {
       holder.traffic.sessions.delete(call.origin.session)
       return current
     }

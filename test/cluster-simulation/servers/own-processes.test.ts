@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { isolate, simulate } from '../world/cluster.ts'
+import { adminKey, isolate, simulate } from '../world/cluster.ts'
 
 /** `unlock` gives the process a further tool, and says nothing. */
 function notes(lists) {
@@ -398,4 +398,53 @@ describe("a session's own process", () => {
       expect(Math.max(...calls.map(({ ms }) => ms))).toBeLessThan(1000)
     }),
   )
+})
+
+it('fails the step of a run whose key was replaced, instead of starting its process for ever', () => {
+  const apiKeysWith = (key) => [
+    { name: 'admin', key: adminKey, roles: ['admin'] },
+    { name: 'ci', key, roles: ['client'] },
+  ]
+  const [oldKey, newKey] = ['old', 'new'].map((word) => `${word}-key-of-ci-0123456789`)
+  const entry = { isolation: 'principal', env: { START_MS: '3000' } }
+  return scenario({ entry, config: { auth: { apiKeys: apiKeysWith(oldKey) } } }, async ({ cluster }) => {
+    const steps = { nap: { sleepMs: 5000 }, read: { tool: 'notes__read', dependsOn: ['nap'] } }
+    const { id } = await cluster.must(oldKey, 'POST /runs', { definition: { steps } })
+    cluster.machine('n1').config.auth = { apiKeys: apiKeysWith(newKey) }
+    await cluster.admin('POST /config/reload', {})
+    await cluster.time.sleep(30_000)
+    const error = { code: 'denied', message: expect.stringContaining('the key of this run has ended') }
+    expect(await cluster.admin(`GET /runs/${id}`)).toMatchObject({ status: 'failed', error })
+  })
+})
+
+it("takes a session along when an update moves its account's other clients", () => {
+  const entry = { isolation: 'auto', env: { T: '${personal:token}' }, rollout: { healthyMs: 200, drainMs: 60_000 } }
+  return scenario({ entry }, async ({ cluster, key, call }) => {
+    await cluster.must(key, 'PUT /credentials/token?personal=true', { value: 'token-1' })
+    const accept = 'application/json, text/event-stream'
+    const headers = { authorization: `Bearer ${key}`, 'content-type': 'application/json', accept }
+    let id = 0
+    const send = (method, params) =>
+      cluster.fetch('/mcp', {
+        method: 'POST',
+        headers,
+        body: JSON.stringify({ jsonrpc: '2.0', id: ++id, method, params }),
+      })
+    const hello = { protocolVersion: '2025-11-25', capabilities: {}, clientInfo: { name: 'test', version: '1' } }
+    headers['mcp-session-id'] = (await send('initialize', hello)).headers['mcp-session-id']
+    const notices = { session: 0, http: 0 }
+    async function callInTurn() {
+      for (let count = 0; count < 5; count += 1) {
+        if ((await send('tools/call', { name: 'notes__read' })).text.includes('stateLost')) notices.session += 1
+        if ((await call('read')).error?.includes('lost')) notices.http += 1
+        await cluster.time.sleep(500)
+      }
+    }
+    await callInTurn()
+    await cluster.admin('PATCH /servers/notes', { env: { ...entry.env, TAG: '2' } })
+    await cluster.time.sleep(3000)
+    await callInTurn()
+    expect(notices).toEqual({ session: 1, http: 1 })
+  })
 })

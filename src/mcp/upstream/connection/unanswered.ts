@@ -42,3 +42,8 @@ export function oversized(server: string, clause: string): Unanswered<'unknown'>
   const details = { limit: 'messageBytesMax' }
   return { kind: 'unknown', error: new OperatingError('outcome-unknown', `server ${server} ${clause}`, { details }) }
 }
+
+export function keyEnded(server: string): Unanswered<'rejected'> {
+  const message = `server ${server} has a process for each key, and the key of this run has ended; with a valid key, start the run again, or use "quorate workflow apply" if it is scheduled`
+  return { kind: 'rejected', error: new OperatingError('denied', message) }
+}

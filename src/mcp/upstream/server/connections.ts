@@ -47,6 +47,8 @@ export type Users = {
   keys(): readonly string[]
   /** The key of the process that the call would use, if it uses one of these. */
   keyOf(call: Call): string
+  /** Whether the call would use an account's shared process that the account's other clients have left. */
+  isLeftBehind?(call: Call): boolean
   /** Those with a process and a recent call or a subscription, the most recent first. */
   active(): readonly ActiveUser[]
   /**

@@ -63,7 +63,8 @@ export class PersonalConnections implements Connections {
     this.#instance = options.random.uuid()
     this.#quota = quotaOf(options.latest)
     const keyOf: Users['keyOf'] = (call) => this.#keyOf(call)
-    this.users = options.table.usersWith({ keyOf, start: (...request) => this.#start(...request) }, options.server)
+    const users = options.table.usersWith({ keyOf, start: (...request) => this.#start(...request) }, options.server)
+    this.users = { ...users, isLeftBehind: (call) => this.#hostOf(call)?.isLeftBehind(call) === true }
     this.#failures = new AccountFailures(options)
     this.#failedStarts = new FailedStarts(options.clock, () => {
       this.#forgetFailures()
@@ -143,9 +144,13 @@ export class PersonalConnections implements Connections {
   }
 
   #keyOf(call: Call): string {
-    const id = callerKeyOf(call.context)
-    const upstream = this.#options.table.accountOf(id)?.upstream
-    return upstream instanceof ServerUpstreams && upstream.hasProcessFor(call) ? upstream.users.keyOf(call) : id
+    const host = this.#hostOf(call)
+    return host?.hasProcessFor(call) ? host.users.keyOf(call) : callerKeyOf(call.context)
+  }
+
+  #hostOf(call: Call): ServerUpstreams | undefined {
+    const upstream = this.#options.table.accountOf(callerKeyOf(call.context))?.upstream
+    return upstream instanceof ServerUpstreams ? upstream : undefined
   }
 
   /** Connects the user's account in free room, and then starts the user's own process if there is one. */

@@ -31,6 +31,7 @@ export class ProcessTable {
   readonly #hosts = new Set<Host>()
   /** Subscribed sessions that wait for room. */
   readonly #adoptions = new Map<SessionId, { readonly host: Host; readonly timer: Timer }>()
+  readonly #revoked = new WeakSet<ServerProcess>()
   #unwatch: (() => void)[] | null = null
   /** Also true of a key that is too new for this node, so it is only a reason to ask again. */
   #mayHaveEnded: (key: string) => boolean = () => false
@@ -80,6 +81,11 @@ export class ProcessTable {
       queueMicrotask(() => this.#mayHaveEnded(process.credential) && host.options.processes?.onRevoked(() => {})())
       return process
     })
+  }
+
+  /** Whether the process was stopped because its credential has ended. */
+  isRevoked(process: ServerProcess): boolean {
+    return this.#revoked.has(process) && this.#mayHaveEnded(process.credential)
   }
 
   /** Starts a user's process in advance. See `Users`. */
@@ -213,8 +219,11 @@ export class ProcessTable {
     return [
       processes.onRevoked((hasEnded) => {
         this.#mayHaveEnded = hasEnded
-        for (const row of this.#rows)
-          if (row instanceof ServerProcess && hasEnded(row.credential)) void row.remove({ now: true })
+        for (const row of this.#rows) {
+          if (!(row instanceof ServerProcess && hasEnded(row.credential))) continue
+          this.#revoked.add(row)
+          void row.remove({ now: true })
+        }
       }),
       processes.onMoved((name, key) => {
         for (const row of (name === server.name && this.#byKey.get(key)) || [])

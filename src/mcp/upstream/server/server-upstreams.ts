@@ -32,6 +32,7 @@ import {
   type ClientBinding,
   trustsReadOnlyHints,
 } from '../connection/lost-state.ts'
+import { keyEnded } from '../connection/unanswered.ts'
 import type { McpConnection } from '../connection/mcp-connection.ts'
 import { EraBridge } from '../eras/era-bridge.ts'
 import { EraLinks } from '../eras/era-links.ts'
@@ -175,6 +176,11 @@ export class ServerUpstreams implements Connections {
     return table.find(this.users.keyOf(call), this) !== undefined
   }
 
+  /** See `Users`. */
+  isLeftBehind(call: Call): boolean {
+    return !this.hasProcessFor(call) && this.#accountBindingOf(call)?.isBroken(this.main.loop.process) === true
+  }
+
   /** Its processes that take calls. */
   get openProcesses(): ServerProcess[] {
     return [...this.members].filter(({ phase }) => phase === 'open')
@@ -288,7 +294,10 @@ export class ServerUpstreams implements Connections {
     const pending = { isOver: false }
     if (server.link.kind === 'http') this.#otherCalls.add(pending)
     try {
-      return await process.call(call, sending)
+      const outcome = await process.call(call, sending)
+      // A run can outlive its key, and would repeat an unsent step for ever.
+      const isFutile = outcome.kind === 'not-sent' && call.context?.workflow !== undefined && table.isRevoked(process)
+      return isFutile ? keyEnded(server.name) : outcome
     } finally {
       pending.isOver = true
       this.#otherCalls.delete(pending)
@@ -296,16 +305,20 @@ export class ServerUpstreams implements Connections {
   }
 
   #callMain(call: Call, sending: Sending): Promise<Outcome> {
-    const { account } = this.options.account ?? {}
     if (this.#soleUser !== null) this.#noteUser(call)
-    // A caller who changes its credentials knows that it gets a new process.
-    const binding = account && dependsOnState(call) && this.bindingOf(`${account.id}+${account.version}`, call)
+    const binding = this.#accountBindingOf(call)
     if (binding && call.isApart) {
       const message = `the account's process of server ${call.server} is on another node`
       const error = new OperatingError('not-here', message, { retry: 'elsewhere', details: { isApart: true } })
       return Promise.resolve({ kind: 'rejected', error })
     }
     return this.main.sessions.call(call, binding ? { ...sending, binding } : sending)
+  }
+
+  /** A caller who changes its credentials knows that it gets a new process. */
+  #accountBindingOf(call: Call): ClientBinding | undefined {
+    const { account } = this.options.account ?? {}
+    return account && dependsOnState(call) ? this.bindingOf(`${account.id}+${account.version}`, call) : undefined
   }
 
   /** The filtered list of the caller's own process, unless the main connection lists the same. */
