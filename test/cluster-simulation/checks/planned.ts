@@ -73,8 +73,11 @@ function waitOf(stage: Stage, call, previous): string | null {
   // Older nodes cannot be asked to start a user's process.
   if (lacksUserProcesses(stage.plan.heldAt) && stage.troubles.between(call.began - 30_000, call.ended, moves))
     return null
-  // Calls without state go to every replica in turn, and wake one that has had none for a while.
-  if (sleep && replicas !== 1 && call.client.state === 'shared') return null
+  // Calls without state wake a replica that has had none for a while: one of several, or one that waited for sessions to move.
+  const hasOthers = replicas !== 1 || stage.troubles.between(call.began - 4000, call.began, moves)
+  if (sleep && hasOthers && call.client.state === 'shared') return null
+  // A process that is still starting when its version is replaced gets no successor.
+  if (previous.ended - previous.began >= slowStartMs && previous.process?.closedAt <= previous.ended) return null
   // So does the first that finds a replica whose shared process has given way to those of sessions.
   if (call.client.state === 'shared' && isFirstOnNode(stage, call, previous)) return null
   // A run has several writes of its own, which take seconds on a node that is short of CPU.

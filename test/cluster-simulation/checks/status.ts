@@ -88,12 +88,13 @@ const mayFailReload = ({ troubles, plan }: Stage): boolean =>
   (troubles.within(Infinity, ['crash']) ||
     plan.servers.some(({ source, flaw }) => source === 'file' && ['crashes', 'hangs'].includes(flaw)))
 
-/** A slow server that stops before it starts is down for longer than the alert waits, if one move follows another. */
-function hasMovedTwice(stage: Stage, server: string): boolean {
+/** A slow server that stops before it starts is down for longer than the alert waits, if one move or update follows another. */
+function hasStoppedTwice(stage: Stage, server: string): boolean {
   const { exclusive, volume, start } = stage.server(server) ?? {}
   const { lines, time } = stage.cluster
   const stops = lines.filter(
-    ({ at, event, fields }) => event === 'replica-stopping' && fields.server === server && at > time.elapsed - lagMs,
+    ({ at, event, fields }) =>
+      /^replica-(?:stopping|trial-starting)$/.test(event) && fields.server === server && at > time.elapsed - lagMs,
   )
   return (exclusive || volume) && start === 'slow' && stops.length >= 2
 }
@@ -111,7 +112,7 @@ const alertGrounds = {
   server_down: (stage, server) =>
     recently(stage, [...outages, 'crash', 'bad-update']) ||
     stage.server(server[0])?.start === 'one-machine' ||
-    hasMovedTwice(stage, server) ||
+    hasStoppedTwice(stage, server) ||
     callsSince(stage, server, 60_000).some((call) => isServerFailure(stage, call)),
   // The clients of a server see its calls, but nobody here sees those of the sagas.
   high_latency: (stage, server) =>
