@@ -184,7 +184,9 @@ export class Dispatch implements Calls {
       if (target instanceof OperatingError) {
         delayMs = replicaPollMs
         if (!attempts.awaitsReplica(target, { nowMs, startedAt }) || leftMs < delayMs + attemptLeastMs)
-          return failure ?? unroutedOutcome(call, affinity, target)
+          return failure === null || failure.error.code === 'not-here'
+            ? unroutedOutcome(call, affinity, target)
+            : failure
       } else if (failure !== null && attempts.awaitsWithdrawal(target.replica, nowMs)) {
         delayMs = replicaPollMs
       } else if (failure !== null && attempts.owesBackoff(target.node)) {

@@ -304,6 +304,18 @@ describe('retries', () => {
     expect(await world.call('write')).toBe(full)
   })
 
+  it('report why no replica serves, and not that the last one has gone', async () => {
+    const world = simulate({ nodes: ['a'] })
+    world.answer = (node) => (
+      world.down.push(node),
+      { kind: 'not-sent', error: new OperatingError('not-here', 'gone') }
+    )
+    expect((await world.call('write')).error).toMatchObject({
+      code: 'server-unavailable',
+      message: expect.stringContaining('no available replica'),
+    })
+  })
+
   it('stay within the budget', async () => {
     const world = simulate({
       nodes: ['a'],
