@@ -80,8 +80,12 @@ function hasRetriedInstall({ cluster }: Stage, server: string): boolean {
 
 const directoryOf = ({ link }: ScriptedProcess) => link.env.QUORATE_VOLUME?.split('/').at(-1)
 
-/** A frozen node cannot stop its server. One that is cut off may keep a volume's server, whose commits are fenced. */
+/**
+ * A frozen node cannot stop its server. One that is cut off may keep a volume's server, and one that thaws may finish its start,
+ * because the commits are fenced.
+ */
 function requireAlone({ cluster, troubles }: Stage, process: ScriptedProcess): void {
+  if (process.files && troubles.within(100, ['freeze'], process.machine.id)) return
   const other = cluster
     .processesOf(process.server)
     // Users' volumes, and the directories of processes that serve nobody, have names of their own.

@@ -57,7 +57,9 @@ function hasWaitedTooLong(stage: Stage, { client, error, began, ended }): boolea
     /was drained and ended the call|node stopped during the call/.test(error.message)
   const outlastsDrain =
     ended - began >= stage.cluster.config.node.drainTimeoutMs && stage.troubles.between(began, ended, moves)
-  const isLate = error.code === 'abandoned' || /did not start (?:in time|within)/.test(error.message)
+  const isLate =
+    error.code === 'abandoned' ||
+    /did not start (?:in time|within)|no available replica.*is starting/.test(error.message)
   const isSlow = (exclusive || volume || userVolumes || device || room === 'tight') && start === 'slow'
   return isSlow && ((isCutOff && outlastsDrain) || ((isCutOff || isLate) && changes.length > 2))
 }
@@ -76,8 +78,9 @@ function waitOf(stage: Stage, call, previous): string | null {
   // Calls without state wake a replica that has had none for a while: one of several, or one that waited for sessions to move.
   const hasOthers = replicas !== 1 || stage.troubles.between(call.began - 4000, call.began, moves)
   if (sleep && hasOthers && call.client.state === 'shared') return null
-  // A process that is still starting when its version is replaced gets no successor.
-  if (previous.ended - previous.began >= slowStartMs && previous.process?.closedAt <= previous.ended) return null
+  // A process that is still starting during a change may get no successor.
+  const hasWaited = previous.ended - previous.began >= slowStartMs
+  if (hasWaited && stage.troubles.between(previous.began, previous.ended, replacements)) return null
   // So does the first that finds a replica whose shared process has given way to those of sessions.
   if (call.client.state === 'shared' && isFirstOnNode(stage, call, previous)) return null
   // A run has several writes of its own, which take seconds on a node that is short of CPU.

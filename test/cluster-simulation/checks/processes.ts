@@ -63,7 +63,12 @@ export function earlyStarts(stage: Stage): string[] {
     const isTrial =
       stage.server(server).credential === 'personal' &&
       (stage.troubles.between(openedAt, openedAt, changes, server) || followsTrial(stage, process))
-    if (!isTrial && running.some((each) => each.closedAt < openedAt && hasSameUser(stage, each, process)))
+    // After an outage, an account may also connect again while its earlier connection still finishes its last calls.
+    const isListing =
+      stage.server(server).credential === 'personal' &&
+      !stage.troubles.wasCalm(openedAt, openedAt) &&
+      !stage.calls.some((call) => call.process === process)
+    if (!isTrial && !isListing && running.some((each) => each.closedAt < openedAt && hasSameUser(stage, each, process)))
       return `${describe(process)} did not wait for the exit of its user's last one`
     // Each definition has a limit of its own, which leaves out a process that only finishes its last calls.
     if (stage.server(server).room !== 'tight') return []

@@ -99,6 +99,12 @@ function hasStoppedTwice(stage: Stage, server: string): boolean {
   return (exclusive || volume) && start === 'slow' && stops.length >= 2
 }
 
+/** A node that stops while it joins or leaves is started again only when the operator looks at it. */
+function isLeftDown({ cluster, troubles }: Stage, node: string): boolean {
+  const stops = troubles.all(['down'], node)
+  return troubles.within(lagMs, ['members'], node) && stops.some(({ to }) => to > cluster.time.elapsed - 3 * lagMs)
+}
+
 /** The cluster cannot know that a file would have changed if its node had not been lost. */
 const missedPolicyChange = ({ troubles }: Stage, node: string): boolean =>
   troubles.all(['down', 'members'], node).some(({ from, to }) => troubles.between(from, to, ['policy']))
@@ -106,7 +112,8 @@ const missedPolicyChange = ({ troubles }: Stage, node: string): boolean =>
 /** What must have been true for each alert. An alert that is not listed has no cause in these seeds. */
 const alertGrounds = {
   no_quorum: (stage) => recently(stage, outages),
-  node_down: (stage, subject, observer) => recently(stage, outages, subject) || recently(stage, outages, observer),
+  node_down: (stage, subject, observer) =>
+    recently(stage, outages, subject) || recently(stage, outages, observer) || isLeftDown(stage, subject),
   data_at_risk: (stage) => recently(stage, [...outages, 'members']),
   clock_skew: ({ troubles }) => troubles.within(60_000, ['clock']),
   server_down: (stage, server) =>
