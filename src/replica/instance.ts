@@ -53,13 +53,13 @@ export class Instance {
   restarts: number[] = []
   /** Set while it runs only for the sessions that are pinned to it, and for users who have not been switched yet. */
   retirement: { endsAt: number; lastSessionAt: number } | null = null
+  /** It accepts calls without having shown that it starts, so its next failure is a failed start. */
+  isUnverified = false
   readonly #agenda: Agenda
   readonly #limits: UpstreamLimits
   readonly #backoff: Backoff
   /** Infinity unless it is connected. */
   #connectedAt = Infinity
-  /** It accepts calls without having shown that it starts, so its next failure is a failed start. */
-  #isUnverified = false
 
   constructor(spec: ReplicaSpec, version: number, agenda: Agenda, { newTraffic, limits, random }: InstanceOptions) {
     this.version = version
@@ -118,7 +118,7 @@ export class Instance {
     if (this.phase === 'stopping') return null
     Object.assign(this, { offer, isolation })
     if (status === 'failed' && this.isOpen) {
-      const hasStarted = this.#connectedAt < Infinity && !this.#isUnverified
+      const hasStarted = this.#connectedAt < Infinity && !this.isUnverified
       this.#onLost(report)
       return hasStarted ? null : 'not-started'
     }
@@ -129,7 +129,7 @@ export class Instance {
       this.dueAt = this.#agenda.now + (replica.idleMs ?? 0)
     }
     Object.assign(this, { phase: this === replica.trial?.instance ? 'trial' : 'serving', reason, isOpen: true })
-    this.#isUnverified = isUnverified
+    this.isUnverified = isUnverified
     return isUnverified ? null : 'started'
   }
 
@@ -188,7 +188,7 @@ export class Instance {
   #disconnect(phase: 'failed' | 'sleeping'): void {
     const { healthyAfterMs, httpHealthyAfterMs } = this.#limits
     const healthyMs = this.spec.server.link.kind === 'http' ? httpHealthyAfterMs : healthyAfterMs
-    if (!this.#isUnverified && this.#agenda.now - this.#connectedAt >= healthyMs) {
+    if (!this.isUnverified && this.#agenda.now - this.#connectedAt >= healthyMs) {
       this.#backoff.reset()
       this.restarts = []
     }

@@ -225,7 +225,11 @@ export class Replica {
   }
 
   async #check(instance: Instance): Promise<void> {
-    const problem = (await instance.traffic.connections?.checkHealth()) ?? null
+    const { connections, users } = instance.traffic
+    let problem = (await connections?.checkHealth()) ?? null
+    // The first users may have come during the trial.
+    if (problem === null && instance.isUnverified && users !== undefined && instance !== this.state.current)
+      problem = await tryAccounts(this.name, this.activeUsers().slice(0, accountsTriedMax), users)
     this.observe({ kind: 'checked', instance, problem })
   }
 

@@ -147,6 +147,18 @@ it.each([
   })
 })
 
+it('proves the update of a personal server with a user who comes during its trial', () => {
+  const entry = { env: { T: '${personal:token}' }, rollout: { healthyMs: 3000 } }
+  return scenario({ entry, nodes: 1 }, async ({ cluster, key, call }) => {
+    await cluster.admin('PATCH /servers/s', { env: { BAD: '1' } })
+    await cluster.time.sleep(1000)
+    await cluster.must(key, 'PUT /credentials/token?personal=true', { value: 'token-1' })
+    await call()
+    const { rollout } = await cluster.serverWhen('s', (view) => !['running', 'none'].includes(view.rollout.status))
+    expect([rollout.status, await call()]).toEqual(['rolled-back', '2'])
+  })
+})
+
 it('serves a waiting call between updates of a slow server that holds a device', () => {
   const entry = { env: { START_MS: '3000' }, placement: { resources: { gpu: 1 } } }
   return scenario({ entry, config: { node: { capacity: { gpu: ['gpu0'] } } } }, async ({ cluster, call }) => {

@@ -44,6 +44,6 @@ export function oversized(server: string, clause: string): Unanswered<'unknown'>
 }
 
 export function keyEnded(server: string): Unanswered<'rejected'> {
-  const message = `server ${server} has a process for each key, and the key of this run has ended; with a valid key, start the run again, or use "quorate workflow apply" if it is scheduled`
+  const message = `server ${server} has a process for each key, and the key of this run has ended; start the run or apply the workflow again`
   return { kind: 'rejected', error: new OperatingError('denied', message) }
 }
