@@ -65,6 +65,9 @@ async function callNext(stage: Stage, client): Promise<void> {
     const path = stage.mcpPath(server)
     person.tokens[path] = (await grantTo(stage, person.key, path)) ?? person.tokens[path]
   }
+  // They can also expire a key for a while, which deletes its accounts.
+  if (/needs your own/.test(call.error?.message) && stage.troubles.count('clock') >= 2)
+    await stage.send(person.key, 'PUT /credentials/token?personal=true', { value: `secret-of-${person.mark}` })
   // A client repeats a keyed call whose outcome is open, and now and then one whose answer it has.
   if (isKeyed && !isLossNotice(call) && (call.error ? isOpen(call) : calls.length % 5 === 4))
     await record(stage, { client, tool: 'repeat', first: call, isLarge: input.isLarge }, () =>

@@ -49,7 +49,7 @@ function failureOf(stage: Stage, call, previous): string | null {
  * A call waits for a server that stops before it starts, but only until its timeout, or that of its node's drain. Several changes of a
  * slow one take longer.
  */
-function hasWaitedTooLong(stage: Stage, { client, error, began, ended }): boolean {
+function hasWaitedTooLong(stage: Stage, { client, error, word, began, ended }): boolean {
   const { exclusive, volume, userVolumes, device, room, start } = stage.server(client.server)
   const changes = stage.troubles.all(replacements).filter(({ from, to }) => from <= ended && to >= began)
   const isCutOff =
@@ -61,6 +61,8 @@ function hasWaitedTooLong(stage: Stage, { client, error, began, ended }): boolea
     error.code === 'abandoned' ||
     /did not start (?:in time|within)|no available replica.*is starting/.test(error.message)
   const isSlow = (exclusive || volume || userVolumes || device || room === 'tight') && start === 'slow'
+  // An approved call is not refused for lack of room, but waits for it.
+  if (isLate && room === 'tight' && stage.approvedAt.has(word)) return true
   return isSlow && ((isCutOff && outlastsDrain) || ((isCutOff || isLate) && changes.length > 2))
 }
 

@@ -132,18 +132,24 @@ export function processesOfRevokedKeys(stage: Stage): string[] {
 }
 
 /** A node that reports itself drained runs no call. */
-export function callsOnDrainedNodes({ calls, troubles }: Stage): string[] {
-  return troubles.all(['drained']).flatMap(({ nodes: [node], from, to }) =>
-    calls
-      .filter(
-        ({ tool, process, began, ended }) =>
-          tool !== 'repeat' && process?.machine.id === node && began > from && ended < to,
-      )
-      .filter(() => troubles.wasCalm(from, to))
-      .map(
-        ({ process, began }) => `at ${began / 1000} s, ${describe(process)} answered, although its node was drained`,
-      ),
-  )
+export function callsOnDrainedNodes({ calls, troubles, plan }: Stage): string[] {
+  // Until the upgrade is complete, the gossip of a drain that was just cancelled can pass for that of the next.
+  const mayBeStale = ({ nodes: [node], from }): boolean =>
+    plan.heldAt !== null && troubles.all(['drained'], node).some(({ to }) => to < from && to > from - 2000)
+  return troubles
+    .all(['drained'])
+    .filter((each) => !mayBeStale(each))
+    .flatMap(({ nodes: [node], from, to }) =>
+      calls
+        .filter(
+          ({ tool, process, began, ended }) =>
+            tool !== 'repeat' && process?.machine.id === node && began > from && ended < to,
+        )
+        .filter(() => troubles.wasCalm(from, to))
+        .map(
+          ({ process, began }) => `at ${began / 1000} s, ${describe(process)} answered, although its node was drained`,
+        ),
+    )
 }
 
 /** Names a running process that a cluster at rest must not have. */
