@@ -94,6 +94,14 @@ describe('a drain', () => {
     expect([w.drain('a').serving('s'), drainHolds(w, 'a')]).toEqual([['a'], [failed]])
   })
 
+  it('is not stuck for an observer that still takes the successor for draining', () => {
+    const w = world(abc, [server('s')])
+    w.drain('a')
+    const nodes = w.nodes.map((node) => (node.id === 'b' ? { ...node, status: 'draining' } : node))
+    const holds = drainHolds({ ...w, nodes, hasServed: () => true }, 'a')
+    expect(holds).toMatchObject([{ server: 's', isStuck: false }])
+  })
+
   it('interrupts an exclusive server only once, however slowly its successors fail', () => {
     const w = world(abc, [server('s', exclusive)])
     w.starts = onlyOn('a')

@@ -127,6 +127,8 @@ class Drain {
     const isNeeded = !this.#isServedElsewhere(name) && this.#eligible(server).length > 0
     if (own === undefined) {
       if (!isNeeded) return null
+      // A successor that is ready may still count as draining for a moment after its own drain was cancelled.
+      if (isReplaced && assignments.every(({ state }) => state === 'active')) return waiting(progress)
       if (starting.length > 0 || assignments.some(({ state }) => state === 'stopping')) return waiting(progress)
       const [failed] = successors
       return stuck(
