@@ -186,6 +186,8 @@ describe('sessions', () => {
       for (let n = 0; n < 5; n++) await open(greedy, cluster.machine('n2'))
       await cluster.time.sleep(100)
       expect(await open(greedy)).toBeUndefined()
+      await cluster.time.sleep(400)
+      expect(await open(adminKey)).toEqual(expect.any(String))
       for (const id of held) expect((await mcp(modest, id, 'ping', {})).status).toBe(200)
     }))
 

@@ -35,12 +35,13 @@ export type SessionSharesOptions = {
   readonly log: Log
 }
 
-type Tally = { readonly sessions: Budget; readonly bytes: Budget; readonly until: number }
+type Tally = { readonly sessions: Budget; readonly bytes: Budget; readonly at: number }
 
 const askUses: RpcMethod<readonly SessionId[], SessionUse[]> = { name: 'sessions.uses' }
 const askMs = 1000
 const candidatesMax = 256
 const tallyMs = 1000
+const recountMs = 100
 /** A record, its entries in the indexes, and its part on a node. */
 const recordBytes = 1024
 /** A subscription or a pin, without its text. */
@@ -87,10 +88,11 @@ export class SessionShares {
   /** Ends the least recently used session of a much larger holder. An idle one goes first, and none with a call in flight. */
   async makeRoomFor(holder: string): Promise<boolean> {
     const { sessions, log } = this.#options
-    const tally = this.#current().sessions
-    const victim = tally.victimFor(holder)
     // After a burst through other nodes, the largest holder may be one whose sessions this node has not counted yet.
-    if (victim === undefined || sessions.count - tally.used >= tally.heldBy(victim)) return false
+    const knowsLargest = (counts: Budget): boolean => sessions.count - counts.used < (counts.largest(1)[0]?.held ?? 0)
+    const tally = this.#current(knowsLargest(this.#current().sessions) ? tallyMs : recountMs).sessions
+    const victim = tally.victimFor(holder)
+    if (victim === undefined || !knowsLargest(tally)) return false
     const ids: SessionId[] = []
     for (const { id } of sessions.all())
       if (this.#holderOf(id) === victim && !this.#ending.has(id) && ids.push(id) === candidatesMax) break
@@ -130,12 +132,12 @@ export class SessionShares {
     return this.#options.state.tables.holders.get(id) ?? this.#unrecorded.get(id) ?? ''
   }
 
-  /** Counts all sessions at most once a second. In between, this node adds what it admits. */
-  #current(): Tally {
+  /** Counts all sessions if the last count is that old. In between, this node adds what it admits. */
+  #current(ageMaxMs = tallyMs): Tally {
     const { sessions, clock } = this.#options
     const nowMs = clock.monotonic()
-    if (this.#tally !== undefined && nowMs < this.#tally.until) return this.#tally
-    const tally = { sessions: new Budget(), bytes: new Budget(), until: nowMs + tallyMs }
+    if (this.#tally !== undefined && nowMs < this.#tally.at + ageMaxMs) return this.#tally
+    const tally = { sessions: new Budget(), bytes: new Budget(), at: nowMs }
     for (const session of sessions.all()) {
       const holder = this.#holderOf(session.id)
       if (holder !== '') tally.sessions.charge(holder)
