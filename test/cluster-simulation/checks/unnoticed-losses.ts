@@ -11,8 +11,10 @@ const recordingMs = 10_000
  * A node served the call without a majority, and stopped before one had returned to record that. The process had only such calls, or
  * the client had meanwhile been told on the other side that the process was gone.
  */
-function wasNeverRecorded({ cluster: { machines }, troubles }: Stage, { client, ended, process }): boolean {
+function wasNeverRecorded({ cluster: { machines, lines }, troubles }: Stage, { client, ended, process }): boolean {
+  const isRole = ({ node, event }): boolean => node === process?.machine.id && event === 'raft-role'
   const lacksMajority = (at: number): boolean =>
+    lines.findLast((line) => line.at <= at && isRole(line))?.fields.leader === null ||
     2 * machines.filter(({ id }) => troubles.between(at, at, outages, id)).length >= machines.length
   const served = client.calls.filter((call) => call.process === process && call.ended <= ended)
   const stops = troubles.all(['down'], process?.machine.id).map(({ from }) => Math.max(from, ended))
