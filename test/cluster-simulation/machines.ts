@@ -196,9 +196,9 @@ export const shrink = (context: EventContext) =>
       const isRefused = () => status !== 200 && member?.draining === 'no'
       const what = () => `${machine.id} to leave: ${JSON.stringify(member)}`
       await cluster.waitFor(what, async () => (await isOver()) || isRefused(), 300_000)
-      if (isRefused()) return admit(stage, machine, { isMember: true })
-      const isKept =
-        member !== null && (await stage.insist(adminKey, `DELETE /nodes/${machine.id}/drain`)).status === 200
+      // That attempt may also still be applied, so even a refused leave is cancelled.
+      const cancel = async () => (await stage.insist(adminKey, `DELETE /nodes/${machine.id}/drain`)).status === 200
+      const isKept = member !== null && ((await cancel()) || isRefused())
       if (isKept && !(isLeaving(stage, machine) && (await isRemovedSoon(stage, machine))))
         return admit(stage, machine, { isMember: true })
       await cluster.time.until(() => !machine.isRunning, 30_000)

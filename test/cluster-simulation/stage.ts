@@ -99,11 +99,11 @@ export class Stage {
     return (this.plan.heldAt ?? Infinity) >= levelOf.holders
   }
 
-  /** Few, so that a greedy key takes all that the users leave at little cost. A revoked key leaves its sessions to its name. */
+  /** Few, so that a greedy key takes the rest at little cost. It must hold more than a name whose revoked keys have left theirs. */
   get sessionsMax(): number {
     const { users, planned, mixed } = this.plan
     const revocations = [...planned, ...mixed].filter(({ name }) => name === 'revoke').length
-    return users.flatMap(({ clients }) => clients).length + revocations * users[0].clients.length + 10
+    return users.flatMap(({ clients }) => clients).length + 2 * revocations * users[0].clients.length + 10
   }
 
   plays(event: string): boolean {

@@ -41,8 +41,14 @@ function failureOf(stage: Stage, call, previous): string | null {
   if (call.error === undefined || isRefusedByRule(stage, call)) return null
   // A held call goes on without its node, which tells the caller to collect the outcome from another.
   if (call.error.code === 'approval-pending' && troubles.between(call.began, call.ended, moves)) return null
-  if (hasWaitedTooLong(stage, call)) return null
+  if (hasWaitedTooLong(stage, call) || metUnprovenVersion(stage, call)) return null
   return `a call failed with ${call.error.code} (${call.error.message})`
+}
+
+/** Older nodes cannot be asked to start a user's process, so no account proves a personal server on the node that it moves to. */
+function metUnprovenVersion({ plan, troubles }: Stage, { error, began }): boolean {
+  const hasMet = troubles.all(['bad-update']).some(({ from, to }) => from <= began && troubles.between(from, to, moves))
+  return lacksUserProcesses(plan.heldAt) && hasMet && /^cannot connect as .*unknown version/.test(error.message)
 }
 
 /**

@@ -63,12 +63,14 @@ export function earlyStarts(stage: Stage): string[] {
     const isTrial =
       stage.server(server).credential === 'personal' &&
       (stage.troubles.between(openedAt, openedAt, changes, server) || followsTrial(stage, process))
-    // After an outage, an account may also connect again while its earlier connection still finishes its last calls.
-    const isListing =
+    // After an outage, an account may also connect again for its lists while its earlier connection finishes its last calls.
+    const isListing = (each): boolean =>
       stage.server(server).credential === 'personal' &&
       !stage.troubles.wasCalm(openedAt, openedAt) &&
-      !stage.calls.some((call) => call.process === process)
-    if (!isTrial && !isListing && running.some((each) => each.closedAt < openedAt && hasSameUser(stage, each, process)))
+      !stage.calls.some((call) => call.process === each)
+    const isAwaited = (each): boolean =>
+      each.closedAt < openedAt && hasSameUser(stage, each, process) && !isListing(each)
+    if (!isTrial && !isListing(process) && running.some(isAwaited))
       return `${describe(process)} did not wait for the exit of its user's last one`
     // Each definition has a limit of its own, which leaves out a process that only finishes its last calls.
     if (stage.server(server).room !== 'tight') return []
