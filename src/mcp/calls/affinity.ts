@@ -5,7 +5,7 @@ import type { View } from '../routing/view.ts'
 import { jsonMember, mayContain } from '../../std/json-text.ts'
 import type { NodeId, ServerName, SessionId } from '../../model/ids.ts'
 import { isIsolated, type Isolation } from '../../model/isolation.ts'
-import type { Call, Outcome } from './call.ts'
+import { isListingPing, type Call, type Outcome } from './call.ts'
 
 /** Why a call belongs on a particular replica. */
 export type CallAffinity = Affinity & {
@@ -75,15 +75,19 @@ export function plannedAffinity(
   return { ...run, keepsState: true, isOnConnection: false, session: null, principal: null }
 }
 
-/** The first result pins a session or principal to its node. A first call that fails leaves no state behind and pins nothing. */
+/**
+ * The first result pins a session or principal to its node. A first call that fails or only loads listings leaves no state behind,
+ * and pins nothing.
+ */
 export function updatePins(
   { sessions, principals }: AffinityPorts,
-  server: ServerName,
+  call: Call,
   { session, principal, pin }: CallAffinity,
   { outcome: { kind }, node }: { readonly outcome: Outcome; readonly node: NodeId },
 ): void {
   if (kind === 'not-sent' || kind === 'rejected') return
-  if (kind !== 'result' && kind !== 'left' && pin === undefined) return
+  if (pin === undefined && ((kind !== 'result' && kind !== 'left') || isListingPing(call))) return
+  const { server } = call
   // A later call may have moved a pin meanwhile.
   if (session !== null && sessions.pinOf(session.id, server) === session.pin) sessions.pin(session.id, server, node)
   if (principal !== null && principals.pinOf(principal.id, server) === principal.pin)

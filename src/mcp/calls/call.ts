@@ -265,3 +265,8 @@ export type NotificationSource = {
   /** Returns a function that stops reading. No callback fires before this returns. */
   read(session: SessionId, positions: ReadonlyMap<NodeId, QueuePosition>, reader: NotificationReader): () => void
 }
+
+/** A node sends this ping to get the caller's listings. */
+export function isListingPing({ method, origin }: Call): boolean {
+  return method === 'ping' && origin === null
+}

@@ -205,7 +205,7 @@ export class Dispatch implements Calls {
         delivery.attempts.push({ node, outcome })
         if (sent.isApart && rejoinPrincipal(this.#options, call.server, affinity, outcome)) continue
         if (!isFailure(outcome) || !attempts.recordFailure(node, outcome)) {
-          if (affinity !== null) updatePins(this.#options, call.server, affinity, { outcome, node })
+          if (affinity !== null) updatePins(this.#options, call, affinity, { outcome, node })
           else if (only !== null) passPinOn(this.#options, call, node, outcome)
           return isFailure(outcome) ? (attempts.failure ?? outcome) : outcome
         }

@@ -401,6 +401,17 @@ describe('affinity: principal', () => {
     dead.length = 0
     expect(await call('new session', as('a'))).toEqual(moved)
   })
+
+  it('is not decided by a ping that only loads listings, and may end after the first call has begun', async () => {
+    const dead: string[] = []
+    const { call } = cluster('shared', { policy: { affinity: 'principal' }, on: ['n2', 'n3', 'n4'], dead })
+    const ping = { ...as('a'), method: 'ping' }
+    const home = await call(null, ping)
+    dead.push(...home)
+    expect(await call(null, ping)).not.toEqual(home)
+    dead.length = 0
+    expect(await call(null, as('a'))).toEqual(home)
+  })
 })
 
 describe('a call to a starting server', () => {

@@ -18,7 +18,7 @@ import type { Claim, Quota } from '../../../process/pool.ts'
 import { toJsonText } from '../../../std/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
-import type { Call, CallListener, Outcome } from '../../calls/call.ts'
+import { isListingPing, type Call, type CallListener, type Outcome } from '../../calls/call.ts'
 import { emptyResult } from '../../protocol/results.ts'
 import { toolNameOf } from '../../routing/demand.ts'
 import { connectTool, placeholderOffer } from '../../routing/personal-servers.ts'
@@ -336,11 +336,6 @@ export class PersonalConnections implements Connections {
 /** A connection that depends on forwarded headers takes over no session, because a session's record does not have them. */
 function isOwnSession({ id, principal }: Account, session: SessionId): boolean {
   return principal !== null && !id.includes('+') && isSessionOf(session, principal)
-}
-
-/** A node sends this ping to get the caller's listings. */
-function isListingPing({ method, origin }: Call): boolean {
-  return method === 'ping' && origin === null
 }
 
 const noAccount = 'no account is connected, and the latest attempt to connect one failed'
