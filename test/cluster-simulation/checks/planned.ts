@@ -45,10 +45,10 @@ function failureOf(stage: Stage, call, previous): string | null {
   return `a call failed with ${call.error.code} (${call.error.message})`
 }
 
-/** Older nodes cannot be asked to start a user's process, so no account proves a personal server on the node that it moves to. */
-function metUnprovenVersion({ plan, troubles }: Stage, { error, began }): boolean {
+/** No account proves a personal server on the node to which it moves during its update. */
+function metUnprovenVersion({ troubles }: Stage, { error, began }): boolean {
   const hasMet = troubles.all(['bad-update']).some(({ from, to }) => from <= began && troubles.between(from, to, moves))
-  return lacksUserProcesses(plan.heldAt) && hasMet && /^cannot connect as .*unknown version/.test(error.message)
+  return hasMet && /^cannot connect as .*unknown version/.test(error.message)
 }
 
 /**
