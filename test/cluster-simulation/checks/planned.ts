@@ -14,7 +14,8 @@ export function checkPlanned(stage: Stage): void {
   for (const client of new Set(stage.calls.map((call) => call.client))) {
     const server = stage.server(client.server)
     if (server.start === 'one-machine') continue
-    const calls = client.calls.filter(({ ended }) => ended < (client.person.revokedAt ?? Infinity))
+    const until = Math.min(client.person.revokedAt ?? Infinity, unprovenSince(stage, server.name))
+    const calls = client.calls.filter(({ ended }) => ended < until)
     for (const [index, call] of calls.entries()) {
       // A call that a rule has refused does not keep a server awake.
       const lastUse = calls.slice(0, index).findLast((each) => !each.error || !isRefusedByRule(stage, each))
@@ -41,14 +42,19 @@ function failureOf(stage: Stage, call, previous): string | null {
   if (call.error === undefined || isRefusedByRule(stage, call)) return null
   // A held call goes on without its node, which tells the caller to collect the outcome from another.
   if (call.error.code === 'approval-pending' && troubles.between(call.began, call.ended, moves)) return null
-  if (hasWaitedTooLong(stage, call) || metUnprovenVersion(stage, call)) return null
+  if (hasWaitedTooLong(stage, call)) return null
   return `a call failed with ${call.error.code} (${call.error.message})`
 }
 
-/** No account proves a personal server on the node to which it moves during its update. */
-function metUnprovenVersion({ troubles }: Stage, { error, began }): boolean {
-  const hasMet = troubles.all(['bad-update']).some(({ from, to }) => from <= began && troubles.between(from, to, moves))
-  return hasMet && /^cannot connect as .*unknown version/.test(error.message)
+/** No account proves a personal server on the node to which it moves during its update. Returns when a call first met that. */
+function unprovenSince({ calls, troubles }: Stage, server: string): number {
+  const hasMoved = (at: number): boolean =>
+    troubles
+      .all(['bad-update'], server)
+      .some(({ from, to }) => from <= at && troubles.between(from, Math.min(to, at), moves))
+  const isBad = ({ client, error }): boolean =>
+    client.server === server && /^cannot connect as .*unknown version/.test(error?.message)
+  return calls.find((call) => isBad(call) && hasMoved(call.ended))?.ended ?? Infinity
 }
 
 /**
