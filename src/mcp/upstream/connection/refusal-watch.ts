@@ -17,7 +17,7 @@ import type { Call } from '../../calls/call.ts'
 import { isToolError } from '../../protocol/results.ts'
 import type { Mask } from '../mask.ts'
 import { dependsOnState, hasReader } from './lost-state.ts'
-import type { ConnectionOutcome } from './requests.ts'
+import type { ConnectionOutcome } from './pending-request.ts'
 import { withNote } from './result-note.ts'
 
 export type WatchOptions = {

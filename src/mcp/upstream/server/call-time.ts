@@ -1,7 +1,7 @@
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { Call } from '../../calls/call.ts'
 import { toolNameOf } from '../../routing/demand.ts'
-import type { CallTime } from '../connection/requests.ts'
+import type { CallTime } from '../connection/pending-request.ts'
 
 /** The timeout of a call in ms. `tasks/result` gets the maximum, because it blocks until the task ends. */
 export function timeOf(call: TimedCall, server: ServerTimes): number {

@@ -6,7 +6,7 @@ import { rpcCodes } from '../../protocol/json-rpc.ts'
 import { errorCodeOf } from '../../protocol/server-messages.ts'
 import type { LinkSource } from '../connection/link.ts'
 import type { McpConnection } from '../connection/mcp-connection.ts'
-import type { ConnectionOutcome } from '../connection/requests.ts'
+import type { ConnectionOutcome } from '../connection/pending-request.ts'
 
 /** Performs the health checks of one connection. A server that does not support `ping` is asked for its tools instead. */
 export class HealthProbe {
