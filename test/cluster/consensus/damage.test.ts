@@ -283,20 +283,31 @@ describe('a failing disk', () => {
 })
 
 describe('a scrub of a running node', () => {
-  /** Three nodes, of which n1 has both a write-ahead log and a table because it was restarted. */
-  async function scrubbed(): Promise<{ cluster: FileCluster; node: LoopNode }> {
+  /**
+   * Three nodes, of which n1 has both a write-ahead log and a table because it was restarted. One of its files is damaged just before
+   * a round of the scrub. Within a round, LevelDB may read a damaged block before its checksum is verified, which can stop the node.
+   */
+  async function scrubbed(kind: 'log' | 'table' | 'current'): Promise<{ cluster: FileCluster; node: LoopNode }> {
     const cluster = await FileCluster.start({}, (ms) => ms >= 1000)
     await writeMany(await leaderOf(cluster.nodes), 20, cluster.nodes)
     await cluster.stop(cluster.node(n1))
     const node = await cluster.start(n1)
     await writeMany(await leaderOf(cluster.nodes), 20, cluster.nodes)
+    const store = cluster.store(node)
+    const scrub = store.scrub.bind(store)
+    store.scrub = async () => {
+      const report = await scrub()
+      if (!report.isRoundDone) return report
+      store.scrub = scrub
+      damageFile(filesOf(cluster.dataDir(n1), kind)[0] ?? '', { how: 'flip', seed: 5 })
+      return report
+    }
     return { cluster, node }
   }
 
   it.each(['log', 'table'] as const)('repairs a corrupt LevelDB %s from memory', async (kind) => {
-    const { cluster, node } = await scrubbed()
-    damageFile(filesOf(cluster.dataDir(n1), kind)[0] ?? '', { how: 'flip', seed: 5 })
-    await waitFor('the mending', () => linesOf(node, 'damage-mended').length > 0)
+    const { cluster, node } = await scrubbed(kind)
+    await waitFor('the mending', () => linesOf(node, 'damage-mended').length + node.recorder.failures.length > 0)
     const found = (): number => linesOf(node, 'damage-found').length
     const rounds = (): number => node.recorder.last?.counters.scrubRounds ?? 0
     await waitFor('clean rounds', async () => {
@@ -313,8 +324,7 @@ describe('a scrub of a running node', () => {
   })
 
   it('stops the node when only a restart can repair it, and the restart does', async () => {
-    const { cluster, node } = await scrubbed()
-    damageFile(filesOf(cluster.dataDir(n1), 'current')[0] ?? '', { how: 'flip', seed: 5 })
+    const { cluster, node } = await scrubbed('current')
     const failure = await waitFor('the failure', () => node.recorder.failures[0])
     expect([failure.code, failure.message]).toEqual([
       'storage-failed',
