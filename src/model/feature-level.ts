@@ -141,6 +141,8 @@ export const levelOf = {
   drainedAt: 6,
   /** A small blob is sent to the voters with the request to store it. */
   sentBlobs: 6,
+  /** A client that was served by a replaced process stays marked, even if another node writes its record at that time. */
+  lastingMarks: 6,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

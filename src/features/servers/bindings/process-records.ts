@@ -14,7 +14,7 @@ import { ReconcileLoop } from '../../../state/reconcile-loop.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { Random } from '../../../std/random.ts'
-import { processRecordsMax, processRecordTtlMs, type processesState, type ProcessRecord } from './state.ts'
+import { processRecordsMax, processRecordTtlMs, withBehind, type processesState, type ProcessRecord } from './state.ts'
 
 export type RecordsOptions = {
   readonly node: NodeId
@@ -219,16 +219,21 @@ export class StoredProcessRecords implements ProcessRecords {
 
   async #markBehind(key: string, clients: readonly string[]): Promise<void> {
     const { state } = this.#options
+    if (state.supports('markBehind')) await state.propose('markBehind', { key, clients })
+    else await this.#rewriteBehind(key, clients)
+    this.#servedLate.delete(key)
+  }
+
+  /** For a cluster below level 6. A write of the process's own node at the same time can undo it. */
+  async #rewriteBehind(key: string, clients: readonly string[]): Promise<void> {
+    const { state } = this.#options
     await state.barrier()
     const stored = state.tables.records.get(key)
-    if (stored !== undefined) {
-      const { node, process } = stored
-      const current = stored.current.filter((client) => !clients.includes(client))
-      const record = { node, process, current, behind: [...new Set([...stored.behind, ...clients])] }
-      const at = key.indexOf('/')
-      await state.propose('put', { server: key.slice(0, at), owner: key.slice(at + 1), record, from: process })
-    }
-    this.#servedLate.delete(key)
+    if (stored === undefined) return
+    const { node, process, current, behind } = stored
+    const record = withBehind({ node, process, current, behind }, clients)
+    const at = key.indexOf('/')
+    await state.propose('put', { server: key.slice(0, at), owner: key.slice(at + 1), record, from: process })
   }
 
   async #send(key: string): Promise<void> {
@@ -262,7 +267,7 @@ function withProcess(
   { node, process, client }: { readonly node: string; readonly process: string; readonly client: string },
   now: number,
 ): ProcessRecord {
-  const { current = [], behind = [] } = before ?? {}
+  const { current = [], behind = [], markedAt } = before ?? {}
   const isSame = before?.process === process
   const since = isSame ? before.since : before && now
   // Runs come and go quickly, and must not displace the other clients.
@@ -274,6 +279,7 @@ function withProcess(
     node,
     process,
     ...(since !== undefined && { since }),
+    ...(markedAt !== undefined && { markedAt }),
     current: others(isSame ? current : []),
     behind: others(isSame ? behind : [...behind, ...current]),
   }

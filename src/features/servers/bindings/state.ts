@@ -1,4 +1,5 @@
 /** The tables of bindings: the node that serves each principal, and the process that holds each caller's state. Sessions' pins are in their records. */
+import { levelOf } from '../../../model/feature-level.ts'
 import { defineModule, table } from '../../../state/machine/module.ts'
 
 export type ProcessRecord = {
@@ -10,6 +11,13 @@ export type ProcessRecord = {
   readonly current: readonly string[]
   /** Those that last used an earlier one, and have not been told. */
   readonly behind: readonly string[]
+  /** The log index of the last `markBehind`. A writer that did not know of it cannot undo it. */
+  readonly markedAt?: number
+}
+
+export function withBehind<Kept extends ProcessRecord>(record: Kept, clients: readonly string[]): Kept {
+  const current = record.current.filter((client) => !clients.includes(client))
+  return { ...record, current, behind: [...new Set([...record.behind, ...clients])] }
 }
 
 export const processRecordsMax = 100_000
@@ -35,12 +43,18 @@ export const processesState = defineModule({
   commands: {
     put({ tables: { records, servers }, time }, { server, owner, record, from }: Put): 'stored' | 'replaced' | 'full' {
       const key = `${server}/${owner}`
-      const known = records.get(key)?.process
+      const { process: known, behind = [], markedAt = 0 } = records.get(key) ?? {}
       if (known === undefined && records.size >= processRecordsMax) return 'full'
       if (known !== undefined && known !== from && known !== record.process) return 'replaced'
-      records.set(key, { ...record, until: time + processRecordTtlMs })
+      const merged = markedAt > (record.markedAt ?? 0) ? { ...withBehind(record, behind), markedAt } : record
+      records.set(key, { ...merged, until: time + processRecordTtlMs })
       if (!servers.has(server)) servers.set(server, { isShared: false })
       return 'stored'
+    },
+    markBehind({ tables: { records }, index }, { key, clients }: { key: string; clients: readonly string[] }) {
+      const record = records.get(key)
+      if (record !== undefined) records.set(key, { ...withBehind(record, clients), markedAt: index })
+      return null
     },
     share({ tables }, server: string) {
       tables.servers.set(server, { isShared: true })
@@ -52,6 +66,7 @@ export const processesState = defineModule({
       return null
     },
   },
+  commandLevels: { markBehind: levelOf.lastingMarks },
 })
 
 export const principalPinsMax = 100_000

@@ -1,6 +1,7 @@
 import { expect, it, onTestFinished } from 'vitest'
 import { StoredProcessRecords } from '../../../../src/features/servers/bindings/process-records.ts'
 import { processesState } from '../../../../src/features/servers/bindings/state.ts'
+import { levelOf } from '../../../../src/model/feature-level.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
 import { Random } from '../../../../src/std/random.ts'
 import { countingClock } from '../../../counting-clock.ts'
@@ -10,7 +11,7 @@ import { waitFor } from '../../../wait.ts'
 
 /** The records of several nodes on one state. Each node can be cut off from the quorum, or kept below the feature level. */
 function cluster(now = Date.now) {
-  const { handle } = memoryState(processesState, { now })
+  const { handle, raiseLevel } = memoryState(processesState, { now })
   const entries = new Map([['notes', {}]])
   const listeners = []
   const node = (name) => {
@@ -41,7 +42,7 @@ function cluster(now = Date.now) {
     entries.clear()
     for (const listener of listeners) listener()
   }
-  return { node, stored, remove, handle }
+  return { node, stored, remove, handle, raiseLevel }
 }
 
 it('tells each earlier client once, also after several replacements, and no client that came later', () => {
@@ -86,6 +87,36 @@ it('tells a client that went back to the old process before the new one could be
   await waitFor('the mark', () => handle.tables.records.get('notes/ada').behind.includes('api'))
   expect([b.call('api', 'p2'), b.call('api', 'p2')]).toEqual([true, false])
 })
+
+it.each(['a b', 'b a'])(
+  'tells a client that used two nodes without a quorum, if their records are committed in the order %s',
+  async (order) => {
+    let now = Date.now()
+    const { node, stored, handle, raiseLevel } = cluster(() => now)
+    raiseLevel(levelOf.lastingMarks)
+    const nodes = { a: node('a'), b: node('b') }
+    const { a, b } = nodes
+    a.link.isUp = false
+    a.call('api', 'p1')
+    b.call('api', 'p2')
+    await stored('p2')
+    b.link.isUp = false
+    now += 5000
+    expect(b.call('api', 'p3')).toBe(true)
+    now += 5000
+    expect(a.call('api', 'p1')).toBe(false)
+    now += 5000
+    const isMarked = () => handle.tables.records.get('notes/ada').behind.includes('api')
+    const commits = { a: () => waitFor('the mark', isMarked), b: () => stored('p3') }
+    for (const name of order.split(' ')) {
+      nodes[name].link.isUp = true
+      await commits[name]()
+    }
+    await new Promise(setImmediate)
+    expect([b.call('api', 'p3'), b.call('api', 'p3')]).toEqual([true, false])
+    await waitFor('the receipt', () => !isMarked())
+  },
+)
 
 it('does not let a node that was cut off take a principal back', async () => {
   const { node, stored, handle } = cluster()
