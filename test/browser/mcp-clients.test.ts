@@ -27,7 +27,8 @@ const tokenStatuses = []
 const python = process.env.FASTMCP_PYTHON
 
 async function listen(serve) {
-  const server = createServer(serve).listen(0, '127.0.0.1')
+  // The balancer passes on a node's Keep-Alive header, so it must not close an idle connection sooner.
+  const server = createServer({ keepAliveTimeout: 0 }, serve).listen(0, '127.0.0.1')
   await once(server, 'listening')
   return { url: `http://127.0.0.1:${server.address().port}`, close: () => server.close().closeAllConnections() }
 }

@@ -88,7 +88,8 @@ describe('access', () => {
   })
 
   it('works behind a proxy under a path prefix, with or without a trailing slash', async () => {
-    const proxy = createServer((req, res) => {
+    // It passes on the node's Keep-Alive header, so it must not close an idle connection sooner.
+    const proxy = createServer({ keepAliveTimeout: 0 }, (req, res) => {
       if (!req.url.startsWith('/ops/mcp-cluster')) return void res.writeHead(404).end()
       const upstream = forward(
         url + req.url.slice('/ops/mcp-cluster'.length),

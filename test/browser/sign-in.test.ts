@@ -11,7 +11,8 @@ let cluster, issuer, proxy, url
 
 beforeAll(async () => {
   let turn = 0
-  proxy = createServer((incoming, outgoing) => {
+  // It passes on the node's Keep-Alive header, so it must not close an idle connection sooner.
+  proxy = createServer({ keepAliveTimeout: 0 }, (incoming, outgoing) => {
     const { method, headers } = incoming
     const forwarded = request(cluster.nodes[turn++ % 2].url + incoming.url, { method, headers }, (response) =>
       response.pipe(outgoing.writeHead(response.statusCode, response.headers)),
