@@ -137,6 +137,8 @@ export const levelOf = {
   userVolumes: 6,
   /** A node that is stopping keeps its users' calls until their next processes run. */
   handOverAtStop: 6,
+  /** A node gossips that it is stopping, which tells its stop from a drain that has just begun or been cancelled. */
+  announcedStops: 6,
   /** A drained node gossips which requests it has seen. */
   drainedAt: 6,
   /** A small blob is sent to the voters with the request to store it. */

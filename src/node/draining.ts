@@ -5,7 +5,7 @@ import { levelOf } from '../model/feature-level.ts'
 import type { NodeId } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { Draining } from '../features/cluster/drain/draining.ts'
-import { closingKey, drainedAtKey, keepsUsersKey } from '../features/cluster/drain/draining-members.ts'
+import { closingKey, drainedAtKey, keepsUsersKey, stoppingKey } from '../features/cluster/drain/draining-members.ts'
 import { DrainRequests } from '../features/cluster/drain/requests.ts'
 import { forcedDrainsState } from '../features/cluster/drain/state.ts'
 import { leaveBlockerKey } from '../features/cluster/membership/missing-copies.ts'
@@ -84,6 +84,9 @@ export function wireDraining(
       parts().selfReport.draining(how)
       if (how === 'drained') publishDrainedAt()
       events.drainingChanged(node, how)
+    },
+    publishStop() {
+      if (cluster.state.featureLevel >= levelOf.announcedStops) parts().peers.gossip.setState(stoppingKey, 'true')
     },
     publishClosing(isClosing) {
       if (cluster.state.featureLevel >= levelOf.drainGossip)

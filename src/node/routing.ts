@@ -64,8 +64,7 @@ export function wireRouting(
     closed: (other) => (other === node ? !draining.acceptsCalls : drainingMembers.isClosed(other)),
     servesSessions: (other) =>
       cluster.state.featureLevel >= levelOf.sessionDrain &&
-      drainingMembers.servesSessions(other) &&
-      (other !== node || draining.acceptsCalls),
+      (other === node ? draining.servesSessions : drainingMembers.servesSessions(other)),
     keepsUsers: (server, other) =>
       (other === node ? draining.keepsUsers : drainingMembers.keepsUsers(other)) &&
       servers.policyOf(server)?.isolation === 'principal',

@@ -1,5 +1,6 @@
 import type { IncomingMessage } from 'node:http'
 import { pathOf } from '../api/http/http-front.ts'
+import { levelOf } from '../model/feature-level.ts'
 import type { OperatingError } from '../model/operating-error.ts'
 import { OperationRegistry } from '../operations/registry.ts'
 import { Metrics } from '../std/metrics.ts'
@@ -98,7 +99,10 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const nextCallId = makeCallIds(node, generation)
   const waiting = new WaitingCalls()
   const traffic = new ActiveWork(clock)
-  const drainingMembers = new DrainingMembers(() => cluster.state.drains())
+  const drainingMembers = new DrainingMembers(
+    () => cluster.state.drains(),
+    () => cluster.state.featureLevel >= levelOf.announcedStops,
+  )
   const operations = new OperationRegistry()
   const newDisk = await openNewDisk(foundation.disk.files, config.node.dataDir, consensus.hadState)
   const storedSettings = new StoredSettings({

@@ -8,17 +8,24 @@ import type { NodeId } from '../../../model/ids.ts'
  */
 export class DrainingMembers {
   readonly #requested: () => ReadonlyMap<NodeId, Drain>
+  readonly #areStopsAnnounced: () => boolean
   readonly #statuses = new Map<NodeId, DrainStatus>()
   readonly #closing = new Set<NodeId>()
+  readonly #stopping = new Set<NodeId>()
   readonly #keepingUsers = new Set<NodeId>()
 
-  constructor(wanted: () => ReadonlyMap<NodeId, Drain>) {
+  constructor(wanted: () => ReadonlyMap<NodeId, Drain>, areStopsAnnounced: () => boolean = () => false) {
     this.#requested = wanted
+    this.#areStopsAnnounced = areStopsAnnounced
   }
 
-  /** Whether an operator's drain of the node is still under way, so that the sessions pinned to it can go on. */
+  /**
+   * Whether the sessions pinned to a draining node can go on, as they do in an operator's drain. The lack of a request does not prove
+   * a stop: the node's status may arrive before the request, and lags behind a cancellation.
+   */
   servesSessions(node: NodeId): boolean {
-    return this.#requested().has(node) && this.#statuses.get(node) !== 'drained'
+    if (this.#statuses.get(node) === 'drained') return false
+    return this.#requested().has(node) || (this.#areStopsAnnounced() && !this.#stopping.has(node))
   }
 
   /** Whether the node is stopping, and has asked to keep its users' calls until it has handed them over. */
@@ -39,7 +46,7 @@ export class DrainingMembers {
   /** Records the statuses gossiped so far and subscribes to updates. `changed` is called only for later changes. */
   follow(gossip: GossipSource, changed: (node: NodeId, how: DrainStatus) => void): void {
     for (const { node: owner, generation } of gossip.members()) {
-      for (const key of [drainingKey, closingKey, keepsUsersKey])
+      for (const key of [drainingKey, closingKey, stoppingKey, keepsUsersKey])
         this.record({ owner, generation, class: 'state', key, value: gossip.published(owner).state.get(key) ?? null })
     }
     gossip.onChange((change) => {
@@ -51,6 +58,7 @@ export class DrainingMembers {
   /** Records a gossiped key. Returns the node's new status, or null if it is unchanged. */
   record({ owner, class: of, key, value }: KeyChange): DrainStatus | null {
     if (of === 'state' && key === closingKey) this.#closing[value === 'true' ? 'add' : 'delete'](owner)
+    if (of === 'state' && key === stoppingKey) this.#stopping[value === 'true' ? 'add' : 'delete'](owner)
     if (of === 'state' && key === keepsUsersKey) this.#keepingUsers[value === 'true' ? 'add' : 'delete'](owner)
     if (of !== 'state' || key !== drainingKey) return null
     const before = this.#statuses.get(owner) ?? 'serving'
@@ -78,6 +86,9 @@ export const drainedAtKey = 'drainedAt'
 
 /** `true` while a node that is still `draining` accepts no calls. Published from feature level 4. */
 export const closingKey = 'draining.closing'
+
+/** `true` once the process has been told to exit. Published from feature level 6. */
+export const stoppingKey = 'draining.stopping'
 
 /** `true` while a stopping node hands its users over. Published from feature level 6. */
 export const keepsUsersKey = 'draining.users'

@@ -75,6 +75,11 @@ export class Draining {
     return this.condition !== 'closed'
   }
 
+  /** Whether the sessions pinned to this node can go on. A stop ends them, unless an operator's drain is under way. */
+  get servesSessions(): boolean {
+    return this.acceptsCalls && (!this.#isStopping || this.#options.wanted() !== null)
+  }
+
   /** Whether stopping now could interrupt work. */
   get isBusy(): boolean {
     const { limitMs } = this.#options
@@ -111,6 +116,7 @@ export class Draining {
   /** Drains before the process exits. Resolves when it is safe to stop. */
   async stop(): Promise<void> {
     this.#isStopping = true
+    if (this.acceptsCalls) this.#options.publishStop?.()
     this.reconcile()
     this.#users.begin()
     await this.#drained.promise
@@ -304,6 +310,7 @@ export type DrainingOptions = {
   readonly transferLeadership: (to: NodeId) => Promise<unknown>
   /** Announces the status to the other nodes. */
   readonly publish: (how: DrainStatus) => void
+  readonly publishStop?: () => void
   readonly publishClosing?: (isClosing: boolean) => void
   /** Whether MCP clients may keep their connections to this node for further requests. */
   readonly keepAlive?: (isOn: boolean) => void

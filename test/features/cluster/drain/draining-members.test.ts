@@ -50,6 +50,25 @@ describe('draining members', () => {
     expect(changes).toEqual(['n2 drained'])
   })
 
+  it('serve their sessions without a request, unless they stop or are too old to say so', () => {
+    let areStopsAnnounced = false
+    const members = new DrainingMembers(
+      () => new Map(),
+      () => areStopsAnnounced,
+    )
+    members.record(keyChange('draining'))
+    expect(members.servesSessions(n2)).toBe(false)
+    areStopsAnnounced = true
+    expect(members.servesSessions(n2)).toBe(true)
+    members.record(keyChange('true', { key: 'draining.stopping' }))
+    expect(members.servesSessions(n2)).toBe(false)
+    // The next generation of the node starts without the key.
+    members.record(keyChange(null, { key: 'draining.stopping' }))
+    expect(members.servesSessions(n2)).toBe(true)
+    members.record(keyChange('drained'))
+    expect(members.servesSessions(n2)).toBe(false)
+  })
+
   it('ignore other gossip keys', () => {
     const members = new DrainingMembers(() => new Map())
     expect(members.record(keyChange('draining', { key: 'role' }))).toBe(null)
