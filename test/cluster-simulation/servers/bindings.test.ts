@@ -1,6 +1,6 @@
 /** A binding outlives its process, and its owner's clients learn when the process is another. */
 import { describe, expect, it } from 'vitest'
-import { simulate } from '../world/cluster.ts'
+import { leaderOf, simulate } from '../world/cluster.ts'
 
 const tokens = { valid: 'token-1' }
 const scripts = {
@@ -34,7 +34,7 @@ function scenario({ entry, nodes = 1, config = {}, before = async (_cluster) => 
     /** Opens the session of an editor, and returns the function that calls in it. */
     async function open() {
       let [session, id] = [undefined, 0]
-      async function post(method, params) {
+      async function post(method, params, machine?) {
         const headers = {
           authorization: `Bearer ${key}`,
           'content-type': 'application/json',
@@ -42,7 +42,7 @@ function scenario({ entry, nodes = 1, config = {}, before = async (_cluster) => 
           ...(session && { 'mcp-session-id': session }),
         }
         const body = JSON.stringify({ jsonrpc: '2.0', id: (id += 1), method, params })
-        const response = await cluster.fetch('/mcp', { method: 'POST', headers, body, timeoutMs: 60_000 })
+        const response = await cluster.fetch('/mcp', { method: 'POST', headers, body, timeoutMs: 60_000 }, machine)
         session ??= response.headers['mcp-session-id']
         return response.status === 200 ? (/"text":"(\w+)"/.exec(response.text)?.[1] ?? response.text) : response.status
       }
@@ -51,7 +51,7 @@ function scenario({ entry, nodes = 1, config = {}, before = async (_cluster) => 
         capabilities: { roots: {} },
         clientInfo: { name: 't', version: '1' },
       })
-      return () => post('tools/call', { name: 's__count' })
+      return (machine?) => post('tools/call', { name: 's__count' }, machine)
     }
     await play({ cluster, key, call, open })
   })
@@ -89,6 +89,29 @@ describe('a session', () => {
         expect([await count(), (await cluster.send(key, 'GET /whoami')).status]).toEqual(['2', 401])
       },
     ))
+
+  it('stays with the process to which a node with an old pin has led it', () =>
+    scenario({ entry: { ...entry, placement: { replicas: 5 } }, config, nodes: 5 }, async ({ cluster, open }) => {
+      await cluster.time.sleep(3000)
+      const count = await open()
+      await count()
+      await cluster.time.sleep(500)
+      const [{ id, pins }] = cluster.machines[0].parts.cluster.state.clientSessions()
+      const leader = leaderOf(cluster)
+      const [behind, next] = cluster.machines.filter((each) => each !== leader && each.id !== pins.get('s'))
+      const heal = cluster.network.cut([behind.id], [leader.id])
+      leader.parts.servers.bindings.sessions.pin(id, 's', next.id)
+      await cluster.time.sleep(500)
+      expect(await count(next)).toContain('stateLost')
+      expect([await count(next), await count(next)]).toEqual(['1', '2'])
+      await cluster.time.sleep(1000)
+
+      expect(await count(behind)).toContain('stateLost')
+      expect(await count(behind)).toBe('1')
+      heal()
+      await cluster.time.sleep(3000)
+      expect(await count(behind)).toBe('2')
+    }))
 
   it('moves to a new credential as soon as that works, if the old one is refused', () => {
     const before = (cluster) => cluster.admin('PUT /credentials/key', { value: (tokens.valid = 'token-1') })

@@ -14,7 +14,7 @@
 import type { CallSessions } from '../../../mcp/calls/affinity.ts'
 import type { Execute } from '../../../mcp/calls/stages.ts'
 import { callerKeys } from '../../../model/caller.ts'
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId, ServerName, SessionId } from '../../../model/ids.ts'
 import type { PolicyLookup } from '../../../model/server-policy.ts'
 import type { Stage } from '../../../std/stage.ts'
 import type { ClientSessions } from '../../clients/sessions/client-sessions.ts'
@@ -34,7 +34,7 @@ export type Bindings = {
   readonly keepNearFiles: Stage<Execute>
 }
 
-export type BindingsOptions = Omit<RecordsOptions, 'state'> & {
+export type BindingsOptions = Omit<RecordsOptions, 'state' | 'onSessionUse'> & {
   readonly node: NodeId
   readonly cluster: Pick<Cluster, 'watch' | 'module'>
   readonly sessions: ClientSessions
@@ -45,7 +45,11 @@ export function makeBindings(options: BindingsOptions): Bindings {
   const { node, cluster, policyOf, log } = options
   const asks: CallSessions['asks'] = (session) => options.sessions.asks(session)
   const sessions = Object.assign(sessionPins(options.sessions, log), { asks })
-  const processes = new StoredProcessRecords({ ...options, state: cluster.module(processesState) })
+  const onSessionUse = (server: string, session: string): void => {
+    const [id, name] = [session as SessionId, server as ServerName]
+    if ((sessions.pinOf(id, name) ?? node) !== node) sessions.pin(id, name, node)
+  }
+  const processes = new StoredProcessRecords({ ...options, state: cluster.module(processesState), onSessionUse })
   cluster.watch(({ sessionsPinned }) => {
     for (const pin of sessionsPinned) if (processes.hasServedSince(pin)) sessions.pin(pin.session, pin.server, node)
   })

@@ -4,7 +4,8 @@
  *
  * A node that was frozen or cut off may serve a client from a process that another node has replaced meanwhile. When it learns of
  * that, it marks the client as behind, so that the client's next call gets the notice. A session with a process of its own has
- * no record; the node takes its pin back instead, which ends the other process and so gives the notice too.
+ * no record; the node takes its pin back instead, which ends the other process and so gives the notice too. It does the same
+ * when it knows of the move, and a node that does not has sent it the call.
  */
 import { isRunKey, type ProcessRecords, type ProcessUse } from '../../../mcp/upstream/connection/lost-state.ts'
 import type { RevocationListener, Revocations } from '../../../model/caller.ts'
@@ -20,6 +21,7 @@ export type RecordsOptions = {
   readonly node: NodeId
   readonly state: ModuleHandle<typeof processesState>
   readonly revocations: Revocations
+  readonly onSessionUse?: (server: string, session: string) => void
   readonly registry: { readonly entries: ReadonlyMap<string, unknown>; onChange(listener: () => void): unknown }
   readonly clock: Clock
   readonly random: Random
@@ -112,6 +114,7 @@ export class StoredProcessRecords implements ProcessRecords {
 
   usedBySession(server: string, session: string): void {
     dropOldest(this.#sessionUses.set(`${server}/${session}`, this.#options.clock.now()), processRecordsMax)
+    this.#options.onSessionUse?.(server, session)
   }
 
   /** Whether this node has served the session after it had moved to another, or beside its first node. Call it once for each pin. */
