@@ -184,20 +184,29 @@ export const shrink = (context: EventContext) =>
     if (cluster.machines.length === 3) await admit(stage, cluster.addMachine({}))
     const machine = pickHost(context)
     let member
-    const isOver = async () => {
+    const startIfDown = async () => {
       if (!machine.isRunning && machine.ending === null && !stage.down.get(machine)) await machine.start()
+    }
+    // The quorum that a request waits for may need this very node.
+    const insist = async (route: string, body?: unknown) => {
+      const answer = stage.insist(adminKey, route, body)
+      while ((await Promise.race([answer, cluster.time.sleep(5000)])) === undefined) await startIfDown()
+      return answer
+    }
+    const isOver = async () => {
+      await startIfDown()
       member = await memberOf(stage, machine.id)
       return member === null || isStuck(member)
     }
     stage.inTransit.add(machine)
     await stage.troubles.during('members', [machine.id], async () => {
-      const { status } = await stage.insist(adminKey, `POST /nodes/${machine.id}/leave`, {})
+      const { status } = await insist(`POST /nodes/${machine.id}/leave`, {})
       // An earlier attempt may have been accepted. A node that is stopping drains too, so only its next state shows whether one was.
       const isRefused = () => status !== 200 && member?.draining === 'no'
       const what = () => `${machine.id} to leave: ${JSON.stringify(member)}`
       await cluster.waitFor(what, async () => (await isOver()) || isRefused(), 300_000)
       // That attempt may also still be applied, so even a refused leave is cancelled.
-      const cancel = async () => (await stage.insist(adminKey, `DELETE /nodes/${machine.id}/drain`)).status === 200
+      const cancel = async () => (await insist(`DELETE /nodes/${machine.id}/drain`)).status === 200
       const isKept = member !== null && ((await cancel()) || isRefused())
       if (isKept && !(isLeaving(stage, machine) && (await isRemovedSoon(stage, machine))))
         return admit(stage, machine, { isMember: true })

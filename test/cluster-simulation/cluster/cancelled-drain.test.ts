@@ -30,15 +30,13 @@ it.each([1, 2, 3])("keeps a user's calls on a node whose drain is begun and canc
 
     const others = cluster.machines.filter(({ id }) => id !== home)
     const answers = new Set()
-    let isOver = false
+    const endsAt = cluster.time.elapsed + 2000
     const calling = others.map(async (machine) => {
-      for (; !isOver; await cluster.time.sleep(10)) answers.add(await call(machine))
+      for (; cluster.time.elapsed < endsAt; await cluster.time.sleep(10)) answers.add(await call(machine))
     })
     await cluster.admin(`POST /nodes/${home}/drain`, {}, { machine: others[0] })
     await cluster.time.sleep(1000)
     await cluster.admin(`DELETE /nodes/${home}/drain`, undefined, { machine: others[0] })
-    await cluster.time.sleep(1000)
-    isOver = true
     await Promise.all(calling)
     expect([...answers]).toEqual([home])
   }),
