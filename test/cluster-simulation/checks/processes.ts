@@ -44,6 +44,17 @@ const followsTrial = ({ cluster }: Stage, { server, machine, openedAt }: Scripte
       at > openedAt - 5000,
   )
 
+/** Whether another definition has taken over on the node between the two starts, perhaps long after the change. */
+const isReplacedBetween = ({ cluster }: Stage, earlier: ScriptedProcess, later: ScriptedProcess): boolean =>
+  cluster.lines.some(
+    ({ event, node, fields, at }) =>
+      event === 'replica-trial-passed' &&
+      node === later.machine.id &&
+      fields.server === later.server &&
+      at > earlier.openedAt &&
+      at <= later.openedAt,
+  )
+
 /** A spare starts for nobody, and belongs to the first who calls it. */
 function hasSameUser({ calls }: Stage, earlier: ScriptedProcess, process: ScriptedProcess): boolean {
   if (ownerOf(process) === 'spare') return false
@@ -76,7 +87,7 @@ export function earlyStarts(stage: Stage): string[] {
     if (stage.server(server).room !== 'tight') return []
     const isInUse = (each): boolean =>
       stage.calls.some((call) => call.process === each && call.tool !== 'repeat' && call.began > openedAt)
-    const inUse = running.filter(isInUse)
+    const inUse = running.filter((each) => isInUse(each) && !isReplacedBetween(stage, each, process))
     const isOverLimit =
       isInUse(process) &&
       inUse.length >= tightRoom &&
