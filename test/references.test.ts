@@ -27,7 +27,36 @@ describe('the configuration reference', () => {
   it('has every key that a node reads', () => {
     const page = configurationReference()
     const names = configKeys.map((key) => key.path.join('.').replaceAll('*', 'NAME'))
-    expect(names.filter((name) => !page.includes(`| \`${name}\` |`))).toEqual([])
+    const rowOf = (name) => page.split('\n').find((row) => row.startsWith(`| \`${name}\` |`))
+    function isListed(name) {
+      const [, parent, last] = /^(.*?)\.?(\w+)$/.exec(name)
+      const [, section, keys] = /Overrides (\S+)\. \| a map with the keys (.*?) \|/.exec(rowOf(parent)) ?? []
+      if (section !== undefined) return keys.split(', ').includes(last) && rowOf(`${section}.${last}`)
+      return rowOf(name) ?? rowOf(name.replace(/^alerts\.rules\.\w+/, 'alerts.rules.RULE'))
+    }
+    expect(names.filter((name) => !isListed(name))).toEqual([])
+  })
+
+  it('lists a key of every alert rule once, with the defaults that differ', () => {
+    const on = (value) => flag({ default: value, about: 'use it' })
+    const rules = z.strictObject({
+      a: z.strictObject({ on: on(false), loud: on(true) }),
+      b: z.strictObject({ on: on(true), loud: on(true) }),
+      c: z.strictObject({ on: on(true) }),
+    })
+    const page = configurationReference(z.strictObject({ alerts: z.strictObject({ rules }) }))
+    expect(page.split('\n').slice(4)).toEqual([
+      '| `alerts.rules.RULE.on` | Use it. | true or false | `true`; `false` for `a` |',
+      '| `alerts.rules.a.loud` | Use it. | true or false | `true` |',
+      '| `alerts.rules.b.loud` | Use it. | true or false | `true` |',
+    ])
+  })
+
+  it('says of every list that it is one', () => {
+    const rows = configurationReference().split('\n')
+    const lists = rows.filter((row) => row.endsWith('| `[]` |'))
+    expect(lists.length).toBeGreaterThan(30)
+    expect(lists.filter((row) => !row.includes('| a list'))).toEqual([])
   })
 
   it('gives the meaning, type and default of the keys inside a list', () => {
@@ -68,12 +97,27 @@ describe('the CLI reference', () => {
     expect(update).toContain('\n- All options of [`quorate add`](#quorate-add).\n- `-f`: F.\n\nIt takes no `--url`.')
     expect(allow).toContain('\n- `-a`: A.\n')
   })
+
+  it('leaves out an example that only repeats the usage', () => {
+    const page = cliReference()
+    expect(page).not.toMatch(/^quorate (whoami|run pause RUN_ID)$/m)
+    expect(page).toContain('\nquorate call show n1.1.42\n')
+  })
 })
 
 describe('the HTTP API reference', () => {
   it('finds operations that are declared alone, by a function and outside the features', async () => {
     const names = (await declaredOperations()).map(({ name }) => name)
     expect(names).toEqual(expect.arrayContaining(['workflow.run', 'run.pause', 'api.describe']))
+  })
+
+  it('links to an earlier route that returns the same long list of fields', async () => {
+    const operations = await declaredOperations()
+    const [approve, pause, show] = ['run.approve', 'run.pause', 'approval.show'].map((name) =>
+      operations.find((each) => each.name === name),
+    )
+    expect(routeOf(pause, [show, approve])).toContain('Returns the fields of [`run.approve`](#post-v1runsidapprove).')
+    expect(routeOf(pause, [show])).toContain('Returns `{id, workflow, ')
   })
 
   it('names an operation that has no summary', async () => {

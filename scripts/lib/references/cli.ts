@@ -39,7 +39,10 @@ function sectionOf(command: Command, level: number): string {
 function usageOf(command: Command): string {
   const { registeredArguments: operands } = command
   const lacking = commonOptions.filter((flag) => !command.options.some(({ long, hidden }) => long === flag && !hidden))
-  const examples = examplesOf(command).map((example) => `quorate ${example}`)
+  // An example without an option, a value or a comment only repeats the heading and the usage line.
+  const examples = examplesOf(command)
+    .map((example) => `quorate ${example}`)
+    .filter((example) => example.replace(/( [A-Z_]+)+$/, '') !== nameOf(command))
   return blocks(
     operands.length === 0 ? '' : `Usage: ${code([nameOf(command), ...operands.map(placeholderOf)].join(' '))}`,
     list([

@@ -14,6 +14,7 @@ const commonFields = [
   '`after` (query, string): The `next` value of the previous page.',
   '`consistency` (query, `linearizable` / `stale`, default `"linearizable"`): `stale` reads this node\'s copy and works without a quorum.',
 ]
+const sharedFieldsMin = 8
 
 export async function httpApiReference(): Promise<string> {
   const operations = (await declaredOperations()).toSorted((a, b) => (a.name < b.name ? -1 : 1))
@@ -26,7 +27,7 @@ export async function httpApiReference(): Promise<string> {
     sections(
       operations,
       ({ name }) => `### ${code(`${name.split('.')[0]}.*`)}`,
-      (members) => blocks(...members.map(routeOf)),
+      (members) => blocks(...members.map((member, at) => routeOf(member, members.slice(0, at)))),
     ),
   )
 }
@@ -51,32 +52,52 @@ export async function declaredOperations(): Promise<Operation[]> {
 export const isOperation = (value: unknown): value is Operation =>
   isObject(value) && ['name', 'method', 'path', 'permission'].every((key) => typeof value[key] === 'string')
 
-export function routeOf(operation: Operation): string {
-  const { name, method, path, selectedBy, summary, description, permission } = operation
+export function routeOf(operation: Operation, earlier: readonly Operation[] = []): string {
+  const { name, summary, description, permission } = operation
   const fields = fieldsOf(operation)
   const common = commonFields.filter((field) => fields.includes(field)).map((field) => field.split(' ')[0])
   const notes = [
     `Operation ${code(name)}, permission ${code(permission)}.`,
-    responseOf(operation),
+    responseOf(operation, earlier),
     common.length === 0 ? '' : `[Common fields](#common-fields): ${common.join(', ')}.`,
     operation.idempotencyKey === true ? 'Takes an `Idempotency-Key`.' : '',
     operation.deadline === true ? 'Takes `X-Request-Timeout-Ms`.' : '',
   ]
   return blocks(
-    `#### ${code(`${method} ${path}${selectedBy === undefined ? '' : `?${selectedBy}`}`)}`,
+    `#### ${code(titleOf(operation))}`,
     [described(summary, `operation ${name}`, 'a summary'), ...(description ? [sentence(description)] : [])].join(' '),
     notes.filter((note) => note !== '').join(' '),
     list(fields.filter((field) => !commonFields.includes(field))),
   )
 }
 
-function responseOf({ output, status = 200, contentType }: Operation): string {
+const titleOf = ({ method, path, selectedBy }: Operation): string =>
+  `${method} ${path}${selectedBy === undefined ? '' : `?${selectedBy}`}`
+
+function linkTo(operation: Operation): string {
+  const anchor = titleOf(operation)
+    .toLowerCase()
+    .replace(' ', '-')
+    .replaceAll(/[^\w-]/g, '')
+  return `[${code(operation.name)}](#${anchor})`
+}
+
+function returnedBy({ output, status, contentType }: Operation): string[] {
+  if (output === eventStream || output === byteStream || contentType !== undefined || status === 204) return []
+  return Object.keys(jsonSchemaOf(output).properties ?? {})
+}
+
+/** A long list of fields that an earlier route returns too becomes a link. */
+function responseOf(operation: Operation, earlier: readonly Operation[]): string {
+  const { output, status = 200, contentType } = operation
   if (output === eventStream) return 'Streams server-sent events.'
   if (output === byteStream) return 'Streams bytes.'
   if (contentType !== undefined) return `Returns ${code(contentType)}.`
-  const fields = status === 204 ? [] : Object.keys(jsonSchemaOf(output).properties ?? {})
+  const fields = returnedBy(operation)
   if (fields.length === 0) return status === 200 ? '' : `Returns ${status}.`
-  return `Returns ${status === 200 ? '' : `${status} with `}${code(`{${fields.join(', ')}}`)}.`
+  const same = fields.length >= sharedFieldsMin && earlier.find((each) => String(returnedBy(each)) === String(fields))
+  const body = same ? `the fields of ${linkTo(same)}` : code(`{${fields.join(', ')}}`)
+  return `Returns ${status === 200 ? '' : `${status} with `}${body}.`
 }
 
 function fieldsOf(operation: Operation): string[] {
