@@ -52,7 +52,7 @@ describe('the configuration reference', () => {
     ])
   })
 
-  it('says of every list that it is one', () => {
+  it('says of every list that it is one, in the words that errors use too', () => {
     const rows = configurationReference().split('\n')
     const lists = rows.filter((row) => row.endsWith('| `[]` |'))
     expect(lists.length).toBeGreaterThan(30)

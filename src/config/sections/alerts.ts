@@ -17,7 +17,11 @@ function commonKeys(forMs: number): {
   return {
     enabled: flag({ default: true, about: 'evaluate this rule' }),
     forMs: milliseconds(forMs, 'how long the condition must hold before the alert fires'),
-    ignore: textList({ about: 'subjects for which this rule never fires', ...filled }),
+    ignore: textList({
+      about: 'subjects for which this rule never fires',
+      ...filled,
+      expected: 'a list of names, for example [n3]',
+    }),
   }
 }
 

@@ -10,7 +10,11 @@ export const mcpSection = z.strictObject({
     about: 'when /mcp prefixes tools and prompts with the server name',
     ...oneOf(namings),
   }),
-  eras: textList({ about: 'the protocol eras that clients may use; empty means both', ...oneOf(['legacy', 'modern']) }),
+  eras: textList({
+    about: 'the protocol eras that clients may use; empty means both',
+    ...oneOf(['legacy', 'modern']),
+    expected: 'a list with legacy, modern or both, for example [modern]',
+  }),
   sessionsMax: wholeNumber({
     default: 10_000,
     unit: 'sessions',

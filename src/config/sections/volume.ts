@@ -15,17 +15,25 @@ const bytesMaxDefaults = { server: 256 * 2 ** 20, principal: 64 * 2 ** 20, total
 const patternsMax = 64
 
 const settings = z.strictObject({
-  bytesMax: optionalBytes({ min: 1024, max: 16 * 2 ** 30, about: "limit on the size of the volume's files" }),
+  bytesMax: optionalBytes({
+    min: 1024,
+    max: 16 * 2 ** 30,
+    about: "limit on the size of the volume's files; 256 MiB if omitted, or 64 MiB for each user",
+  }),
   per: z
     .enum(volumeOwners)
     .nullable()
     .default(null)
     .describe('Whose volume it is: that of the `server` (the default), or one for each `principal`.'),
-  totalBytesMax: optionalBytes({ min: 1024, max: 2 ** 42, about: "limit on the size of all users' volumes together" }),
+  totalBytesMax: optionalBytes({
+    min: 1024,
+    max: 2 ** 42,
+    about: "limit on the size of all users' volumes together; 8 GiB if omitted",
+  }),
   home: flag({ default: false, about: "make the volume the server's $HOME" }),
   exclude: textList({
     about: 'paths in the volume that are not stored, such as caches',
-    expected: 'a relative path in which *, ? and ** are wildcards, such as cache/** or **/*.log',
+    expected: 'a list of relative paths in which *, ? and ** are wildcards, for example [cache/**, "**/*.log"]',
     test: isPattern,
   }),
 })
