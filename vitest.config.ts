@@ -1,6 +1,6 @@
 import { availableParallelism } from 'node:os'
 import { defineConfig } from 'vitest/config'
-import { bundledCluster } from './scripts/lib/bundle-simulator.ts'
+import { bundledCluster, simulatorFlags } from './scripts/lib/bundle-simulator.ts'
 import { filesOf, isAt, isOnNodes, sourceOf, suiteOf, tags } from './test/tiers.ts'
 
 /** `--mode` selects a suite of `test/tiers.ts`. Without it, any file can be named on the command line. */
@@ -61,8 +61,7 @@ export default defineConfig(({ mode }) => {
             name: 'shared',
             include: inProcess.filter((file) => !needsOwnWorker(file)),
             isolate: false,
-            // Most objects of a simulated cluster die young.
-            execArgv: ['--max-semi-space-size=64'],
+            execArgv: simulatorFlags,
           },
         },
         // Real nodes hold elections in real time, so they run after the other tests.

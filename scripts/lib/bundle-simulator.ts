@@ -36,10 +36,24 @@ export async function bundleSimulator(entry: string): Promise<string> {
   return outfile
 }
 
-/** The arguments with which Node.js runs the bundle of `main.ts`. Most of a seed's objects die young, so it gets room for those. */
+/**
+ * V8's defaults suit a long-lived program with idle cores. A test process ends within minutes, and its time is spread over
+ * thousands of functions, so optimizing them early and with inlining costs more CPU than it saves.
+ */
+export const shortRunFlags = [
+  '--no-turbo-inlining',
+  '--single-threaded-gc',
+  // Later versions of V8 lack this flag.
+  ...(process.versions.node.startsWith('20.') ? ['--interrupt-budget=500000'] : []),
+]
+
+/** Most objects of a simulated cluster die young, so it gets room for those. */
+export const simulatorFlags = [...shortRunFlags, '--max-semi-space-size=64']
+
+/** The arguments with which Node.js runs the bundle of `main.ts`. */
 export function simulatorArguments(bundle: string, options: object): string[] {
   const passed = `await (await import(${JSON.stringify(pathToFileURL(bundle).href)})).main(${JSON.stringify(options)})`
-  return ['--max-semi-space-size=64', '--input-type=module', '-e', `process.exitCode = (${passed}) ? 0 : 1`]
+  return [...simulatorFlags, '--input-type=module', '-e', `process.exitCode = (${passed}) ? 0 : 1`]
 }
 
 /** A Vite plugin that gives tests the bundle in place of the simulated cluster's main file. */
