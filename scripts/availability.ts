@@ -1,6 +1,7 @@
 /**
  * The share of calls that succeed while one of five nodes after another is killed, frozen or drained, or the servers are updated.
- * `availability.ts [--minutes 10] [--every 30] [--faults kill,freeze,drain,update] [--users N] [--release COMMIT]`
+ * `availability.ts [--minutes 10] [--every 30] [--faults kill,freeze,drain,update] [--users N] [--busy N]
+ * [--pace 100] [--release COMMIT]`
  *
  * The clients are the official SDK behind `quorate stdio`, which knows all nodes. They send at a fixed rate, whether or not
  * earlier calls have ended, and never retry. Two published servers run as packages, one of them with a volume, and their
@@ -8,7 +9,11 @@
  *
  * With `--users`, the nodes require keys, and each of that many users has a key and a bridge. The users take turns, so the rate of
  * each kind of call stays the same. They also call a fourth server, a shell script, of which each user has a process.
+ *
+ * With `--busy`, that many loops compete for the CPU for 40 s, from the second period on. A `--pace` of 200 ms
+ * halves the rate, for a machine that the calls alone would saturate.
  */
+import { spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -38,8 +43,11 @@ type Result = {
   readonly fault: string
   /** The call was in flight when that fault began. */
   readonly isEarlier: boolean
+  readonly startedAt: number
   readonly ms: number
   readonly error?: string
+  /** The error says that the call was not started. */
+  readonly isRefused: boolean
 }
 
 const { values: flags } = parseArgs({
@@ -48,10 +56,13 @@ const { values: flags } = parseArgs({
     every: { type: 'string', default: '30' },
     faults: { type: 'string', default: 'kill,freeze,drain,update' },
     users: { type: 'string' },
+    pace: { type: 'string', default: '100' },
+    busy: { type: 'string', default: '0' },
     release: { type: 'string' },
   },
 })
 if (flags.users !== undefined && !/^[1-9]\d*$/.test(flags.users)) throw new Error('--users must be a positive integer')
+if (!/^\d+$/.test(flags.busy)) throw new Error('--busy must be a number of loops')
 const chosen = [...new Set(flags.faults.split(','))]
 if (!chosen.every((name) => /^(?:kill|freeze|drain|update)$/.test(name)))
   throw new Error(`--faults takes kill, freeze, drain and update, not "${flags.faults}"`)
@@ -66,7 +77,9 @@ const manage = (node: LocalNode, route: string, body?: object): Promise<unknown>
 const periodMs = Number(flags.every) * 1000
 const periods = Math.round((Number(flags.minutes) * 60_000) / periodMs)
 /** In this time, five clients each send a call of every frequent kind, and one writes to the volume. */
-const paceMs = 100
+const paceMs = Number(flags.pace)
+const busyMs = 40_000
+const timelineStepMs = 5000
 const installMs = 300_000
 const folder = mkdtempSync(path.join(tmpdir(), 'quorate-availability-'))
 const registry = await LocalRegistry.start()
@@ -140,6 +153,7 @@ async function call({ name: user, client }: User, kind: Kind, key: string): Prom
     'own process': { name: 'own__count', arguments: { user, key } },
     volume: { name: 'memory__create_entities', arguments: { entities } },
   }[kind]
+  let isRefused = false
   const error = await client.callTool(params).then(
     (result) => {
       if (result.isError === true) return JSON.stringify(result.content)
@@ -147,10 +161,22 @@ async function call({ name: user, client }: User, kind: Kind, key: string): Prom
       if (!JSON.stringify(result.content).includes(kind === 'own process' ? `"${user} ` : key)) wrongAnswers.push(key)
       return undefined
     },
-    (thrown: Error) => thrown.message,
+    (thrown: Error & { readonly data?: { readonly retry?: string } }) => {
+      isRefused = ['after', 'elsewhere'].includes(thrown.data?.retry ?? '')
+      return thrown.message
+    },
   )
   const [ms, isEarlier] = [performance.now() - startedAt, startedAt < fault.beganAt]
-  results.push({ kind, key, fault: fault.name, isEarlier, ms, ...(error !== undefined && { error }) })
+  results.push({
+    kind,
+    key,
+    fault: fault.name,
+    isEarlier,
+    isRefused,
+    startedAt,
+    ms,
+    ...(error !== undefined && { error }),
+  })
 }
 
 async function connect(name: string, first: number): Promise<User> {
@@ -160,6 +186,33 @@ async function connect(name: string, first: number): Promise<User> {
   const env = hasUsers ? { QUORATE_API_KEY: keyOf(name) } : {}
   await client.connect(new StdioClientTransport({ command: process.execPath, args, env, stderr: 'ignore' }))
   return { name, client }
+}
+
+/** Each loop ends by itself, so that none outlives a failed run. */
+function startBusyLoops(): void {
+  const loop = `while (Date.now() < ${Date.now() + busyMs});`
+  for (let at = 0; at < Number(flags.busy); at += 1) spawn(process.execPath, ['-e', loop], { stdio: 'ignore' })
+}
+
+/** The calls by the time at which they were sent. */
+function printTimeline(beganAt: number): void {
+  const row = (title: string, made: readonly Result[]): string[] => {
+    const failed = made.filter(({ error }) => error !== undefined)
+    const unknown = failed.filter(({ isRefused }) => !isRefused)
+    const durations = made.map(({ ms }) => ms)
+    const times = [0.5, 0.99].map((q) => quantile(durations, q).toFixed(0))
+    return [title, `${made.length}`, `${failed.length - unknown.length}`, `${unknown.length}`, ...times]
+  }
+  const timed = results.filter(({ startedAt }) => startedAt >= beganAt)
+  const stepOf = ({ startedAt }: Result): number => Math.floor((startedAt - beganAt) / timelineStepMs)
+  const steps = [...new Set(timed.map(stepOf))].toSorted((a, b) => a - b)
+  const rows = steps.map((step) =>
+    row(
+      `${(step * timelineStepMs) / 1000}`,
+      timed.filter((each) => stepOf(each) === step),
+    ),
+  )
+  printTable(['sent from, s', 'calls', 'refused', 'unknown', 'median, ms', 'p99, ms'], [...rows, row('all', timed)])
 }
 
 /** Returns whether the safety properties held. `stored` is what the volume holds. */
@@ -191,7 +244,10 @@ function report(stored: string): boolean {
   const errors = new Map<string, number>()
   for (const each of results.filter(({ error }) => error !== undefined)) {
     const when = `${each.isEarlier ? 'in flight at' : 'sent during'} ${each.fault}`
-    const cause = each.error?.replaceAll(/\bn\d(?:\.\d+)*\b/g, 'NODE').slice(0, 160)
+    const cause = each.error
+      ?.replaceAll(/\bn\d(?:\.\d+)*\b|http:\S+/g, 'NODE')
+      .replace(/user\d+/, 'USER')
+      .slice(0, 160)
     const text = `${each.kind}, ${when}: ${cause}`
     errors.set(text, (errors.get(text) ?? 0) + 1)
   }
@@ -200,10 +256,15 @@ function report(stored: string): boolean {
   const unrun = results.filter(
     ({ kind, key, error }) => ['unmarked', 'own process'].includes(kind) && !error && !runs.has(key),
   ).length
+  const refusedButRun = results.filter(
+    ({ key, isRefused }) => isRefused && (runs.has(key) || stored.includes(key)),
+  ).length
   const lost = results.filter(({ kind, key, error }) => kind === 'volume' && !error && !stored.includes(key)).length
-  console.log(`unmarked calls run twice: ${twice}; succeeded but never run: ${unrun}`)
+  console.log(
+    `unmarked calls run twice: ${twice}; succeeded but never run: ${unrun}; refused but run: ${refusedButRun}`,
+  )
   console.log(`wrong answers: ${wrongAnswers.length}; acknowledged writes missing from the volume: ${lost}`)
-  return twice + unrun + wrongAnswers.length + lost === 0
+  return twice + unrun + refusedButRun + wrongAnswers.length + lost === 0
 }
 
 const users: User[] = []
@@ -220,6 +281,7 @@ try {
   // These calls start the users' processes, and belong to no fault.
   if (hasUsers) await pLimit(5).map(users, (user) => call(user, 'own process', `<${++sent}>`))
   const userAt = (index: number): User => users[index % users.length] as User
+  const beganAt = performance.now()
   pacer = setInterval(() => {
     turn += 1
     for (let at = 0; at < 5; at += 1)
@@ -231,12 +293,14 @@ try {
     const name = chosen[period % chosen.length] ?? ''
     // A period is a multiple of the pace, so every fault would otherwise meet the calls at the same point.
     await sleep(Math.random() * paceMs)
+    if (period === 1) startBusyLoops()
     fault = { name, beganAt: performance.now() }
     console.error(`${period + 1} of ${periods}: ${name}${name === 'update' ? '' : ` ${nodeAt(period).id}`}`)
     await Promise.all([faults[name]?.(nodeAt(period), nodeAt(period + 1)), sleep(periodMs)])
   }
   clearInterval(pacer)
   await waitFor('the last calls', () => results.length === sent, 120_000)
+  if (flags.busy !== '0') printTimeline(beganAt)
   const graph = await userAt(0).client.callTool({ name: 'memory__read_graph', arguments: {} })
   if (!report(JSON.stringify(graph))) process.exitCode = 1
 } finally {

@@ -57,6 +57,18 @@ function answered({ lines }: UnderTest, count = 1): Promise<unknown[]> {
 
 const named = (node: ScriptedNode, name: string): Asked[] => node.asked.filter((asked) => asked.name === name)
 
+/** Answers nothing from its first call on, until `thaw` answers all but that call. */
+async function startFreezingNode() {
+  const held: Asked[] = []
+  let isThawed = false
+  const node = await startNode((asked) => !isThawed && named(node, 'tools/call').length > 0 && !!held.push(asked))
+  const thaw = () => {
+    isThawed = true
+    for (const { id, response } of held.slice(1)) answerJson(response, { id, result: {} })
+  }
+  return { ...node, held, thaw }
+}
+
 describe('lines', () => {
   it('pass byte for byte both ways, with the session and version headers after initialize', async () => {
     const answer = '{ "jsonrpc":"2.0",\n"id":  "\\u0061b",\r\n"result":{"n":12345678901234567890,"x":null}, "more":1 }'
@@ -173,7 +185,8 @@ describe('a batch', () => {
     const under = await open([node])
     const changed = '{"jsonrpc":"2.0","method":"notifications/roots/list_changed"}'
     await under.bridge.take(`[${call('1')}, ${changed} ,${call('2')},${call('3')},${call('4')}]`)
-    await waitFor('the others', () => node.asked.length === 8 && late !== null && under.lines.length === 1)
+    const messages = () => node.asked.filter(({ path }) => path !== '/readyz')
+    await waitFor('the others', () => messages().length === 8 && late !== null && under.lines.length === 1)
     expect(under.lines).toEqual(['{"jsonrpc":"2.0","method":"notifications/message","params":{}}'])
     expect(node.asked.map(({ text }) => text)).toEqual(
       expect.arrayContaining([call('1'), changed, call('2'), call('3'), call('4')]),
@@ -395,7 +408,7 @@ describe('failover', () => {
   })
 
   it('sends new calls to a ready node once its own is late, and still takes the late answer', async () => {
-    const first = await startNode(({ name, path }) => name === 'tools/call' || path === '/readyz')
+    const first = await startFreezingNode()
     const frozen = await startNode(() => true)
     const ready = await startNode(({ path, response }) => path === '/readyz' && !!response.end('{}'))
     const under = await open([first, frozen, ready], 3000, { ...patient, headLateMs: 300 })
@@ -420,7 +433,7 @@ describe('failover', () => {
   })
 
   it('repeats a call that was refused for lack of a replica while the late node may return', async () => {
-    const first = await startNode(({ name, path }) => name === 'tools/call' || path === '/readyz')
+    const first = await startFreezingNode()
     const error = { code: rpcCodes.unavailable, message: 'no', data: { code: 'server-unavailable', retry: 'after' } }
     const ready = await startNode(({ id, path, response }) => {
       if (path === '/readyz') return !!response.end('{}')
@@ -437,14 +450,39 @@ describe('failover', () => {
   })
 
   it('stays with a late node if no other is ready', async () => {
-    const first = await startNode(({ id, path }) => id === 1 || path === '/readyz')
+    const first = await startFreezingNode()
     const unready = await startNode(({ response }) => !!response.writeHead(503).end())
     const under = await open([first, unready], 3000, { ...patient, headLateMs: 50 })
     await under.bridge.take(call('1'))
     await waitFor('two probes', () => unready.asked.length >= 2)
     await under.bridge.take(call('2'))
+    first.thaw()
     expect(await answered(under)).toMatchObject([{ id: 2, result: {} }])
     expect(new Set(unready.asked.map(({ path }) => path))).toEqual(new Set(['/readyz']))
+  })
+
+  it('keeps one probe open at a late node, however long it is late', async () => {
+    const first = await startFreezingNode()
+    const unready = await startNode(({ response }) => !!response.writeHead(503).end())
+    const under = await open([first, unready], 3000, { ...patient, headLateMs: 50, headMaxMs: 60_000 })
+    await under.bridge.take(call('1'))
+    await waitFor('the call', () => first.held.length > 0)
+    await waitFor('five rounds of probes', () => unready.asked.length >= 5)
+    const probes = first.held.filter(({ path }) => path === '/readyz')
+    // The second may be the greeting of the call, which then took another connection.
+    expect([[false], [false, false]]).toContainEqual(probes.map(({ response }) => response.destroyed))
+  })
+
+  it('refuses a call as safe to repeat if the node has not accepted its connection', async () => {
+    const node = await startNode(({ name, path, response }) => {
+      response.setHeader('connection', 'close')
+      return name === 'tools/call' || path === '/readyz'
+    })
+    const under = await open([node], 500, { ...patient, headMaxMs: 1000 })
+    await under.bridge.take(call('1'))
+    const error = { message: expect.stringContaining('overloaded or frozen'), data: { retry: 'after' } }
+    expect(await answered(under)).toMatchObject([{ id: 1, error }])
+    expect(named(node, 'tools/call')).toEqual([])
   })
 
   it('gives a live node enough time to send a keep-alive', () => {

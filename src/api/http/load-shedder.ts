@@ -8,6 +8,9 @@
  * A burst is served in full. A queue is shed only when it has grown or stood for seconds, or when it is the longest of a
  * full node. It then keeps two turns of work, and its other requests are refused, until it has been calm for a second.
  * `slow-refusals.ts` paces those refusals.
+ *
+ * A client cannot tell a request that waits here from one that has started. So every request is started or refused
+ * before clients give up, also if many light callers share a node that gets little CPU.
  */
 import { Budget } from '../../std/budget.ts'
 import type { Clock } from '../../std/clock.ts'
@@ -21,7 +24,7 @@ export type WaitingRequest = {
   /** The client has disconnected. */
   isGone(): boolean
   start(): void
-  refuse(): void
+  refuse(waitedMs: number): void
 }
 
 export type CallerLoad = {
@@ -62,6 +65,9 @@ const lightMax = 32
 /** Waits are measured in the node's CPU time, so that a pause of its machine does not make a burst look like overload. */
 const shedAfterCpuMs = 2000
 const refuseAfterCpuMs = 4000
+/** In real time, but not across a pause of the machine. `quorate stdio` gives a silent node 12 s. */
+const waitMaxMs = 6000
+const pauseMinMs = 4000
 /** A burst stops growing. A queue that grows in this many seconds is fed faster than it is served, however little CPU the node gets. */
 const risesMax = 3
 const sampleMs = 1000
@@ -79,6 +85,7 @@ export class LoadShedder {
   #allowance = allowanceMax
   #isInRound = false
   #roundAtMs = 0
+  #resumedAtMs = -Infinity
   #roundAtCpuMs: number | undefined
   #started = 0
   #refused = 0
@@ -155,6 +162,13 @@ export class LoadShedder {
     return Math.max(lightMax, 2 * this.#allowance)
   }
 
+  /** Many callers wait, and none floods. Holding their work back would only make them open more connections. */
+  get #isCrowd(): boolean {
+    return (
+      this.#queues.size > allowanceMin && [...this.#queues.values()].every(({ waiters }) => waiters.length < lightMax)
+    )
+  }
+
   #beginRound(nowMs: number): void {
     this.#isInRound = true
     this.#roundAtMs = nowMs
@@ -176,9 +190,10 @@ export class LoadShedder {
       const tookMs = Math.max(1, nowMs - this.#roundAtMs)
       const affordable = ((this.#started + refusalCost * this.#refused) * turnMs) / tookMs
       this.#allowance = Math.max(allowanceMin, Math.min(allowanceMax, Math.floor((this.#allowance + affordable) / 2)))
-      this.#acceptsUntilMs = nowMs + acceptMs
+      this.#acceptsUntilMs = nowMs + (isAccepting && this.#isCrowd ? turnMs : acceptMs)
     }
     if (isAccepting && nowMs < this.#acceptsUntilMs) return this.#options.defer(this.#endTurn)
+    if (nowMs - this.#roundAtMs > pauseMinMs) this.#resumedAtMs = nowMs
     this.#beginRound(nowMs)
     if (this.#queues.size === 0) return
     this.#shedOverdue(nowMs)
@@ -210,18 +225,26 @@ export class LoadShedder {
       if (cpuMs - atCpuMs > refuseAfterCpuMs) this.#shorten(name, 0)
       else if (this.#acceptingTurns > floodConnections || isGrowing || cpuMs - atCpuMs > shedAfterCpuMs)
         this.#shorten(name, this.#keptMax)
+      if (nowMs - Math.max(atMs, this.#resumedAtMs) > waitMaxMs) this.#refuseOldest(name, queue, nowMs - waitMaxMs)
     }
+  }
+
+  #refuseOldest(name: string, { waiters }: Queue, beforeMs: number): void {
+    this.#refuseRemoved(name, waiters.splice(0, waiters.findLastIndex(({ atMs }) => atMs < beforeMs) + 1))
   }
 
   /** Refuses the newest requests. */
   #shorten(name: string, length: number): void {
-    const excess = this.#queues.get(name)?.waiters.splice(length) ?? []
-    if (length === 0) this.#queues.delete(name)
-    this.#waiting.release(name, excess.length)
-    for (const { request } of excess) this.#refuse(name, request)
+    this.#refuseRemoved(name, this.#queues.get(name)?.waiters.splice(length) ?? [])
   }
 
-  #refuse(name: string, request: WaitingRequest): void {
+  #refuseRemoved(name: string, removed: readonly Waiter[]): void {
+    if (this.#queues.get(name)?.waiters.length === 0) this.#queues.delete(name)
+    this.#waiting.release(name, removed.length)
+    for (const { request, atMs } of removed) this.#refuse(name, request, this.#roundAtMs - atMs)
+  }
+
+  #refuse(name: string, request: WaitingRequest, waitedMs = 0): void {
     const { caller, isWork } = request
     const atMs = this.#roundAtMs
     if (atMs - (this.#lastShed?.atMs ?? -Infinity) > windowMs) this.#options.log.warn('node-overloaded', { caller })
@@ -231,7 +254,7 @@ export class LoadShedder {
     this.#refusedTotal += 1
     if (!isWork) this.#current.requests.charge(caller)
     this.#current.refused.charge(caller)
-    request.refuse()
+    request.refuse(waitedMs)
   }
 
   #rotate(nowMs: number): void {

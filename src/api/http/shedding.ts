@@ -42,7 +42,7 @@ export function shedding(next: RequestListener, shedder: LoadShedder, gateway: G
       isWork,
       isGone: () => res.destroyed || req.destroyed,
       start: () => next(req, res),
-      refuse: () => refusals.send(caller, res, () => refuse(caller, req, res, isMcp)),
+      refuse: (waitedMs) => refusals.send(caller, res, () => refuse(caller, req, res, isMcp), waitedMs),
     })
   }
 }

@@ -11,6 +11,7 @@ import { ExpiringMap } from '../../std/expiring-map.ts'
 const gapMs = 2
 /** Waits are rounded down to this, so that many timers have the same duration, which Node.js handles faster. */
 const stepMs = 200
+/** Includes the request's time in the queue, so that the refusal arrives before the client gives up. */
 const waitMsMax = 10_000
 /** Each keeps its request in memory. Further refusals are sent at once. */
 const waitingMax = 10_000
@@ -27,10 +28,11 @@ export class SlowRefusals {
     this.#dueAt = new ExpiringMap({ clock, max: callersMax, keptMs: waitMsMax })
   }
 
-  send(caller: string, res: Pick<ServerResponse, 'once'>, refuse: () => void): void {
+  send(caller: string, res: Pick<ServerResponse, 'once'>, refuse: () => void, queuedMs = 0): void {
     const nowMs = this.#clock.monotonic()
-    const waitMs = Math.min(waitMsMax, Math.max(0, (this.#dueAt.get(caller) ?? 0) - nowMs))
-    this.#dueAt.set(caller, nowMs + waitMs + gapMs)
+    const dueInMs = Math.min(waitMsMax, Math.max(0, (this.#dueAt.get(caller) ?? 0) - nowMs))
+    this.#dueAt.set(caller, nowMs + dueInMs + gapMs)
+    const waitMs = Math.min(dueInMs, waitMsMax - queuedMs)
     if (waitMs < stepMs || this.#waiting >= waitingMax) return refuse()
     this.#waiting += 1
     let isWaiting = true

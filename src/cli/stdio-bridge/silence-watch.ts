@@ -5,7 +5,7 @@
 import type { OutgoingRequest, ResponseHandler, Sender } from '../../net/http-client/sender.ts'
 
 export type Silence = {
-  /** From a request to its response headers. */
+  /** From a request to its response headers, and also for a request that waits for a connection. */
   readonly headLateMs: number
   readonly headMaxMs: number
   /** Between two chunks of a stream. */
@@ -21,25 +21,30 @@ export const silenceDefaults: Silence = { headLateMs: 750, headMaxMs: 12_000, st
 
 export type SilenceEvents = {
   heard(): void
+  /** The response headers have arrived, later than a healthy node sends them. */
+  answeredLate(tookMs: number): void
   /** Repeated while the silence lasts. */
   late(): void
-  /** Only for a request that has been sent. */
   exceeded(): void
 }
 
 /** After a pause of this process, timers run before the sockets are read. */
 const pollMs = 20
+/** Half a megabit. The kernel hides how much of a request it has sent, so the time for that is estimated. */
+const slowUploadBytesPerSecond = 64 * 1024
 
 export class SilenceWatch implements Sender {
-  readonly #pool: Sender
+  readonly #pool: Pick<Sender, 'dispatch'>
   readonly #limits: Silence
   readonly #events: SilenceEvents
   #phase: 'unsent' | 'sent' | 'streaming' = 'unsent'
   #sinceMs = 0
+  /** A node answers only when it has the whole request. */
+  #uploadMs = 0
   #isOverdue = false
   #timer: NodeJS.Timeout | undefined
 
-  constructor(pool: Sender, limits: Silence, events: SilenceEvents) {
+  constructor(pool: Pick<Sender, 'dispatch'>, limits: Silence, events: SilenceEvents) {
     this.#pool = pool
     this.#limits = limits
     this.#events = events
@@ -47,6 +52,7 @@ export class SilenceWatch implements Sender {
 
   dispatch(request: OutgoingRequest, handler: ResponseHandler): void {
     this.#enter('unsent')
+    this.#uploadMs = Math.floor((request.body?.length ?? 0) / slowUploadBytesPerSecond) * 1000
     this.#checkAfter(Math.min(this.#limits.headLateMs, this.#limits.headMaxMs))
     this.#pool.dispatch(request, {
       ...handler,
@@ -55,6 +61,8 @@ export class SilenceWatch implements Sender {
         handler.onRequestStart(controller)
       },
       onResponseStart: (controller, status, headers) => {
+        const tookMs = performance.now() - this.#sinceMs
+        if (tookMs > this.#limits.headLateMs) this.#events.answeredLate(tookMs)
         this.#enter('streaming')
         handler.onResponseStart(controller, status, headers)
       },
@@ -88,10 +96,12 @@ export class SilenceWatch implements Sender {
     const isStream = this.#phase === 'streaming'
     const silentMs = performance.now() - this.#sinceMs
     const untilLateMs = (isStream ? streamLateMs : headLateMs) - silentMs
-    const leftMs = this.#phase === 'unsent' ? Infinity : (isStream ? streamMaxMs : headMaxMs) - silentMs
+    const leftMs = (isStream ? streamMaxMs : headMaxMs + this.#uploadMs) - silentMs
     if (this.#isOverdue) return this.#events.exceeded()
     this.#isOverdue = leftMs <= 0
-    this.#checkAfter(Math.max(pollMs, Math.min(leftMs, untilLateMs > 0 ? untilLateMs : headLateMs)))
+    // All late exchanges are checked at the same moments, so that a bridge with many of them wakes up rarely.
+    const untilNextRoundMs = headLateMs - ((performance.now() + pollMs) % headLateMs) + pollMs
+    this.#checkAfter(Math.max(pollMs, Math.min(leftMs, untilLateMs > 0 ? untilLateMs : untilNextRoundMs)))
     if (untilLateMs <= 0) this.#events.late()
   }
 }

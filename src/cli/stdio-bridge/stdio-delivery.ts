@@ -57,6 +57,7 @@ const askedPauseMaxMs = 30_000
 /** The timeout for a notification or response, which a node accepts at once. */
 const tellLimitMs = 10_000
 
+const notAccepting = 'is overloaded or frozen, so the request was not sent; try again later'
 const isItOne = 'check that --url points to a Quorate node'
 
 export type DeliveriesOptions = {
@@ -71,6 +72,7 @@ export type DeliveriesOptions = {
 export class Deliveries {
   readonly #options: DeliveriesOptions
   readonly #nodes: BridgedNodes
+  readonly #lookups = new Map<string, Promise<boolean>>()
 
   constructor(options: DeliveriesOptions) {
     this.#options = options
@@ -81,9 +83,15 @@ export class Deliveries {
     const delivered = await this.#deliver(parcel)
     const isLost = delivered.kind === 'failed' && jsonScalarAt(delivered.error, 'code') === rpcCodes.outcomeUnknown
     if (!isLost || delivered.isFinal === true || parcel.tool === undefined) return delivered
-    return (await isReadOnlyTool(this.#nodes, parcel.tool))
-      ? this.#deliver({ ...parcel, isRepeatable: true })
-      : delivered
+    return (await this.#isReadOnly(parcel.tool)) ? this.#deliver({ ...parcel, isRepeatable: true }) : delivered
+  }
+
+  /** The calls that are lost together share one question. */
+  #isReadOnly(tool: string): Promise<boolean> {
+    const lookup =
+      this.#lookups.get(tool) ?? isReadOnlyTool(this.#nodes, tool).finally(() => this.#lookups.delete(tool))
+    this.#lookups.set(tool, lookup)
+    return lookup
   }
 
   async #deliver(parcel: OutgoingMessage): Promise<Delivered> {
@@ -96,6 +104,7 @@ export class Deliveries {
     for (;;) {
       const from: string | null = resumeFrom
       let isPutOff = false
+      const triedAt = performance.now()
       const exchange = this.#nodes.perform({
         ...(from === null ? posted(parcel) : resumed(parcel, from)),
         accepted: (headers) => {
@@ -130,7 +139,7 @@ export class Deliveries {
       if (judgement.kind === 'failed' && answer.end.kind === 'broken') this.turn(answer)
       if (judgement.kind !== 'again') return judgement
       if (judgement.turns) this.turn(answer)
-      failingSince ??= performance.now()
+      failingSince ??= wasHeldBack(answer.end) ? triedAt : performance.now()
       const { afterMs = 0 } = judgement
       if (performance.now() + afterMs - failingSince > this.#options.deliveryTimeoutMs)
         return { kind: 'failed', error: judgement.error }
@@ -187,6 +196,9 @@ export class Deliveries {
         return this.#unfinished(`the connection broke (${end.reason})`, { mayBeRepeated, turns: true })
       case 'not-sent':
         if (resumeFrom !== null) return this.#unfinished(this.#nothingAnswers(), { mayBeRepeated, turns: true })
+        // The search for a node that is not late goes on by itself.
+        if (wasHeldBack(end))
+          return { kind: 'again', error: unavailable(`${this.#nodes.names[node]} ${notAccepting}`), turns: false }
         return {
           kind: 'again',
           error: unavailable(this.#nothingAnswers() + hintFor(end.reason, this.#nodes.caOf(node))),
@@ -235,7 +247,12 @@ export class Deliveries {
 
 export const sessionHeader = 'mcp-session-id'
 
-function posted({ text, headers, isRequest }: OutgoingMessage) {
+/** The message has waited in the bridge for a connection that its node reads. */
+function wasHeldBack(end: ExchangeEnd): boolean {
+  return end.kind === 'not-sent' && (end.reason === 'timed out' || end.reason === 'late')
+}
+
+function posted({ text, headers, isRequest, isRepeatable, tool }: OutgoingMessage) {
   return {
     method: 'POST' as const,
     body: bodyOf(text),
@@ -244,6 +261,7 @@ function posted({ text, headers, isRequest }: OutgoingMessage) {
       'content-type': 'application/json',
       accept: 'application/json, text/event-stream',
     },
+    needsAcceptedConnection: !isRepeatable || tool !== undefined,
     limitMs: isRequest ? 0 : tellLimitMs,
   }
 }

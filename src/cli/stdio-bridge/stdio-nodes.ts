@@ -11,6 +11,9 @@ import type { Sender } from '../../net/http-client/sender.ts'
 import { trusting } from '../../net/http-client/trust.ts'
 import type { RawMessage } from '../../std/large-json.ts'
 import { sharedLookup } from '../../std/shared-lookup.ts'
+import { pause } from '../../std/pause.ts'
+import { NodeProbe } from './node-probe.ts'
+import { Patience, quickProbeMs } from './patience.ts'
 import { SilenceWatch, type Silence } from './silence-watch.ts'
 import { choiceHeader, choiceIn } from '../../model/tool-choice.ts'
 
@@ -19,6 +22,9 @@ import { choiceHeader, choiceIn } from '../../model/tool-choice.ts'
  *
  * It stays with one node until that fails or is late. A late node may only be busy, so it keeps the messages that it has. It is left
  * only if it does not answer a probe either, and only for a node that has just said that it is ready.
+ *
+ * A message that must not run twice is written only to a connection that the node has answered on. Until then it waits
+ * here, so a saturated node is not flooded with connections, and the message can still go elsewhere or be refused.
  */
 export type NodeRequest = {
   readonly method: 'POST' | 'GET' | 'DELETE'
@@ -28,6 +34,8 @@ export type NodeRequest = {
   readonly headers: Readonly<Record<string, string>>
   /** The total timeout. With 0, the exchange lasts as long as the node keeps sending. */
   readonly limitMs: number
+  /** Set if losing it in the node's backlog would leave a call's outcome unknown. */
+  readonly needsAcceptedConnection?: boolean
   /** Called when the headers of a 2xx response arrive. */
   accepted?(headers: IncomingHttpHeaders): void
   message(message: RawMessage): void
@@ -57,8 +65,6 @@ const messageBytesMax = 16 * 1024 * 1024
 const refusalBytesMax = 64 * 1024
 const connectTimeoutMs = 3000
 const probeLimitMs = 1500
-/** A node that answers a probe in this time is not silent; it only has a slow call. */
-const ownProbeMs = 200
 
 export type BridgedNodesOptions = {
   readonly urls: readonly URL[]
@@ -75,6 +81,7 @@ type Node = {
   readonly ca: string | undefined
   readonly pool: Sender
   readonly tokens: TokenSource | undefined
+  readonly probe: NodeProbe
   heardAtMs: number
   /** Whether its URL has a choice of servers that it has not been seen to ignore. */
   expectsChoice: boolean
@@ -86,20 +93,23 @@ export class BridgedNodes {
   readonly #options: BridgedNodesOptions
   readonly #nodes: readonly Node[]
   readonly #inFlight = new Map<HttpExchange, InFlight>()
+  readonly #patience = new Patience()
   #at = 0
+  #isClosed = false
   #isProbing = false
   #leftLateAtMs = -Infinity
 
   constructor(options: BridgedNodesOptions) {
     const { urls, accessTo } = options
     this.#options = options
-    this.#nodes = urls.map((url) => {
+    this.#nodes = urls.map((url, node) => {
       const { ca, tokens } = accessTo?.(url) ?? {}
       return {
         url,
         ca,
         tokens,
         pool: poolFor(url, ca),
+        probe: new NodeProbe(() => this.#askIfReady(node)),
         heardAtMs: -Infinity,
         expectsChoice: choiceIn(url.search) !== undefined,
       }
@@ -137,9 +147,18 @@ export class BridgedNodes {
     const target = this.#nodes[node]
     assert(target !== undefined, 'the present node is one of the nodes')
     const { url, tokens } = target
-    const pool = new SilenceWatch(target.pool, this.#options.silence, {
+    const isWanted = (): boolean => this.#inFlight.has(exchange)
+    const greeting = request.needsAcceptedConnection === true ? { path: readinessPath(url), isWanted } : undefined
+    const dispatch: Sender['dispatch'] = (outgoing, handler) => target.pool.dispatch({ ...outgoing, greeting }, handler)
+    const pool = new SilenceWatch({ dispatch }, this.#options.silence, {
       heard: () => void (target.heardAtMs = performance.now()),
-      late: () => void (isProbe || this.#leaveLate(node, target)),
+      answeredLate: (tookMs) => this.#patience.answeredLate(node, tookMs, performance.now()),
+      late: () => {
+        if (isProbe) return
+        if (this.#at === node) void this.#leaveLate(node, target)
+        else if (performance.now() - target.heardAtMs > this.#patience.msFor(node, performance.now()))
+          this.#withdrawFrom(node)
+      },
       exceeded: () => giveUp('timed out'),
     })
     const ended = deferred<NodeAnswer>()
@@ -197,23 +216,40 @@ export class BridgedNodes {
     this.#options.say(`warning: ${node.url.origin} ignores your choice of tools, and serves all; it needs an upgrade`)
   }
 
-  /** Asks the other nodes whether they are ready, and takes the first that is, unless this one speaks meanwhile. */
+  async #askIfReady(node: number): Promise<boolean> {
+    const { end } = await this.#perform(node, readiness, { isProbe: true }).ended
+    return end.kind === 'done'
+  }
+
+  /** Asks the other nodes in turn whether they are ready, and takes the first that is, unless this one speaks meanwhile. */
   async #leaveLate(from: number, late: Node): Promise<void> {
-    const isSilent = (): boolean =>
-      this.#at === from && performance.now() - late.heardAtMs >= this.#options.silence.headLateMs
-    if (this.#isProbing || this.#nodes.length === 1 || !isSilent()) return
+    const silentSinceMs = late.heardAtMs
+    const isSilent = (): boolean => !this.#isClosed && this.#at === from && late.heardAtMs === silentSinceMs
+    const patienceMs = this.#patience.msFor(from, performance.now())
+    const hasJustSpoken = performance.now() - silentSinceMs < Math.max(this.#options.silence.headLateMs, patienceMs)
+    if (this.#isProbing || this.#nodes.length === 1 || hasJustSpoken) return
     const probe = async (node: number): Promise<void> => {
-      const { end } = await this.#perform(node, readiness, { isProbe: true }).ended
-      if (end.kind !== 'done' || !isSilent()) return
+      const isReady = await this.#nodes[node]?.probe.isReadyWithin(probeLimitMs)
+      if (isReady !== true || !isSilent()) return
       this.#at = node
       this.#leftLateAtMs = performance.now()
       this.#options.say(`${this.names[from]} is late; sending new messages to ${this.names[node]}`)
-      for (const [exchange, each] of this.#inFlight) if (each.node === from && !exchange.isSent) each.giveUp('late')
+      this.#withdrawFrom(from)
     }
     this.#isProbing = true
-    await this.#perform(from, { ...readiness, limitMs: ownProbeMs }, { isProbe: true }).ended
-    if (isSilent()) await Promise.all([...this.#nodes.keys()].filter((node) => node !== from).map(probe))
+    await late.probe.isReadyWithin(patienceMs)
+    const probes: Promise<void>[] = []
+    for (let step = 1; step < this.#nodes.length && isSilent(); step += 1) {
+      probes.push(probe((from + step) % this.#nodes.length))
+      await Promise.race([probes.at(-1), pause(quickProbeMs, {})])
+    }
+    await Promise.all(probes)
     this.#isProbing = false
+  }
+
+  /** Frees the messages that still wait for a connection to a node that has been left. */
+  #withdrawFrom(node: number): void {
+    for (const [exchange, each] of this.#inFlight) if (each.node === node && !exchange.isSent) each.giveUp('late')
   }
 
   /** Aborts all exchanges in flight. */
@@ -222,17 +258,20 @@ export class BridgedNodes {
   }
 
   async close(): Promise<void> {
+    this.#isClosed = true
     this.abort()
     await Promise.all(this.#nodes.map(({ pool }) => pool.destroy()))
   }
 }
 
+const readinessPath = ({ pathname }: URL): string => pathname.replace(/\/mcp(?:\/group)?(?:\/[^/]+)?\/*$/, '/readyz')
+
 const readiness: NodeRequest = {
   method: 'GET',
-  path: ({ pathname }) => pathname.replace(/\/mcp(?:\/group)?(?:\/[^/]+)?\/*$/, '/readyz'),
+  path: readinessPath,
   body: null,
   headers: {},
-  limitMs: probeLimitMs,
+  limitMs: 0,
   message: () => undefined,
 }
 

@@ -5,7 +5,14 @@ import { clientError } from './client-error.ts'
 import { ResponseParser, type ResponseEvents } from './response-parser.ts'
 import type { Controller, ResponseHandler } from './sender.ts'
 
-export type UnsentRequest = { readonly head: string; readonly body: string | Buffer; readonly handler: ResponseHandler }
+export type UnsentRequest = {
+  readonly head: string
+  readonly body: string | Buffer
+  readonly handler: ResponseHandler
+  readonly greeting?: { readonly head: string; readonly isWanted: () => boolean }
+  /** It has already waited for a greeting. */
+  readonly wasHeld?: true
+}
 
 export type ConnectionOwner = {
   /** The response is complete, and the connection may carry another request within `keepAliveMs`. */
@@ -35,6 +42,10 @@ export class DirectConnection {
 
   get isClosed(): boolean {
     return this.#isClosed || this.socket.destroyed
+  }
+
+  get awaitsHead(): boolean {
+    return this.#request?.hasHead === false
   }
 
   send({ head, body, handler }: UnsentRequest): void {
@@ -100,6 +111,7 @@ export class DirectConnection {
 class RunningRequest implements Controller, ResponseEvents {
   readonly parser = new ResponseParser(this)
   isPaused = false
+  hasHead = false
   hasEnded = false
   readonly #connection: DirectConnection
   readonly #handler: ResponseHandler
@@ -128,6 +140,7 @@ class RunningRequest implements Controller, ResponseEvents {
   }
 
   onHead(status: number, headers: IncomingHttpHeaders): void {
+    this.hasHead = true
     if (!this.hasEnded) this.#handler.onResponseStart(this, status, headers)
   }
 

@@ -11,6 +11,7 @@ import { connect as connectTls, type ConnectionOptions } from 'node:tls'
 import { openFiles, tooManyFiles } from '../../std/open-files.ts'
 import { clientError } from './client-error.ts'
 import { DirectConnection, type ConnectionOwner, type UnsentRequest } from './direct-connection.ts'
+import { Greetings } from './greetings.ts'
 import { requestHead } from './request-head.ts'
 import type { OutgoingRequest, ResponseHandler, Sender } from './sender.ts'
 import { presenting, type ClientTls } from './trust.ts'
@@ -34,6 +35,7 @@ export class DirectPool implements Sender, ConnectionOwner {
   #idle: DirectConnection[] = []
   #reused: { readonly connection: DirectConnection; readonly request: UnsentRequest }[] = []
   #sweep: { readonly at: number; readonly timer: NodeJS.Timeout } | null = null
+  #greetings: Greetings | undefined
   #tlsSession: Buffer | undefined
   #isDestroyed = false
 
@@ -45,8 +47,16 @@ export class DirectPool implements Sender, ConnectionOwner {
 
   dispatch(request: OutgoingRequest, handler: ResponseHandler): void {
     const head = requestHead(request, this.#host)
-    if (head === null) handler.onResponseError(null, clientError('invalid request'))
-    else this.#assign({ head, body: request.body ?? '', handler })
+    if (head === null) return handler.onResponseError(null, clientError('invalid request'))
+    const unsent = { head, body: request.body ?? '', handler }
+    if (request.greeting === undefined) return this.#assign(unsent)
+    const { path, isWanted } = request.greeting
+    const greetingHead = requestHead(
+      { origin: request.origin, path, method: 'GET', headers: {}, body: null },
+      this.#host,
+    )
+    if (greetingHead === null) return handler.onResponseError(null, clientError('invalid request'))
+    this.#assign({ ...unsent, greeting: { head: greetingHead, isWanted } })
   }
 
   destroy(): Promise<void> {
@@ -54,6 +64,7 @@ export class DirectPool implements Sender, ConnectionOwner {
     this.#idle = []
     clearTimeout(this.#sweep?.timer)
     const error = clientError('client closed')
+    this.#greetings?.failAll(error)
     for (const connection of this.#connections.keys()) connection.close(error)
     return Promise.resolve()
   }
@@ -63,6 +74,8 @@ export class DirectPool implements Sender, ConnectionOwner {
     connection.socket.unref()
     this.#idle.push(connection)
     this.#sweepAt(connection.expiresAt)
+    const held = this.#greetings?.take()
+    if (held !== undefined) this.#assign({ ...held, wasHeld: true })
   }
 
   /** A closed connection stays in the idle list until it is taken or swept. */
@@ -76,7 +89,7 @@ export class DirectPool implements Sender, ConnectionOwner {
     if (this.#isDestroyed) return request.handler.onResponseError(null, clientError('client closed'))
     let connection = this.#idle.pop()
     while (connection?.isClosed === true) connection = this.#idle.pop()
-    if (connection === undefined) return this.#open(request)
+    if (connection === undefined) return this.#awaitConnection(request)
     connection.socket.ref()
     // The server may have closed the connection while this thread was busy. Writing to it would make the outcome unknown, so the
     // write waits until the event loop has polled its sockets, which it always does between two rounds of immediates.
@@ -90,19 +103,39 @@ export class DirectPool implements Sender, ConnectionOwner {
       const now = performance.now()
       for (const { connection, request } of reused) {
         if (connection.expiresAt <= now) connection.close(expired)
-        if (connection.isClosed) this.#assign(request)
+        // A server that closes each connection just after its response would otherwise be greeted forever.
+        if (connection.isClosed && request.wasHeld === true && !this.#isDestroyed) this.#open(request)
+        else if (connection.isClosed) this.#assign(request)
         else connection.send(request)
       }
     })
   }
 
-  #open(request: UnsentRequest): void {
+  get #awaitedHeads(): number {
+    const awaiting = [...this.#connections].filter(
+      ([{ awaitsHead }, failConnecting]) => awaitsHead || failConnecting !== null,
+    )
+    return awaiting.length + this.#reused.length
+  }
+
+  #awaitConnection(request: UnsentRequest): void {
+    const { greeting } = request
+    if (greeting === undefined) return void this.#open(request)
+    this.#greetings ??= new Greetings(
+      (first) => this.#open(first),
+      () => this.#awaitedHeads,
+    )
+    this.#greetings.hold({ ...request, greeting })
+  }
+
+  #open(request: UnsentRequest): DirectConnection | null {
     let connection: DirectConnection
     try {
       if (!openFiles().take('work')) throw tooManyFiles()
       connection = new DirectConnection(this.#connect(), this)
     } catch (error) {
-      return request.handler.onResponseError(null, error as Error)
+      request.handler.onResponseError(null, error as Error)
+      return null
     }
     // After a stall, timers run before the poll that would report the connection.
     const timer = setTimeout(
@@ -120,6 +153,7 @@ export class DirectPool implements Sender, ConnectionOwner {
       this.#connections.set(connection, null)
       connection.send(request)
     })
+    return connection
   }
 
   #connect(): Socket {

@@ -15,6 +15,15 @@ export type OutgoingRequest = {
   /** By lower-case name. */
   readonly headers: Readonly<Record<string, string>>
   readonly body: string | Buffer | null
+  /** Keeps the request off connections that the server has not yet answered on (greetings.ts). Ignored with a proxy. */
+  readonly greeting?: Greeting | undefined
+}
+
+export type Greeting = {
+  /** A GET of this path must be harmless. Its status does not matter. */
+  readonly path: string
+  /** False once the request has been withdrawn. */
+  readonly isWanted: () => boolean
 }
 
 export type ResponseHandler = {

@@ -82,6 +82,14 @@ it.each([
   expect(longestWait(of('greedy', 'refused').slice(-100))).toBe(0)
 })
 
+it('starts or refuses the requests of many light callers before they give up on a starved node', () => {
+  const { node, offer, settle } = loop({ costMs: 2, cpuShare: 0.05 })
+  offer(Object.fromEntries(Array.from({ length: 100 }, (_, at) => [`user${at}`, 0.5 + at / 1000])), 60)
+  settle()
+  expect(longestWait(node.requests)).toBeLessThan(8000)
+  expect(node.requests.filter(({ outcome }) => outcome === 'served').length).toBeGreaterThan(0.9 * 25 * 60)
+})
+
 it('sheds a growing queue on a node that gets little CPU', () => {
   const { offer, of } = loop({ costMs: 0.2, cpuShare: 0.1 })
   offer({ greedy: 1200 }, 6)

@@ -11,10 +11,10 @@ function setUp() {
     return { cancel: () => timers.delete(timer) }
   }
   const refusals = new SlowRefusals({ monotonic: () => time.nowMs, after })
-  const send = (caller, count) =>
+  const send = (caller, count, queuedMs = 0) =>
     Array.from({ length: count }, () => {
       const res = new EventEmitter()
-      refusals.send(caller, res, () => (res.isRefused = true))
+      refusals.send(caller, res, () => (res.isRefused = true), queuedMs)
       return res
     })
   const advance = (ms) => {
@@ -31,6 +31,13 @@ it('sends 100 refusals at once, then 500 a second, and all within ten seconds', 
   const flood = send('greedy', 8000)
   const counts = [0, 1000, 1000, 8000].map((ms) => (advance(ms), refusedOf(flood)))
   expect(counts).toEqual([100, 600, 1100, 8000])
+})
+
+it('counts the time in the queue towards the ten seconds', () => {
+  const { send, advance } = setUp()
+  const flood = send('greedy', 8000, 6000)
+  advance(4000)
+  expect(refusedOf(flood)).toBe(8000)
 })
 
 it('delays neither another caller, nor a caller whose flood has ended', () => {

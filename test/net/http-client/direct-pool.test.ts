@@ -327,3 +327,39 @@ describe('a connection', () => {
     expect(sockets).toHaveLength(1)
   })
 })
+
+describe('a request with a greeting', () => {
+  const greeting = { path: '/readyz', isWanted: () => true }
+  const methodsOf = (requests) => requests.map((text) => text.split(' ')[0])
+
+  it('is written after the server has answered on its connection, which is greeted once', async () => {
+    const { pool, requests, sockets } = await startRaw((socket) => socket.write(ok + sized))
+    for (const _ of [1, 2]) await send(pool, { greeting, headers: { authorization: 'secret' } })
+    expect([methodsOf(requests), sockets.length]).toEqual([['GET', 'POST', 'POST'], 1])
+    expect(requests[0]).not.toContain('secret')
+  })
+
+  it.each([
+    ['keeps no connection alive', (socket) => socket.end(`${ok}Connection: close\r\n${sized}`)],
+    ['drops the greeting', (socket) => socket.destroy()],
+  ])('reaches a server that %s', async (_, greet) => {
+    const { pool, requests } = await startRaw((socket) =>
+      requests.length === 1 ? greet(socket) : socket.write(ok + sized),
+    )
+    expect(await send(pool, { greeting })).toMatchObject({ status: 200 })
+    expect(methodsOf(requests)).toEqual(['GET', 'POST'])
+  })
+
+  it('opens no further connections while two greetings are unanswered, and is never sent once withdrawn', async () => {
+    const { pool, requests, sockets } = await startRaw((socket) => requests.length > 2 && socket.write(ok + sized))
+    let isWanted = true
+    const early = [1, 2].map(() => send(pool, { greeting: { ...greeting, isWanted: () => isWanted } }))
+    await waitFor('the greetings', () => requests.length === 2)
+    isWanted = false
+    const later = Array.from({ length: 20 }, () => send(pool, { greeting }))
+    expect(await Promise.all(early)).toMatchObject([{ isSent: false }, { isSent: false }])
+    await send(pool, { method: 'PUT' })
+    await Promise.all(later)
+    expect([sockets.length, methodsOf(requests).filter((method) => method === 'POST').length]).toEqual([3, 20])
+  })
+})

@@ -1,0 +1,23 @@
+/**
+ * Asks one node whether it is ready, at little cost to a node that is overloaded. There is one request at a time, and
+ * it is not aborted when its asker stops waiting: that would close its connection, and the next probe would add another
+ * one to the node's backlog.
+ */
+import { pause } from '../../std/pause.ts'
+
+export class NodeProbe {
+  readonly #ask: () => Promise<boolean>
+  #pending: Promise<boolean> | null = null
+
+  constructor(ask: () => Promise<boolean>) {
+    this.#ask = ask
+  }
+
+  async isReadyWithin(limitMs: number): Promise<boolean> {
+    const answered = new AbortController()
+    this.#pending ??= this.#ask().finally(() => (this.#pending = null))
+    const answer = await Promise.race([this.#pending, pause(limitMs, { signal: answered.signal })])
+    answered.abort()
+    return answer === true
+  }
+}

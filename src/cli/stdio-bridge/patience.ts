@@ -1,0 +1,30 @@
+/**
+ * Decides how long a late node may be silent, and then leave a probe unanswered, before the bridge looks for another one. A node that has
+ * just answered late is slow rather than frozen. And if several have, moving would only add connections to their load.
+ */
+
+/** A node that answers a probe in this time is not silent; it only has a slow call. */
+export const quickProbeMs = 200
+const patienceMaxMs = 4000
+const rememberedMs = 10_000
+
+export class Patience {
+  /** The slowest recent answer of each node. */
+  readonly #slowest = new Map<number, { readonly tookMs: number; readonly atMs: number }>()
+
+  answeredLate(node: number, tookMs: number, atMs: number): void {
+    if (tookMs >= this.#slowestOf(node, atMs)) this.#slowest.set(node, { tookMs, atMs })
+  }
+
+  msFor(node: number, nowMs: number): number {
+    const ofAll = [...this.#slowest.keys()].map((each) => this.#slowestOf(each, nowMs))
+    const [, secondSlowestMs = 0] = ofAll.toSorted((a, b) => b - a)
+    const expectedMs = Math.max(this.#slowestOf(node, nowMs), secondSlowestMs)
+    return Math.min(patienceMaxMs, Math.max(quickProbeMs, 3 * expectedMs))
+  }
+
+  #slowestOf(node: number, nowMs: number): number {
+    const answer = this.#slowest.get(node)
+    return answer !== undefined && nowMs - answer.atMs < rememberedMs ? answer.tookMs : 0
+  }
+}

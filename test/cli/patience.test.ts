@@ -1,0 +1,12 @@
+import { expect, it } from 'vitest'
+import { Patience } from '../../src/cli/stdio-bridge/patience.ts'
+
+it('waits longer for a node that has answered late, for all nodes once two have, and not for long', () => {
+  const patience = new Patience()
+  const at = (nowMs) => [0, 1, 2].map((node) => patience.msFor(node, nowMs))
+  patience.answeredLate(0, 9000, 0)
+  expect(at(1)).toEqual([4000, 200, 200])
+  patience.answeredLate(1, 1000, 1)
+  expect(at(2)).toEqual([4000, 3000, 3000])
+  expect(at(11_000)).toEqual([200, 200, 200])
+})
