@@ -14,6 +14,8 @@ export class Reads {
   /** Reads that wait for the next request. */
   #waiting = new Set<Read>()
   #inFlight: { readonly id: number; readonly reads: ReadonlySet<Read>; readonly timer: Timer } | null = null
+  /** The reads of requests that were repeated. A slow cluster may still answer those, and never a newer one in time. */
+  readonly #overdue = new Map<number, readonly Read[]>()
   /** Confirmed reads that wait for their index to be applied. */
   readonly #confirmed = new Map<Read, Index>()
   #nextId = 0
@@ -39,10 +41,10 @@ export class Reads {
       return this.#fail(
         new OperatingError('overloaded', `read: ${readsMax} reads are already pending on this node`, retrySoon),
       )
-    const read: Read = { settled: deferred<void>(), isTimedOut: false }
+    const read: Read = { settled: deferred<void>(), isOver: false }
     this.#pendingCount += 1
     const timer = this.#options.clock.after(timeoutMs, () => {
-      read.isTimedOut = true
+      read.isOver = true
       this.#waiting.delete(read)
       this.#confirmed.delete(read)
       read.settled.reject(
@@ -54,6 +56,7 @@ export class Reads {
     return read.settled.promise
       .catch((error: unknown) => this.#fail(error))
       .finally(() => {
+        read.isOver = true
         this.#pendingCount -= 1
         timer.cancel()
       })
@@ -61,7 +64,9 @@ export class Reads {
 
   /** Called by consensus: the request's reads may proceed once `index` is applied. */
   readable(id: number, index: Index): void {
-    for (const read of this.#take(id)) if (!read.isTimedOut) this.#confirmed.set(read, index)
+    for (const read of this.#overdue.get(id) ?? this.#take(id))
+      if (!read.isOver && !this.#confirmed.has(read)) this.#confirmed.set(read, index)
+    this.#overdue.delete(id)
     this.applied(this.#options.appliedIndex())
     this.#sendRequest()
   }
@@ -69,7 +74,7 @@ export class Reads {
   /** Called by consensus: no leader confirmed the request. */
   refused(id: number): void {
     const why = new OperatingError('no-leader', 'read: no leader confirmed it; an election may be under way', retrySoon)
-    for (const read of this.#take(id)) read.settled.reject(why)
+    for (const read of this.#take(id)) if (!this.#confirmed.has(read)) read.settled.reject(why)
     this.#sendRequest()
   }
 
@@ -104,7 +109,9 @@ export class Reads {
 
   /** The request or its response may have been lost in a leader change. Pending reads join the next request. */
   #retryRequest(id: number): void {
-    const lost = [...this.#take(id)].filter((read) => !read.isTimedOut)
+    const lost = [...this.#take(id)].filter((read) => !read.isOver && !this.#confirmed.has(read))
+    for (const [earlier, reads] of this.#overdue) if (reads.every(({ isOver }) => isOver)) this.#overdue.delete(earlier)
+    this.#overdue.set(id, lost)
     this.#waiting = new Set([...lost, ...this.#waiting])
     this.#sendRequest()
   }
@@ -133,10 +140,10 @@ export type ReadsOptions = {
 /** Counters since process start. */
 export type ReadStats = { readonly reads: number; readonly readsFailed: number; readonly readRequests: number }
 
-type Read = { readonly settled: Deferred<void>; isTimedOut: boolean }
+type Read = { readonly settled: Deferred<void>; isOver: boolean }
 
 /** Maximum pending linearizable reads on this node. */
 const readsMax = 16_384
-/** A request without a response is considered lost after this time. */
+/** A request without a response is repeated after this time. */
 const requestTimeoutMs = 1000
 const retrySoon = { retry: 'after', retryAfterMs: 1000 } as const

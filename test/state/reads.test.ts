@@ -110,18 +110,19 @@ describe('a linearizable read', () => {
     expect(reads.stats.readsFailed).toBe(2)
   })
 
-  it('retries when no response arrives, and ignores a late one', async () => {
+  it('retries when no response arrives, and takes a late one only for the reads that came before its request', async () => {
     const clock = new HandClock()
     const { reads, asked } = makeReads(clock)
     const read = watched(reads.read(5000))
+    const later = watched(reads.read(5000))
     clock.pass(1000)
     expect(asked).toEqual([1, 2])
     reads.readable(1, 0)
     await settle()
-    expect(read.end()).toBe('open')
+    expect([read.end(), later.end()]).toEqual(['read', 'open'])
     reads.readable(2, 0)
     await settle()
-    expect(read.end()).toBe('read')
+    expect(later.end()).toBe('read')
     expect(clock.timers).toBe(0)
   })
 

@@ -97,6 +97,7 @@ function preCampaign(core: Core): void {
 function campaign(core: Core, transfer: boolean): void {
   core.enter({ role: 'candidate', term: core.term + 1, leader: null })
   core.vote = core.id
+  joinElection(core, core.term)
   const { lastIndex, lastTerm } = core.log
   for (const voter of otherVoters(core.log.configuration, core.id)) {
     core.sendWhenDurable(voter, { kind: 'vote-request', lastIndex, lastTerm, transfer })

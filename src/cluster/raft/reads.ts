@@ -124,7 +124,7 @@ export function failForwarded(core: Core, peer: NodeId): void {
   if (core.leader === peer) core.readsRefused.push(...core.reads.endForwardedUntil(core.ticks))
 }
 
-/** Fails forwarded reads that got no response within an election timeout. */
+/** Fails forwarded reads that got no response in time. A read takes two round trips where a heartbeat takes one. */
 export function tickReads(core: Core): void {
-  core.readsRefused.push(...core.reads.endForwardedUntil(core.ticks - core.options.electionTicks))
+  core.readsRefused.push(...core.reads.endForwardedUntil(core.ticks - 2 * core.options.electionTicks))
 }

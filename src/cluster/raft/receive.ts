@@ -8,6 +8,7 @@ import { confirmReads, onReadRefused, onReadRequest, onReadResponse } from './re
 import { onRecoveryRequest, onRecoveryResponse } from './recovery.ts'
 import { acknowledged, onAppendAccepted, onAppendRejected, onHeartbeatResponse } from './replication.ts'
 import { isWellFormed } from './well-formed.ts'
+import { joinElection } from './slow-disk.ts'
 
 /**
  * Message intake: filters by sender, applies the term rules, and dispatches. An invalid message is dropped, and never
@@ -24,6 +25,8 @@ export function receive(core: Core, message: Message): void {
   if (message.term > core.term && raisesTerm(message)) {
     if (message.kind === 'vote-request' && core.isSticky && !message.transfer) return
     core.becomeFollower(message.term, null)
+    // The target of a transfer shows its term before its disk lets it ask for votes. A rival would undo the transfer.
+    if (message.kind !== 'vote-request') joinElection(core, message.term)
   }
   switch (message.kind) {
     case 'pre-vote-request':

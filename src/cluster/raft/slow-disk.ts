@@ -39,7 +39,7 @@ export function checkDisk(core: Core): boolean {
   return true
 }
 
-/** This node stands in the election of that term, or supports a candidate. */
+/** This node stands in the election of that term, supports a candidate, or awaits one's request. */
 export function joinElection(core: Core, term: Term): void {
   core.ballot = { term, atTick: core.ticks }
 }

@@ -77,3 +77,17 @@ it.each([
       expect(raftOf(next).term - term).toBeLessThanOrEqual(termsMax)
     })
 })
+
+it.each([700, 3000])('hands over for a drain in one election with syncs of %i ms', (syncMs) =>
+  simulate({}, async (cluster) => {
+    await cluster.time.sleep(3000)
+    const leader = leaderOf(cluster)
+    const { term } = raftOf(leader)
+    for (const machine of cluster.machines) machine.slowSyncMs = () => syncMs
+    await write(cluster)
+    await cluster.admin(`POST /nodes/${leader.id}/drain`, {}, { headers: { 'x-request-timeout-ms': '30000' } })
+    await cluster.waitFor('another leader', () => ![leader, undefined].includes(leaderOf(cluster)))
+    await write(cluster, leaderOf(cluster))
+    expect(raftOf(leaderOf(cluster)).term).toBe(term + 1)
+  }),
+)
