@@ -25,6 +25,8 @@ export type BlobStoreOptions = LoopPorts & {
   readonly nodes: () => readonly NodeId[]
   /** Resolves once this node's state includes every committed command. */
   readonly barrier: () => Promise<unknown>
+  /** Stretches a time limit on a cluster whose disks are slow. */
+  readonly patienceMs?: (leastMs: number) => number
   /** Whether every node accepts a blob that is sent to it. */
   readonly sendsContent: () => boolean
   /** Called about twice a second while this node lacks blobs, and once more afterwards. */
@@ -121,7 +123,7 @@ export class BlobStore {
     const sent = new Map<NodeId, Promise<unknown>>()
     if (peers.length > 0) {
       const message = Buffer.concat([Buffer.from(`${prefix}${hashOf(data)}\n`), data])
-      for (const peer of peers) sent.set(peer, this.#uploads.send(peer, message, idleMs))
+      for (const peer of peers) sent.set(peer, this.#uploads.send(peer, message, this.#patienceMs(idleMs)))
       void Promise.allSettled(sent.values())
     }
     return { blob: await this.write(prefix, data), sent }
@@ -143,6 +145,11 @@ export class BlobStore {
     }
   }
 
+  /** A voter syncs a blob and its directory, so it needs the time of two writes. */
+  #patienceMs(idleMs: number): number {
+    return Math.max(idleMs, 2 * (this.#options.patienceMs?.(0) ?? 0))
+  }
+
   #reachMajority({ key, bytes }: StoredBlob, idleMs: number, sent?: SentCopies): Promise<void> {
     const { node } = this.#options
     const quorums = this.quorums.begin({ key, bytes })
@@ -152,7 +159,8 @@ export class BlobStore {
       const isShort = (voters: readonly NodeId[]): boolean => countIn(voters) <= voters.length / 2
       const asked = [...new Set(quorums.flat())]
       const copies = asked.map(async (voter) => {
-        if (voter !== node) await (sent?.get(voter) ?? this.#uploads.copy(voter, { key, bytes }, idleMs))
+        if (voter !== node)
+          await (sent?.get(voter) ?? this.#uploads.copy(voter, { key, bytes }, this.#patienceMs(idleMs)))
         stored.add(voter)
         if (!quorums.some(isShort)) resolve()
       })

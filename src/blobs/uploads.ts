@@ -19,7 +19,7 @@ export const storeBlob: RpcMethod<Uint8Array, null> = { name: 'blobs.store' }
 /** `readAt` is when the peer last asked for a part beyond all earlier ones. */
 type Copy = { readonly peer: NodeId; readonly key: BlobKey; offset: number; readAt: number }
 
-const copyMsMax = 24 * 3_600_000
+export const copyMsMax = 24 * 3_600_000
 const retryMs = 500
 
 export class Uploads {

@@ -32,6 +32,7 @@ export function startBlobs(base: NodeBase, peers: PeerNetwork): BlobParts {
     members,
     nodes: () => cluster.state.members().map((member) => member.node),
     barrier: () => cluster.barrier(5000),
+    patienceMs: (leastMs) => cluster.patienceMs(leastMs),
     sendsContent: () => cluster.state.featureLevel >= levelOf.sentBlobs,
     onMissing(missing) {
       const text = encodeMissing(missing)

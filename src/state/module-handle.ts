@@ -36,10 +36,16 @@ export type ModuleHandle<Module extends StateModule> = {
 }
 
 export type ProposeOptions = {
+  /** An exact limit, such as a user's. */
   readonly timeoutMs?: number | undefined
+  /** Without `timeoutMs`: the limit on a quick cluster, which grows on a slow one. Default: 5 s. */
+  readonly leastTimeoutMs?: number
   /** A repeat with the same key and input gets the first result. The same key with other input is a `bad-request`. */
   readonly idempotencyKey?: string | null | undefined
 }
+
+/** For a command that is repeated until its result is known, so that a lost one is soon sent again. */
+export const repeatedSoon: ProposeOptions = { leastTimeoutMs: 2000 }
 
 /** What a handle needs from the replicated state. */
 export type ModuleHost = {
@@ -50,6 +56,7 @@ export type ModuleHost = {
     envelope: { command: ModuleCommand; idempotencyKey: string | null },
     timeoutMs: number,
   ): Promise<CommandResult>
+  patienceMs(leastMs: number): number
   barrier(timeoutMs: number): Promise<void>
   watch(listener: (module: string, change: ModuleChange) => void): () => void
 }
@@ -67,14 +74,17 @@ export function moduleHandle<Module extends StateModule>(module: Module, host: M
     get featureLevel() {
       return state.featureLevel
     },
-    requireLevel: (level, action, timeoutMs = defaultTimeoutMs) => host.requireLevel(level, action, timeoutMs),
+    requireLevel: (level, action, timeoutMs = host.patienceMs(defaultTimeoutMs)) =>
+      host.requireLevel(level, action, timeoutMs),
     get appliedIndex() {
       return state.appliedIndex
     },
     get logTime() {
       return state.logTime
     },
-    async propose(name, input, { timeoutMs = defaultTimeoutMs, idempotencyKey: key = null } = {}) {
+    async propose(name, input, options = {}) {
+      const { leastTimeoutMs = defaultTimeoutMs, idempotencyKey: key = null } = options
+      const timeoutMs = options.timeoutMs ?? host.patienceMs(leastTimeoutMs)
       const action = `${module.name} ${name}`
       if (isDeeperThan(input, inputDepthMax)) {
         throw new OperatingError('too-large', `${action}: JSON is nested more than ${inputDepthMax} levels deep`)
@@ -96,7 +106,7 @@ export function moduleHandle<Module extends StateModule>(module: Module, host: M
         `${action}: the command failed and changed nothing; see "command-failed" in the log`,
       )
     },
-    barrier: (timeoutMs = defaultTimeoutMs) => host.barrier(timeoutMs),
+    barrier: (timeoutMs = host.patienceMs(defaultTimeoutMs)) => host.barrier(timeoutMs),
     watch: (listener) =>
       host.watch((name, change) => {
         if (name === module.name) listener(change as ModuleChange<Module['tables']>)

@@ -9,6 +9,7 @@ import { decodeConfiguration } from '../cluster/raft/configuration.ts'
 import type { Configuration, ConfigurationChange } from '../cluster/raft/configuration.ts'
 import type { Entry, Index, Term } from '../cluster/raft/entry.ts'
 import type { ProposalContent, RefusalReason } from '../cluster/raft/messages.ts'
+import { CommitPace } from './commit-pace.ts'
 import { Intake } from './intake.ts'
 import type { RestoredSnapshot } from './intake.ts'
 import type { CoreCommand, Logged, Tagged } from './machine/command-codec.ts'
@@ -35,6 +36,7 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
   readonly #options: ClusterOptions
   readonly #pending = new Map<ProposalId, PendingProposal>()
   readonly #reads: Reads
+  readonly #pace: CommitPace
   /** The term of the last applied entry. */
   #term: Term = 0
   /** The last applied configuration. Every log starts with one. */
@@ -49,6 +51,7 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
     const { requestReadIndex, clock } = options
     this.#options = options
     this.#state = state
+    this.#pace = new CommitPace(clock)
     this.#reads = new Reads({ requestReadIndex, clock, appliedIndex: () => this.#state.appliedIndex })
     this.#intake = new Intake({
       state: this.#state,
@@ -66,6 +69,7 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
       store: this.#state.modules,
       requireLevel: (...required) => this.requireLevel(...required),
       propose: (...proposal) => this.proposeOnce(...proposal),
+      patienceMs: (leastMs) => this.patienceMs(leastMs),
       barrier: (timeoutMs) => this.barrier(timeoutMs),
       watch: (listener) => {
         this.#moduleWatchers.add(listener)
@@ -91,6 +95,11 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
   /** The numbers of pending proposals and linearizable reads on this node. */
   get queues(): { readonly proposals: number; readonly reads: number } {
     return { proposals: this.#pending.size, reads: this.#reads.waiting }
+  }
+
+  /** The time limit for a write whose result the node needs. A limit that a user has given is never stretched. */
+  patienceMs(leastMs: number): number {
+    return this.#pace.patienceMs(leastMs)
   }
 
   /** Resolves to the command's result. See the class comment for the errors. */
@@ -127,6 +136,7 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
       )
     })
     this.#pending.set(id, { settled, timer, title, change })
+    this.#pace.proposed(id, this.#term)
     submit(id, content)
     return settled.promise
   }
@@ -180,6 +190,7 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
 
   /** Called by consensus when it refuses a proposal from this node. */
   refused(id: ProposalId, why: RefusalReason): void {
+    this.#pace.ended(id, null)
     const pending = this.#take(id)
     pending?.settled.reject(refusal(pending, why))
   }
@@ -240,7 +251,9 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
       const result = this.#state.apply({ index, time, command })
       this.#term = entry.term
       if (entry.kind === 'configuration') this.#configuration = decodeConfiguration(entry.data) ?? this.#configuration
-      if (id !== '') this.#take(id)?.settled.resolve(result)
+      if (id === '') continue
+      this.#pace.ended(id, entry.term)
+      this.#take(id)?.settled.resolve(result)
     }
     this.#applied()
   }

@@ -31,6 +31,7 @@ export function memoryState<Module extends StateModule>(module: Module, { now = 
     store: state.modules,
     requireLevel: () => Promise.resolve(),
     propose: (proposal) => Promise.resolve().then(() => commit(proposal)),
+    patienceMs: (leastMs) => leastMs,
     barrier: () => Promise.resolve(),
     watch(listener) {
       listeners.add(listener)

@@ -178,6 +178,7 @@ export class ClientSessions implements ClusterSessions {
       this.find(pin.id)?.pins.has(pin.server) === true && cluster.state.featureLevel >= levelOf.userProcesses
     const since = clock.now()
     let attempts = 0
+    const changeMs = cluster.patienceMs(leastChangeMs)
     return this.#retry(isMove ? moveMs : changeMs, async (timeoutMs) => {
       if ((attempts += 1) > 1 && isSuperseded()) return
       const isLate = isMove && clock.now() - since > lateMs
@@ -204,7 +205,9 @@ export class ClientSessions implements ClusterSessions {
   }
 
   #change(command: Command): Promise<CommandResult> {
-    return this.#retry(changeMs, (timeoutMs) => this.#options.cluster.propose(command, timeoutMs))
+    return this.#retry(this.#options.cluster.patienceMs(leastChangeMs), (timeoutMs) =>
+      this.#options.cluster.propose(command, timeoutMs),
+    )
   }
 
   /** Retries transient errors until the deadline. */
@@ -263,7 +266,7 @@ export type ClientSessionFigures = {
 type OpenListener = (id: SessionId, context: RequestContext | undefined) => Promise<void>
 type Propose = (command: Command, timeoutMs: number) => Promise<CommandResult>
 
-const changeMs = 5000
+const leastChangeMs = 5000
 const moveMs = 600_000
 /** Clocks differ a little, so a move that is committed at once takes the log's time. */
 const lateMs = 1000

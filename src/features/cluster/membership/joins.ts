@@ -94,6 +94,7 @@ export class Joins {
   /** One attempt. It throws either a permanent refusal or a transient error. */
   async #admit({ node, tokenId, featureLevel }: JoinRequest): Promise<void> {
     const { cluster } = this.#options
+    const stepMs = cluster.patienceMs(leastStepMs)
     await cluster.barrier(stepMs)
     const outdated = refuseOutdated({ node, featureLevel }, cluster.state.featureLevel)
     if (outdated !== null) throw outdated
@@ -187,7 +188,7 @@ export type JoinsOptions = {
   readonly secret: string
   /** Null before this node belongs to a cluster. */
   readonly clusterId: () => ClusterId | null
-  readonly cluster: Pick<Cluster, 'barrier' | 'propose' | 'change' | 'position' | 'state'>
+  readonly cluster: Pick<Cluster, 'barrier' | 'patienceMs' | 'propose' | 'change' | 'position' | 'state'>
   readonly isAlive: (node: NodeId) => boolean
   /** The generation of the node's last departed process that gossip remembers, or 0. */
   readonly lastGeneration: (node: NodeId) => number
@@ -199,7 +200,7 @@ export type JoinsOptions = {
 export const joinAnswerMs = 15_000
 const grantMs = 10_000
 /** The timeout of one read or proposal. */
-const stepMs = 3000
+const leastStepMs = 3000
 const retryMs = 100
 /** Enough to reach the cluster. The joiner learns the other members from the replicated state. */
 const peersMax = 16

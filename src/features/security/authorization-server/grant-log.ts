@@ -20,7 +20,7 @@ export class GrantLog {
     input: InputOf<State['commands'][Name]>,
     patienceMs = defaultPatienceMs,
   ): Promise<ResultOf<State['commands'][Name]>> {
-    const options = { idempotencyKey: this.#ports.random.uuid(), timeoutMs: attemptMs }
+    const options = { idempotencyKey: this.#ports.random.uuid(), leastTimeoutMs: attemptMs }
     return this.#persist(() => this.#ports.state.propose(name, input, options), patienceMs)
   }
 

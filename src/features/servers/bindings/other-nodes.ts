@@ -27,6 +27,7 @@ import type { Signal } from '../../../std/signal.ts'
 import { awaitsTurn } from '../registry/during-update.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { PinTable } from './pins.ts'
+import { startTimeoutsMax } from '../../../process/start-turns.ts'
 
 export type OtherNodesOptions = {
   readonly view: View
@@ -63,7 +64,9 @@ export function reachOtherNodes(options: OtherNodesOptions): OtherNodes {
 
   async function start(node: NodeId, server: ServerName, user: ActiveUser, cancelled: Signal): Promise<boolean> {
     if (cancelled.aborted) return false
-    const timeoutMs = (replicas.definition(server)?.startTimeoutMs ?? 0) + answerMs
+    // The other node times the start, which may wait for its turn there. If that node dies, its link closes.
+    const timeoutMs =
+      Math.min(startWaitMaxMs, startTimeoutsMax * (replicas.definition(server)?.startTimeoutMs ?? 0)) + answerMs
     // The new process takes the volume from the old one, so the calls must come first. The start keeps its turn after the old one has ended.
     const takesVolume = hasUserVolumes(replicas.definition(server))
     if (takesVolume) await movePin(callerKeys.affinity(user.context) ?? '', server, node)
@@ -129,6 +132,7 @@ export function reachOtherNodes(options: OtherNodesOptions): OtherNodes {
 
 /** For all servers of this node together. */
 const startsMax = 4
+const startWaitMaxMs = 86_400_000
 const answerMs = 5000
 const pinTriesMax = 5
 const pinRetryMs = 100

@@ -3,6 +3,7 @@ import type { Assignment } from '../state/module.ts'
 import { isFinished, isSameIncarnation, type Incarnation, type Run } from '../state/records.ts'
 import type { Liveness } from './liveness.ts'
 import type { RuntimeOptions } from './options.ts'
+import { repeatedSoon } from '../../../state/module-handle.ts'
 
 /** A needless move is harmless, since the epoch fences the old owner. */
 const ownerTimeoutMs = 1000
@@ -36,7 +37,7 @@ export class Assignments {
       if (owner !== null) assignments.push({ run: id, epoch: run.epoch, owner })
     }
     if (assignments.length === 0) return null
-    await state.propose('assign', assignments, { timeoutMs: 2000 })
+    await state.propose('assign', assignments, repeatedSoon)
     log.info('runs-reassigned', { runs: assignments.length })
     return null
   }

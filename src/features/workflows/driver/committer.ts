@@ -12,7 +12,7 @@ import { pause } from '../../../std/pause.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { RunUpdate } from '../state/records.ts'
 import type { RuntimeOptions } from './options.ts'
-import { firstProposalTimeoutMs, nextProposalTimeoutMs } from './proposal-timeout.ts'
+import { repeatedSoon } from '../../../state/module-handle.ts'
 
 type Pending = { readonly update: RunUpdate; readonly weight: number; readonly settle: (isApplied: boolean) => void }
 
@@ -36,7 +36,6 @@ export class Committer {
   #queuedWeight = 0
   #shortened: Deferred<void> | undefined
   #isBusy = false
-  #timeoutMs = firstProposalTimeoutMs
   #isLoaded = false
   /** `enough` is the length of the queue that ends it. */
   #pause: { readonly timer: Timer; readonly enough: number } | undefined
@@ -115,9 +114,8 @@ export class Committer {
     for (let isFirst = true; !this.#stopped.aborted; isFirst = false) {
       // A drain waits until the attempts of this command have been sent, but not for a lost quorum.
       if (isFirst) traffic.begin()
-      const proposedAt = clock.monotonic()
       try {
-        return await state.propose('update', updates, { timeoutMs: this.#timeoutMs })
+        return await state.propose('update', updates, repeatedSoon)
       } catch (error) {
         if (!(error instanceof OperatingError) || error.code === 'internal' || error.code === 'too-large') {
           // One bad update must not hold up the other runs.
@@ -126,7 +124,6 @@ export class Committer {
           break
         }
       } finally {
-        this.#timeoutMs = nextProposalTimeoutMs(clock.monotonic() - proposedAt)
         if (isFirst) defer(() => traffic.end())
       }
       await pause(retryMs, { clock, signal: this.#stopped })

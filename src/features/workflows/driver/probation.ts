@@ -6,7 +6,7 @@ import { hasAbandonedProbe, type ProbeCommand, type ProbeTarget } from '../state
 import type { Run } from '../state/records.ts'
 import { Blame } from './blame.ts'
 import type { RuntimeOptions } from './options.ts'
-import { firstProposalTimeoutMs, nextProposalTimeoutMs } from './proposal-timeout.ts'
+import { repeatedSoon } from '../../../state/module-handle.ts'
 import type { TurnPacer } from './turn-pacer.ts'
 
 type Waiting = ProbeTarget & { readonly isSuspect: boolean; readonly settle: (round: number | null) => void }
@@ -30,7 +30,6 @@ export class Probation {
   #ended: ProbeCommand['close'][number][] = []
   #round = 0
   #isBusy = false
-  #timeoutMs = firstProposalTimeoutMs
 
   constructor(options: RuntimeOptions, pacer: TurnPacer, stopped: Signal) {
     this.#pacer = pacer
@@ -140,13 +139,11 @@ export class Probation {
     for (let isFirst = true; !this.#stopped.aborted; isFirst = false) {
       // A drain waits for a probe to be closed, but not for a lost quorum.
       if (isFirst) traffic.begin()
-      const proposedAt = clock.monotonic()
       try {
-        return await state.propose('probe', command, { timeoutMs: this.#timeoutMs })
+        return await state.propose('probe', command, repeatedSoon)
       } catch (error) {
         if (!(error instanceof OperatingError) || error.code === 'internal') log.error('run-probe-failed', { error })
       } finally {
-        this.#timeoutMs = nextProposalTimeoutMs(clock.monotonic() - proposedAt)
         if (isFirst) defer(() => traffic.end())
       }
       await pause(retryMs, { clock, signal: this.#stopped })

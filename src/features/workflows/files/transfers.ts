@@ -6,6 +6,7 @@ import type { RuntimeOptions } from '../driver/options.ts'
 import { runNotFound } from '../run-owner.ts'
 import { fileLimits, quotedName } from './core/names.ts'
 import { accessStepFile, verifyStepToken, type FileAccess, type FileAnswer } from './step-url.ts'
+import { copyMsMax } from '../../../blobs/uploads.ts'
 
 type Signed = { readonly token: string; readonly name: string }
 
@@ -46,8 +47,8 @@ export async function writeStepFile(
     options.rpc.request(node, accessStepFile, request, { timeoutMs })
   const { prefix } = await ask({ kind: 'begin-upload', workspace, name }, 15_000)
   const blob = await options.blobs.write(prefix as string, withinLimit(name, content))
-  // The executing node fetches it, at a megabyte per second or more.
-  await ask({ kind: 'end-upload', workspace, name, blob }, 120_000 + Math.ceil(blob.bytes / 1000))
+  // The executing node fetches it for as long as bytes flow.
+  await ask({ kind: 'end-upload', workspace, name, blob }, copyMsMax)
   return { name, bytes: blob.bytes, sha256: blob.key.slice(-64) }
 }
 

@@ -17,6 +17,9 @@ export type Body =
   /** The client disconnected before the end of the body, so no response is needed. */
   | { readonly kind: 'cut' }
 
+/** A body that grows by this much within its timeout gets that time again. */
+const progressBytesMin = 256 * 1024
+
 export class BodyReader {
   readonly #clock: Clock
   readonly #limits: Pick<GatewayLimits, 'bodyBytesMax' | 'bodyTimeoutMs' | 'bodiesBytesMax'>
@@ -71,11 +74,15 @@ export class BodyReader {
     req.on('close', () => finish({ kind: 'cut' }))
     if (Number(req.headers['content-length'] ?? 0) > bodyBytesMax) settle({ kind: 'too-large' })
     await this.#turnEnd.wait()
-    if (isReading)
+    // The listener's own limit for a whole request ends a body that keeps flowing.
+    const awaitProgress = (fromBytes: number): void => {
       timer = this.#clock.after(bodyTimeoutMs, () => {
         if (settled) req.destroy()
+        else if (bytes - fromBytes >= progressBytesMin) awaitProgress(bytes)
         else settle({ kind: 'too-slow' })
       })
+    }
+    if (isReading) awaitProgress(bytes)
     return result.promise
   }
 }

@@ -74,6 +74,7 @@ class Asked {
         get position() {
           return position()
         },
+        patienceMs: (leastMs) => leastMs,
         barrier: () => this.#step('barrier', () => undefined),
         propose: (command) => this.#step('propose', () => this.apply(command)),
         change: (change) => this.#step('change', () => this.#change(change)),

@@ -61,6 +61,7 @@ async function workToRegister(count: number, settings: object) {
     store: state.modules,
     requireLevel: () => Promise.resolve(),
     propose: ({ command }) => propose(command),
+    patienceMs: (leastMs) => leastMs,
     barrier: () => propose(null),
     watch: (watcher) => watchers.add(watcher),
   }
