@@ -4,6 +4,10 @@ inputs:
   type: object
   required: [repo]
   properties: { repo: { type: string }, commits: { type: integer, default: 120 } }
+webhook:
+  verify: github
+  when: body.ref.startsWith("refs/tags/") && body.created # a push of a new tag
+  inputs: { repo: /srv/checkout }
 steps:
   log:
     tool: git__git_log

@@ -18,7 +18,8 @@ import {
   activeRunHoldings,
   boundRunHoldings,
   runHoldings,
-  scheduleHoldings,
+  triggerHoldings,
+  webhookSecretHoldings,
   workflowHoldings,
 } from './workflows/holdings.ts'
 
@@ -43,7 +44,8 @@ export const holdingSources: readonly HoldingSource[] = [
   groupHoldings,
   settingHoldings,
   workflowHoldings,
-  scheduleHoldings,
+  ...triggerHoldings,
+  webhookSecretHoldings,
   runHoldings,
 ]
 

@@ -168,6 +168,10 @@ export const levelOf = {
   /** Nodes tell each other their servers' use of CPU, memory and disk. */
   serverLoad: 7,
 
+  /** The secrets of webhooks, and what nodes tell each other of deliveries. */
+  webhooks: 7,
+  /** A run records that it was cancelled together with its tool call. */
+  cancelledCalls: 7,
   /** The workflow syntax that `level7Uses` lists, the tasks within other tasks, and the sessions of single runs. */
   nestedWorkflows: 7,
 } as const

@@ -8,6 +8,7 @@ export const holdingKinds = [
   'credentials',
   'servers',
   'schedules',
+  'webhooks',
   'runs',
   'held-calls',
   'approvals',

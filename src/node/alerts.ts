@@ -42,6 +42,7 @@ import type { Parts } from './parts.ts'
 import { unappliedFiles } from './reload.ts'
 import { serverViewParts, storedVolumes } from './servers.ts'
 import { slowDisk } from '../features/observability/alerts/core/slow-disk.ts'
+import { WaitingApprovals } from '../features/workflows/views/waiting-approvals.ts'
 
 export function startAlerts(
   parts: Parts<
@@ -77,6 +78,7 @@ export function startAlerts(
   const shared = new SharedConditions(peers.rpc, clock)
   const stuckRuns = new StuckRuns(cluster.module(workflowState).tables)
   const failedRuns = new FailedRuns(cluster.module(workflowState).tables)
+  const waitingSteps = new WaitingApprovals(cluster.module(workflowState).tables)
   const outages = new ServerOutages()
   const views = serverViewParts(parts)
   const { volumes } = cluster.module(volumesState).tables
@@ -145,7 +147,7 @@ export function startAlerts(
         })),
         ...stuckRuns.conditions(clock.now(), rules.run_stuck.thresholdMs),
         ...stuckRuns.failedCompensations(),
-        ...pendingApprovals(parts.policies.approvals.all).map((each) => ({
+        ...pendingApprovals(parts.policies.approvals.all, waitingSteps.all()).map((each) => ({
           rule: 'approval_pending' as const,
           ...each,
         })),

@@ -31,13 +31,15 @@ export function watchRules(
     if (known?.inputs.every((input, at) => input === inputs[at])) return known.warnings
     const { isEnabled, roles, jwt } = policy
     const keys = policy.keys.filter(({ status }) => status === 'active')
-    const { schedules } = workflows.tables
+    const { schedules, webhooks } = workflows.tables
     const subject: Subject = {
       origin: 'cluster',
       catalog: current,
       builtinRoutes: openRoutesOf(operations.list()),
       servers: Array.from(servers.registry.entries.values(), (entry) => entry.policy),
-      workflows: workflows.tables.workflows.keys().map((name) => ({ name, isScheduled: schedules.has(name) })),
+      workflows: workflows.tables.workflows
+        .keys()
+        .map((name) => ({ name, isScheduled: schedules.has(name), hasWebhook: webhooks.has(name) })),
       access: { isEnabled, hasHook: access.policies.hasHook, roles, keys, jwt },
       isMissing: (server, path) => missing.get(server)?.includes(path) === true,
     }

@@ -17,6 +17,7 @@ import { isGuardCall, type RequestContext } from '../model/principal.ts'
 import type { Invocation, Invoke } from '../operations/registry.ts'
 import type { Stage } from '../std/stage.ts'
 import type { Parts } from './parts.ts'
+import { allTriggers } from '../features/workflows/state/triggers.ts'
 
 export type TrustChecks = ChangeAuthority & {
   readonly operations: Stage<Invoke>
@@ -151,8 +152,8 @@ function portsOf(parts: TrustParts, names: ServedNames): TrustPorts {
       grants.keys({ prefix: `${server}/`, limit: 1 }).length > 0 ||
       personal.state.tables.logins.keys().some((key) => key.endsWith(`/${server}`)),
     *ongoingWork() {
-      for (const [name, { context }] of tables.schedules.entries())
-        yield { subject: `the schedule of workflow "${name}"`, context, uses: usesOf(name) }
+      for (const { kind, workflow, context } of allTriggers(tables))
+        yield { subject: `the ${kind} of workflow "${workflow}"`, context, uses: usesOf(workflow) }
       for (const id of tables.unfinished.keys()) {
         const spec = tables.specs.get(id)
         if (spec !== undefined) yield { subject: `run ${id}`, context: spec.context, uses: usesIn(spec.digest) }

@@ -15,6 +15,7 @@ export function wireInspector(
     mayCall: (context, server, name) =>
       access.mayCall({ server, method: 'tools/call', params: toJsonText({ name }), context }),
     mayInvoke: (caller, operation) => access.mayInvoke(caller, operation),
+    roles: () => (access.isEnabled ? new Set(access.policies.current.roles.keys()) : null),
     mayRead: (caller) => access.allows(caller, 'read'),
     servers: () => servers.registry.entries,
     replicasOf: (server) => [...(servers.replicas().get(server)?.values() ?? [])],

@@ -5,17 +5,36 @@ import type { WorkflowServices } from '../features/workflows/service/index.ts'
 import { inProcessLinks } from '../mcp/upstream/connection/in-process-link.ts'
 import { workflowServerName as name } from '../model/builtin-server.ts'
 import type { Parts } from './parts.ts'
+import { startingToolOf } from '../model/result-tool.ts'
 
 const callTimeoutMs = 24 * 3_600_000
 
 export type WorkflowTools = { isServer(server: string): boolean; stop(): void }
 
 export function exposeWorkflows(
-  { servers, config, version, operations, access, log }: Parts<'operations' | 'access' | 'servers'>,
+  {
+    servers,
+    config,
+    version,
+    operations,
+    access,
+    catalog,
+    log,
+  }: Parts<'catalog' | 'operations' | 'access' | 'servers'>,
   services: WorkflowServices,
 ): WorkflowTools {
   const { state } = services.runtime.options
-  const server = new ExposedServer(services, { name, version }, { operations, access })
+  const server = new ExposedServer(
+    services,
+    { name, version },
+    {
+      operations,
+      access,
+      mayStart: (workflow, call) =>
+        startingToolOf(name, catalog.current().servers.get(name)?.tools.find(workflow)) === undefined &&
+        access.mayCall(call),
+    },
+  )
   let isMounted = false
   function reconcile(): void {
     const isWanted = state.tables.workflows.values().some(({ expose }) => expose)

@@ -11,6 +11,7 @@ import { OperatingError } from '../model/operating-error.ts'
 import type { Parts } from './parts.ts'
 import type { WorkflowEngine } from './workflow-engine.ts'
 import { wireStepModel } from './workflow-model.ts'
+import { wireWebhooks } from './webhooks.ts'
 
 /** Returns the function that loads the engine. */
 export function wireWorkflows(
@@ -63,6 +64,7 @@ export function wireWorkflows(
   handleWorkflows(operations, state, load, async () => (await loadEngine()).starts)
   parts.policies.startRunsWith(async (call) => (await loadEngine()).starts.serve(call))
   handleWorkflowFiles({ operations, rpc: peers.rpc }, state, load)
+  wireWebhooks(parts, load)
   serveWorkflowRpc(peers.rpc, async () => (await load()).runtime)
   stops.add('run-blobs', registerRunBlobs(parts.blobs, state))
   stops.add('run-files', registerFileBlobs(parts.blobs, state))

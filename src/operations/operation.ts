@@ -93,8 +93,11 @@ export type Operation<Input extends z.ZodType = z.ZodType, Output extends z.ZodT
   readonly query?: readonly string[]
   /** Fields that travel in headers, as field name to header name. */
   readonly headers?: Readonly<Record<string, string>>
-  /** The field that is the whole body. `text` passes it as an unparsed string, for example YAML; `bytes` as a `byteUpload`. */
-  readonly body?: { readonly field: string; readonly format: 'json' | 'text' | 'bytes' }
+  /**
+   * The field that is the whole body. `text` passes it as an unparsed string, for example YAML; `bytes` as a
+   * `byteUpload`; and `raw` as a `rawRequest`, together with the headers.
+   */
+  readonly body?: { readonly field: string; readonly format: 'json' | 'text' | 'bytes' | 'raw' }
   /** Body fields, declared with `rawJson`, that reach the handler byte for byte. */
   readonly rawFields?: readonly string[]
   /** Its input and output carry users' values. In those, a number that a double would change is parsed as an ExactNumber. */

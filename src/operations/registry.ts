@@ -14,6 +14,7 @@ export class OperationRegistry {
   readonly #entries = new Map<string, Entry>()
   readonly #byRoute = new Map<string, Operation>()
   readonly #owners = new Map<string, Owners>()
+  readonly #authenticators = new Map<string, Stage<Invoke>>()
   #invoke: Invoke = runHandler
 
   register<Input extends z.ZodType, Output extends z.ZodType>(
@@ -26,6 +27,14 @@ export class OperationRegistry {
     if (clash !== undefined) throw new Error(`operation ${operation.name} has the same name or route as ${clash.name}`)
     this.#entries.set(operation.name, { operation, handler, precheck } as Entry)
     this.#byRoute.set(route, operation)
+  }
+
+  /**
+   * For a public operation with a credential of its own. The stage precedes all others, so they see only the requests
+   * that it admits, with the principal that it gives them.
+   */
+  authenticateWith({ name }: Pick<Operation, 'name'>, stage: Stage<Invoke>): void {
+    this.#authenticators.set(name, stage)
   }
 
   /** Says who owns the objects that operations name in `owned.kind`. */
@@ -85,7 +94,8 @@ export class OperationRegistry {
       if (parsed instanceof OperatingError) throw parsed
       return handler(given ?? parsed, context)
     }
-    return (await this.#invoke({ operation, input: valid, context, precheck, run })) as View<Output>
+    const invoke = this.#authenticators.get(name)?.(this.#invoke) ?? this.#invoke
+    return (await invoke({ operation, input: valid, context, precheck, run })) as View<Output>
   }
 }
 

@@ -76,8 +76,12 @@ describe('access', () => {
     await expectText(client.locator('h1'), 'Set up a client')
     await link(client, 'Tools').click()
     await expectText(client.locator('main'), 'sql__query')
-    expect(await client.locator('nav a').allTextContents()).toEqual(expect.arrayContaining(['Tools', 'Resources']))
-    expect(await client.locator('nav').textContent()).not.toMatch(/Overview|Nodes|Servers|Runs|Sessions|keys|tokens/)
+    expect(await client.locator('nav a').allTextContents()).toEqual(
+      expect.arrayContaining(['Tools', 'Runs', 'Resources']),
+    )
+    expect(await client.locator('nav').textContent()).not.toMatch(
+      /Overview|Nodes|Servers|Workflows|Sessions|keys|tokens/,
+    )
   })
 
   it('tells a rate limit from a lost connection', async () => {

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Fetches llama.cpp, two small models and Schemathesis once, then runs their tests in a network namespace that has no way out.
+# Fetches llama.cpp, two small models, Schemathesis and two agent frameworks once, then runs their tests in a network
+# namespace that has no way out.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 export PATH="$PATH:/usr/sbin" INTEROP_DIR=${INTEROP_DIR:-$PWD/node_modules/.cache/quorate-interop}
@@ -11,6 +12,11 @@ mkdir -p "$INTEROP_DIR"
 if [ ! -x "$INTEROP_DIR/python/bin/schemathesis" ]; then
   python3 -m venv "$INTEROP_DIR/python"
   "$INTEROP_DIR/python/bin/pip" install -q schemathesis==4.32.5 gguf==0.19.0 huggingface_hub
+fi
+if [ ! -d "$INTEROP_DIR/agents/done" ]; then
+  python3 -m venv "$INTEROP_DIR/agents"
+  "$INTEROP_DIR/agents/bin/pip" install -q openai-agents==0.30.0 'pydantic-ai-slim[mcp,openai]==2.85.0'
+  mkdir "$INTEROP_DIR/agents/done"
 fi
 convert() {
   [ ! -f "$INTEROP_DIR/$1.gguf" ] || return 0

@@ -5,6 +5,7 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync
 import { createServer } from 'node:http'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
+import { sign } from '@octokit/webhooks-methods'
 import { afterAll, expect, it, onTestFinished } from 'vitest'
 import { parse } from 'yaml'
 import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
@@ -37,9 +38,11 @@ async function startWith(name, options) {
     JSON.stringify(await api(node, 'GET /v1/tools').catch(() => null)).includes(`"${server}__`)
   for (const server of Object.keys(options.servers))
     await waitFor(`the tools of ${server}`, () => isListed(server), patienceMs, 1000)
-  const definition = parse(readFileSync(`${repository}/examples/workflows/${name}.yaml`, 'utf8'))
+  const definition = parse(
+    readFileSync(`${repository}/examples/workflows/${name}.yaml`, 'utf8').replace('/srv/checkout', `${folder}/repo`),
+  )
   expect((await api(node, `PUT /v1/workflows/${name}`, definition)).warnings).toEqual([])
-  return { node, start: (inputs) => api(node, `POST /v1/workflows/${name}/runs`, { inputs }) }
+  return { cluster, node, start: (inputs) => api(node, `POST /v1/workflows/${name}/runs`, { inputs }) }
 }
 
 async function ended(node, id) {
@@ -52,7 +55,7 @@ async function expectWaiting(node, id) {
   expect([run.status, ...Object.values(run.steps).flatMap(({ error }) => error ?? [])]).toEqual(['waiting'])
 }
 
-it('commits notes for 120 commits after an approval', async () => {
+it('goes from a signed webhook to a commit of notes for 120 commits while the leader is killed', async () => {
   const repo = `${folder}/repo`
   const history = 'for n in $(seq 120); do git commit -q --allow-empty -m "Change $n"; done'
   execFileSync(
@@ -62,18 +65,26 @@ it('commits notes for 120 commits after an approval', async () => {
   )
   const model = await startModelEndpoint()
   onTestFinished(model.close)
-  model.script(says('Many things changed.'), says('```json\n{"changes": ["Faster"]}\n```'))
   const config = { llm: { baseUrl: model.baseUrl, model: 'scripted' } }
-  const { node, start } = await startWith('release-notes', {
-    config,
-    servers: { fs, git: python('main', 'mcp-server-git') },
-  })
-  const { id } = await start({ repo })
+  const servers = { fs, git: python('main', 'mcp-server-git') }
+  const { cluster } = await startWith('release-notes', { nodes: 3, config, servers })
+  const { secret } = await api(cluster.nodes[0], 'POST /v1/workflows/release-notes/webhook-secret')
+  const leader = cluster.node((await api(cluster.nodes[0], 'GET /v1/status')).leader)
+  const node = cluster.nodes.find((each) => each !== leader)
+  // The leader dies while the model works.
+  const killed = () => leader.kill('SIGKILL').then(() => says('Many things changed.'))
+  model.script(killed, says('```json\n{"changes": ["Faster"]}\n```'))
+  const body = JSON.stringify({ ref: 'refs/tags/v1', created: true })
+  const request = { method: 'POST', body, headers: { 'x-hub-signature-256': await sign(secret, body) } }
+  const deliver = async ({ url }) => (await fetch(`${url}/v1/hooks/release-notes`, request)).json()
+  const { id } = await deliver(leader)
   await expectWaiting(node, id)
+  expect(await deliver(node)).toEqual({ id, repeated: true })
   await api(node, `POST /v1/runs/${id}/approve`)
   expect((await ended(node, id)).error).toBeUndefined()
   expect(model.requests[0].body.messages[1].content.match(/^Change \d+$/gm)).toHaveLength(120)
   expect(execFileSync('git', ['show', 'HEAD:NOTES.md'], { cwd: repo }).toString()).toContain('\n- Faster\n')
+  expect(execFileSync('git', ['rev-list', '--count', 'HEAD'], { cwd: repo }).toString()).toBe('121\n')
 })
 
 it('files 28 invoices while two wait for a decision', async () => {

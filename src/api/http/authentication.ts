@@ -19,8 +19,8 @@ import type { Tracer } from '../../features/observability/tracing/tracer.ts'
 
 /**
  * Authenticates requests before any router or fast path sees them. A path outside MCP, `/v1` and `/metrics` passes without
- * a principal, so it can reach only static files and public operations. So do sign-in, invitations and signed URLs, which their
- * operations verify.
+ * a principal, so it can reach only static files and public operations. So do sign-in, invitations, webhooks and signed
+ * URLs, which their operations verify.
  */
 export function authenticated(next: RequestListener, options: AuthenticationOptions): RequestListener {
   const { access, authenticator, startGate, responses, gateway } = options
@@ -82,7 +82,7 @@ export type AuthenticationOptions = {
   readonly log: Log
 }
 
-const signedPath = /^\/v1\/(?:signals|step-files)\//
+const signedPath = /^\/v1\/(?:hooks|signals|step-files)\//
 const signInPath = /^\/v1\/(?:login(?:\/|$)|invitation\/)/
 
 function resourceSettingsOf({ access, publicUrl }: AuthenticationOptions): ResourceSettings | null {

@@ -152,6 +152,13 @@ function requestBodyOf(operation: Operation, input: JsonSchema): object {
   const { body, bodyRequired = false } = operation
   if (body?.format === 'bytes')
     return { required: true, content: { 'application/octet-stream': { schema: { type: 'string', format: 'binary' } } } }
+  if (body?.format === 'raw')
+    return {
+      content: {
+        'application/json': { schema: {} },
+        'application/x-www-form-urlencoded': { schema: { type: 'object' } },
+      },
+    }
   if (body?.format === 'text') return { required: true, content: { 'text/plain': { schema: { type: 'string' } } } }
   if (body !== undefined)
     return { required: true, content: { 'application/json': { schema: input.properties?.[body.field] } } }

@@ -7,7 +7,7 @@ import type { Operation } from '../../operations/operation.ts'
 import { quoted } from '../../operations/validation.ts'
 import { hasBody, locationOf } from './field-location.ts'
 import { smallBodyBytes, type BodyAllowance } from './large-bodies.ts'
-import { checkedJson, readTextBody, streamBody } from './request-body.ts'
+import { checkedJson, readRawRequest, readTextBody, streamBody } from './request-body.ts'
 import { badRequest, ifMatchOf, queryOf, searchParamsOf } from './request-input.ts'
 
 /** Collects the input of one operation from the path, query, headers and body of a request. The registry validates it. */
@@ -34,7 +34,13 @@ export class InputReader {
     if (!hasBody(operation)) return Object.fromEntries(fields)
     if (operation.body?.format === 'bytes')
       return Object.fromEntries([[operation.body.field, streamBody(incoming)], ...fields])
-    const text = await readTextBody(incoming, operation.bodyBytesMax ?? bodyBytesDefault, allowance)
+    const bytesMax = operation.bodyBytesMax ?? bodyBytesDefault
+    if (operation.body?.format === 'raw')
+      return Object.fromEntries([
+        [operation.body.field, await readRawRequest(incoming, bytesMax, allowance)],
+        ...fields,
+      ])
+    const text = await readTextBody(incoming, bytesMax, allowance)
     return Object.fromEntries([...(await this.#bodyFields(text, params, allowance)), ...fields])
   }
 

@@ -10,7 +10,7 @@ import { Deadline, deadlineExceeded } from './deadline.ts'
 import type { ErrorAnswer } from './error-response.ts'
 import { hasBody } from './field-location.ts'
 import type { Limits } from './http-context.ts'
-import type { LargeBodies } from './large-bodies.ts'
+import { LargeBodies } from './large-bodies.ts'
 import { InputReader } from './operation-input.ts'
 import { idempotencyKeyOf, timeoutOf } from './request-input.ts'
 import { commonHeaders, send } from './responses.ts'
@@ -38,7 +38,11 @@ export type RouteOptions = {
   readonly answerFailure: (error: unknown, incoming: IncomingMessage) => ErrorAnswer
 }
 
+const unverifiedBytesMax = 64 * 1024 * 1024
+
 export function operationRoutes(options: RouteOptions): Route[] {
+  // Anybody can send these, so they take no room from callers who have authenticated.
+  const unverifiedBodies = new LargeBodies(unverifiedBytesMax)
   return options.operations
     .list()
     .toSorted(mostSpecificFirst)
@@ -49,7 +53,10 @@ export function operationRoutes(options: RouteOptions): Route[] {
         const { incoming, outgoing, params } = exchange
         if (operation.drain === 'wait') options.holdDrain(outgoing)
         await authorizeBody(incoming, operation, params, options)
-        const allowance = options.largeBodies.allowanceFor(incoming, outgoing, holderOf(options.contextOf(incoming)))
+        const allowance =
+          operation.body?.format === 'raw'
+            ? unverifiedBodies.allowanceFor(incoming, outgoing, incoming.socket.remoteAddress ?? '')
+            : options.largeBodies.allowanceFor(incoming, outgoing, holderOf(options.contextOf(incoming)))
         const input = await reader.read(incoming, params, allowance)
         const isStreamed = operation.reportsProgress === true && incoming.headers.accept === 'text/event-stream'
         const output = await (isStreamed

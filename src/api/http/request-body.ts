@@ -9,6 +9,7 @@ import type { JsonText } from '../../std/json-text.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { markUpload } from './client-errors.ts'
 import { smallBodyBytes, type BodyAllowance } from './large-bodies.ts'
+import type { RawRequest } from '../../operations/raw-request.ts'
 
 /** Reads a body. An oversized one is refused as soon as its declared or received length exceeds the limit. */
 export async function readTextBody(
@@ -20,6 +21,16 @@ export async function readTextBody(
   if (bytes.length > smallBodyBytes) await allowance?.turn()
   if (isUtf8(bytes)) return bytes.toString()
   throw new OperatingError('bad-request', 'the request body is not valid UTF-8')
+}
+
+export async function readRawRequest(
+  incoming: IncomingMessage,
+  bytesMax: number,
+  allowance: BodyAllowance,
+): Promise<RawRequest> {
+  const address = incoming.socket.remoteAddress ?? ''
+  const headers = Object.fromEntries(Object.entries(incoming.headers).map(([name, value]) => [name, String(value)]))
+  return { body: await readBytes(incoming, bytesMax, allowance), headers, address }
 }
 
 export function parseBody(text: string): unknown {

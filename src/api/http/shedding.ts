@@ -16,7 +16,7 @@ type Refuse = (res: ServerResponse, isMcp: boolean) => void
 type Gateway = AuthenticationOptions['gateway']
 
 /** The routes that programs use. The others are for operating the cluster. */
-const workPath = /^\/v1\/(?:tools|prompts|resources|query|runs|kv|signals|workflows\/[^/]+\/runs)(?:\/|$)/
+const workPath = /^\/v1\/(?:tools|prompts|resources|query|runs|kv|hooks|signals|workflows\/[^/]+\/runs)(?:\/|$)/
 
 export function shedding(next: RequestListener, shedder: LoadShedder, gateway: Gateway, clock: Clock): RequestListener {
   // A flood comes from few callers, and its refusals must be cheap.

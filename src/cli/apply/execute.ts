@@ -82,9 +82,11 @@ export class Execution {
     const [declaration, version] = [this.#declarations.get(managedKey(step)), this.#versions.get(managedKey(step))]
     if (action === 'await-start') return void this.#starting.push(name)
     if (action === 'await-rollout') return follow(name, null)
-    if (action === 'pause' || action === 'resume')
-      await client.call(action === 'pause' ? workflowPause : workflowResume, { name })
-    else if (action === 'disable') {
+    if (action === 'pause' || action === 'resume') {
+      // `schedule.paused` leaves a webhook alone. An older node has no webhooks, and would refuse the field.
+      const trigger = declaration?.value['webhook'] === undefined ? undefined : 'schedule'
+      await client.call(action === 'pause' ? workflowPause : workflowResume, { name, trigger })
+    } else if (action === 'disable') {
       await this.#requireClaim(step)
       await client.call(serverUpdate, { name, disabled: true })
     } else if (declaration === undefined) {

@@ -58,7 +58,8 @@ export async function exportDocuments(client: Client, owner?: string): Promise<E
     notes.push(`${keptSecret} keeps a secret of this cluster; for another cluster, give the values`)
   for (const { name } of await allWorkflows(client)) {
     if (!isWanted({ kind: 'workflow', name })) continue
-    const { definition, schedule } = await client.call(workflowShow, { name })
+    const { definition, schedule, webhook } = await client.call(workflowShow, { name })
+    if (webhook !== undefined) notes.push(`in another cluster, the webhook of workflow ${name} needs its secret set`)
     documents.push(
       schedule?.paused
         ? { ...definition, schedule: { ...scheduleOf(definition as Definition), paused: true } }

@@ -38,10 +38,10 @@ export function forecastRun(
   })
 }
 
-/** The workflows whose schedules cannot run as their principals any more. */
-export async function brokenSchedules(client: Client): Promise<string[]> {
+/** The workflows whose schedules or webhooks cannot run as their principals any more. */
+export async function brokenTriggers(client: Client): Promise<string[]> {
   const { broken = [] } = (await ask(client, {})) ?? {}
-  return broken.flatMap(({ kind, name }) => (kind === 'schedule' && name !== null ? name : []))
+  return broken.flatMap(({ kind, name }) => ((kind === 'schedule' || kind === 'webhook') && name !== null ? name : []))
 }
 
 async function ask(client: Client, change: z.input<typeof changePreview.input>): Promise<Forecast | null> {

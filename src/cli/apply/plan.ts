@@ -27,7 +27,7 @@ import { conflictsWithIssuer, orderSteps, type Step } from './steps.ts'
 import { Survey, type Schedule } from './survey.ts'
 import { keyNameOf } from '../../model/principal.ts'
 import type { Operation } from '../../operations/operation.ts'
-import { brokenSchedules, forecastRun, type Forecast } from './forecast.ts'
+import { brokenTriggers, forecastRun, type Forecast } from './forecast.ts'
 import { sourceWarnings } from './source-warnings.ts'
 import { unmanagedObjects } from './unmanaged.ts'
 
@@ -77,8 +77,8 @@ export async function makePlan(
   const source = recordsSources ? origin : undefined
   const ownership = ownershipOf(declared, claims, { ...intent, source })
   const { foreign, toRemove, kept, gone } = ownership
-  const takenSchedules = takeOver ? await brokenSchedules(client) : []
-  const survey = new Survey(client, findings, { owner, declared, removed: toRemove, takenSchedules })
+  const takenTriggers = takeOver ? await brokenTriggers(client) : []
+  const survey = new Survey(client, findings, { owner, declared, removed: toRemove, takenTriggers })
   await survey.run(principal)
   const changes = new Map(survey.changes.map((change) => [managedKey(change), change]))
   const declarations = new Map(declared.map((each) => [managedKey(each), each]))

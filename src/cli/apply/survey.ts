@@ -16,13 +16,14 @@ import { mergeSettings } from './merge-settings.ts'
 import { allGroups, allWorkflows, type Client } from './requests.ts'
 import type { GroupMove, Move, SettingsMove } from './steps.ts'
 import { workflowChange } from './workflow-change.ts'
+import { lostSecretWarning, rotateAdvice } from '../../features/workflows/webhooks/secrets.ts'
 
 type Subject = {
   readonly owner: string
   readonly declared: readonly Declaration[]
   readonly removed: readonly ManagedObject[]
-  /** The workflows whose schedules are to run as the caller from now on. */
-  readonly takenSchedules: readonly string[]
+  /** The workflows whose triggers are to run as the caller from now on. */
+  readonly takenTriggers: readonly string[]
 }
 
 export type Schedule = { readonly workflow: string; readonly runsAs: string | null }
@@ -48,15 +49,15 @@ export class Survey {
   readonly #dryRun: { readonly dryRun: true; readonly owner: string }
   readonly #declared: readonly Declaration[]
   readonly #removed: readonly ManagedObject[]
-  readonly #takenSchedules: readonly string[]
+  readonly #takenTriggers: readonly string[]
 
-  constructor(client: Client, findings: Findings, { owner, declared, removed, takenSchedules }: Subject) {
+  constructor(client: Client, findings: Findings, { owner, declared, removed, takenTriggers }: Subject) {
     this.#dryRun = { dryRun: true, owner }
     this.#client = client
     this.#findings = findings
     this.#declared = declared
     this.#removed = removed
-    this.#takenSchedules = takenSchedules
+    this.#takenTriggers = takenTriggers
   }
 
   /** `principal` is the caller. */
@@ -179,13 +180,18 @@ export class Survey {
     for (const { name, value, text: definition = '', locate } of this.#of('workflow'))
       await this.attempt(locate, async () => {
         const shown = present.has(name) ? await this.#client.call(workflowShow, { name }) : undefined
-        const { action, keys, staysPaused } = workflowChange(value, shown, this.#takenSchedules.includes(name))
+        const { action, keys, staysPaused } = workflowChange(value, shown, this.#takenTriggers.includes(name))
         const isStored = action === 'add' || action === 'change'
         const runsAs = isStored ? principal : (shown?.schedule?.runsAs ?? null)
         if (value['schedule'] !== undefined) this.schedules.push({ workflow: name, runsAs })
         if (staysPaused)
           this.#findings.warn(
             `the schedule of workflow ${name} is paused, and apply leaves it so; start it with "quorate workflow resume ${name}"`,
+          )
+        const hasWebhook = value['webhook'] !== undefined
+        if (hasWebhook && shown?.webhook?.paused && !shown.webhook.isOrphaned)
+          this.#findings.warn(
+            `the webhook of workflow ${name} is paused, and apply leaves it so; start it with "quorate workflow resume ${name}"`,
           )
         if (action === 'pause' || action === 'resume') {
           this.changes.push({ kind: 'workflow', name, action: 'change', keys, affects: null, notes: [] })
@@ -194,9 +200,12 @@ export class Survey {
         if (!isStored) return
         const checked = await this.#client.call(workflowValidate, { name, definition })
         for (const problem of checked.problems) this.#findings.reject(locate(workflowProblemText(problem)))
-        warnings.push(...checked.warnings.map(locate))
+        // The forecast reports the end of a secret.
+        warnings.push(...checked.warnings.filter((text) => text !== lostSecretWarning(name)).map(locate))
         const earlier = shown?.schedule?.runsAs
         const notes = earlier !== undefined && earlier !== runsAs ? [`its schedule has run as ${earlier} so far`] : []
+        if (hasWebhook && runsAs !== null) notes.push(`its webhook runs as ${runsAs}`)
+        if (hasWebhook && !shown?.webhook?.hasSecret) notes.push(`its webhook needs a secret; ${rotateAdvice(name)}`)
         this.versions.set(`workflow/${name}`, shown?.digest ?? 'none')
         this.changes.push({ kind: 'workflow', name, action, keys, affects: null, notes })
         this.inner.push({ kind: 'workflow', name, action, changesAccess: true })

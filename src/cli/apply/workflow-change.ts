@@ -1,4 +1,4 @@
-/** Decides what a declared workflow changes: its definition, the principal of its schedule, or only a pause. */
+/** Decides what a declared workflow changes: its definition, the principal of its triggers, or only a pause. */
 import { scheduleOf, splitPause } from '../../features/workflows/definition/schedule.ts'
 import type { Definition } from '../../features/workflows/definition/schema.ts'
 import type { workflowShow } from '../../features/workflows/operations.ts'
@@ -7,7 +7,7 @@ import { sameValue } from '../../std/same-value.ts'
 import { keysBetween, type KeyChange } from './change.ts'
 
 export type WorkflowChange = {
-  /** `add` and `change` store the definition, which makes the caller the principal of its schedule. */
+  /** `add` and `change` store the definition, which makes the caller the principal of its triggers. */
   readonly action: 'none' | 'add' | 'change' | 'pause' | 'resume'
   readonly keys: readonly KeyChange[]
   /** Its schedule is paused, and the file does not mention that. */
@@ -31,8 +31,8 @@ export function workflowChange(
     ...(changesPause ? [{ key: 'schedule.paused', from: wasPaused, to: isPaused }] : []),
   ]
   const staysPaused = definition.schedule !== undefined && wasPaused && isPaused === undefined && !isOrphaned
-  // `person remove` pauses a schedule until its workflow is applied again.
-  const revives = isOrphaned && isPaused !== true
+  // `person remove` pauses a trigger until its workflow is applied again.
+  const revives = (isOrphaned && isPaused !== true) || shown.webhook?.isOrphaned === true
   if (!isSame || replacesPrincipal || revives) return { action: 'change', keys, staysPaused }
   if (!changesPause) return { action: 'none', keys, staysPaused }
   return { action: isPaused ? 'pause' : 'resume', keys, staysPaused }

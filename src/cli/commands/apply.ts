@@ -34,7 +34,7 @@ export function addApply(program: Command, context: CommandContext): void {
     .option('--owner <name>', "name of this set of files (default: the first argument's base name)")
     .option(
       '--take-over',
-      'treat objects that another owner or a person has created as created by this owner, and run broken schedules as you',
+      'treat objects that another owner or a person has created as created by this owner, and run broken schedules and webhooks as you',
     )
   verb(
     'export',

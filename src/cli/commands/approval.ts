@@ -17,6 +17,7 @@ import { verbsOf, type Invocation } from '../node-command.ts'
 import { allPages } from '../pages.ts'
 import { nameColumn, printPairs, printRows, timeText } from '../printers/printers.ts'
 import { say } from '../printers/terminal.ts'
+import { approversText } from '../../model/approvers.ts'
 
 export type Approval = Result<typeof approvalShow.output>
 type ListOptions = NodeOptions & { readonly status: ApprovalStatus | 'all' }
@@ -87,8 +88,11 @@ async function show({ terminal, client, report }: Invocation, id: string): Promi
       ['run', run],
       ['step', step],
       ['message', message],
+      ['needs', approval.roles && approversText(approval.roles)],
+      ['not by', approval.allowSelf === false ? principal : null],
+      ['data', approval.schema && stringifyExact(approval.schema)],
       ...requirements.map(
-        (each) => ['policy', `${each.policy} (${approversOf(each)}${each.met ? ', met' : ''})`] as const,
+        (each) => ['policy', `${each.policy} (${approversText(each.roles)}${each.met ? ', met' : ''})`] as const,
       ),
       ['created', timeText(approval.createdAt)],
       ['expires', expiresAt === null ? null : timeText(expiresAt)],
@@ -115,17 +119,13 @@ async function approve({ terminal, client, options, report }: Invocation<DecideO
   if (given !== undefined && !isJson(given)) throw new OperatingError('bad-request', '--data must be JSON')
   const data = given === undefined ? undefined : parseExact(given)
   const approval = await client.call(approvalApprove, { id, comment: options.comment, data })
-  const unmet = approval.requirements.filter(({ met }) => !met).map((each) => approversOf(each))
+  const unmet = approval.requirements.filter(({ met }) => !met).map((each) => approversText(each.roles))
   report(approval, `approved ${id}${approval.status === 'pending' ? `; it still needs ${unmet.join(', and ')}` : ''}`)
 }
 
 async function reject({ client, options, report }: Invocation<DecideOptions>, id: string): Promise<void> {
   const approval = await client.call(approvalReject, { id, comment: options.comment })
   report(approval, `${approval.status} ${id}`)
-}
-
-function approversOf({ roles }: Approval['requirements'][number]): string {
-  return roles.length === 0 ? 'an operator' : `the role ${roles.join(' or ')}`
 }
 
 /** An older node does not send the field. */

@@ -145,7 +145,7 @@ async function restore(context: CommandContext, file: string, options: RestoreOp
   if (facts.workflows)
     say(
       terminal,
-      `schedules and unfinished runs are restored paused; after the start, continue them with "workflow resume" and "run resume"`,
+      `webhooks, schedules and unfinished runs are restored paused; after the start, continue them with "workflow resume" and "run resume"`,
     )
   sayNext(context, file, { ...founded, discardSecrets, isFirst: clusterId === null })
   return exitCodes.done

@@ -16,6 +16,8 @@ import { harmless, say, warn, type Terminal } from '../printers/terminal.ts'
 import { isFileArgument, readWorkflowFile } from './workflow-file.ts'
 import { readInputs, storedInputSchema, typedInputs, type GivenInputs } from './workflow-inputs.ts'
 import { printPlan, toMermaid } from '../printers/workflow-plan.ts'
+import { rotateAdvice } from '../../features/workflows/webhooks/secrets.ts'
+import { addWebhook } from './workflow-webhook.ts'
 
 type PlanOptions = NodeOptions & { readonly mermaid?: boolean }
 type RunOptions = StartingOptions & { readonly once?: boolean }
@@ -26,15 +28,16 @@ export function addWorkflow(program: Command, context: CommandContext): void {
   verb('apply <file...>', 'create or replace workflows from YAML or JSON files (- reads stdin)', applyFiles)
   verb('list', 'list workflows', list)
   verb('show <name>', 'print the definition of a workflow', show)
-  verb('delete <name>', 'delete a workflow and its schedule; its runs continue', remove)
+  verb('delete <name>', 'delete a workflow with its schedule and webhook; its runs continue', remove)
   const { workflowPause: pause, workflowResume: resume } = operations
   for (const [action, operation] of Object.entries({ pause, resume }))
     verb(
       `${action} <name>`,
-      `${action} the schedule of a workflow`,
+      `${action} the schedule and the webhook of a workflow`,
       async ({ terminal, client, report }, name: string) =>
         report(await client.call(operation, { name }), (changed) => printWorkflows(terminal, [changed])),
     )
+  addWebhook(verb)
   verb('plan <name|file>', 'show the stages, critical path and estimated duration; a file needs no node', plan).option(
     '--mermaid',
     'print a Mermaid diagram',
@@ -93,6 +96,7 @@ async function apply(terminal: Terminal, client: ApiClient, file: string): Promi
   for (const warning of applied.warnings) warn(terminal, warning)
   const upcoming = applied.schedule?.upcoming ?? []
   if (upcoming.length > 0) say(terminal, `the schedule fires at ${upcoming.map(timeText).join(', ')}, ...`)
+  if (applied.webhook?.hasSecret === false) say(terminal, `the webhook needs a secret; ${rotateAdvice(applied.name)}`)
   return applied
 }
 
@@ -110,8 +114,8 @@ function printWorkflows(terminal: Terminal, workflows: readonly WorkflowView[]):
     { title: 'STEPS', text: (row) => String(row.steps) },
     {
       title: 'NEXT RUN',
-      text: ({ schedule }) =>
-        schedule?.paused ? 'paused' : schedule?.deferred ? 'deferred' : timeText(schedule?.nextAt),
+      text: ({ schedule, webhook }) =>
+        (schedule ?? webhook)?.paused ? 'paused' : schedule?.deferred ? 'deferred' : timeText(schedule?.nextAt),
     },
     { title: 'DESCRIPTION', text: (row) => row.description },
   ])

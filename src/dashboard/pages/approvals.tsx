@@ -10,6 +10,7 @@ import { Badge, Empty, Loaded, Notice, type Tone } from '../components/status.ts
 import { actionsColumn, CursorPager, Table } from '../components/table.tsx'
 import { formatTime } from '../core/format.ts'
 import { parseField, printJson } from '../core/json.ts'
+import { may } from '../client/session.ts'
 
 type Approval = Output<'approval.show'>
 
@@ -33,6 +34,8 @@ const Status = ({ approval: { status } }: { approval: Approval }): VNode => (
 )
 const callerOf = ({ isCallerWaiting }: Approval): string | null =>
   isCallerWaiting === null ? null : isCallerWaiting ? 'Waiting' : 'Nobody waits'
+/** Like the list of workflows, the runs of others need the `read` permission, which an approver may lack. */
+const mayOpenRun = ({ isOwn }: Approval): boolean => may('run.show') && (isOwn || may('workflow.list'))
 const nobodyWaits =
   'Nobody waits for this call: its client has left, and may come back. If approved, it runs all the same.'
 
@@ -143,7 +146,9 @@ function Details({ approval }: { approval: Approval }): VNode {
             Principal: principal && <Principal id={principal} names={approval.names} />,
             Caller: callerOf(approval),
             Policies: needs.join(', '),
-            Run: run && <a href={link('runs', run)}>{run}</a>,
+            Run: run && (mayOpenRun(approval) ? <a href={link('runs', run)}>{run}</a> : run),
+            Approvers: approval.roles?.join(' or '),
+            'Not by': approval.allowSelf === false && principal,
             Message: message,
             Created: formatTime(createdAt),
             Expires: expiresAt !== null && formatTime(expiresAt),
@@ -178,7 +183,8 @@ function Decisions({ approval, leavesPage }: { approval: Approval; leavesPage?: 
   const input = ({ comment }: FormValues): { id: string; comment?: string } => ({ id, comment: comment || undefined })
   // A decided step is no longer in the inbox.
   const onDone = (): void => {
-    if (leavesPage && kind === 'step') location.hash = link('runs', approval.run)
+    if (leavesPage && kind === 'step')
+      location.hash = mayOpenRun(approval) ? link('runs', approval.run) : link('approvals')
   }
   const comment = (): VNode => (
     <Field label="Comment" note="optional">
@@ -219,6 +225,7 @@ function Decisions({ approval, leavesPage }: { approval: Approval; leavesPage?: 
           <p>{message ?? 'The call runs once with these arguments, even if its client has left.'}</p>
           {approval.isCallerWaiting === false && <Notice tone="warn">{nobodyWaits}</Notice>}
           <Sent approval={approval} />
+          {approval.schema && <Code label="Schema of the data" value={printJson(approval.schema)} />}
           {comment()}
           {kind === 'step' && (
             <Field label="Data" note="JSON, if the step asks for it">

@@ -5,7 +5,7 @@
  * the situation before (present.ts) and after it (proposed.ts):
  *
  * - Which stored files and accounts does each person reach? (core/stored.ts)
- * - Which references of workflows, schedules, groups and rules resolve, and does an admin remain? (core/references.ts)
+ * - Which references of workflows, triggers, groups and rules resolve, and does an admin remain? (core/references.ts)
  *
  * The difference is the warning. `apply` asks once for its whole run, the dashboard asks before it confirms, and every
  * operation that declares `proposes` returns the answer in its `warnings`. The status has the answers for the present.
@@ -41,6 +41,7 @@ const readBy: Readonly<Record<Consequence['kind'], Operation>> = {
   accounts: serverShow,
   workflow: workflowShow,
   schedule: workflowShow,
+  webhook: workflowShow,
   group: groupShow,
   policy: policyList,
   role: settingsShow,

@@ -4,7 +4,7 @@ import { settingSections } from '../../model/settings.ts'
 import { defineOperation, type View } from '../../operations/operation.ts'
 
 const consequence = z.object({
-  kind: z.enum(['files', 'accounts', 'workflow', 'schedule', 'group', 'policy', 'role', 'admin']),
+  kind: z.enum(['files', 'accounts', 'workflow', 'schedule', 'webhook', 'group', 'policy', 'role', 'admin']),
   name: z
     .string()
     .nullable()

@@ -24,7 +24,7 @@ export class PresentState {
 
   situation(): Situation {
     const { access, catalog, registry, module, policies } = this.#ports
-    const { workflows, definitions, schedules } = module(workflowState).tables
+    const { workflows, definitions, schedules, webhooks } = module(workflowState).tables
     const usesOf = (workflow: { readonly digest: string }): Uses => {
       const uses = this.#uses.get(workflow) ?? namesUsedBy(definitions.get(workflow.digest) ?? '{}')
       this.#uses.set(workflow, uses)
@@ -39,10 +39,18 @@ export class PresentState {
       servers: new Map(
         servers.map(({ name, disabled, policy }) => [name, { isDisabled: disabled, groups: policy.groups }]),
       ),
-      workflows: new Map(workflows.values().map((each) => [each.name, { ...usesOf(each), isExposed: each.expose }])),
+      workflows: new Map(
+        workflows
+          .values()
+          .map((each) => [
+            each.name,
+            { ...usesOf(each), isExposed: each.expose, hasResultTool: each.waitMs !== undefined },
+          ]),
+      ),
       schedules: new Map(
         schedules.entries().flatMap(([name, { isPaused, context }]) => (isPaused ? [] : [[name, context] as const])),
       ),
+      webhooks: new Map(webhooks.entries()),
       groups: new Map(Array.from(catalog.definitions, ([name, group]) => [name, namesInGroup(group)])),
       policies: policies(),
     }

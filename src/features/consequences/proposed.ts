@@ -19,6 +19,7 @@ import { namesUsedBy } from '../workflows/definition/uses.ts'
 import type { PolicyFacts, ServerFacts, Situation } from './core/situation.ts'
 import type { ConsequencePorts } from './ports.ts'
 import { namesInGroup } from './present.ts'
+import { webhookAfterApply } from '../workflows/state/triggers.ts'
 
 export async function proposedSituation(
   ports: ConsequencePorts,
@@ -102,6 +103,7 @@ const workflowShape = z.object({
   steps,
   finally: steps.optional(),
   expose: z.unknown().optional(),
+  webhook: z.unknown().optional(),
   schedule: z.union([z.string(), z.object({ paused: z.boolean().optional() })]).optional(),
 })
 
@@ -109,20 +111,27 @@ function proposedWorkflows(
   before: Situation,
   proposal: Proposal,
   { request }: OperationContext,
-): Pick<Situation, 'workflows' | 'schedules'> {
+): Pick<Situation, 'workflows' | 'schedules' | 'webhooks'> {
   const [workflows, schedules] = [new Map(before.workflows), new Map(before.schedules)]
+  const webhooks = new Map(before.webhooks)
   for (const [name, written] of Object.entries(proposal.workflows ?? {})) {
     workflows.delete(name)
     schedules.delete(name)
+    webhooks.delete(name)
     if (written === null) continue
     const definition = parseInput(workflowShape, written)
     if (definition instanceof OperatingError) throw definition
-    const { expose, schedule } = definition as z.output<typeof workflowShape>
-    workflows.set(name, { ...namesUsedBy(JSON.stringify(definition)), isExposed: Boolean(expose) })
+    const { expose, schedule, webhook } = definition as z.output<typeof workflowShape>
+    workflows.set(name, {
+      ...namesUsedBy(JSON.stringify(definition)),
+      isExposed: Boolean(expose),
+      hasResultTool: typeof expose === 'object',
+    })
     const isPaused = typeof schedule === 'object' && schedule.paused === true
     if (schedule !== undefined && !isPaused) schedules.set(name, request)
+    if (webhook !== undefined) webhooks.set(name, webhookAfterApply(before.webhooks.get(name), request))
   }
-  return { workflows, schedules }
+  return { workflows, schedules, webhooks }
 }
 
 function proposedRules(

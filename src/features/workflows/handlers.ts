@@ -101,8 +101,8 @@ export function handleWorkflows(
   handle(declared.workflowShow, ({ workflows }, { name, yaml }) => workflows.show(name, { yaml }))
   handle(declared.workflowPlan, ({ workflows }, { name }, { request }) => workflows.plan(name, request))
   handle(declared.workflowDelete, ({ workflows }, { name }, context) => workflows.delete(name, context))
-  handle(declared.workflowPause, ({ workflows }, { name }, context) => workflows.pauseSchedule(name, true, context))
-  handle(declared.workflowResume, ({ workflows }, { name }, context) => workflows.pauseSchedule(name, false, context))
+  handle(declared.workflowPause, ({ workflows }, input, context) => workflows.pause(input, true, context))
+  handle(declared.workflowResume, ({ workflows }, input, context) => workflows.pause(input, false, context))
 
   handle(declared.runShow, ({ runs }, { id, values }, { request }) => runs.show(id, { values, reader: request }))
   handle(declared.runStep, ({ runs }, { id, step }, { request }) => runs.step(id, step, request))

@@ -1,4 +1,4 @@
-/** A principal's runs and schedules, and the workflows that it has stored. */
+/** A principal's runs and triggers, and the workflows that it has stored. */
 import { nameOf } from '../../model/caller.ts'
 import { tablesOf, type Held, type HoldingPorts, type HoldingSource } from '../../state/holding-source.ts'
 import { hasResult, hasUnrecordedEffect } from './core/compensation.ts'
@@ -9,6 +9,8 @@ import { boundsOf, isStopping } from './run-owner.ts'
 import { workflowState } from './state/module.ts'
 import { tasksOf, type RunSpec, type WorkflowTables } from './state/records.ts'
 import { parseTaskKey, stepNameOf, taskKey } from './state/task-key.ts'
+import { triggerKinds } from './state/triggers.ts'
+import { holdersOfSecret } from './webhooks/secrets.ts'
 
 /** One-off runs, and the runs that a client's token has started. Their children end with them. */
 export const boundRunHoldings: HoldingSource = {
@@ -109,17 +111,36 @@ export const runHoldings: HoldingSource = {
       .flatMap(({ id, workflow, context }) => (nameOf(context) === principal.id ? [{ id, name: workflow }] : [])),
 }
 
-export const scheduleHoldings: HoldingSource = {
-  kind: 'schedules',
-  noun: 'schedule',
-  tables: tablesOf(workflowState, 'schedules'),
+export const triggerHoldings = triggerKinds.map((kind): HoldingSource => ({
+  kind: `${kind}s`,
+  noun: kind,
+  tables: tablesOf(workflowState, `${kind}s`),
   onLeak: 'stays',
   onRevoke: 'passes',
   onRemove: 'pauses',
   list: ({ module }, principal) =>
     module(workflowState)
-      .tables.schedules.entries()
+      .tables[`${kind}s`].entries()
       .flatMap(([id, { context }]) => (nameOf(context) === principal.id ? [{ id }] : [])),
+}))
+
+/** The id of a secret is its revision. */
+export const webhookSecretHoldings: HoldingSource = {
+  kind: 'webhooks',
+  noun: 'webhook secret',
+  tables: [],
+  onLeak: 'ends',
+  onRevoke: 'stays',
+  onRemove: 'ends',
+  list: ({ module }, { id }) =>
+    module(workflowState)
+      .tables.webhooks.entries()
+      .flatMap(([name, webhook]) => {
+        const { origin } = holdersOfSecret(webhook).find(({ principal }) => principal.id === id) ?? {}
+        return origin && typeof webhook.secret === 'object' ? { id: String(webhook.secret.revision), name, origin } : []
+      }),
+  end: ({ module }, { id, name = '' }) =>
+    module(workflowState).propose('endWebhookSecret', { name, revision: Number(id) }),
 }
 
 export const workflowHoldings: HoldingSource = {

@@ -45,6 +45,10 @@ export const limits = {
   progressLength: 500,
   /** How long a step without `timeoutMs` follows an MCP task. */
   toolTaskMs: 24 * 3_600_000,
+  /** The highest `expose.waitMs`. It must end before the call times out. */
+  exposedWaitMs: 12 * 3_600_000,
+  /** The body of a webhook's delivery. GitHub sends up to 25 MB. */
+  deliveryBytes: 25 * MiB,
   durationMs: 366 * 24 * 3_600_000,
 } as const
 

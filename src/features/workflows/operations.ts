@@ -10,6 +10,7 @@ const name = z.string().max(256).describe('The name of the workflow.')
 const id = z.string().max(256).describe('The id of the run.')
 const definition = z.string().describe('YAML or JSON.')
 const step = z.string().max(256).optional().describe('May be left out if only one step qualifies.')
+const trigger = z.enum(['schedule', 'webhook']).optional().describe('Only this one. Default: both.')
 const comment = z.string().max(1000).optional()
 const output = z.unknown().optional()
 const data = z.unknown().optional().describe('Any JSON value that satisfies the `schema` of the step.')
@@ -78,7 +79,7 @@ export const workflowShow = defineOperation({
 
 export const workflowDelete = defineOperation({
   name: 'workflow.delete',
-  summary: 'Delete a workflow and its schedule; its runs continue',
+  summary: 'Delete a workflow with its schedule and webhook; its runs continue',
   method: 'DELETE',
   path: '/v1/workflows/{name}',
   input: z.strictObject({ name }),
@@ -112,10 +113,10 @@ export const workflowSchema = defineOperation({
 
 export const workflowPause = defineOperation({
   name: 'workflow.pause',
-  summary: 'Pause the schedule of a workflow',
+  summary: 'Pause the schedule and the webhook of a workflow',
   method: 'POST',
   path: '/v1/workflows/{name}/pause',
-  input: z.strictObject({ name }),
+  input: z.strictObject({ name, trigger }),
   output: workflowSummary,
   permission: 'operate',
   mutates: true,
@@ -123,10 +124,10 @@ export const workflowPause = defineOperation({
 
 export const workflowResume = defineOperation({
   name: 'workflow.resume',
-  summary: 'Resume the schedule of a workflow',
+  summary: 'Resume the schedule and the webhook of a workflow',
   method: 'POST',
   path: '/v1/workflows/{name}/resume',
-  input: z.strictObject({ name }),
+  input: z.strictObject({ name, trigger }),
   output: workflowSummary,
   permission: 'operate',
   mutates: true,
@@ -184,7 +185,8 @@ export const runList = defineOperation({
     consistency,
   }),
   output: z.object({ runs: z.array(runSummary), ...pageOutput }),
-  permission: 'read',
+  description: 'Without the `read` permission, a principal sees only its own runs.',
+  permission: 'discover',
   mutates: false,
   owned: { kind: 'run' },
 })

@@ -2,11 +2,21 @@
 import { z } from 'zod'
 import { timestamp } from '../../operations/fields.ts'
 import type { View } from '../../operations/operation.ts'
-import { runStatuses } from './state/records.ts'
+import { runStatuses, webhookSchemes } from './state/records.ts'
 
 export const runStatus = z.enum(runStatuses)
 const stepKind = z.enum(['tool', 'approval', 'sleep', 'workflow', 'signal', 'value', 'block', 'model'])
 const failure = z.object({ code: z.string(), message: z.string(), step: z.string().optional() })
+
+export const webhookSummary = z.object({
+  url: z.string(),
+  verify: z.enum(webhookSchemes),
+  paused: z.boolean(),
+  isOrphaned: z.boolean().optional().describe('Its principal was removed. Apply the workflow again.'),
+  runsAs: z.string().optional().describe('The principal of its runs. Absent without authentication.'),
+  hasSecret: z.boolean().describe('Without a secret, it refuses every delivery.'),
+  secretSetAt: timestamp.optional(),
+})
 
 export const workflowSummary = z.object({
   name: z.string(),
@@ -17,6 +27,8 @@ export const workflowSummary = z.object({
   steps: z.int(),
   concurrencyMax: z.int(),
   expose: z.boolean(),
+  waitMs: z.int().optional().describe('Its `expose.waitMs`.'),
+  webhook: webhookSummary.optional(),
   schedule: z
     .object({
       paused: z.boolean(),
@@ -124,6 +136,7 @@ export const runSummary = z.object({
   startedBy: z.string().optional(),
   parent: z.string().optional(),
   scheduledAt: timestamp.optional(),
+  fromWebhook: z.boolean().optional(),
   createdAt: timestamp,
   updatedAt: timestamp,
   finishedAt: timestamp.optional(),

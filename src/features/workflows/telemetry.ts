@@ -66,7 +66,7 @@ export function publishWorkflowEvents(
   })
   const unwatch = state.watch(({ keys }) => {
     if (!events.hasSubscribers) return
-    for (const workflow of keys.workflows)
+    for (const workflow of new Set([...keys.workflows, ...keys.webhooks]))
       events.publish('workflow-changed', { workflow, version: tables.workflows.get(workflow)?.version ?? null })
     for (const run of keys.runs) if (!changed.has(run) && tables.runs.has(run)) changed.set(run, new Set())
     for (const key of keys.tasks) {

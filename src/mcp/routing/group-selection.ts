@@ -19,6 +19,7 @@ import type { OwnEntry } from './listing-contents.ts'
 import type { ListingSource } from './public-lists.ts'
 import { isPlaceholder } from './personal-servers.ts'
 import { publicName } from './public-name.ts'
+import { startingToolOf } from '../../model/result-tool.ts'
 
 export type Selection = {
   /** The server's listings, reduced to the entries that keep their names. */
@@ -74,7 +75,14 @@ function select(definition: GroupDefinition, source: ListingSource, isWhole: boo
   const [isIncluded, isExcluded] = [entryMatcher(definition.include), entryMatcher(definition.exclude)]
   // A placeholder lists only `connect_account`, which stands in for the tools that the definition names.
   const takesAll = isWhole || (isPlaceholder(contents) && namesServer(definition, server))
-  const isSelected = ({ own }: OwnEntry): boolean => (takesAll || isIncluded(server, own)) && !isExcluded(server, own)
+  const isNamed = (own: string): boolean => (takesAll || isIncluded(server, own)) && !isExcluded(server, own)
+  const isSelected = (entry: OwnEntry): boolean => {
+    const starting = startingToolOf(server, entry)
+    if (starting === undefined) return isNamed(entry.own)
+    // The result tool of a workflow comes and goes with the tool that starts its runs.
+    const isServed = isNamed(starting) || renamed.some(({ own }) => own === starting)
+    return isServed ? !isExcluded(server, entry.own) : isNamed(entry.own) && !isExcluded(server, starting)
+  }
   // Under its original name, a renamed tool could be called without its fixed arguments.
   const tools = lists.tools.filter((entry) => isSelected(entry) && !renamed.some(({ own }) => own === entry.own))
   const views = new Set([...tools, ...renamed].flatMap(({ text }) => viewUrisOf(text).map(({ uri }) => uri)))

@@ -120,7 +120,7 @@ it('leaves no operation open to a request without a credential or without a role
   const open = ['GET /oauth/client.json', 'GET /readyz', ...signIn, ...withLink].sort()
   expect(await notRefused(null, 401)).toEqual(open)
   expect(await notRefused('wrong', 401)).toEqual(open)
-  expect(await notRefused('nobody', 403)).toEqual([...open, 'GET /v1/whoami'].sort())
+  expect(await notRefused('nobody', 403)).toEqual([...open, 'GET /v1/whoami', 'POST /v1/hooks/x'].sort())
   expect((await send('nobody', 'GET /v1/whoami')).body.operations.sort()).toEqual([
     'auth.whoami',
     'invitation.accept',
@@ -136,6 +136,7 @@ it('leaves no operation open to a request without a credential or without a role
     'signal.receive',
     'step-file.get',
     'step-file.put',
+    'webhook.receive',
   ])
   expect((await send(null, 'GET /healthz')).status).toBe(200)
 })

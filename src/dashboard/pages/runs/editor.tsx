@@ -89,7 +89,7 @@ export function WorkflowEditor({ stored }: { stored?: Stored }): VNode {
           <Form onSubmit={() => action.run(save)}>
             <Editor
               label="Definition"
-              hint="YAML or JSON. Comments and layout are not stored. Scheduled runs get the rights of whoever saves."
+              hint="YAML or JSON. Comments and layout are not stored. A schedule or a webhook gets the rights of whoever saves."
               rowsMin={14}
               value={draft.text}
               findings={findings}

@@ -83,7 +83,8 @@ export function RunList({ workflow, filters }: { workflow?: string; filters?: VN
               ),
               Status: (run) => <Badge state={run.status} />,
               Run: ({ id }) => <code class="muted">{id}</code>,
-              'Started by': ({ startedBy, scheduledAt }) => (scheduledAt ? 'schedule' : (startedBy ?? missing)),
+              'Started by': ({ startedBy, scheduledAt, fromWebhook }) =>
+                scheduledAt ? 'schedule' : fromWebhook ? 'webhook' : (startedBy ?? missing),
               Started: ({ createdAt }) => formatTime(createdAt),
               Duration: ({ createdAt, finishedAt = Date.now() }) => formatDuration(finishedAt - createdAt),
             }}

@@ -9,13 +9,14 @@ import { CursorPager, pageSize, Table } from '../../components/table.tsx'
 import { formatTime, optional } from '../../core/format.ts'
 import { stepIn } from '../../core/workflow-text.ts'
 import { call } from '../../client/api.ts'
-import type { Output } from '../../client/operations.ts'
+import type { Input, Output } from '../../client/operations.ts'
 import { useQuery } from '../../client/query.ts'
 import { link, rememberPage, route } from '../../client/router.ts'
 import { may } from '../../client/session.ts'
 import { WorkflowEditor } from './editor.tsx'
 import { StepGraph } from './graph.tsx'
 import { RunList } from './list.tsx'
+import { WebhookCard } from './webhook.tsx'
 import { ChangePreview } from '../../components/consequences.tsx'
 
 const onWorkflowEvents = { events: /^workflow-/, everyMs: 15_000 }
@@ -93,6 +94,8 @@ export function WorkflowPage({ id: name }: { id: string }): VNode {
     <>
       <Tags tags={[`version ${data.version}`]} />
       {data.schedule?.paused && <Badge state="schedule paused" tone="warn" />}
+      {data.webhook?.paused && <Badge state="webhook paused" tone="warn" />}
+      {data.webhook?.hasSecret === false && <Badge state="webhook needs a secret" tone="warn" />}
       {data.schedule?.isOrphaned && <Tags tags={[`${data.schedule.runsAs} was removed; save it again`]} />}
       {data.schedule?.paused === false && <Tags tags={[`next run ${optional(data.schedule.nextAt, formatTime)}`]} />}
     </>
@@ -111,7 +114,7 @@ export function WorkflowPage({ id: name }: { id: string }): VNode {
   )
 }
 
-function WorkflowDetail({ workflow: { name, definition, yaml = '' } }: { workflow: Workflow }): VNode {
+function WorkflowDetail({ workflow: { name, definition, webhook, yaml = '' } }: { workflow: Workflow }): VNode {
   const plan = useQuery('workflow.plan', { name, consistency: 'stale' }, onWorkflowEvents)
   const { step = '' } = route.value.parameters
   const start = async (inputs: unknown): Promise<void> => {
@@ -145,13 +148,15 @@ function WorkflowDetail({ workflow: { name, definition, yaml = '' } }: { workflo
           </div>
         </Card>
       </div>
+      {webhook && may('workflow.webhook') && <WebhookCard key={name} name={name} />}
       <RunList workflow={name} />
     </>
   )
 }
 
-function WorkflowActions({ workflow: { name, schedule } }: { workflow: Workflow }): VNode {
+function WorkflowActions({ workflow: { name, schedule, webhook } }: { workflow: Workflow }): VNode {
   const input = (): { name: string } => ({ name })
+  const ofSchedule = (): Input<'workflow.pause'> => ({ name, trigger: webhook && 'schedule' })
   return (
     <>
       {may('workflow.apply') && (
@@ -162,18 +167,18 @@ function WorkflowActions({ workflow: { name, schedule } }: { workflow: Workflow 
       {schedule?.paused === false && (
         <ActionButton
           operation="workflow.pause"
-          input={input}
+          input={ofSchedule}
           label="Pause schedule"
           subject={`of ${name}`}
           done="Schedule paused"
         >
-          No run starts by itself until you resume the schedule. Runs that have started continue.
+          The schedule starts no run until you resume it. Runs that have started continue.
         </ActionButton>
       )}
       {schedule?.paused && (
         <ActionButton
           operation="workflow.resume"
-          input={input}
+          input={ofSchedule}
           label="Resume schedule"
           subject={`of ${name}`}
           done="Schedule resumed"
@@ -191,7 +196,8 @@ function WorkflowActions({ workflow: { name, schedule } }: { workflow: Workflow 
         onDone={() => location.assign(link('workflows'))}
       >
         <ManagedNotice kind="workflow" name={name} />
-        The definition and its schedule are deleted. Runs that have started continue. This cannot be undone.
+        The definition, its schedule and its webhook are deleted. Runs that have started continue. This cannot be
+        undone.
         <ChangePreview change={{ workflows: { [name]: null } }} />
       </ActionButton>
     </>

@@ -5,10 +5,12 @@ import { issuerMakesAdmins, knownAdmins } from '../../security/access/core/admin
 import { reachOf } from '../../security/trust/core/reach.ts'
 import type { Fault, Situation } from './situation.ts'
 import { whyMissing } from './tools.ts'
+import type { TriggerKind } from '../../workflows/state/triggers.ts'
+import { rotateAdvice } from '../../workflows/webhooks/secrets.ts'
 
-/** The workflows, schedules and groups that do not work. */
+/** The workflows, triggers and groups that do not work. */
 export function brokenWork(situation: Situation): Fault[] {
-  return [...workflowFaults(situation), ...scheduleFaults(situation), ...groupFaults(situation)]
+  return [...workflowFaults(situation), ...triggerFaults(situation), ...groupFaults(situation)]
 }
 
 /** The rules that have lost their subject. For the present state, `security/rules/` reports these. */
@@ -66,14 +68,27 @@ function workflowFaults(situation: Situation): Fault[] {
   return faults
 }
 
-function* scheduleFaults(situation: Situation): Generator<Fault> {
-  if (!situation.access.isEnabled) return
-  for (const [name, context] of situation.schedules) {
-    const cause = whyDenied(situation, name, context)
-    const advice = 'to run it as yourself, use "quorate apply --take-over" or "quorate workflow apply"'
-    if (cause !== null)
-      yield { kind: 'schedule', name, target: '', text: `the schedule of workflow ${name} ${cause}; ${advice}` }
-  }
+function triggerFaults(situation: Situation): Fault[] {
+  const ofSchedules = [...situation.schedules].flatMap(
+    ([name, context]) => principalFault(situation, 'schedule', name, context) ?? [],
+  )
+  const ofWebhooks = [...situation.webhooks].flatMap(([name, { context, isPaused, secret }]) => {
+    if (isPaused) return []
+    return principalFault(situation, 'webhook', name, context) ?? (secret === 'ended' ? endedSecretFault(name) : [])
+  })
+  return [...ofSchedules, ...ofWebhooks]
+}
+
+function principalFault(situation: Situation, kind: TriggerKind, name: string, context: RequestContext): Fault | null {
+  const cause = situation.access.isEnabled ? whyDenied(situation, name, context) : null
+  const advice = 'to run it as yourself, use "quorate apply --take-over" or "quorate workflow apply"'
+  return cause === null ? null : { kind, name, target: '', text: `the ${kind} of workflow ${name} ${cause}; ${advice}` }
+}
+
+/** The kind `webhook` is for the faults that `apply --take-over` repairs, and this is none of them. */
+function endedSecretFault(name: string): Fault {
+  const text = `the webhook of workflow ${name} refuses every delivery, because its secret ends with a change of its principal, a removal or a leaked key; ${rotateAdvice(name)}`
+  return { kind: 'workflow', name, target: 'webhook secret', text }
 }
 
 function whyDenied(

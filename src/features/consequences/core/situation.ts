@@ -4,15 +4,17 @@ import type { RequestContext } from '../../../model/principal.ts'
 import type { Policy } from '../../security/access/core/policy.ts'
 import type { Uses } from '../../security/trust/core/reach.ts'
 import type { Consequence } from '../operations.ts'
+import type { WebhookState } from '../../workflows/state/records.ts'
 
 export type Situation = {
   readonly access: Policy
   /** Always the present one. `servers` says how far it still holds. */
   readonly catalog: Catalog
   readonly servers: ReadonlyMap<string, ServerFacts>
-  readonly workflows: ReadonlyMap<string, Uses & { readonly isExposed: boolean }>
+  readonly workflows: ReadonlyMap<string, Uses & { readonly isExposed: boolean; readonly hasResultTool?: boolean }>
   /** Whom the schedules run as. Paused ones are left out. */
   readonly schedules: ReadonlyMap<string, RequestContext>
+  readonly webhooks: ReadonlyMap<string, Omit<WebhookState, 'verify'>>
   /** The tools and patterns that each defined group names. */
   readonly groups: ReadonlyMap<string, readonly string[]>
   readonly policies: readonly PolicyFacts[]

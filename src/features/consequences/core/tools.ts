@@ -4,6 +4,7 @@ import { builtinServerName, workflowServerName } from '../../../model/builtin-se
 import type { ServerName } from '../../../model/ids.ts'
 import { hasKnownTools } from '../../security/rules/core/subject.ts'
 import type { Situation } from './situation.ts'
+import { workflowOfResultName } from '../../../model/result-tool.ts'
 
 type Candidate = { readonly server: string; readonly own: string }
 
@@ -27,8 +28,10 @@ function whyNotOffered({ catalog, servers, workflows }: Situation, { server, own
   // Each node has its own built-in tools, so this one cannot speak for the node that makes the call.
   if (server === builtinServerName) return null
   const facts = servers.get(server)
-  if (server === workflowServerName && facts === undefined)
-    return isPattern || workflows.get(own)?.isExposed ? null : `there is no exposed workflow ${own}`
+  if (server === workflowServerName && facts === undefined) {
+    const isOffered = workflows.get(own)?.isExposed || workflows.get(workflowOfResultName(own) ?? '')?.hasResultTool
+    return isPattern || isOffered ? null : `there is no exposed workflow ${own}`
+  }
   if (facts === undefined) return `there is no server ${server}`
   if (facts.isDisabled) return `server ${server} is disabled`
   if (isPattern) return null

@@ -4,7 +4,7 @@
  *
  * - The grant: a run that a client's token has started ends with that token's grant.
  * - The key: a one-off run ends with its key, or with a secret that has leaked. The run of a stored workflow belongs to the key's name (`Policy.refresh`).
- * - The person: every run ends with the removal of its principal, and a schedule starts no more of them.
+ * - The person: every run ends with the removal of its principal, and a trigger starts no more of them.
  * - The endpoint: what a token for one group does through a built-in tool stays within that group (`Authorizer.mayCall`).
  */
 import type { CallGuard } from '../../../mcp/calls/stages.ts'
@@ -18,6 +18,7 @@ import type { Clock } from '../../../std/clock.ts'
 import type { authorizationState } from '../authorization-server/state.ts'
 import { principalOf } from './core/policy.ts'
 import type { PolicyStore } from './policy-store.ts'
+import type { Origin } from '../../../model/holding.ts'
 
 export type RunBoundsPorts = {
   readonly policies: Pick<PolicyStore, 'current'>
@@ -53,6 +54,10 @@ export class RunBounds {
 
   isRemoved(principal: Principal | null): boolean {
     return this.#ports.policies.current.isRemoved(principal)
+  }
+
+  hasLeaked(principal: string, origin: Origin): boolean {
+    return this.#ports.policies.current.hasLeaked(principal, origin)
   }
 
   /** A key that has left the files lives on in another file key of its name, unless it was revoked. */

@@ -11,7 +11,7 @@ import {
   type CallerIdentity,
 } from '../../../model/caller.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { partsOfRealm } from '../../../model/realm.ts'
+import { differInSubjectClaim } from '../../../model/approvers.ts'
 import type { Sealer } from '../../../state/sealer.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { normalizedJson } from '../../../std/json-normalize.ts'
@@ -75,7 +75,7 @@ export function hasOtherSubjectClaim(sealer: Opener, approval: Approval, { princ
   // The usual case needs no decryption.
   if (credentialIn(approval.caller ?? '') === credentialKey({ id, issuer: realm, roles: [] })) return false
   const earlier = openCall(sealer, approval)?.context?.principal?.issuer ?? ''
-  return partsOfRealm(earlier).subjectClaim !== partsOfRealm(realm).subjectClaim
+  return differInSubjectClaim(earlier, realm)
 }
 
 function matches(

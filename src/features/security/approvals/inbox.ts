@@ -16,13 +16,14 @@ import { approvalApprove, approvalList, approvalReject, approvalShow, type Appro
 import { shownCall, unshownCall, type CallSecrets, type Reader } from './shown-call.ts'
 import type { approvalsState } from './state.ts'
 import { openCall } from './stored-call.ts'
+import { approversText, isApproverFor, uncertainRequesterReason } from '../../../model/approvers.ts'
 
 export type Verdict = { readonly id: string; readonly comment?: string | undefined; readonly data?: unknown }
 
 /** An entry of the inbox. Its view is built only if it is on the page. */
 export type InboxEntry = Pick<ApprovalView, 'id' | 'createdAt'> & { view(): ApprovalView | Promise<ApprovalView> }
 
-/** The approval steps of workflows. They keep the rights of `run approve`. */
+/** The approval steps of workflows. */
 export type StepApprovals = {
   /** Those that the caller may see. */
   waiting(request: RequestContext): Promise<InboxEntry[]>
@@ -139,7 +140,7 @@ function rightsOf({ access, sealer }: InboxOptions, approval: Approval, request:
   const { principal } = request
   const isOperator = access.allows(request, 'operate')
   const qualifies = ({ roles }: Requirement): boolean =>
-    !access.isEnabled || (roles.length === 0 ? isOperator : roles.some((role) => principal?.roles.includes(role)))
+    !access.isEnabled || isApproverFor(roles, principal, isOperator)
   const isRequester = access.isEnabled && principal !== null && approval.principal === nameOf(request)
   const isOwn = isRequester && belongsTo(sealer, approval, request)
   const decidable = unmetRequirements(approval).filter((each) => qualifies(each))
@@ -164,13 +165,9 @@ function rightsOf({ access, sealer }: InboxOptions, approval: Approval, request:
 function refusal(approval: Approval, { isRequester, mayBeRequester }: Rights, what: string): OperatingError {
   const because = (why: string): OperatingError =>
     new OperatingError('denied', `approval ${approval.id}: ${what}, because ${why}`)
-  if (mayBeRequester)
-    return because(
-      'its caller has an id from before auth.jwt.subjectClaim changed, and may be the same person; reject it and have it made again, or ask an approver who has an API key',
-    )
+  if (mayBeRequester) return because(uncertainRequesterReason)
   const needs = unmetRequirements(approval).map(
-    ({ policy, roles }) =>
-      `policy "${policy}" needs ${roles.length === 0 ? 'an operator' : `the role ${roles.join(' or ')}`}`,
+    ({ policy, roles }) => `policy "${policy}" needs ${approversText(roles)}`,
   )
   return because(isRequester ? 'nobody may approve their own call' : needs.join(', and '))
 }

@@ -33,6 +33,9 @@ const approval = z.object({
   run: z.string().optional(),
   step: z.string().optional(),
   message: z.string().optional().describe('The question of an approval step.'),
+  roles: z.array(z.string()).optional().describe('Who may approve a step. Absent: an operator.'),
+  allowSelf: z.boolean().optional().describe("False if the run's own principal may not approve the step."),
+  schema: z.record(z.string(), z.unknown()).optional().describe('The JSON Schema for the data that a step asks for.'),
   requirements: z.array(z.object({ policy: z.string(), roles: z.array(z.string()), met: z.boolean() })),
   decisions: z.array(
     z.object({
@@ -80,7 +83,8 @@ export const approvalShow = defineOperation({
 export const approvalApprove = defineOperation({
   name: 'approval.approve',
   summary: 'Approve a held call or a waiting step',
-  description: "It takes one of the policy's roles, or else `operate`. Nobody may approve their own call.",
+  description:
+    'It takes one of the roles of the policy or the step, or else `operate`. Nobody may approve their own call.',
   method: 'POST',
   path: '/v1/approvals/{id}/approve',
   input: z.strictObject({ id, comment, data: z.unknown().optional().describe('For a step that asks for data.') }),

@@ -12,7 +12,7 @@
  * has served (served-names.ts). `model/server-keys.ts` says which keys are code, and which decide access.
  *
  * For a workflow, it covers those that run without their principal choosing them: a policy's guard, and whatever a guard, a
- * schedule or an unfinished run starts by name. Policies live in nodes' files, so only an admin stands for them. A group is
+ * trigger or an unfinished run starts by name. Policies live in nodes' files, so only an admin stands for them. A group is
  * covered where a role is held to it, and where it gives a protected server's name to another tool (group-trust.ts).
  */
 import type { Call } from '../../../mcp/calls/call.ts'
@@ -32,7 +32,7 @@ export type TrustPorts = Omit<ServerTrustPorts, 'guards' | 'access'> &
   Pick<GroupTrustPorts, 'definitionOf' | 'holdersOf'> &
   GuardReachPorts & {
     readonly access: Authorizer
-    /** Schedules and unfinished runs. */
+    /** Schedules, webhooks and unfinished runs. */
     readonly ongoingWork: () => Iterable<OngoingWork>
     readonly barrier: (timeoutMs: number) => Promise<void>
   }

@@ -21,6 +21,10 @@ const runTimer = ''
 
 const parentFailed = { code: 'parent-failed', message: 'the parent run failed' }
 const parentTimedOut = { code: 'timeout', message: 'the parent run timed out' }
+const callCancelled = {
+  code: 'call-cancelled',
+  message: 'the tool call that started the run was cancelled or timed out; with expose.waitMs, a run outlives its call',
+}
 const resolvedAsFailed = { code: 'resolved-failed', message: 'an operator resolved the unknown outcome as failed' }
 
 function pausedMsOf({ progress: { isPaused, pausedMs = 0 }, updatedAt }: Run, now: number): number {
@@ -203,7 +207,7 @@ export class RunEngine {
     draft.progress = { ...draft.progress, isPaused: control.kind === 'pause' || undefined }
     if (draft.progress.phase !== 'steps') return
     if (control.kind === 'abort') draft.stop('failed', control.isOverdue ? parentTimedOut : parentFailed)
-    if (control.kind === 'cancel') draft.stop('cancelled')
+    if (control.kind === 'cancel') draft.stop('cancelled', control.isOfCall && callCancelled)
     // A cancellation or a deadline gives up on the outcomes that are unknown at this point.
     if (control.kind === 'cancel' || control.isOverdue)
       this.#abandon(({ status, isChildStopped }) => status === 'unknown' || isChildStopped === true)

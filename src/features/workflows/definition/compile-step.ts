@@ -120,7 +120,8 @@ export function compileStep(
   }
 
   function inputAction(kind: InputAction['kind']): InputAction {
-    const { schema: _, ...request } = source[kind] ?? {}
+    const message = source[kind]?.message
+    const request = message === undefined ? {} : { message }
     return { kind, checkData: schemaCheck(kind, 'data'), ...common(source, template(request, [kind])) }
   }
 

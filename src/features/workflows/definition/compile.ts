@@ -15,6 +15,7 @@ import { signalsIssuedBy } from './signal-target.ts'
 import { withParts, type Step } from './step.ts'
 import { compileTemplate, type Template } from './template.ts'
 import { stepsOf } from './uses.ts'
+import { compileWebhook, type CompiledWebhook } from './webhook.ts'
 
 export type Section = 'steps' | 'finally'
 /** Each problem costs an error and a search for a similar name. */
@@ -33,6 +34,7 @@ export type CompiledWorkflow = {
   readonly outputs: Template
   readonly concurrencyKey: Template | null
   readonly checkInputs: SchemaCheck
+  readonly webhook: CompiledWebhook | null
   /** What the definition uses that needs feature level 3, such as `the function "sum"`. */
   readonly level3Uses: ReadonlySet<string>
   readonly level7Uses: ReadonlySet<string>
@@ -84,6 +86,7 @@ export function compileWorkflow(value: unknown): CompiledWorkflow {
   const outputs = templateCompiler(mainNames, report, uses)(definition.outputs ?? {}, ['outputs'], [])
   const concurrencyKey = compileKey(definition, report, uses)
   const checkInputs = compileTriggers(definition, report)
+  const webhook = compileWebhook(definition, report)
   problems.push(...cycleProblems({ edges, blocks }, 'dependency cycle'))
   if (problems.length > 0) throw new DefinitionError(problems)
   const all = [...steps.values()]
@@ -93,7 +96,19 @@ export function compileWorkflow(value: unknown): CompiledWorkflow {
     ({ compensate, action }) =>
       compensate !== null || action.kind === 'workflow' || (action.kind === 'model' && action.tools.length > 0),
   )
-  return { definition, steps, edges, blocks, tools, isReversible, outputs, concurrencyKey, checkInputs, ...uses }
+  return {
+    definition,
+    steps,
+    edges,
+    blocks,
+    tools,
+    isReversible,
+    outputs,
+    concurrencyKey,
+    checkInputs,
+    webhook,
+    ...uses,
+  }
 }
 
 function toolsCalledBy(steps: readonly Step[]): string[] {
@@ -179,7 +194,9 @@ function compileTriggers(definition: Definition, report: Report): SchemaCheck {
   }
   const { inputs, expose } = definition
   const check = inputs && attempt(['inputs'], 'invalid JSON Schema', () => compileSchema(inputs, 'inputs'))
-  if (expose === true && (inputs?.type ?? 'object') !== 'object')
+  if (typeof expose === 'object' && expose.waitMs > limits.exposedWaitMs)
+    report(['expose', 'waitMs'], `expected at most ${limits.exposedWaitMs} ms (12h)`)
+  if (expose && (inputs?.type ?? 'object') !== 'object')
     report(['inputs', 'type'], 'the inputs of an exposed workflow must be an object')
   const schedule = scheduleOf(definition)
   if (schedule !== null) {

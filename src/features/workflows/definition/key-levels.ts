@@ -5,7 +5,8 @@ import { stepsOf } from './uses.ts'
 
 type Level = 2 | 3 | 7
 
-const workflowKeys: Record<keyof Definition, Level> = {
+/** A dot names a nested key that is newer than its parent. */
+const workflowKeys: Record<keyof Definition | `${string}.${string}`, Level> = {
   $schema: 2,
   name: 2,
   description: 2,
@@ -19,9 +20,10 @@ const workflowKeys: Record<keyof Definition, Level> = {
   expose: 2,
   concurrency: 3,
   ownSession: 7,
+  webhook: 7,
+  'expose.waitMs': 7,
 }
 
-/** A dot names a nested key that is newer than its parent. */
 const stepKeys: Record<keyof StepDefinition | `${string}.${string}`, Level> = {
   tool: 2,
   arguments: 2,
@@ -55,6 +57,8 @@ const stepKeys: Record<keyof StepDefinition | `${string}.${string}`, Level> = {
   steps: 7,
   as: 7,
   outputs: 7,
+  'approval.roles': 7,
+  'approval.allowSelf': 7,
 }
 
 export function keysOfLevel(definition: Definition, level: Level): string[] {

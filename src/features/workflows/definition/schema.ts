@@ -2,6 +2,8 @@
 import { z } from 'zod'
 import { limits } from '../limits.ts'
 import { duration, durationHint, durationOfText } from './duration.ts'
+import { accessNamePattern } from '../../../model/principal.ts'
+import { webhookSchemes } from '../state/records.ts'
 
 export const workflowName = z
   .string()
@@ -83,9 +85,21 @@ const model = z.strictObject({
   turnsMax: z.int().min(1).max(limits.modelTurns).optional().describe('Requests to the model. Default: 10.'),
 })
 
+const approval = z.strictObject({
+  message: z.string().optional(),
+  schema: dataSchema,
+  roles: z
+    .array(
+      z.string().refine((role) => accessNamePattern.test(role), 'expected the name of a role, without an expression'),
+    )
+    .optional()
+    .describe('Who may approve. Default: whoever has the `operate` permission.'),
+  allowSelf: z.boolean().optional().describe("Whether the run's own principal may approve. Default: true."),
+})
+
 const flatStep = call.partial().extend({
   description: z.string().optional(),
-  approval: z.strictObject({ message: z.string().optional(), schema: dataSchema }).optional(),
+  approval: approval.optional(),
   signal: z
     .strictObject({ message: z.string().optional(), schema: dataSchema })
     .optional()
@@ -128,6 +142,19 @@ const schedule = z.strictObject({
   paused: z.boolean().optional().describe('Pauses or resumes the schedule. Without it, a pause by hand stays.'),
 })
 
+const webhook = z.strictObject({
+  verify: z.enum(webhookSchemes).describe("GitHub's signature, that of Standard Webhooks, or a bearer token."),
+  when: z
+    .union([z.boolean(), expression], 'expected an expression')
+    .optional()
+    .describe('Starts a run only if this is true. It sees `body` and `headers`.'),
+  inputs: values.optional().describe('The inputs of the run. They see `body` and `headers`. Default: the body.'),
+})
+
+const exposure = z.strictObject({
+  waitMs: duration(0).describe('After this time the call returns the id of the run, which goes on.'),
+})
+
 export const definitionSchema = z.strictObject({
   $schema: z.string().optional(),
   name: workflowName,
@@ -137,6 +164,7 @@ export const definitionSchema = z.strictObject({
   finally: z.record(stepName, step).optional().describe('Steps that run last, however the run ends.'),
   outputs: values.optional(),
   schedule: z.union([z.string().max(256), schedule], 'expected a cron pattern or {cron, timezone, inputs}').optional(),
+  webhook: webhook.optional().describe('Starts a run for each verified POST to /v1/hooks/NAME.'),
   timeoutMs: duration(1).optional().describe('The run fails and rolls back after this time.'),
   concurrencyMax: z.int().min(1).max(limits.unfinishedRuns).optional().describe('Runs at once. Default: 1000.'),
   concurrency: z
@@ -146,7 +174,10 @@ export const definitionSchema = z.strictObject({
     })
     .optional()
     .describe('Runs at once, counted from start to end.'),
-  expose: z.boolean().optional().describe('Publishes the workflow as an MCP tool.'),
+  expose: z
+    .union([z.boolean(), exposure], 'expected true, false or {waitMs}')
+    .optional()
+    .describe('Publishes the workflow as an MCP tool.'),
   ownSession: z.boolean().optional().describe('Each run gets its own process of servers with `isolation: session`.'),
 })
 

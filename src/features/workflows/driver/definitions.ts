@@ -19,7 +19,7 @@ const cacheSize = 4 * 1024 * 1024
 /** A token of an expression becomes a syntax node of some hundred bytes. */
 const charactersPerToken = 8
 
-type PreparedRun = { readonly spec: Omit<RunSpec, 'inputs' | 'context'>; readonly inputs: unknown }
+export type PreparedRun = { readonly spec: Omit<RunSpec, 'inputs' | 'context'>; readonly inputs: unknown }
 
 type Runnable = {
   readonly workflow: Pick<Workflow, 'name' | 'version' | 'digest'>

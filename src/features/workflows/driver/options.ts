@@ -18,6 +18,7 @@ import type { AttemptRequest, ToolProgress } from './messages.ts'
 import type { RunAffinity } from './run-affinity.ts'
 import type { TurnMarks } from './turn-marks.ts'
 import type { StoredLimits } from '../../../model/stored-limits.ts'
+import type { Origin } from '../../../model/holding.ts'
 
 export type RuntimeOptions = {
   readonly self: Incarnation
@@ -61,12 +62,13 @@ export type RuntimeOptions = {
   readonly defer: (work: () => void) => void
   /** The context for a task's calls or, without a task, for child runs. Default: the run's own. */
   readonly contextOf?: (spec: RunSpec, task?: string) => RunSpec['context']
-  /** Throws `denied` if a policy forbids a step or a schedule to start the workflow. */
+  /** Throws `denied` if a policy forbids a step or a trigger to start the workflow. */
   readonly admitStart?: (workflow: string, inputs: unknown, context: RunSpec['context']) => void
   readonly bounds: {
     /** What has ended that a run with this context depends on, or null. */
     endOf(context: RunSpec['context']): 'person' | 'key' | 'grant' | null
     isRemoved(principal: RunSpec['context']['principal']): boolean
+    hasLeaked(principal: string, origin: Origin): boolean
     hasKeyEnded(principal: RunSpec['context']['principal']): boolean
   }
   /** Whether a server is known to have no account or process for each user, now or from `since` until now. */

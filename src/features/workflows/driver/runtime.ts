@@ -26,6 +26,7 @@ import { RunWatchers } from './run-watchers.ts'
 import { Schedules } from './schedules.ts'
 import { TurnPacer } from './turn-pacer.ts'
 import { ValueCache } from './value-cache.ts'
+import { WaitingApprovals } from '../views/waiting-approvals.ts'
 
 const tickMs = 250
 const reloadMs = 1000
@@ -45,6 +46,7 @@ export class WorkflowRuntime implements RunServices {
   readonly liveness: Liveness
   readonly watchers: RunWatchers
   readonly executor: Executor
+  readonly approvals: WaitingApprovals
   readonly masks = new RunMasks(this)
   readonly schedules = new Schedules(this)
   readonly #assignments: Assignments
@@ -69,6 +71,7 @@ export class WorkflowRuntime implements RunServices {
     this.liveness = new Liveness(options)
     this.attempts = new Attempts(options, this.blobs, this.liveness)
     this.watchers = new RunWatchers(state.tables)
+    this.approvals = new WaitingApprovals(state.tables)
     this.executor = new Executor(options, this.blobs)
     this.#assignments = new Assignments(options, this.liveness)
     const revoked = new RevokedRuns(options)

@@ -15,6 +15,8 @@ import { isAddressedBy, parseTaskKey, stepNameOf } from '../state/task-key.ts'
 import { parseExact, stringifyExact } from '../../../std/exact-json.ts'
 import { checkValue, textWithinBudget, type RunService } from './runs.ts'
 import { checkedData } from './signals.ts'
+import type { WaitingApproval } from '../views/waiting-approvals.ts'
+import { whyNotApprover } from './approvers.ts'
 
 type Target = { readonly id: string; readonly step?: string | undefined }
 type Retry = {
@@ -98,13 +100,14 @@ export class RunControls {
   async decide(kind: 'approve' | 'reject', decision: Decision, context: OperationContext): Promise<RunView> {
     const { id, comment = null } = decision
     await this.#awaitApproval(decision, context)
-    const { tasks, workflow } = this.#runs.snapshot(id)
-    const waiting = [...tasks.keys()].filter(
-      (key) => tasks.get(key)?.status === 'waiting' && workflow.steps.get(stepNameOf(key))?.action.kind === 'approval',
-    )
-    const task = pick(decision, waiting, 'waits for approval')
+    const { spec, workflow } = this.#runs.snapshot(id)
+    const waiting = new Map(this.#runtime.approvals.of(id).map((each) => [each.step, each]))
+    const task = pick(decision, [...waiting.keys()], 'waits for approval')
     const by = context.request.principal?.id ?? null
     if (kind === 'approve') {
+      const refusal = whyNotApprover(waiting.get(task) as WaitingApproval, spec, context.request.principal)
+      if (refusal !== null)
+        throw new OperatingError('denied', `${by} may not approve step "${task}", because ${refusal}`)
       const action = workflow.steps.get(stepNameOf(task))?.action as InputAction
       const output = { approved: true, by, comment, data: checkedData(action, task, decision.data) }
       const result = await this.#runtime.blobs.put(id, stringifyJson(output))

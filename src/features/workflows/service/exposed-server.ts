@@ -1,11 +1,11 @@
-/** The in-process MCP server whose tools are the workflows with `expose: true`. */
+/** The in-process MCP server whose tools are the workflows with `expose`. */
 import { toText } from '../../../expressions/value.ts'
 import type { Call } from '../../../mcp/calls/call.ts'
 import { rpcCodes } from '../../../mcp/protocol/json-rpc.ts'
 import { emptyObject, objectAt, supportsTasks, taskMethods, tasksExtension } from '../../../mcp/protocol/modern.ts'
 import type { InProcessClient, InProcessServer } from '../../../mcp/upstream/connection/in-process-link.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
-import { anonymousContext } from '../../../model/principal.ts'
+import { anonymousContext, isGuardCall } from '../../../model/principal.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { exactNumberLimit, JsonLimitError } from '../../../std/json-budget.ts'
 import { pause } from '../../../std/pause.ts'
@@ -14,6 +14,11 @@ import { operationContext } from '../../../operations/registry.ts'
 import { parseExact, stringifyExact } from '../../../std/exact-json.ts'
 import type { WorkflowServices } from './index.ts'
 import { McpTasks, type Approver } from './mcp-tasks.ts'
+import { levelOf } from '../../../model/feature-level.ts'
+import { workflowOfResultName } from '../../../model/result-tool.ts'
+import type { Workflow } from '../state/records.ts'
+import { workflowWithResultTool } from '../state/result-tools.ts'
+import { findOwnRun, resultToolListing, unfinishedResult, waitBriefly } from './detached-calls.ts'
 
 /** The node's own MCP client is the only sender. */
 type Message = {
@@ -30,16 +35,23 @@ type Message = {
   }
 }
 
+type ExposedPorts = Approver & {
+  /** Whether the call is allowed as the start of this workflow, and not only as a result tool that had its name. */
+  readonly mayStart: (workflow: string, call: Call) => boolean
+}
+
 const cancelTriesMax = 30
 
 export class ExposedServer {
   readonly #services: WorkflowServices
   readonly #serverInfo: object
   readonly #tasks: McpTasks
+  readonly #ports: ExposedPorts
   readonly #clients = new Set<InProcessClient>()
 
-  constructor(services: WorkflowServices, serverInfo: { name: string; version: string }, approver: Approver) {
-    this.#tasks = new McpTasks(services, approver, (run) => this.#resultOf(run))
+  constructor(services: WorkflowServices, serverInfo: { name: string; version: string }, ports: ExposedPorts) {
+    this.#ports = ports
+    this.#tasks = new McpTasks(services, ports, (run) => this.#resultOf(run))
     this.#services = services
     this.#serverInfo = serverInfo
   }
@@ -94,11 +106,14 @@ export class ExposedServer {
   #tools(): object[] {
     const { tables, definitions } = this.#services.runtime
     const exposed = tables.workflows.values().filter(({ expose }) => expose)
-    return exposed.map(({ name, description, digest }) => ({
-      name,
-      description: description || `Runs the workflow ${name}.`,
-      inputSchema: { ...definitions.compiled({ digest }).definition.inputs, type: 'object' },
-    }))
+    return exposed.flatMap(({ name, description, digest, waitMs }) => [
+      {
+        name,
+        description: description || `Runs the workflow ${name}.`,
+        inputSchema: { ...definitions.compiled({ digest }).definition.inputs, type: 'object' },
+      },
+      ...(waitMs === undefined ? [] : [resultToolListing(name)]),
+    ])
   }
 
   #call(
@@ -115,21 +130,37 @@ export class ExposedServer {
     // A workflow that a group serves is part of the group, with all that its author chose to call.
     const { confinedTo: _, ...request } = call?.context ?? anonymousContext
     const context = operationContext({ request, via: 'mcp', signal, progress })
-    const asTask = supportsTasks(call?.client?.capabilities ?? emptyObject)
-    return this.#run(params?.name ?? '', params?.arguments ?? {}, context, asTask).catch((error: unknown) => ({
+    return this.#run(params?.name ?? '', params?.arguments ?? {}, context, call).catch((error: unknown) => ({
       isError: true,
       content: [{ type: 'text', text: describeError(error) }],
     }))
   }
 
-  async #run(name: string, inputs: unknown, context: OperationContext, asTask: boolean): Promise<object> {
+  async #run(name: string, inputs: unknown, context: OperationContext, call: Call | undefined): Promise<object> {
     const { runs, runtime } = this.#services
-    const isExposed = (): boolean => runtime.tables.workflows.get(name)?.expose === true
-    if (!isExposed()) await runtime.options.state.barrier()
-    if (!isExposed()) throw new OperatingError('not-found', `no exposed workflow is named ${JSON.stringify(name)}`)
+    const { tables, options } = runtime
+    const calledAt = options.clock.monotonic()
+    const find = (): Workflow | undefined =>
+      tables.workflows.get(name)?.expose ? tables.workflows.get(name) : workflowWithResultTool(tables, name)
+    if (find() === undefined) await options.state.barrier()
+    const workflow = find()
+    if (workflow === undefined)
+      throw new OperatingError('not-found', `no exposed workflow is named ${JSON.stringify(name)}`)
+    const answerInTime = async (run: string): Promise<object> => {
+      await waitBriefly(this.#services, run, calledAt + (workflow.waitMs ?? 0) - options.clock.monotonic(), context)
+      return tables.unfinished.has(run) ? unfinishedResult(this.#services, run) : this.#resultOf(run)
+    }
+    if (workflow.name !== name) return answerInTime(await findOwnRun(this.#services, workflow.name, inputs, context))
+
+    if (workflowOfResultName(name) !== undefined && call !== undefined && !this.#ports.mayStart(name, call))
+      throw new OperatingError('conflict', `the tool ${name} has just changed; list the tools again`)
     const id = await runs.start(name, inputs, context)
     // A client that has cancelled would never learn the task's id.
-    if (asTask && !context.signal.aborted) return this.#tasks.created(id)
+    if (supportsTasks(call?.client?.capabilities ?? emptyObject) && !context.signal.aborted)
+      return this.#tasks.created(id)
+    // A policy's check, or a step that calls through a built-in tool, would take the status for the outputs.
+    const needsOutputs = context.request.workflow !== undefined || isGuardCall(context.request)
+    if (workflow.waitMs !== undefined && !needsOutputs) return answerInTime(id)
     await runs
       .settled(id, context, { throughApprovals: true })
       .finally(() => void this.#cancelIfAsked(id, context.signal))
@@ -160,9 +191,10 @@ export class ExposedServer {
   /** A draining node also cancels its calls, but then the run continues elsewhere. */
   async #cancelIfAsked(run: string, signal: AbortSignal): Promise<void> {
     const { state, self, isDraining, clock, log } = this.#services.runtime.options
+    const isOfCall = state.featureLevel >= levelOf.cancelledCalls || undefined
     for (let tries = 1; signal.aborted && !isDraining(self.node); tries++) {
       try {
-        return void (await state.propose('request', { run, request: { kind: 'cancel' } }))
+        return void (await state.propose('request', { run, request: { kind: 'cancel', isOfCall } }))
       } catch (error) {
         if (tries === cancelTriesMax || (error as OperatingError).code === 'stopped')
           return log.warn('run-not-cancelled', { run, error })

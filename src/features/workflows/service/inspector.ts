@@ -27,9 +27,11 @@ export type Inspector = {
   /** Whether the tool's server has `isolation: session`. */
   hasSessions(tool: string): boolean
   hasModel(): boolean
+  /** The names of the cluster's roles. Null while authentication is off. */
+  roles(): ReadonlySet<string> | null
 }
 
-export type InspectorParts = Pick<Inspector, 'mayInvoke' | 'hasModel'> & {
+export type InspectorParts = Pick<Inspector, 'mayInvoke' | 'hasModel' | 'roles'> & {
   readonly hasSessions: (server: ServerName) => boolean
   readonly catalog: () => Catalog
   readonly visibleCatalog: (caller: RequestContext) => Catalog
@@ -67,6 +69,7 @@ export function makeInspector(parts: InspectorParts): Inspector {
   return {
     mayInvoke: parts.mayInvoke,
     hasModel: parts.hasModel,
+    roles: parts.roles,
     hasSessions(tool) {
       const owner = ownerOf(tool)
       return owner !== undefined && parts.hasSessions(owner.server)

@@ -6,8 +6,10 @@ import type { Operation, OperationContext } from '../../../operations/operation.
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { runApprove, runReject } from '../operations.ts'
 import { isFinished } from '../state/records.ts'
-import { stepNameOf } from '../state/task-key.ts'
 import type { WorkflowServices } from './index.ts'
+import { approversText } from '../../../model/approvers.ts'
+import type { WaitingApproval } from '../views/waiting-approvals.ts'
+import { whyNotApprover } from './approvers.ts'
 
 /** Approvals go through the operations, so they need the same permission and leave the same audit record. */
 export type Approver = {
@@ -15,7 +17,7 @@ export type Approver = {
   readonly access: { mayInvoke(request: RequestContext, operation: Pick<Operation, 'name' | 'permission'>): boolean }
 }
 
-type Approval = { readonly key: string; readonly run: string; readonly step: string }
+type Approval = WaitingApproval & { readonly key: string }
 
 const pollIntervalMs = 1000
 /** Further approvals appear as these are decided. */
@@ -50,10 +52,16 @@ export class McpTasks {
     // The extension reserves `failed` for protocol errors. A failed run is a tool error.
     if (isFinished(run))
       return { ...task, status: 'completed', result: { resultType: 'complete', ...(await this.#resultOf(id)) } }
-    const approvals = this.#approvals(id).slice(0, inputRequestsMax)
-    if (approvals.length === 0) return task
-    if (!canElicit || !this.#approver.access.mayInvoke(context.request, runApprove))
-      return { ...task, statusMessage: `run ${id} waits for an operator's approval` }
+    const waiting = this.#approvals(id)
+    if (waiting.length === 0) return task
+    const approvals = waiting
+      .filter((each) => whyNotApprover(each, runs.find(each.run).spec, context.request.principal) === null)
+      .slice(0, inputRequestsMax)
+    if (!canElicit || approvals.length === 0 || !this.#approver.access.mayInvoke(context.request, runApprove)) {
+      const roles = waiting[0]?.roles ?? []
+      const awaited = roles.length === 0 ? "an operator's approval" : `approval by ${approversText(roles)}`
+      return { ...task, statusMessage: `run ${id} waits for ${awaited}` }
+    }
     const requests = approvals.map(async ({ key, run: owner, step }) => {
       const { message = `Approve step ${step}?` } = await runs.step(owner, step)
       return [key, { method: 'elicitation/create', params: { mode: 'form', message, requestedSchema } }] as const
@@ -114,14 +122,8 @@ export class McpTasks {
 
   /** Includes those of child runs. A retried approval gets a new key, so an old response cannot decide it. */
   #approvals(id: string): Approval[] {
-    const { runs, runtime } = this.#services
-    const { tasks, workflow } = runs.snapshot(id)
-    const own = [...tasks]
-      .filter(
-        ([step, { status }]) =>
-          status === 'waiting' && workflow.steps.get(stepNameOf(step))?.action.kind === 'approval',
-      )
-      .map(([step, { startedAt }]) => ({ key: `${id}/${step}/${startedAt ?? 0}`, run: id, step }))
+    const { runtime } = this.#services
+    const own = runtime.approvals.of(id).map((each) => ({ ...each, key: `${id}/${each.step}/${each.createdAt}` }))
     const children = runtime.tables.children
       .values({ prefix: `${id}/` })
       .filter((child) => runtime.tables.unfinished.has(child))

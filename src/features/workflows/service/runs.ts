@@ -16,7 +16,7 @@ import type { CompiledWorkflow } from '../definition/compile.ts'
 import { limits, quota } from '../limits.ts'
 import { isRestrictedRun, isRunOf, runNotFound } from '../run-owner.ts'
 import type { ReportView, RunSummary, RunView, TaskView } from '../schemas.ts'
-import { isFinished, tasksOf, type Run, type RunSpec, type RunStatus } from '../state/records.ts'
+import { isFinished, tasksOf, type Run, type RunSpec, type RunStatus, type Task } from '../state/records.ts'
 import { stepNameOf } from '../state/task-key.ts'
 import { needsAttention } from '../views/attention.ts'
 import { reportOf, type ResourcesOf } from '../views/report.ts'
@@ -25,6 +25,7 @@ import { loadValues, openOrOmit, payloadsOf, runView, summaryOf, taskView, type 
 import { isPrivateFrom, withholding } from './private-values.ts'
 import { printExact } from '../../../std/exact-json.ts'
 import { scopedKey } from '../../../operations/scoped-key.ts'
+import type { PreparedRun } from '../driver/definitions.ts'
 
 /** Whether a principal may read or operate the runs of others. */
 export type RunAccess = (principal: Principal, permission: 'read' | 'operate' | 'admin') => boolean
@@ -119,15 +120,27 @@ export class RunService {
     name: string,
     given: unknown,
     idempotency: RunSpec['idempotency'],
-    { request, timeoutMs }: OperationContext,
+    context: OperationContext,
     oneOff: OneOff | undefined,
   ): Promise<string> {
-    const { definitions, blobs, pacer } = this.#runtime
+    const { definitions, pacer } = this.#runtime
     const prepared = await pacer.run(() => {
       if (oneOff === undefined) return definitions.prepareRun(name, given)
       oneOff.check()
       return definitions.prepareOneOff(name, given, oneOff.compiled, oneOff.text)
     })
+    return this.startPrepared(prepared, idempotency, context, oneOff)
+  }
+
+  /** Resolves once a majority has the run. Throws `conflict` if the definition has changed since it was prepared. */
+  async startPrepared(
+    prepared: PreparedRun,
+    idempotency: RunSpec['idempotency'],
+    { request, timeoutMs }: Pick<OperationContext, 'request' | 'timeoutMs'>,
+    oneOff?: OneOff,
+  ): Promise<string> {
+    const { blobs, pacer } = this.#runtime
+    const name = prepared.spec.workflow
     const text = await pacer.run(() => textWithinBudget('inputs', prepared.inputs))
     const inputs = await blobs.put(prepared.spec.id, text, prepared.spec.isSealed)
     const spec = {
@@ -191,14 +204,21 @@ export class RunService {
     })
   }
 
+  /** Whom the run or one of its descendants waits for, if anybody. */
+  awaitedPerson(id: string): 'approver' | 'operator' | undefined {
+    const { runs, tasks } = this.#runtime.tables
+    const members = [id, ...this.#descendants(id)]
+    if (members.some((run) => runs.get(run)?.progress.status === 'paused')) return 'operator'
+    const needsApproval = (run: string): boolean =>
+      runs.get(run)?.progress.needsApproval === true || tasks.values({ prefix: `${run}/` }).some(isHeldByPolicy)
+    return members.some(needsApproval) ? 'approver' : undefined
+  }
+
   /** Reports that a policy holds a call of the run or a descendant. The run's own status does not show it. */
   #watchHeldCalls(id: string, onHeld: () => void): () => void {
     const { tables, options } = this.#runtime
     const members = (): string[] => [id, ...this.#descendants(id)]
-    const isHeld = (key: string): boolean => {
-      const task = tables.tasks.get(key)
-      return task?.status === 'delayed' && task.error?.code === 'approval-pending'
-    }
+    const isHeld = (key: string): boolean => isHeldByPolicy(tables.tasks.get(key))
     if (members().some((run) => tables.tasks.keys({ prefix: `${run}/` }).some(isHeld))) onHeld()
     return options.state.watch(({ keys }) => {
       for (const key of keys.tasks) if (isHeld(key) && members().some((run) => key.startsWith(`${run}/`))) onHeld()
@@ -343,6 +363,10 @@ export class RunService {
     const children = this.#runtime.tables.children.values({ prefix: `${id}/` })
     return children.flatMap((child) => [child, ...this.#descendants(child)])
   }
+}
+
+function isHeldByPolicy(task: Task | undefined): boolean {
+  return task?.status === 'delayed' && task.error?.code === 'approval-pending'
 }
 
 const runKey = (context: RequestContext, workflow: string, key: string): string =>

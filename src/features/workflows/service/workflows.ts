@@ -1,4 +1,4 @@
-/** The operations on definitions and schedules. Reads use this node's state; the caller passes the read barrier first. */
+/** The operations on definitions and triggers. Reads use this node's state; the caller passes the read barrier first. */
 import type { ParsedDocument } from '../../../config/document/parse.ts'
 import { parseDocumentOffThread } from '../../../config/document/thread.ts'
 import { nameOf } from '../../../model/caller.ts'
@@ -25,6 +25,9 @@ import type { Inspector } from './inspector.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import { largerHeap, mebibytes } from '../../../model/stored-limits.ts'
 import { heapBytes } from '../../../std/heap-bytes.ts'
+import { collidingWorkflow } from '../state/result-tools.ts'
+import { losesSecret, triggerKinds, triggersOf, type TriggerKind } from '../state/triggers.ts'
+import { lostSecretWarning, webhookView } from '../webhooks/secrets.ts'
 
 /** How many of the latest runs a plan searches for observed durations. */
 const historyMax = 5000
@@ -57,7 +60,7 @@ export class WorkflowService {
     if (isPaused !== undefined)
       await state.requireLevel(levelOf.declaredPause, 'a workflow with schedule.paused', timeoutMs)
     await this.prepareKey(compiled)
-    const { description = '', concurrencyMax = defaultConcurrencyMax, expose = false, schedule } = definition
+    const { description = '', concurrencyMax = defaultConcurrencyMax, schedule, webhook } = definition
     const text = JSON.stringify(definition)
     const workflow = {
       name,
@@ -65,11 +68,18 @@ export class WorkflowService {
       description,
       steps: stepsOf(definition).length,
       concurrencyMax,
-      expose,
+      ...exposureOf(definition),
     }
+    this.#refuseCollision(definition)
     this.#checkRoomFor(name, text)
+    const ofWebhook = this.#webhookWarnings(definition, request)
     await this.#skipMissedFirings(name, timeoutMs)
-    const input = { workflow, text, scheduledBy: schedule === undefined ? null : request }
+    const input = {
+      workflow,
+      text,
+      scheduledBy: schedule === undefined ? null : request,
+      webhook: webhook && { verify: webhook.verify, context: request },
+    }
     const define = (): Promise<Workflow | null | 'stale'> => {
       if (isPaused !== undefined)
         return state.propose('defineWithPause', { ...input, ifDigest: ifDigest ?? null, isPaused }, { timeoutMs })
@@ -78,9 +88,10 @@ export class WorkflowService {
     }
     const stored = await define()
     if (stored === 'stale') throw changedMeanwhile(name, ifDigest)
+    if (stored === null) this.#refuseCollision(definition)
     if (stored === null)
       throw new OperatingError('conflict', `the limit of ${limits.workflows} workflows is reached; delete one`)
-    const warnings = await findWarnings()
+    const warnings = [...(await findWarnings()), ...ofWebhook]
     return { ...this.#appliedView(stored, compiled), warnings }
   }
 
@@ -89,6 +100,18 @@ export class WorkflowService {
     const [use] = [...level7Uses, ...level3Uses]
     const level = level7Uses.size > 0 ? levelOf.nestedWorkflows : levelOf.extendedWorkflows
     if (use !== undefined) await this.#runtime.options.state.requireLevel(level, `a workflow with ${use}`, timeoutMs)
+  }
+
+  #refuseCollision(definition: Definition): void {
+    const other = collidingWorkflow(this.#runtime.tables, { name: definition.name, ...exposureOf(definition) })
+    if (other === undefined) return
+    const message = `workflows "${definition.name}" and "${other}" would have a tool of the same name, because expose.waitMs adds NAME_result; rename one of them`
+    throw new OperatingError('conflict', message, { details: { problems: [{ line: 1, path: 'expose', message }] } })
+  }
+
+  #webhookWarnings({ name, webhook }: Definition, applier: RequestContext): string[] {
+    const isLost = webhook !== undefined && losesSecret(this.#runtime.tables.webhooks.get(name), applier)
+    return isLost ? [lostSecretWarning(name)] : []
   }
 
   /** As after any pause, a schedule that gets a principal again does not make up for the firings in between. */
@@ -129,7 +152,9 @@ export class WorkflowService {
     try {
       const { compiled, findWarnings } = await this.#compile(name, source, caller)
       const { steps } = planOf(compiled, { latencyOf: () => null, lastRun: new Map() })
-      return { valid: true, problems: [], warnings: await findWarnings(), steps }
+      this.#refuseCollision(compiled.definition)
+      const warnings = [...(await findWarnings()), ...this.#webhookWarnings(compiled.definition, caller)]
+      return { valid: true, problems: [], warnings, steps }
     } catch (error) {
       const problems = error instanceof OperatingError ? error.details?.['problems'] : undefined
       if (problems === undefined) throw error
@@ -154,8 +179,10 @@ export class WorkflowService {
     return { ...view, schedule: { ...view.schedule, upcoming } }
   }
 
-  view(workflow: Workflow): WorkflowView {
-    const { tables, schedules } = this.#runtime
+  view(stored: Workflow): WorkflowView {
+    const { tables, schedules, options } = this.#runtime
+    const webhook = tables.webhooks.get(stored.name)
+    const workflow = webhook === undefined ? stored : { ...stored, webhook: webhookView(options, stored.name, webhook) }
     const record = tables.schedules.get(workflow.name)
     if (record === undefined) return workflow
     const at = schedules.nextAt(workflow.name, record)
@@ -213,16 +240,25 @@ export class WorkflowService {
     throw new OperatingError('not-found', `workflow ${JSON.stringify(name)} not found`)
   }
 
-  async pauseSchedule(name: string, isPaused: boolean, { timeoutMs }: OperationContext): Promise<WorkflowView> {
-    const record = this.#runtime.tables.schedules.get(name)
-    if (!isPaused && record !== undefined && this.#runtime.schedules.isOrphaned(record))
+  /** Pauses or resumes one trigger, or by default both. */
+  async pause(
+    { name, trigger }: { name: string; trigger?: TriggerKind | undefined },
+    isPaused: boolean,
+    { timeoutMs }: OperationContext,
+  ): Promise<WorkflowView> {
+    const { tables, definitions, options } = this.#runtime
+    const kinds = trigger === undefined ? triggerKinds : [trigger]
+    const orphan = triggersOf(tables, name).find(({ context }) => options.bounds.isRemoved(context.principal))
+    if (!isPaused && orphan !== undefined)
       throw new OperatingError(
         'conflict',
-        `the schedule of workflow "${name}" ran as ${nameOf(record.context)}, who has been removed; apply the workflow again, and it runs as you`,
+        `the ${orphan.kind} of workflow "${name}" ran as ${nameOf(orphan.context)}, who has been removed; apply the workflow again, and it runs as you`,
       )
-    const hasSchedule = await this.#runtime.options.state.propose('pauseSchedule', { name, isPaused }, { timeoutMs })
-    const workflow = this.#runtime.definitions.find(name)
-    if (!hasSchedule) throw new OperatingError('conflict', `workflow "${name}" has no schedule`)
+    const hasTrigger = options.state.supports('pauseTriggers')
+      ? await options.state.propose('pauseTriggers', { name, isPaused, kinds }, { timeoutMs })
+      : trigger !== 'webhook' && (await options.state.propose('pauseSchedule', { name, isPaused }, { timeoutMs }))
+    const workflow = definitions.find(name)
+    if (!hasTrigger) throw new OperatingError('conflict', `workflow "${name}" has no ${kinds.join(' or ')}`)
     return this.view(workflow)
   }
 
@@ -236,6 +272,7 @@ export class WorkflowService {
       ...visible,
       hasSessions: (tool) => isShown(tool) && inspector.hasSessions(tool),
       hasModel: inspector.hasModel(),
+      roles: mayRead ? inspector.roles() : undefined,
       requires: (tool) => (isShown(tool) ? tools.requires(tool).filter(isShown) : []),
       workflow(name) {
         const text = state.tables.definitions.get(state.tables.workflows.get(name)?.digest ?? '')
@@ -263,6 +300,10 @@ export class WorkflowService {
     }
     return tools
   }
+}
+
+function exposureOf({ expose = false }: Definition): Pick<Workflow, 'expose' | 'waitMs'> {
+  return typeof expose === 'object' ? { expose: true, waitMs: expose.waitMs } : { expose }
 }
 
 function changedMeanwhile(name: string, ifDigest: string | undefined): OperatingError {

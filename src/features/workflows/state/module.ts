@@ -1,4 +1,4 @@
-/** The state module of workflows: definitions, schedules, and the fenced updates of runs. */
+/** The state module of workflows: definitions, triggers, and the fenced updates of runs. */
 import type { RequestContext } from '../../../model/principal.ts'
 import { defineModule } from '../../../state/machine/module.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
@@ -22,6 +22,9 @@ import {
 import { terminateRun } from './terminate.ts'
 import { signalRun } from './signals.ts'
 import { levelOf } from '../../../model/feature-level.ts'
+import { collidingWorkflow } from './result-tools.ts'
+import { defineWebhook, endWebhookSecret, pauseWebhook, setWebhookSecret } from './triggers.ts'
+import type { DeclaredWebhook, TriggerKind } from './triggers.ts'
 
 export const workflowState = defineModule({
   name: 'workflows',
@@ -33,6 +36,9 @@ export const workflowState = defineModule({
     defineWithPause,
     undefine,
     pauseSchedule,
+    pauseTriggers,
+    setWebhookSecret,
+    endWebhookSecret,
     fire,
     start: startRun,
     startWithTurn,
@@ -57,6 +63,9 @@ export const workflowState = defineModule({
     expire: 3,
     signal: 3,
     startOnce: 4,
+    pauseTriggers: levelOf.webhooks,
+    setWebhookSecret: levelOf.webhooks,
+    endWebhookSecret: levelOf.webhooks,
     defineWithPause: levelOf.declaredPause,
   },
   onRestore: pauseEverything,
@@ -69,14 +78,18 @@ type Define = {
   readonly text: string
   /** Whose permissions scheduled runs have. Null: there is no schedule. */
   readonly scheduledBy: RequestContext | null
+  /** Level 7. */
+  readonly webhook?: DeclaredWebhook | undefined
 }
 
-/** Returns null if there are too many workflows. */
-function define(context: Context, { workflow, text, scheduledBy }: Define): Workflow | null {
+/** Returns null if there are too many workflows or, from level 7, if another workflow has one of its tools. */
+function define(context: Context, { workflow, text, scheduledBy, webhook }: Define): Workflow | null {
   const { tables, time } = context
   const { name, digest } = workflow
   const before = tables.workflows.get(name)
   if (before === undefined && tables.workflows.size >= limits.workflows) return null
+  if (collidingWorkflow(tables, workflow) !== undefined) return null
+  defineWebhook(context, name, webhook)
   const schedule = tables.schedules.get(name) ?? { firedUntil: time, isPaused: false, lastRun: null }
   const firedUntil = before?.digest === digest ? schedule.firedUntil : Math.max(time, schedule.firedUntil)
   if (scheduledBy === null) tables.schedules.delete(name)
@@ -113,6 +126,7 @@ function undefine(context: Context, name: string): boolean {
   if (workflow === undefined) return false
   context.tables.workflows.delete(name)
   context.tables.schedules.delete(name)
+  context.tables.webhooks.delete(name)
   countDefinitionUse(context, workflow.digest, -1)
   return true
 }
@@ -123,6 +137,14 @@ function pauseSchedule({ tables, time }: Context, { name, isPaused }: { name: st
   if (schedule.isPaused !== isPaused)
     tables.schedules.set(name, { ...schedule, isPaused, firedUntil: Math.max(time, schedule.firedUntil) })
   return true
+}
+
+/** Returns whether the workflow has any of these triggers. */
+function pauseTriggers(
+  context: Context,
+  input: { name: string; isPaused: boolean; kinds: readonly TriggerKind[] },
+): boolean {
+  return input.kinds.map((kind) => (kind === 'schedule' ? pauseSchedule : pauseWebhook)(context, input)).includes(true)
 }
 
 /** Two leaders may propose the same firing, and only the first counts. Firings that were missed collapse into one. */
@@ -175,6 +197,7 @@ function assign({ tables }: Context, assignments: readonly Assignment[]): void {
 /** The original cluster may have gone on after the backup, so nothing continues until an operator says so. */
 function pauseEverything({ tables }: Context): void {
   for (const [name, schedule] of tables.schedules.entries()) tables.schedules.set(name, { ...schedule, isPaused: true })
+  for (const [name, webhook] of tables.webhooks.entries()) tables.webhooks.set(name, { ...webhook, isPaused: true })
   tables.slots.clear()
   tables.queue.clear()
   tables.groupQueue.clear()

@@ -1,6 +1,6 @@
 /** The replicated records of workflows and runs. */
 import type { NodeId } from '../../../model/ids.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { Principal, RequestContext } from '../../../model/principal.ts'
 import { table, type ApplyContext, type ReadonlyTables } from '../../../state/machine/module.ts'
 import type { Requirements } from '../definition/graph.ts'
 
@@ -13,6 +13,8 @@ export const tables = {
   definitions: table<string>({ holderOf: (digest) => digest }),
   definitionUses: table<number>(),
   schedules: table<ScheduleState>(),
+  /** Level 7. By workflow. */
+  webhooks: table<WebhookState>(),
   specs: table<RunSpec>(ofRun),
   runs: table<Run>(ofRun),
   /** By `RUN/TASK`. A task that has not started usually has no record. */
@@ -54,6 +56,8 @@ export type Workflow = {
   readonly steps: number
   readonly concurrencyMax: number
   readonly expose: boolean
+  /** Level 7. Its `expose.waitMs`. */
+  readonly waitMs?: number
 }
 
 export type ScheduleState = {
@@ -62,6 +66,24 @@ export type ScheduleState = {
   readonly isPaused: boolean
   readonly context: RequestContext
   readonly lastRun: string | null
+}
+
+export const webhookSchemes = ['github', 'standard', 'token'] as const
+export type WebhookScheme = (typeof webhookSchemes)[number]
+
+export type WebhookState = {
+  readonly verify: WebhookScheme
+  readonly isPaused: boolean
+  readonly context: RequestContext
+  readonly secret: WebhookSecret | 'unset' | 'ended'
+}
+
+export type WebhookSecret = {
+  readonly sealed: string
+  /** The log index at which it was set. */
+  readonly revision: number
+  readonly setAt: number
+  readonly setBy: Principal | null
 }
 
 export type BlobRef = {
@@ -109,6 +131,8 @@ export type RunSpec = {
   /** From level 5, `holder` is whom the key is charged to once the run is deleted. */
   readonly idempotency?: { readonly key: string; readonly inputsHash: string; readonly holder?: string }
   readonly scheduledAt?: number
+  /** Level 7. */
+  readonly isFromWebhook?: true
   /** Level 3. The run or an ancestor has secret inputs, so its values are stored encrypted. */
   readonly isSealed?: true | undefined
   /** Level 3. `group` is a hash of the workflow's name and the key. */
@@ -195,7 +219,12 @@ export type Signal = { readonly kind: 'signal'; readonly task: string; readonly 
 export type Control =
   | Signal
   /** A failed parent sends `abort` to its unfinished children, with `isOverdue` if its deadline has passed. */
-  | { readonly kind: 'pause' | 'resume' | 'cancel' | 'abort'; readonly isOverdue?: true | undefined }
+  | {
+      readonly kind: 'pause' | 'resume' | 'cancel' | 'abort'
+      readonly isOverdue?: true | undefined
+      /** Level 7. The client has cancelled the tool call that started the run. */
+      readonly isOfCall?: true | undefined
+    }
   | { readonly kind: 'approve'; readonly task: string; readonly result: Payload }
   | { readonly kind: 'reject'; readonly task: string; readonly message: string }
   | {

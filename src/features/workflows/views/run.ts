@@ -49,6 +49,7 @@ export function summaryOf({ spec, run }: Pick<RunSnapshot, 'spec' | 'run'>): Run
     startedBy: spec.context.principal?.id,
     parent: spec.parent?.run,
     scheduledAt,
+    fromWebhook: spec.isFromWebhook,
     createdAt,
     updatedAt,
     finishedAt: isFinished(run) ? updatedAt : undefined,

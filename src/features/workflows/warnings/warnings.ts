@@ -15,6 +15,7 @@ import { localNameOf } from '../state/task-key.ts'
 import { checkReferences, schemaOfExpression, type Sources } from './references.ts'
 import { checkShape, objectWith, type Schema, type ShapeContext } from './shape.ts'
 import { scheduleOf, scheduleWarning } from '../definition/schedule.ts'
+import { checkApprovers, checkExposure } from './waits.ts'
 
 /** What the cluster offers, as far as the caller may see it. */
 export type Surroundings = {
@@ -26,6 +27,8 @@ export type Surroundings = {
   /** Whether the tool's server has `isolation: session`. */
   readonly hasSessions?: (tool: string) => boolean
   readonly hasModel?: boolean
+  /** Null while authentication is off. */
+  readonly roles?: ReadonlySet<string> | null | undefined
   readonly requires: (tool: string) => readonly string[]
   readonly workflow: (name: string) => Definition | undefined
 }
@@ -80,6 +83,10 @@ function* findProblems(workflow: CompiledWorkflow, surroundings?: Surroundings, 
   if (inputs !== undefined) yield* checkDefaults(inputs, ['inputs'], context)
   if (inputs !== undefined && typeof schedule === 'object')
     yield* checkShape(schedule.inputs ?? {}, inputs, ['schedule', 'inputs'], context)
+  if (inputs !== undefined && isObject(definition.webhook?.inputs))
+    yield* checkShape(definition.webhook.inputs, inputs, ['webhook', 'inputs'], context)
+  yield* checkExposure(definition)
+  if (surroundings?.roles !== undefined) yield* checkApprovers(definition, surroundings.roles)
   const cron = scheduleOf(definition)
   const misreading = cron && scheduleWarning(cron)
   if (misreading !== null) yield { path: ['schedule'], message: misreading }
@@ -113,7 +120,7 @@ function* checkSessions(definition: Definition, { hasSessions }: Surroundings): 
 function isDataPlace(path: Path): boolean {
   const [section, , field, inner] = path
   if (section === 'inputs') return path.some((key) => key === 'default' || key === 'enum' || key === 'const')
-  if (section !== 'steps' && section !== 'finally') return section === 'outputs' || section === 'schedule'
+  if (section !== 'steps' && section !== 'finally') return ['outputs', 'schedule', 'webhook'].includes(String(section))
   if (field === 'steps') return isDataPlace(path.slice(2))
   const key = field === 'compensate' || field === 'pages' ? inner : field
   return ['arguments', 'inputs', 'forEach', 'value', 'outputs', 'next'].includes(String(key))

@@ -4,7 +4,8 @@ import type { Listing, ListKind } from '../../../../mcp/routing/listing.ts'
 import type { ServerName } from '../../../../model/ids.ts'
 import { isUnambiguous, jsonScalarAt } from '../../../../std/json-text.ts'
 import type { Grants } from './grants.ts'
-import { builtinServerName } from '../../../../model/builtin-server.ts'
+import { builtinServerName, workflowServerName } from '../../../../model/builtin-server.ts'
+import { startingToolOf } from '../../../../model/result-tool.ts'
 
 /** One catalog as one set of grants sees it. Lists and calls share a predicate, so they always agree. */
 export class CatalogView {
@@ -42,7 +43,10 @@ export class CatalogView {
     if (list === 'resources' || list === 'resourceTemplates') return this.#grants.allowsUri(own)
     if (list === 'tools' && server === builtinServerName && !this.#allowsBuiltin(own)) return false
     const listed = this.whole.all[list].find(own)
-    return this.#grants.allowsName(list, server, own, listed?.server === server && listed.own === own)
+    if (this.#grants.allowsName(list, server, own, listed?.server === server && listed.own === own)) return true
+    if (list !== 'tools' || server !== workflowServerName) return false
+    const starting = startingToolOf(server, this.whole.servers.get(server)?.tools.find(own))
+    return starting !== undefined && this.#allows(list, server, starting)
   }
 
   #filter(): Catalog {

@@ -13,6 +13,7 @@ import { isObject } from '../../../../std/is-object.ts'
 import { matchesWildcard, wildcardMatcher } from '../../../../std/wildcard.ts'
 import { namesServer } from '../../access/core/patterns.ts'
 import { foldCase } from './ambiguity.ts'
+import { startingToolOf } from '../../../../model/result-tool.ts'
 
 export type Rule = {
   readonly policy: PolicyConfig
@@ -116,12 +117,32 @@ export class PolicySet {
     let found = this.#byEntry.get(entry)
     if (found === undefined) {
       const { server, own, text } = entry
-      const rules = this.#naming(server, own)
+      const starting = startingToolOf(server, entry)
+      const rules = starting === undefined ? this.#naming(server, own) : this.#forResultTool(server, own, starting)
       const { annotations, inputSchema } = (rules.length > 0 && parseObject(text)) || {}
       found = { tool: `${server}__${own}`, rules, annotations: isObject(annotations) ? annotations : {}, inputSchema }
       this.#byEntry.set(entry, found)
     }
     return found
+  }
+
+  /**
+   * The start of the run has been judged, so fetching its result needs no second approval. That result must still pass
+   * the checks of the starting tool. The call that their conditions ask about is gone, so they apply without them.
+   */
+  #forResultTool(server: ServerName, own: string, starting: string): Rule[] {
+    const [ofStart, ofResult] = [this.#naming(server, starting), this.#naming(server, own)]
+    return this.rules.flatMap((rule) => {
+      const { policy, condition } = rule
+      const isOnlyForResult = !ofStart.includes(rule) || policy.when?.includes(`${server}__${own}`) === true
+      const asksOnlyWho =
+        condition === null ||
+        condition instanceof ValueError ||
+        [...condition.variables].every((name) => name === 'principal')
+      if (ofStart.includes(rule) && policy.check?.on === 'result')
+        return asksOnlyWho ? rule : { ...rule, condition: null, reads: [] }
+      return ofResult.includes(rule) && (isOnlyForResult || (policy.deny !== null && asksOnlyWho)) ? rule : []
+    })
   }
 
   #naming(server: ServerName, own: string): Rule[] {

@@ -28,7 +28,7 @@ export function* policyWarnings(policies: PolicySet, subject: Subject): Generato
       ...conditionProblems(rule, { tools: own.map(({ rules }) => rules), mayNameOthers }, subject),
       ...actionProblems(policy, unlisted, subject),
       ...openRoutes(policy, subject),
-      ...skippedSchedules(policies, policy, subject),
+      ...blockedTriggers(policies, policy, subject),
     ]
     for (const problem of problems) yield `policy "${policy.name}": ${problem}`
   }
@@ -113,12 +113,16 @@ function openRoutes({ tools: patterns }: PolicyConfig, { builtinRoutes, catalog 
   return named.length === 0 ? [] : [openRoutesWarning(named, builtinRoutes)]
 }
 
-function skippedSchedules(policies: PolicySet, policy: PolicyConfig, { workflows, catalog }: Subject): string[] {
+function blockedTriggers(policies: PolicySet, policy: PolicyConfig, { workflows, catalog }: Subject): string[] {
   if (policy.deny !== null || policy.mode === 'report' || policy.when !== null) return []
   const listing = catalog.servers.get(workflowServerName)?.tools
   const binds = (workflow: string): boolean =>
     policies.forStart(workflow, listing, { canWait: false }).rules.some((rule) => rule.policy.name === policy.name)
   return (workflows ?? [])
-    .filter(({ name, isScheduled }) => isScheduled && binds(name))
-    .map(({ name }) => `the schedule of workflow ${name} is skipped, because it cannot wait for an approval or a check`)
+    .filter(({ name, isScheduled, hasWebhook }) => (isScheduled || hasWebhook) && binds(name))
+    .flatMap(({ name, isScheduled, hasWebhook }) => [
+      ...(isScheduled ? [`the schedule of workflow ${name} is skipped`] : []),
+      ...(hasWebhook ? [`the webhook of workflow ${name} is refused`] : []),
+    ])
+    .map((effect) => `${effect}, because it cannot wait for an approval or a check`)
 }

@@ -14,7 +14,9 @@ export type Subject = {
   /** Every defined server, also if it has no replica. */
   readonly servers: readonly Pick<ConfiguredServer, 'name' | 'deny' | 'sandbox'>[]
   /** Null if they are not known. */
-  readonly workflows: readonly { readonly name: string; readonly isScheduled: boolean }[] | null
+  readonly workflows:
+    | readonly { readonly name: string; readonly isScheduled: boolean; readonly hasWebhook?: boolean }[]
+    | null
   readonly access: {
     readonly isEnabled: boolean
     /** Whether an embedding program authenticates callers too. */

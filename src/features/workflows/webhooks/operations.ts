@@ -1,0 +1,70 @@
+/** The operations on webhooks. */
+import { z } from 'zod'
+import { timestamp } from '../../../operations/fields.ts'
+import { defineOperation, type View } from '../../../operations/operation.ts'
+import { rawRequest } from '../../../operations/raw-request.ts'
+import { limits } from '../limits.ts'
+import { webhookSummary } from '../schemas.ts'
+
+const name = z.string().max(256).describe('The name of the workflow.')
+
+const delivery = z.object({
+  at: timestamp,
+  node: z.string(),
+  address: z.string(),
+  outcome: z.enum(['started', 'repeated', 'ignored', 'refused', 'unknown', 'unverified']),
+  status: z.int().describe('The HTTP status of the answer.'),
+  id: z.string().optional().describe("The sender's id of a verified delivery."),
+  run: z.string().optional(),
+  reason: z.string().optional(),
+})
+export type DeliveryView = View<typeof delivery>
+
+export const webhookReceive = defineOperation({
+  name: 'webhook.receive',
+  summary: "Start a run through a workflow's webhook",
+  description:
+    "The body is JSON or a form, and the webhook's secret replaces a key. It answers 202 with the run's id, also to a repeat, and 204 if `when` is false. A wrong signature and an unknown name both get 401.",
+  method: 'POST',
+  path: '/v1/hooks/{name}',
+  input: z.strictObject({ name: z.string(), request: rawRequest }),
+  output: z.object({ id: z.string().optional(), repeated: z.boolean().optional() }),
+  permission: 'public',
+  mutates: true,
+  audit: { fields: (_, output) => ({ run: (output as { id?: string } | undefined)?.id }) },
+  body: { field: 'request', format: 'raw' },
+  bodyBytesMax: limits.deliveryBytes,
+  idempotencyKey: true,
+  ignoresQuery: true,
+  status: 202,
+  statusOf: ({ id }) => (id === undefined ? 204 : 202),
+})
+
+/** Empty if the delivery was ignored. */
+export type DeliveryAnswer = View<typeof webhookReceive.output>
+
+export const webhookShow = defineOperation({
+  name: 'workflow.webhook',
+  summary: "Show the URL and the recent deliveries of a workflow's webhook",
+  method: 'GET',
+  path: '/v1/workflows/{name}/webhook',
+  input: z.strictObject({ name }),
+  output: webhookSummary.extend({
+    deliveries: z.array(delivery).describe('Newest first. A node forgets its deliveries when it restarts.'),
+    unreachable: z.array(z.string()).describe('The nodes whose deliveries are missing.'),
+  }),
+  permission: 'operate',
+  mutates: false,
+})
+
+export const webhookRotate = defineOperation({
+  name: 'workflow.webhook-secret',
+  summary: "Set the secret of a workflow's webhook, and show it once",
+  description: 'Only the principal that applied the workflow, or an admin, may. The previous secret ends at once.',
+  method: 'POST',
+  path: '/v1/workflows/{name}/webhook-secret',
+  input: z.strictObject({ name, secret: z.string().optional().describe('Default: a random one.') }),
+  output: webhookSummary.extend({ secret: z.string() }),
+  permission: 'operate',
+  mutates: true,
+})
