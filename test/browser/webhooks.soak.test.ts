@@ -5,7 +5,7 @@ import { keyOf } from './cluster.ts'
 
 it('sets the secret of a webhook, shows its deliveries, and lets an approver decide without the run', async () => {
   const apiKeys = ['admin', 'client'].map((role) => ({ name: role, key: keyOf(role), roles: [role] }))
-  const cluster = await startLocalCluster({ nodes: 1, apiKey: keyOf('admin'), config: { auth: { apiKeys } } })
+  const cluster = await startLocalCluster({ nodes: 1, config: { auth: { apiKeys } } })
   onTestFinished(() => cluster.stop())
   const [{ url }] = cluster.nodes
   async function send(key, method, path, body = {}) {

@@ -40,7 +40,7 @@ function quotedNames(): Set<string> {
   const texts = files
     .filter((file) => /\.tsx?$/.test(file) && path.basename(file) !== path.basename(routesFile))
     .map((file) => source(`dashboard/${file}`))
-  return new Set(texts.flatMap((text) => text.match(/(?<=['"])\w+\.\w+(?=['"])/g) ?? []))
+  return new Set(texts.flatMap((text) => text.match(/(?<=['"])\w+\.[\w-]+(?=['"])/g) ?? []))
 }
 
 function routeText(operation: Operation): string {

@@ -47,8 +47,8 @@ const undoneReasons = {
 
 export function leftUndoneLines({ leftUndone = [] }: RunView): string[] {
   return leftUndone.map(
-    ({ step, reason, childRun }) =>
-      `left undone: step ${step} ${undoneReasons[reason]}${childRun === undefined ? '' : `; see run ${childRun}`}`,
+    ({ step, reason, childRun, tool }) =>
+      `left undone: step ${step}${tool === undefined ? '' : ` (${tool}, before a retry)`} ${undoneReasons[reason]}${childRun === undefined ? '' : `; see run ${childRun}`}`,
   )
 }
 

@@ -148,6 +148,7 @@ export const runSummary = z.object({
 const undone = z.object({
   step: z.string(),
   reason: z.enum(['not-compensated', 'outcome-unknown', 'not-run']),
+  tool: z.string().optional().describe("Set for a model's call from before a retry, which the step no longer shows."),
   childRun: z.string().optional(),
 })
 

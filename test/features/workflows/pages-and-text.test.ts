@@ -114,6 +114,31 @@ it('warns of values that are not quoted for SQL or a URL', async () => {
   expect(warnings).toEqual([expect.stringContaining('sqlQuote(item)'), expect.stringContaining('urlEncode(item)')])
 })
 
+it.each([
+  ['a step', {}, 1],
+  ['a page', { pages: { while: 'false', next: {} } }, 1],
+  ['an idempotent step', { idempotent: true }, 3],
+])('retries %s whose failWhen could not be evaluated without a second effect', async (_, options, calls) => {
+  const cluster = await startWorkflows()
+  const given = { ok: true, large: 'x'.repeat(10_000) }
+  const withCondition = (failWhen) => ({ steps: { a: { tool: 't', arguments: given, failWhen, ...options } } })
+  const { id } = await cluster.run(withCondition('!output.okay'))
+  await cluster.call('run.retry', { id })
+  expect((await cluster.reach(id)).error.code).toBe('bad-value')
+  await cluster.apply(withCondition('!output.ok'))
+  await cluster.call('run.retry', { id, version: 'latest' })
+  expect([[(await cluster.reach(id)).steps.a.output].flat(), cluster.effects.length]).toEqual([[given], calls])
+})
+
+it('drops an unjudged result when the step gets another tool', async () => {
+  const cluster = await startWorkflows()
+  const { id } = await cluster.run({ steps: { a: { tool: 't', failWhen: 'output.missing' } } })
+  await cluster.apply({ steps: { a: { tool: 'u' } } })
+  await cluster.call('run.retry', { id, version: 'latest' })
+  await cluster.reach(id, 'succeeded')
+  expect(cluster.effects.map(({ tool }) => tool)).toEqual(['t', 'u'])
+})
+
 it('needs feature level 7 for every new key, variable and function', async () => {
   const cluster = await startWorkflows({ config: { cluster: { featureLevelMax: 6 } } })
   const a = { tool: 't' }
@@ -122,6 +147,8 @@ it('needs feature level 7 for every new key, variable and function', async () =>
     { ...a, failWhen: 'true' },
     { ...a, compensate: { ...a, failWhen: 'true' } },
     { ...a, until: 'text == ""' },
+    { ...a, until: 'cel.bind(own, steps.a, own.text == "")' },
+    { ...a, until: '[steps.a].all(own, own["text"] == "")' },
     { ...a, forEach: [], as: 'row' },
     { steps: { c: a } },
     { model: { prompt: 'Hi' } },

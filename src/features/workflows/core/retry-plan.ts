@@ -163,10 +163,10 @@ function isSettled({ tasks, before, after }: RetrySetup, key: string): boolean {
 /** The paths and names of the steps of which something would survive the retry: a result that was not undone, or a child run. */
 function stepsWithResults(setup: RetrySetup): Set<string> {
   const steps = new Set<string>()
-  for (const [key, { child }] of setup.tasks) {
+  for (const [key, { child, isUnjudged }] of setup.tasks) {
     const { step, item, isCompensation } = parseTaskKey(key)
     const isUndone = setup.tasks.has(taskKey(step, item, true))
-    if (!isCompensation && (child !== undefined || (isSettled(setup, key) && !isUndone)))
+    if (!isCompensation && (child !== undefined || ((isUnjudged ?? isSettled(setup, key)) && !isUndone)))
       for (const each of lineageOf(key)) steps.add(parseTaskKey(each).step).add(stepNameOf(each))
   }
   return steps

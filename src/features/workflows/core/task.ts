@@ -11,7 +11,7 @@ import { advanceChild, startChildRollback } from './child-task.ts'
 import { compensationObstacle, needsCompensation } from './compensation.ts'
 import type { Draft, TaskRef } from './draft.ts'
 import { evaluate, evaluateCondition, unexpected } from './evaluate.ts'
-import { advanceTool } from './tool-task.ts'
+import { advanceTool, judgeAgain } from './tool-task.ts'
 
 /** `succeeded` includes tasks that were skipped or had nothing to do. */
 export type Verdict = 'succeeded' | 'failed' | 'cancelled'
@@ -127,10 +127,17 @@ function startAction(draft: Draft, ref: TaskRef): void {
 /** Readies a task for its first attempt. */
 export function queueRequest(draft: Draft, ref: TaskRef, input: Payload, fileRequest?: FileRequest): void {
   // After a retry of the run the arguments may differ. That is another request, with its own idempotency key or child.
-  const { input: earlier, round = 0, fileRequest: earlierFiles } = draft.get(ref.key)
-  if (earlier !== undefined && (identityOf(earlier) !== identityOf(input) || hasOtherInputs(earlierFiles, fileRequest)))
-    draft.update(ref, { round: round + 1, child: undefined })
+  const { input: earlier, round = 0, fileRequest: earlierFiles, isUnjudged, result } = draft.get(ref.key)
+  const isOtherRequest =
+    earlier !== undefined && (identityOf(earlier) !== identityOf(input) || hasOtherInputs(earlierFiles, fileRequest))
+  if (isOtherRequest) draft.update(ref, { round: round + 1, child: undefined })
   draft.update(ref, { status: 'delayed', input, startedAt: draft.now, fileRequest })
+  if (!isUnjudged) return
+  const { action } = ref
+  const kept = isOtherRequest ? undefined : result
+  draft.update(ref, { isUnjudged: undefined, result: kept })
+  if (kept !== undefined && action.kind === 'tool')
+    failOnBadValue(draft, ref, () => judgeAgain(draft, { ...ref, action }, kept))
 }
 
 function sleepMsOf(given: unknown): unknown {

@@ -139,6 +139,14 @@ export function recordOutcome(draft: Draft, ref: ToolRef, outcome: AttemptOutcom
   else retryOrFail(draft, ref, outcome.error, ref.action.retry.maxAttempts ?? 1)
 }
 
+/** Settles a task by the result that it had before the run was retried. Throws ValueError. */
+export function judgeAgain(draft: Draft, ref: ToolRef, result: Payload): void {
+  const error = errorInResult(draft, ref, result)
+  if (error === null) draft.finish(ref, 'succeeded')
+  // The call did fail, so the retry repeats it.
+  else draft.update(ref, { result: undefined })
+}
+
 /** The tool's error, if `failWhen` says that the result is one. Throws ValueError. */
 function errorInResult(draft: Draft, ref: ToolRef, result: Payload): Failure | null {
   const { failWhen } = ref.action
@@ -157,6 +165,9 @@ function errorInResult(draft: Draft, ref: ToolRef, result: Payload): Failure | n
     if (error instanceof DeliberateFailure) return toolError(error.message)
     // The call may well have taken effect, so a rollback must not pass over it.
     draft.update(ref, { isInDoubt: true, isUnrepeatable: true })
+    const isIdempotent = ref.action.idempotent ?? draft.ports.isIdempotent(ref.action.tool)
+    // A poll is meant to be repeated, and output files are stored only with a result that has passed.
+    if (!isIdempotent && ref.action.until === null && ref.action.files === null) draft.update(ref, { isUnjudged: true })
     throw error
   }
 }

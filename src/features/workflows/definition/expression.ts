@@ -25,11 +25,15 @@ const stepFields = ['output', 'result', 'status', 'error', 'items', 'files', 'te
 const needsText =
   /no matching overload[^(]*\b(?:split|contains|matches|trim|replace|substring|\w+sWith|extract\w*|from[A-Z]\w+)\(/
 
+/** `NAME.text` or `NAME["text"]`, also in their optional forms. */
+const textOfName = /(?<![.\w])(\w+)\s*(?:\.\??\s*text\b|\[\??\s*["']text["'])/g
+
 export function parseExpression(source: string): Expression {
   const steps = new Set<string>()
   const variables = new Set<string>()
   const level3Fields = new Set<string>()
   let readsText = false
+  let readsWholeStep = false
   /** The `text` that belongs to an output which the expression uses as a whole. */
   let textOfOutput: string | undefined
   const expression = compileExpression(source, (variable, [step, field, member]) => {
@@ -46,8 +50,12 @@ export function parseExpression(source: string): Expression {
     if (field !== undefined && !stepFields.includes(field))
       throw new ValueError(`a step has no field "${field}"; use ${stepFields.join(', ')}`)
     steps.add(step)
+    readsWholeStep ||= field === undefined
     if (field === 'items' || field === 'files') level3Fields.add(field)
   })
+  // `cel.bind` or a macro can give a step another name.
+  const isBound = ([, name = '']: RegExpExecArray): boolean => !expression.variables.has(name)
+  readsText ||= readsWholeStep && [...source.matchAll(textOfName)].some(isBound)
   const evaluate: Expression['evaluate'] = (given, budget) => {
     try {
       return expression.evaluate(given, budget)

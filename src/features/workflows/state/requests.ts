@@ -102,7 +102,7 @@ function replaceDefinition(context: Context, before: RunSpec, definition: Omit<R
 function resetCompensations({ tables }: Context, id: string, isWanted: (task: Task) => boolean): void {
   for (const [key, task] of tasksOf(tables, id))
     if (task.status === 'failed' && parseTaskKey(key).isCompensation && isWanted(task))
-      tables.tasks.set(`${id}/${key}`, reset(task))
+      tables.tasks.set(`${id}/${key}`, resetKeepingResult(task))
 }
 
 /** Steps that did not finish run again under the same idempotency key, and steps that were undone under a new one. */
@@ -135,14 +135,21 @@ function resetSteps(
     else if (isIn(stale))
       tables.tasks.set(stored, {
         ...resetStale(task, compensation !== undefined || isIn(repeated)),
+        ...withEarlierWrite(task),
         ...(blocksWithKeptSteps.has(key) && { input }),
       })
     // A child that rolled itself back is retried in place, so that its finished steps are kept.
     else if (compensation?.child !== undefined) tables.tasks.set(stored, reset(task))
     else if (compensation !== undefined || isIn(repeated))
-      tables.tasks.set(stored, { ...reset(task), input, round: (task.round ?? 0) + 1, child: undefined })
+      tables.tasks.set(stored, {
+        ...reset(task),
+        ...withEarlierWrite(task),
+        input,
+        round: (task.round ?? 0) + 1,
+        child: undefined,
+      })
     else if (task.status === 'failed' || task.status === 'cancelled' || reopened.has(key))
-      tables.tasks.set(stored, reset(task))
+      tables.tasks.set(stored, resetKeepingResult(task))
   }
 }
 
@@ -153,11 +160,42 @@ function resetStale(task: Task, isRepeated: boolean): Task {
   return { ...reset(task), input: undefined, round: (task.round ?? 0) + 1, child: undefined }
 }
 
+/** The call has had its effect, and only its result is still to be judged. */
+function resetKeepingResult(task: Task): Task {
+  return task.isUnjudged ? { ...reset(task), result: task.result, isUnjudged: true } : reset(task)
+}
+
+/** Nothing undoes a model's call, so the run remembers it when a new conversation takes over its key. */
+function withEarlierWrite({
+  mayWrite,
+  tool = '',
+  attempts = 0,
+  status,
+  earlierWrites = [],
+}: Task): Pick<Task, 'earlierWrites'> {
+  if (mayWrite !== true || attempts === 0) return {}
+  return { earlierWrites: [...earlierWrites, { tool, hasSucceeded: status === 'succeeded' }] }
+}
+
 function reset(task: Task): Task {
   const { input, attempts, polls, round, server, callMs, bytesReceived } = task
   // A cancelled run cannot be retried, so the step gets a new child.
   const child = task.error?.code === 'child-cancelled' ? undefined : task.child
   const files = task.fileRequest && { fileRequest: task.fileRequest }
   const mark = task.isPrivate && { isPrivate: task.isPrivate }
-  return { status: 'pending', input, attempts, polls, round, child, server, callMs, bytesReceived, ...files, ...mark }
+  const writes = task.earlierWrites && { earlierWrites: task.earlierWrites }
+  return {
+    status: 'pending',
+    input,
+    attempts,
+    polls,
+    round,
+    child,
+    server,
+    callMs,
+    bytesReceived,
+    ...files,
+    ...mark,
+    ...writes,
+  }
 }

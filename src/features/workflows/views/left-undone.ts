@@ -12,13 +12,27 @@ const isModelWrite = ({ mayWrite, attempts = 0 }: Task): boolean => mayWrite ===
 /** Undefined if the run has left nothing to an operator. */
 export function leftUndone(snapshot: RunSnapshot): Entry[] | undefined {
   const { isTerminated, phase, stop } = snapshot.run.progress
-  if (isTerminated) return leftByTermination(snapshot)
+  if (isTerminated) return [...earlierWritesOf(snapshot), ...leftByTermination(snapshot)]
   if (phase !== 'done' || stop === undefined) return undefined
   const writes = [...snapshot.tasks].filter(
     ([key, task]) => isModelWrite(task) && !snapshot.workflow.steps.get(stepNameOf(key))?.isFinally,
   )
-  if (writes.length === 0) return undefined
-  return writes.map(([step, task]) => ({ step, reason: hasResult(task) ? 'not-compensated' : 'outcome-unknown' }))
+  const entries = [
+    ...earlierWritesOf(snapshot),
+    ...writes.map(([step, task]): Entry => ({ step, reason: hasResult(task) ? 'not-compensated' : 'outcome-unknown' })),
+  ]
+  return entries.length === 0 ? undefined : entries
+}
+
+function earlierWritesOf({ tasks, workflow }: RunSnapshot): Entry[] {
+  return [...tasks].flatMap(([step, { earlierWrites }]) => {
+    if (earlierWrites === undefined || workflow.steps.get(stepNameOf(step))?.isFinally) return []
+    return earlierWrites.map(({ tool, hasSucceeded }): Entry => ({
+      step,
+      reason: hasSucceeded ? 'not-compensated' : 'outcome-unknown',
+      tool,
+    }))
+  })
 }
 
 function leftByTermination({ run, tasks, workflow }: RunSnapshot): Entry[] {
