@@ -35,7 +35,7 @@ import type { routingShow } from '../../features/servers/routing/operations.ts'
 import type { settingsShow } from '../../features/settings/operations.ts'
 import type { runDownload } from '../../features/workflows/files/operations.ts'
 import type { runApprove, runCancel, runList, runPause, runReject, runResolve, runResume, runRetry, runShow, runSignal, runStep, runTerminate, workflowApply, workflowDelete, workflowList, workflowPause, workflowPlan, workflowResume, workflowRun, workflowShow, workflowValidate } from '../../features/workflows/operations.ts'
-import type { webhookShow } from '../../features/workflows/webhooks/operations.ts'
+import type { webhookRotate, webhookShow } from '../../features/workflows/webhooks/operations.ts'
 import type { Route } from './route.ts'
 
 export const routes = {
@@ -154,4 +154,5 @@ export const routes = {
   'workflow.show': ['GET', '/v1/workflows/{name}'] as Route<typeof workflowShow>,
   'workflow.validate': ['POST', '/v1/workflows/{name}/validate', { text: 'definition' }] as Route<typeof workflowValidate>,
   'workflow.webhook': ['GET', '/v1/workflows/{name}/webhook'] as Route<typeof webhookShow>,
+  'workflow.webhook-secret': ['POST', '/v1/workflows/{name}/webhook-secret'] as Route<typeof webhookRotate>,
 }
