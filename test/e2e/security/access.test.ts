@@ -306,7 +306,9 @@ it('pages through the audit records of both nodes', async () => {
   const pages = [await audit('limit=37')]
   while (pages.at(-1).next) pages.push(await audit(`limit=37&after=${pages.at(-1).next}`))
   const records = pages.flatMap((page) => page.records)
-  expect(records).toEqual((await audit('limit=1000')).records)
+  // A timer writes the count of suppressed denials, which may happen between the two readings.
+  const isLateCount = ({ action, time }) => action === 'audit.suppress' && time > records[0].time
+  expect(records).toEqual((await audit('limit=1000')).records.filter((record) => !isLateCount(record)))
   expect(records.find(({ target }) => target === 'echo__pid')).toMatchObject({
     kind: 'call',
     node: 'n2',
