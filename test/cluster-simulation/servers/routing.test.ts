@@ -1,6 +1,6 @@
 /** Breakers, balancing, admission and idempotency keys. Calls enter through n1 unless a test says otherwise. */
 import { describe, expect, it } from 'vitest'
-import { eventsOn, simulate } from '../world/cluster.ts'
+import { eventsOn, isolate, simulate } from '../world/cluster.ts'
 
 const placement = { where: { node: 'n2' } }
 const urlOf = (host: string) => ({ url: `http://${host}/mcp` })
@@ -199,4 +199,34 @@ it('keeps the large answer of an idempotency key, and repeats no unmarked call, 
     expect((await lost[0]('n3')).status).toBe(504)
     expect(['large', 'lost-write', 'lost-read'].map(runsOf)).toEqual([1, 1, 2])
   })
+})
+
+describe('a node that is cut off during a keyed call', () => {
+  const wide = { ...urlOf('a'), tools: { read: { idempotent: true } } }
+
+  it.each([
+    { tool: 'read', ends: 'before', answers: ['outcome-unknown', 2, 2], runs: 2 },
+    { tool: 'read', ends: 'after', answers: ['outcome-unknown', 2, 2], runs: 2 },
+    { tool: 'write', ends: 'before', answers: [1, 'outcome-unknown', 1], runs: 1 },
+  ])('gives the key no second answer if $tool ends $ends the node is back', ({ tool, ends, answers, runs }) =>
+    withServers({ wide }, async ({ cluster, call, runsOf, overrides, gates }) => {
+      const keyed = async (node: string) => {
+        const { nonce, error } = await call(`wide__${tool}`, { id: 'cut' }, { node, idempotencyKey: 'cut' })
+        return nonce ?? error.code
+      }
+      overrides.a = { gate: 'first' }
+      const first = keyed('n1')
+      await cluster.waitFor('the first run', () => runsOf('cut') === 1)
+      delete overrides.a
+      const heal = isolate(cluster, 'n1')
+      if (ends === 'before') gates.add('first')
+      await cluster.time.sleep(8000)
+      const repeat = await keyed('n2')
+      heal()
+      await cluster.time.sleep(8000)
+      gates.add('first')
+      expect([await first, repeat, await keyed('n1')]).toEqual(answers)
+      expect(runsOf('cut')).toBe(runs)
+    }),
+  )
 })

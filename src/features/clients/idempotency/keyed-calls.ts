@@ -26,8 +26,12 @@ import type { StoredLimits } from '../../../model/stored-limits.ts'
 import { refusalOfKey } from '../../../state/key-share.ts'
 
 /**
- * Runs calls with the same idempotency key once. The node whose claim commits first makes the call and records the answer;
- * every other request waits for that answer. A claimed call outlives its client, which is expected to come back for it.
+ * Runs calls with the same idempotency key once. The node whose claim commits first makes the call and records the
+ * answer; every other request waits for that answer. A claimed call outlives its client, which is expected to come back
+ * for it.
+ *
+ * If the tool is marked as safe to repeat, a repeat replaces the claim of a node that it cannot reach. That node may
+ * only be cut off, so it gives out such a tool's answer only once that is recorded. Thus no key has two answers.
  */
 export class KeyedCalls {
   readonly counters = { executed: 0, replayed: 0, conflicts: 0 }
@@ -81,10 +85,10 @@ export class KeyedCalls {
   }
 
   async #answer(original: KeyedRequest): Promise<Outcome> {
-    const { state, clock, policyOf } = this.#options
+    const { state, clock } = this.#options
     const { call, cancelled } = original
     const deadline = clock.monotonic() + (call.timeoutMs ?? Infinity)
-    const mayRepeat = isRepeatable(calledToolPolicy(policyOf(call.server), call))
+    const mayRepeat = this.#mayRepeat(call)
     while (!cancelled.aborted) {
       const request = { ...original, ...this.#recordKeyOf(original) }
       if (request.isRelay && request.key === original.key)
@@ -103,6 +107,10 @@ export class KeyedCalls {
       if (outcome !== null) return outcome
     }
     return { kind: 'cancelled' }
+  }
+
+  #mayRepeat(call: Call): boolean {
+    return isRepeatable(calledToolPolicy(this.#options.policyOf(call.server), call))
   }
 
   /** Returns the outcome of another request's claim, or null if the record must be read again. */
@@ -162,6 +170,7 @@ export class KeyedCalls {
     const holder = holderOf(request.call.context)
     const refusal = state.tables.keys.has(key) ? null : await this.#refusal(key, holder)
     if (refusal !== null) return { kind: 'rejected', error: refusal }
+    const recording = { isFinal: false }
     const work = claims.run<StoredAnswer>({
       async claim(token) {
         await answers.prepare()
@@ -182,10 +191,17 @@ export class KeyedCalls {
         outcome.kind === 'not-sent' || outcome.kind === 'rejected' || isLossNotice(outcome)
           ? null
           : answers.save(key, outcome),
-      settle: (token, answer) => state.propose('settle', { key, token, answer: answer ?? notRun, ttlMs }),
+      async settle(token, answer) {
+        const isSettled = await state.propose('settle', { key, token, answer: answer ?? notRun, ttlMs })
+        // A repeated proposal finds that its first attempt has settled the claim.
+        const isOwnAnswer = isSettled || state.tables.keys.get(key)?.token === token
+        recording.isFinal = isOwnAnswer && isDefinite({ answer })
+      },
     })
     const outcome = await within(work, { clock, ms: 2 * longestCallMs, cancelled })
     if (outcome === 'late') return { kind: 'cancelled' }
+    const isAnswer = outcome.kind === 'result' || outcome.kind === 'error'
+    if (isAnswer && !recording.isFinal && this.#mayRepeat(request.call)) return notRecorded
     if (outcome.kind !== 'unclaimed') return outcome
     const { error } = outcome
     if (error === undefined) return null
@@ -247,6 +263,9 @@ const longestCallMs = 86_400_000
 
 const stillRunning = unknown(
   'the call with this idempotency key is still running; repeat the request to get its answer',
+)
+const notRecorded = unknown(
+  'the call has run, but this node could not record its answer in the cluster; repeat the request with the same idempotency key',
 )
 const claimTimedOut = new OperatingError(
   'no-quorum',

@@ -75,6 +75,6 @@ function claimKey(
   return 'claimed'
 }
 
-export function isDefinite({ answer }: KeyRecord): boolean {
+export function isDefinite({ answer }: Pick<KeyRecord, 'answer'>): boolean {
   return answer !== null && answer.kind !== 'unknown'
 }

@@ -46,7 +46,7 @@ export type ClaimsOptions = {
 const proposalRetryMs = 500
 /** How long a command is repeated. */
 const proposalsMaxMs = 3_600_000
-/** Without a quorum the caller still gets its answer, and recording continues in the background. */
+/** Without a quorum, `run` returns the outcome after this long, and recording continues in the background. */
 const recordWaitMs = 5000
 
 export class Claims {
