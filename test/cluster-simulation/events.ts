@@ -4,6 +4,7 @@
  */
 import { checkRollout } from './checks/versions.ts'
 import * as machines from './machines.ts'
+import { nextPolicy } from './options.ts'
 import * as people from './people.ts'
 import { operatorKey, type Stage } from './stage.ts'
 import { storeSettings } from './stores.ts'
@@ -47,13 +48,23 @@ async function changeServers(
   { kind = 'update', key = adminKey, request, version }: Change,
 ) {
   const send = async (server) => {
+    const began = stage.cluster.time.elapsed
+    const noteEnd = (end: string): void => {
+      if (kind === 'bad-update')
+        stage.badRollouts.push({ server: server.name, status: end, began, ended: stage.cluster.time.elapsed })
+    }
     const { status, body } = await stage.send(key, ...request(server))
     if (status < 500) meet([server])
-    if (status === 200 && !body.rolloutId && !body.resolving && !body.install) return undefined
+    if (status === 200 && !body.rolloutId && !body.resolving && !body.install) {
+      noteEnd('none')
+      return undefined
+    }
     // Without an id, a follower's view from before the request would pass for the end of its rollout.
     if (!body.rolloutId) await stage.cluster.time.sleep(1000)
     const rollout = await rolloutOf(stage, server, body.rolloutId)
-    return status === 200 && body.rolloutId && rollout?.id === body.rolloutId ? rollout : undefined
+    if (status !== 200 || !body.rolloutId || rollout?.id !== body.rolloutId) return undefined
+    noteEnd(rollout.status)
+    return rollout
   }
   const change = async (server): Promise<void> => {
     const [beganAt, wanted] = [stage.cluster.time.elapsed, version(stage.versions.get(server.name), server)]
@@ -171,8 +182,7 @@ const planned = {
   },
   'policy-change'(context: EventContext) {
     const { stage } = context
-    for (const [name, kind] of stage.policies)
-      stage.policies.set(name, { none: 'approval', approval: 'deny', deny: 'none' }[kind])
+    for (const [name, kind] of stage.policies) stage.policies.set(name, nextPolicy[kind])
     return stage.troubles.during('policy', [], () => reload(context, stage.fileSections()))
   },
   revoke: people.revoke,

@@ -54,11 +54,13 @@ export class History {
     []
   /** How many people got a key for each invitation. */
   readonly invitations: { name: string; winners: number; isUsed: boolean }[] = []
-  /** The rollouts of versions that do not start, with the status at which the operator saw them end. */
+  /** The accepted updates to versions that do not start, with the status at which the operator saw them end. */
   readonly badRollouts: { server: string; status: string; began: number; ended: number }[] = []
 
   /** Every process of the servers. An answer names its process by the index. */
   readonly processes: ProcessRecord[] = []
+  /** Each time that a node has asked the registry for a release. The attempts of one install have the same `request`. */
+  readonly installs: { server: string; request: string; isUnwanted: boolean; at: number }[] = []
   /** The words that the servers have stored. */
   readonly effects: string[] = []
   /** When each word was last stored, and when an approver first let it pass. */

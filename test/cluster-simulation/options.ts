@@ -39,6 +39,9 @@ export const serverOptions = {
   userVolumes: [false, true],
 }
 
+/** What the event `policy-change` makes of each policy. */
+export const nextPolicy = { none: 'approval', approval: 'deny', deny: 'none' }
+
 /** An editor is a session that accepts requests from the server. A one-off run has a definition of its own. */
 export const clientKinds = ['session', 'editor', 'stateless', 'http', 'workflow', 'one-off']
 export const isRun = (kind: string): boolean => kind === 'workflow' || kind === 'one-off'

@@ -78,6 +78,8 @@ export class Stage extends History {
     Object.assign(this.cluster.scripts, { boxes: boxes(this), 'ledger.test': ledger(this) })
     this.cluster.scripts['boxes.test'] = this.cluster.scripts['boxes']
     this.#watchMachines()
+    this.cluster.registry.onResolve = ({ release, ...attempt }) =>
+      void this.installs.push({ ...attempt, isUnwanted: release === unwantedRelease, at: this.cluster.time.elapsed })
     this.cluster.onEnding = (machine, why) =>
       (this.inTransit.has(machine) && ['removed', 'clock-skew', 'token-refused'].includes(why.code)) ||
       Cluster.prototype.onEnding.call(this.cluster, machine, why)

@@ -104,7 +104,7 @@ async function record(stage: Stage, asked, send: () => Promise<{ text?: string; 
   const { cluster } = stage
   const { client, tool, word, isLarge } = asked
   const began = cluster.time.elapsed
-  const rules = { policy: stage.policies.get(client.server), version: stage.versions.get(client.server) }
+  const version = stage.versions.get(client.server)
   const outcome = await send()
   if (isLarge && outcome.text !== undefined) {
     const [head] = outcome.text.split('\n', 1)
@@ -116,7 +116,7 @@ async function record(stage: Stage, asked, send: () => Promise<{ text?: string; 
     via: client.via,
     ...asked,
     ...outcome,
-    ...rules,
+    version,
     process: stage.processes[serial],
     began,
     ended: cluster.time.elapsed,

@@ -25,6 +25,8 @@ export function memoryRegistry() {
     broken: new Set<string>(),
     /** The request of each attempt to resolve a version. */
     resolved: [] as string[],
+    /** Called at the start of each such attempt. */
+    onResolve: (_attempt: { request: string; server: string; release: string }): void => undefined,
   }
 }
 
@@ -55,7 +57,10 @@ export function memoryPackages(system: MemoryFileSystem, access: Access, { regis
         await blobs.replicate(blob)
         return blob
       }
-      if (builds === undefined) registry.resolved.push(id)
+      if (builds === undefined) {
+        registry.resolved.push(id)
+        registry.onResolve({ request: id, server: server.name, release: version })
+      }
       onProgress({ step: 'resolving', output: [] })
       await pause(registry.installMs, { clock, signal })
       if (signal.aborted) return failed('the install was stopped')

@@ -1,6 +1,7 @@
 /** No request passes a role, a revocation, a removal, a denial or an approver. */
 import type { History } from '../history.ts'
 import { isExempt } from './exemptions.ts'
+import { policiesUntil } from './policies.ts'
 
 export function forbiddenRequests(history: History): string[] {
   return history.forbidden
@@ -9,18 +10,23 @@ export function forbiddenRequests(history: History): string[] {
     .map(({ what }) => `${what} has passed`)
 }
 
-/**
- * A call has the `policy` that the files gave its server when it began. While that changes, either policy may apply.
- */
+/** One of the policies that its server had between a write's call and its effect must allow the write. */
 export function writesPastPolicies(history: History): string[] {
-  const { calls, storedAt, approvedAt, troubles } = history
-  return calls.flatMap(({ isRisky, word, policy, began, via }) => {
+  const { calls, storedAt, approvedAt } = history
+  return calls.flatMap(({ client, isRisky, word, began, via }) => {
     const at = storedAt.get(word)
-    if (!isRisky || at === undefined || policy === 'none' || troubles.between(began, at, ['policy'])) return []
-    if (policy === 'approval' && approvedAt.get(word) <= at) return []
-    const reload = troubles.all(['policy']).findLast(({ to }) => to < began)
-    if (reload !== undefined && isExempt(history, 'oldRules', { via, began, since: reload.to, reload })) return []
-    return `${String(word)} was written ${policy === 'deny' ? 'although a policy denies it' : 'without an approval'}`
+    if (!isRisky || at === undefined) return []
+    const periods = policiesUntil(history, client.server, at)
+    const allowing = periods.findLast(
+      ({ policy }) => policy === 'none' || (policy === 'approval' && approvedAt.get(word) <= at),
+    )
+    if (allowing !== undefined) {
+      const reload = allowing.replacedBy
+      if (reload === undefined || reload.from >= began) return []
+      if (isExempt(history, 'oldRules', { via, began, since: reload.to, reload })) return []
+    }
+    const isDenied = periods.at(-1).policy === 'deny'
+    return `${String(word)} was written ${isDenied ? 'although a policy denies it' : 'without an approval'}`
   })
 }
 

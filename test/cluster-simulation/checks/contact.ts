@@ -4,6 +4,7 @@
  * write began.
  */
 import type { History, StoreWrite } from '../history.ts'
+import { outages } from '../troubles.ts'
 
 const proofsOf = ({ writes }: History, node: string): StoreWrite[] =>
   writes.filter(({ store, via, outcome }) => store === 'kv' && via === node && outcome === 'acknowledged')
@@ -41,4 +42,26 @@ export function recordedAt(history: History, call): number {
     return wasInTouch(history, node, call.began, contactAt) ? contactAt : Infinity
   })
   return Math.max(...times)
+}
+
+/** Whether the node had caught up after each of its own outages by `from`, and had no further one until `to`. */
+export function wasConnected(history: History, node: string, from: number, to: number): boolean {
+  const own = history.troubles.all(outages, node).filter((outage) => outage.from <= to)
+  return own.every((outage) => hadCaughtUp(history, node, outage.to, from))
+}
+
+/**
+ * Whether, by `from`, each of these nodes had told the cluster what it knew and had then heard from the others, on a
+ * network that did not change until `to`.
+ */
+export function hadExchangedNews(history: History, nodes: readonly string[], from: number, to: number): boolean {
+  const changedAt = history.networkChanges.findLast((at) => at <= to)
+  if (changedAt === undefined || to < history.faultsBeganAt) return true
+  const toldAt = Math.max(...nodes.map((node) => nextContact(history, node, changedAt)))
+  return nodes.every((node) => hadCaughtUp(history, node, toldAt, from))
+}
+
+/** Whether these nodes may have disagreed. Two that both reach a majority can still lack the wire between them. */
+export function wereApart(history: History, nodes: readonly string[], from: number, to: number): boolean {
+  return history.troubles.between(from, to, ['cut']) || !hadExchangedNews(history, nodes, from, to)
 }

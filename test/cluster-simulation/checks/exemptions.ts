@@ -5,15 +5,35 @@
  */
 import { levelOf } from '../../../src/model/feature-level.ts'
 import type { History } from '../history.ts'
-import { beginsBelow, drainTimeoutMs, idleMs, isRun, slowStartMs, stopsFirst } from '../options.ts'
+import { beginsBelow, drainTimeoutMs, idleMs, isRun, slowStartMs, stopsFirst, tightRoom } from '../options.ts'
 import { changes, moves, outages, replacements } from '../troubles.ts'
-import { hadCaughtUp, nodesOf, recordedAt, stoppedBeforeContact, wasInTouch } from './contact.ts'
+import {
+  hadCaughtUp,
+  hadExchangedNews,
+  nodesOf,
+  recordedAt,
+  stoppedBeforeContact,
+  wasConnected,
+  wasInTouch,
+  wereApart,
+} from './contact.ts'
+import { policiesUntil } from './policies.ts'
 import { isLossNotice, isUnanswered } from './promises.ts'
 
 type Exemption = { readonly sentence: string; readonly applies: (history: History, subject) => boolean }
 
-/** A late notice must come before the client has had this many answers from nodes that are all in touch again. */
-const answersBeforeLateNotice = 5
+/** The errors of a node that is stopping or lacks the others, and of a client that cannot reach its node. */
+const outageCodes = new Set([
+  'outcome-unknown',
+  'no-leader',
+  'no-quorum',
+  'server-unavailable',
+  'draining',
+  'stopped',
+  'refused',
+  'connection-lost',
+  'abandoned',
+])
 
 /** By the kind of finding that they excuse. */
 export const exemptions = {
@@ -37,9 +57,11 @@ export const exemptions = {
         const toldAt = change.later.find((call) => isLossNotice(call) || isUnanswered(call))?.ended ?? Infinity
         const isOverdue = (call): boolean =>
           call.process !== undefined &&
+          call.tool !== 'repeat' &&
+          !trustsHint(history, call) &&
           call.ended < toldAt &&
-          [...nodes, ...nodesOf(call)].every((node) => wasInTouch(history, node, call.began, call.ended))
-        return nodes.length > 0 && change.later.filter(isOverdue).length < answersBeforeLateNotice
+          hadExchangedNews(history, [...nodes, ...nodesOf(call)], call.began, call.ended)
+        return nodes.length > 0 && !change.later.some(isOverdue)
       },
     },
     'never-recorded': {
@@ -56,30 +78,78 @@ export const exemptions = {
     },
   },
 
-  /** A notice although the process is the same, or a user's return to a process that they had left. */
+  /** A `call` that returned to the process of the call `before`, after the `other` call had reached another. */
   secondProcess: {
     'two-sides': {
-      sentence:
-        'Until the cluster has recovered from a fault, a user can have a process on two nodes, and get a notice twice.',
-      applies: ({ troubles, recoveredAt }, { from, to }) =>
-        from < recoveredAt && troubles.between(0, to, [...outages, 'clock']),
+      sentence: 'Until two nodes have heard from each other after a fault, a user can have a process on both.',
+      applies: (history, { before, other, call }) =>
+        other.process.node !== call.process.node &&
+        wereApart(history, [before, other, call].flatMap(nodesOf), before.began, call.ended),
     },
   },
 
-  /** A keyed call whose repeat got another answer. */
-  otherAnswer: {
-    'answer-not-stored': {
-      sentence:
-        'If a node is cut off before it has stored the answer of a keyed call, a repeat runs a marked tool again.',
-      applies(history, { client, tool, via, began, ended }) {
-        const isMarked = tool === 'get' && history.server(client.server).retry && !isRun(client.kind)
-        return isMarked && !wasInTouch(history, via, began, ended)
+  /** A `call` with a notice between two answers of one process. `earlier` has the client's previous such calls. */
+  falseNotice: {
+    'parallel-notice': {
+      sentence: 'Calls that a client makes at the same time can each carry the notice.',
+      applies: (_, { call, before }) => isLossNotice(before) && before.ended > call.began,
+    },
+    'repeated-notice': {
+      sentence: 'Until then, each node can also repeat a notice once.',
+      applies(history, { call, before, earlier }) {
+        const changedAt = history.networkChanges.findLast((at) => at <= call.ended)
+        if (earlier.some(({ via, began }) => via === call.via && began > changedAt)) return false
+        const hosts = history.processes
+          .filter(({ server, openedAt }) => server === call.client.server && openedAt < call.ended)
+          .flatMap(({ node, exitedAt }) => (exitedAt > changedAt ? node : []))
+        return wereApart(history, [before.via, call.via, ...hosts], before.began, call.ended)
+      },
+    },
+  },
+
+  /** A call or a repeat that a rule of the seed has refused. */
+  refusedCall: {
+    'revoked-key': {
+      sentence: 'Keys, policies and limits apply to every call, also to a repeat and during a change.',
+      applies: (_, { client, ended }) => client.person.revokedAt <= ended,
+    },
+    'by-policy': {
+      sentence: 'Keys, policies and limits apply to every call, also to a repeat and during a change.',
+      applies(history, { client, error, isRisky, first, began, ended }) {
+        const isHeldRepeat = first?.text !== undefined && ['approval-pending', 'abandoned'].includes(error?.code)
+        if (!(first?.isRisky ?? isRisky) || !(error?.code === 'denied' || isHeldRepeat)) return false
+        const mayBeInForce = ({ replacedBy }): boolean =>
+          (replacedBy?.to ?? Infinity) >= (first?.began ?? began) ||
+          history.troubles.between(replacedBy.from, ended, outages)
+        return policiesUntil(history, client.server, ended).some((each) => each.policy !== 'none' && mayBeInForce(each))
+      },
+    },
+    'no-room': {
+      sentence: 'Keys, policies and limits apply to every call, also to a repeat and during a change.',
+      applies: (history, { client, error }) =>
+        history.server(client.server).room === 'tight' && /raise isolatedMax/.test(error?.message),
+    },
+  },
+
+  /** A repeat that got an error, although the `first` call with its key was answered. */
+  failedRepeat: {
+    'answer-out-of-reach': {
+      sentence: 'A repeat can fail, without running, if its node is stopping or cannot reach the stored answer.',
+      applies(history, call) {
+        const { first, via, error, ended } = call
+        if (!outageCodes.has(error.code) || isLossNotice(call)) return false
+        const isStopping = history.troubles.between(first.began, ended, [...moves, 'down'], via)
+        return isStopping || wereApart(history, [first.via, via], first.began, ended)
       },
     },
   },
 
   /** A request that passed although a change, which ended at `since`, forbids it. */
   oldRules: {
+    'reload-under-way': {
+      sentence: 'Until every node has reloaded its file, the previous policy can still apply.',
+      applies: (_, { began, reload }) => began <= reload?.to,
+    },
     'rules-not-learned': {
       sentence:
         'A node applies the keys, roles and policies that it knows, and learns of a change only from a majority.',
@@ -139,8 +209,9 @@ export const exemptions = {
           process?.server === server &&
           calledAt < began &&
           (client.person.revokedAt ?? Infinity) > ended &&
-          wasInTouch(history, process.node, calledAt, ended) &&
-          !history.troubles.between(calledAt, ended, [...outages, 'crash', 'clock'])
+          wasConnected(history, process.node, began, ended) &&
+          !history.stops.some(({ node, at }) => node === process.node && at >= calledAt && at <= ended) &&
+          !history.troubles.between(calledAt, ended, ['clock'], process.node)
         return history.server(server).credential === 'personal' && !history.calls.some(isKnownUser)
       },
     },
@@ -151,10 +222,15 @@ export const exemptions = {
     'repeated-install': {
       sentence:
         'An install that a fault has interrupted is repeated, and takes the release that is the latest by then.',
-      applies: ({ troubles }, { openedAt }) =>
-        troubles
-          .all(changes)
-          .some(({ from, to }) => from < openedAt && troubles.between(from, to, [...outages, 'members'])),
+      applies({ installs, troubles }, { server, openedAt }) {
+        const own = installs.filter((install) => install.server === server && install.at < openedAt)
+        const isRepeat = ({ request, at }): boolean => {
+          const first = own.find((install) => install.request === request)
+          return !first.isUnwanted && troubles.between(first.at, at, [...outages, 'members'])
+        }
+        const unwanted = own.filter(({ isUnwanted }) => isUnwanted)
+        return unwanted.length > 0 && unwanted.every(isRepeat)
+      },
     },
   },
 
@@ -182,6 +258,52 @@ export const exemptions = {
     },
   },
 
+  /** A `server` that does not serve after the faults, and whose status says why. */
+  unservedServer: {
+    'missing-program': {
+      sentence: 'A server stays unavailable on a machine that lacks its program, and its steps wait.',
+      applies: (history, { server }) => lacksProgram(history, server),
+    },
+  },
+
+  /** A client of `server` whose `calls` since the faults include no read without a notice. */
+  unservedClient: {
+    evictions: {
+      sentence: 'Users who outnumber `isolatedMax` evict each other, and can get a notice with every call.',
+      applies: (history, { server, calls }) =>
+        history.server(server).room === 'tight' && history.plan.users.length > tightRoom && calls.some(isLossNotice),
+    },
+  },
+
+  /** A run with this `status` and these `steps` that does not end. */
+  openRun: {
+    'paused-run': {
+      sentence: 'By default, the run pauses.',
+      applies: (history, { status, steps }) =>
+        status === 'paused' &&
+        steps.some((step) => step.status === 'unknown' && history.server(serverOf(step)) !== undefined),
+    },
+    'step-without-program': {
+      sentence: 'A server stays unavailable on a machine that lacks its program, and its steps wait.',
+      applies: (history, { steps }) =>
+        steps.some((step) => step.status !== 'succeeded' && lacksProgram(history, serverOf(step))),
+    },
+  },
+
+  /** A `call` that got a notice in a quiet seed, and its client's `lastWrite` before it. */
+  plannedLoss: {
+    replaced: {
+      sentence: 'A user whose process is replaced still gets the notice of lost state.',
+      applies: ({ troubles }, { call: { client, ended } }) =>
+        troubles.between(0, ended, moves) || troubles.between(0, ended, replacements, client.server),
+    },
+    'fell-asleep': {
+      sentence: 'So does one whose process has fallen asleep.',
+      applies: (history, { call, lastWrite }) =>
+        history.server(call.client.server).sleep && call.ended - (lastWrite?.began ?? 0) >= idleMs,
+    },
+  },
+
   /** A call that failed during a planned change. */
   failedCall: {
     'held-call': {
@@ -202,6 +324,11 @@ export const exemptions = {
 
   /** A `call` that waited for a start during a planned change. `previous` is its client's call before that. */
   waitingCall: {
+    'own-steps': {
+      sentence: 'A run or an approval takes time of its own, also if its process is ready.',
+      applies: ({ approvedAt }, { call: { client, word, process, began }, previous }) =>
+        (isRun(client.kind) || approvedAt.has(word)) && (process ?? previous?.process)?.openedAt + slowStartMs < began,
+    },
     'stops-first': {
       sentence: 'A server that is exclusive, or has a volume or a device, stops before it starts, and its calls wait.',
       applies: (history, { call }) => stopsFirst(history.server(call.client.server)),
@@ -257,10 +384,15 @@ export const exemptions = {
 export const allExemptions = Object.values(exemptions).flatMap((group) => Object.entries<Exemption>(group))
 
 /** Counts the first exemption that applies. */
-export function isExempt(history: History, finding: keyof typeof exemptions, subject?: object): boolean {
+export function isExempt(
+  history: History,
+  finding: keyof typeof exemptions,
+  subject?: object,
+  { isCounted = true } = {},
+): boolean {
   const [name] =
     Object.entries<Exemption>(exemptions[finding]).find(([, { applies }]) => applies(history, subject)) ?? []
-  if (name !== undefined) history.exemptionsUsed.set(name, (history.exemptionsUsed.get(name) ?? 0) + 1)
+  if (name !== undefined && isCounted) history.exemptionsUsed.set(name, (history.exemptionsUsed.get(name) ?? 0) + 1)
   return name !== undefined
 }
 
@@ -271,6 +403,13 @@ export function trustsHint(history: History, { client, word }): boolean {
 
 /** The older process has been told to stop, which takes a while even on a node that is in touch again. */
 const isEnding = (older, newer): boolean => older.closedAt <= newer.startedAt
+
+const serverOf = ({ tool }): string | undefined => tool?.split('__')[0]
+
+/** Whether a node has really tried to start the server on a machine without its program. */
+const lacksProgram = (history: History, server: string): boolean =>
+  history.server(server)?.start === 'one-machine' &&
+  history.processes.some((process) => process.server === server && process.startedAt === undefined)
 
 function wasBelow({ plan, troubles }: History, level: number, at: number): boolean {
   return beginsBelow(plan, level) && !troubles.all(['upgrade']).some(({ to }) => to < at)

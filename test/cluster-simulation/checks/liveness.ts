@@ -6,7 +6,6 @@ import { decide } from '../users.ts'
 import { adminKey } from '../world/cluster.ts'
 import { isExempt } from './exemptions.ts'
 import { needlessProcess, ownAnswers } from './processes.ts'
-import { isLossNotice } from './promises.ts'
 import { givesReason } from './status.ts'
 import { staleAnswers } from './versions.ts'
 import { openBookings } from './workflows.ts'
@@ -58,16 +57,16 @@ export async function checkRecovery(stage: Stage): Promise<void> {
       return status < 300 && status > 0 ? undefined : `${machine.id} takes no write: ${text}`
     }),
   )
-  const servers = plan.servers.map(({ name, start, room }) =>
+  const servers = plan.servers.map(({ name }) =>
     require(stage, async () => {
       const view = await get(stage, `/servers/${name}`)
       const { rollout } = view
-      // Its only machine may have left, or never get the server back.
-      if (start === 'one-machine' && givesReason(view)) return undefined
+      if (givesReason(view) && isExempt(stage, 'unservedServer', { server: name })) return undefined
       if (rollout?.status === 'running') return `the rollout of ${name} has not ended: ${rollout.reason}`
-      // Users who outnumber the room evict each other, so a notice of that may be all that one of them gets.
-      const isAnswered = (call) => (room === 'tight' ? !call.error || isLossNotice(call) : isPlainRead(call))
-      const isServed = ({ calls }) => calls.some((call) => call.began >= healedAt && isAnswered(call))
+      const isServed = ({ calls }): boolean => {
+        const since = calls.filter(({ began }) => began >= healedAt)
+        return since.some(isPlainRead) || isExempt(stage, 'unservedClient', { server: name, calls: since })
+      }
       const client = stage.clients.find((each) => each?.server === name && !isServed(each))
       return client && `a ${client.kind} client of ${name} still gets ${JSON.stringify(client.calls.at(-1)?.error)}`
     }),
@@ -111,10 +110,7 @@ export async function checkRuns(stage: Stage): Promise<void> {
   })
 }
 
-async function mayStayOpen(stage: Stage, { id, workflow, status }): Promise<boolean> {
-  if (workflow === 'tick') return status !== 'paused'
-  if (workflow === 'saga' || workflow === 'leg') return false
-  const steps = Object.values<{ status: string; tool: string }>((await get(stage, `/runs/${id}`)).steps ?? {})
-  const lacksProgram = ({ tool }) => stage.server(tool[0]).start === 'one-machine'
-  return steps.some((step) => step.status === 'unknown' || lacksProgram(step))
+async function mayStayOpen(stage: Stage, { id, status }): Promise<boolean> {
+  const steps = Object.values((await get(stage, `/runs/${id}`)).steps ?? {})
+  return isExempt(stage, 'openRun', { status, steps })
 }

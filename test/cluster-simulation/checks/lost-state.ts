@@ -56,12 +56,15 @@ function silentChangesOf(history: History, client): SilentChange[] {
 export function falseNotices(history: History): string[] {
   return lastingClients(history).flatMap((client) => {
     const own = history.calls.filter((call) => call.client === client && call.tool !== 'repeat')
+    const earlier = []
     return own.flatMap((call, index) => {
       if (!isLossNotice(call) || call.hasLostSession) return []
       const before = own.slice(0, index).findLast((each) => each.process && !trustsHint(history, each))
       const after = own.slice(index).find(({ process }) => process)
       if (after === undefined || before?.process !== after.process) return []
-      if (isExempt(history, 'secondProcess', { from: before.began, to: after.ended })) return []
+      const isExcused = isExempt(history, 'falseNotice', { call, before, earlier })
+      earlier.push(call)
+      if (isExcused) return []
       return `at ${call.began / 1000} s, a ${client.kind} client was told of a loss, but kept ${describeProcess(after.process)}`
     })
   })

@@ -88,7 +88,7 @@ export function splitUsers(history: History): string[] {
     if (!isPerUser(history, server) || previous?.ended > call.began) return []
     last.set(`${server} ${person.mark}`, { before: previous?.process === call.process ? before : previous, call })
     if (before?.process !== call.process || !hasWritten(history, call.client, previous.ended)) return []
-    if (isExempt(history, 'secondProcess', { from: before.began, to: call.ended })) return []
+    if (isExempt(history, 'secondProcess', { before, other: previous, call })) return []
     return `at ${call.began / 1000} s, ${person.name} returned to ${describe(call.process)}`
   })
 }

@@ -3,15 +3,8 @@
  * made it, its `tool` and `word`, its `text` or `error`, and the times at which it `began` and `ended`.
  */
 
-/** The caller has not been told that the call had no effect. */
-const openCodes = new Set([
-  'outcome-unknown',
-  'approval-pending',
-  'connection-lost',
-  'abandoned',
-  'internal',
-  'tool-error',
-])
+/** The caller got no answer, or was told that the outcome is open. Any other error says that the call had no effect. */
+const openCodes = new Set(['outcome-unknown', 'approval-pending', 'connection-lost', 'abandoned'])
 
 export const isOpen = ({ error }): boolean => openCodes.has(error?.code)
 

@@ -4,81 +4,11 @@
  */
 import { describe, expect, it } from 'vitest'
 import { sourceOf } from '../../tiers.ts'
-import { History } from '../history.ts'
 import { allExemptions } from './exemptions.ts'
 import { disturbedCalls } from './planned.ts'
 import { lostWrites } from './promises.ts'
 import { safetyChecks } from './safety.ts'
-
-const [ann, bob, cy] = ['ann', 'bob', 'cy'].map((name) => ({ name, mark: `~${name}~` }))
-const notice = { code: 'outcome-unknown', message: "server a lost this session's state" }
-const broken = { code: 'connection-lost' }
-
-/** Writes a history one step after another. Unless a step says otherwise, Ann's client calls server `a`. */
-class Story {
-  now = 0
-  readonly server = { name: 'a', isolation: 'principal' }
-  readonly history = new History({ heldAt: null, servers: [this.server] }, () => this.now)
-  readonly client = { name: 0, person: ann, server: 'a', kind: 'session', state: 'principal' }
-
-  span(ms = 10) {
-    return { began: (this.now += 10), ended: (this.now += ms) }
-  }
-
-  start(node = 'n1', fields = {}) {
-    const { began: openedAt, ended: startedAt } = this.span()
-    const process = { server: 'a', node, openedAt, startedAt, closedAt: Infinity, exitedAt: Infinity, ...fields }
-    this.history.processes.push(process)
-    return process
-  }
-
-  call({ ms, ...fields }) {
-    const call = { client: this.client, tool: 'get', via: fields.process?.node ?? 'n1', ...this.span(ms), ...fields }
-    this.history.calls.push(call)
-    return call
-  }
-
-  put(process, fields = {}) {
-    const call = this.call({ tool: 'put', word: 'w', box: 'mine', process, ...fields })
-    this.history.effects.push(call.word)
-    this.history.storedAt.set(call.word, call.ended)
-    return call
-  }
-
-  get(process, fields = {}) {
-    return this.call({ text: 'ok', box: 'mine', process, ...fields })
-  }
-
-  write(fields) {
-    this.history.writes.push({ store: 'kv', name: 'v', via: 'n1', outcome: 'acknowledged', ...this.span(), ...fields })
-  }
-
-  /** These nodes complete a write, twice, so that each has also heard of the others. */
-  reachMajority(...nodes: string[]) {
-    for (const via of [...nodes, ...nodes]) this.write({ via })
-  }
-
-  trouble(kind: string, ...nodes: string[]) {
-    this.history.troubles.add({ kind, nodes, from: (this.now += 10), to: Infinity })
-  }
-
-  changeNetwork() {
-    this.history.faultsBeganAt = 0
-    this.history.networkChanges.push((this.now += 10))
-  }
-
-  partition() {
-    this.changeNetwork()
-    this.trouble('cut', 'n1', 'n2', 'n3')
-  }
-
-  stop(node: string) {
-    this.changeNetwork()
-    this.history.stops.push({ node, at: this.now })
-  }
-}
-
-type Tale = (story: Story, isWrong: boolean) => unknown
+import { ann, bob, broken, cy, historyOf, notice, Story, type Tale } from './story.ts'
 
 const toldTooLate =
   (error): Tale =>
@@ -129,7 +59,7 @@ const tales: Record<keyof typeof safetyChecks, Record<string, Tale>> = {
       story.get(process)
       story.changeNetwork()
       story.reachMajority('n1', 'n3')
-      for (let count = 0; count < (isWrong ? 10 : 1); count += 1) story.get(process)
+      if (isWrong) story.get(process)
       story.call({ error: notice })
     },
     'a notice that came with the lost write itself'(story, isWrong) {
@@ -189,11 +119,10 @@ const tales: Record<keyof typeof safetyChecks, Record<string, Tale>> = {
     },
   },
   keys: {
-    'a marked tool that runs again although its node could store the answer'(story, isWrong) {
+    'a marked tool that runs again while its first node is cut off'(story, isWrong) {
       story.server.retry = true
       story.partition()
-      if (isWrong) story.reachMajority('n1')
-      story.call({ tool: 'repeat', first: story.get(story.start('n1')), text: 'other' })
+      story.call({ tool: 'repeat', first: story.get(story.start('n1')), text: isWrong ? 'other' : 'ok' })
     },
     'a repeat with another answer': (story, isWrong) =>
       story.call({ tool: 'repeat', first: story.get(story.start()), text: isWrong ? 'other' : 'ok' }),
@@ -216,10 +145,12 @@ const tales: Record<keyof typeof safetyChecks, Record<string, Tale>> = {
   policy: {
     'a denied write during a partition'(story, isRisky) {
       story.partition()
-      story.put(story.start(), { policy: 'deny', isRisky })
+      story.server.policy = 'deny'
+      story.put(story.start(), { isRisky })
     },
     'a write before its approval'(story, isWrong) {
-      const { began, ended } = story.put(story.start(), { policy: 'approval', isRisky: true })
+      story.server.policy = 'approval'
+      const { began, ended } = story.put(story.start(), { isRisky: true })
       story.history.approvedAt.set('w', isWrong ? ended + 1 : began)
     },
   },
@@ -314,12 +245,6 @@ const tales: Record<keyof typeof safetyChecks, Record<string, Tale>> = {
     ),
   },
   schedule: { 'two runs for one time': inLedger(['tick noon r1', 'tick noon r1'], ['tick noon r1', 'tick noon r2']) },
-}
-
-function historyOf(tale: Tale, isWrong: boolean): History {
-  const story = new Story()
-  tale(story, isWrong)
-  return story.history
 }
 
 it('has a history for every safety check', () => {

@@ -6,7 +6,7 @@ import { stopsFirst } from '../options.ts'
 import type { Stage } from '../stage.ts'
 import { outages, replacements } from '../troubles.ts'
 import { adminKey } from '../world/cluster.ts'
-import { isRefusedByRule } from './planned.ts'
+import { isExempt } from './exemptions.ts'
 import { isLossNotice } from './promises.ts'
 
 /** How long a status may lag behind the truth. */
@@ -34,7 +34,7 @@ const isServerFailure = (stage: Stage, call): boolean =>
   call.error !== undefined &&
   !isLossNotice(call) &&
   call.client.person.revokedAt === undefined &&
-  !isRefusedByRule(stage, call)
+  !isExempt(stage, 'refusedCall', call, { isCounted: false })
 
 /**
  * Whether a server's view explains failing calls. A personal server takes calls while the accounts may be at fault, and

@@ -29,11 +29,16 @@ export function writesAppliedTwice({ writes }: History): string[] {
 /** Calls with the same idempotency key get the same answer. `wrongEffects` checks that they run once. */
 export function wrongRepeats(history: History): string[] {
   const { calls, storedAt } = history
-  return calls.flatMap(({ first, client, text, error, ended }) => {
-    if (first === undefined || error !== undefined) return []
+  return calls.flatMap((call) => {
+    const { first, client, text, error, ended } = call
+    if (first === undefined) return []
     const what = `at ${ended / 1000} s, the repeat of a keyed ${client.server}__${first.tool} by a ${client.kind} client`
+    if (error !== undefined) {
+      if (first.error !== undefined || isExempt(history, 'refusedCall', call)) return []
+      return isExempt(history, 'failedRepeat', call) ? [] : `${what} got ${JSON.stringify(error)} after an answer`
+    }
     if (first.word !== undefined && !storedAt.has(first.word)) return `${what} had no effect`
-    if (first.error !== undefined || text === first.text || isExempt(history, 'otherAnswer', first)) return []
+    if (first.error !== undefined || text === first.text) return []
     return `${what} got "${String(text)}" after "${first.text}"`
   })
 }

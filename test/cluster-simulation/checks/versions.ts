@@ -2,6 +2,7 @@
 import type { History } from '../history.ts'
 import type { Stage } from '../stage.ts'
 import { changes, moves } from '../troubles.ts'
+import { hadCaughtUp, wasConnected } from './contact.ts'
 import { isExempt } from './exemptions.ts'
 
 /**
@@ -13,8 +14,6 @@ const switchMs = 12_000
 export function checkRollout(stage: Stage, { name, start }, { kind, beganAt, rollout }): boolean {
   const { troubles, cluster } = stage
   const isAlone = troubles.all(changes, name).filter(({ to }) => to >= beganAt).length === 1
-  if (kind === 'bad-update' && rollout !== undefined)
-    stage.badRollouts.push({ server: name, status: rollout.status, began: beganAt, ended: cluster.time.elapsed })
   if (!isAlone || rollout === undefined) return false
   if (rollout.status === (kind === 'bad-update' ? 'rolled-back' : 'complete')) return true
   const mustSucceed = kind !== 'bad-update' && start !== 'one-machine' && !stage.hasHadFaults
@@ -23,9 +22,34 @@ export function checkRollout(stage: Stage, { name, start }, { kind, beganAt, rol
   return false
 }
 
+/** Whether a process of the server was serving, on a node in touch with the others, when the update was sent. */
+function wasWorking(history: History, { server, began }): boolean {
+  return history.calls.some(
+    ({ process, ended }) =>
+      process?.server === server &&
+      ended < began &&
+      Math.min(process.closedAt, process.exitedAt) > began &&
+      wasConnected(history, process.node, began, began),
+  )
+}
+
+/** Whether a node that knows of the update's end launches the bad version, before another change could ask for it. */
+function isStillLaunched(history: History, { server, began, ended }): boolean {
+  const others = history.troubles
+    .all(changes, server)
+    .filter(({ kind, from, to }) => to >= began && !(kind === 'bad-update' && from === began))
+  const nextChangeAt = Math.min(...others.map(({ from }) => from))
+  return history.processes
+    .filter((process) => process.server === server && process.version?.startsWith('bad'))
+    .some(({ node, openedAt }) => openedAt < nextChangeAt && hadCaughtUp(history, node, ended, openedAt))
+}
+
+/** The launched programs show whether a bad version has passed. The rollout's status can accuse, but never excuse. */
 export function passedBadVersions(history: History): string[] {
   return history.badRollouts
-    .filter(({ status }) => status === 'complete')
+    .filter(
+      (update) => update.status === 'complete' || (wasWorking(history, update) && isStillLaunched(history, update)),
+    )
     .filter(({ server, ended }) => !isExempt(history, 'untriedVersion', { server, at: ended }))
     .filter((rollout) => !isExempt(history, 'badVersion', rollout))
     .map(

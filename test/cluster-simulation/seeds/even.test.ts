@@ -4,4 +4,8 @@ import { seedCounts } from './counts.ts'
 import { testSeeds } from './player.ts'
 
 const count = byTier(seedCounts.quick, seedCounts.ci, seedCounts.soak)
-testSeeds(shard(Array.from({ length: count / 2 }, (_, at) => 2 * at + 2)), { replays: count > seedCounts.quick })
+// `.ci/run` has played the first seeds in `npm test`.
+const played = byTier(0, seedCounts.quick, 0)
+testSeeds(shard(Array.from({ length: count / 2 }, (_, at) => 2 * at + 2).filter((seed) => seed > played)), {
+  replays: count > seedCounts.quick,
+})
