@@ -57,7 +57,7 @@ beforeAll(async () => {
 
 afterAll(() => cluster?.stop())
 
-it("finds why an MCP client's call failed with one command, through another node", async () => {
+it("finds why an MCP client's call failed with one command, through another node", { tags: ['soak'] }, async () => {
   const { client } = await openClient(`${n1.url}/mcp`, { user: keyOf('ada') })
   await client.callTool({ name: 'a__say', arguments: { failure: 'ENOENT: notes.txt\nwith $SECRET' } })
   await client.callTool({ name: 'a__say', arguments: { text: 'fine' } })
@@ -80,7 +80,7 @@ it("finds why an MCP client's call failed with one command, through another node
   expect(await latest('bob')).toMatchObject({ error: 'mine', code: '-32000' })
 })
 
-it("masks the server's secrets in a successful result", async () => {
+it("masks the server's secrets in a successful result", { tags: ['soak'] }, async () => {
   expect((await say('ada', { text: 'it is $SECRET' })).text).toContain('planted-password')
   const shown = await withPayloads('ops', (await latest('ops')).id)
   expect(shown).toMatchObject({
@@ -89,7 +89,7 @@ it("masks the server's secrets in a successful result", async () => {
   })
 })
 
-it('keeps no secret input of a run, and raises run_failed', async () => {
+it('keeps no secret input of a run, and raises run_failed', { tags: ['soak'] }, async () => {
   const inputs = { type: 'object', properties: { pin: { type: 'string', writeOnly: true } } }
   const steps = { only: { tool: 'a__say', arguments: { failure: 'wrong ${{ inputs.pin }}' } } }
   await send('admin', 'PUT /v1/workflows/sealed', { inputs, steps })
@@ -111,7 +111,7 @@ it('keeps no secret input of a run, and raises run_failed', async () => {
   await waitFor('the resolution', async () => String(await subjects()) === 'sealed')
 })
 
-it('watches calls and follows a log', async () => {
+it('watches calls and follows a log', { tags: ['soak'] }, async () => {
   const [watched, logged] = [follow('call', 'watch', '--outcome', 'failed'), follow('node', 'logs', 'n1', '--follow')]
   await Promise.all([watched('watching calls'), logged('node-started')])
   await say('ada', { text: 'filtered out' })
@@ -131,7 +131,7 @@ it("shows a node's log only with operate, and without what servers print", async
   expect((await send('ops', 'GET /v1/nodes/n9/logs')).status).toBe(404)
 })
 
-it('answers without a quorum, and names the node whose calls are missing', async () => {
+it('answers without a quorum, and names the node whose calls are missing', { tags: ['soak'] }, async () => {
   await n1.kill('SIGKILL')
   const { stdout, stderr } = await cli('ops', 'call', 'list')
   expect(stdout).toContain('a__say')

@@ -100,7 +100,7 @@ afterAll(async () => {
 })
 
 describe('built-in tools', () => {
-  it("follow each node's own setting", async () => {
+  it("follow each node's own setting", { tags: ['soak'] }, async () => {
     const read =
       'cluster_status list_nodes node_metrics list_servers search_tools get_state get_run gather_resources resolve_entity'.split(
         ' ',
@@ -129,7 +129,7 @@ describe('built-in tools', () => {
     await reconfigure(n2, { mcp: { builtinTools: 'all' } })
   })
 
-  it('monitor the cluster and change its state', async () => {
+  it('monitor the cluster and change its state', { tags: ['soak'] }, async () => {
     const client = await connect(n1.mcpUrl)
     const value = async (...args) => (await use(client, ...args)).structuredContent
     expect(names((await client.listTools()).tools)).toContain('quorate__list_nodes')
@@ -163,7 +163,7 @@ describe('built-in tools', () => {
     await waitFor('the cancellation', async () => (await value('get_run', { id })).status === 'cancelled')
   })
 
-  it("search for tools and call them in the caller's session", async () => {
+  it("search for tools and call them in the caller's session", { tags: ['soak'] }, async () => {
     const [client, other] = [await connect(n1.mcpUrl), await connect(n1.mcpUrl)]
     const [{ name }] = (await use(client, 'search_tools', { query: 'monthly sales' })).structuredContent.tools
     const updates = []
@@ -178,7 +178,7 @@ describe('built-in tools', () => {
     expect(textOf(await use(client, 'call_tool', { name: 'quorate__call_tool' }))).toContain('cannot call itself')
   })
 
-  it('skip the servers that the session has unmounted', async () => {
+  it('skip the servers that the session has unmounted', { tags: ['soak'] }, async () => {
     const client = await connect(n1.mcpUrl)
     expect(await cli('session', 'unmount', client.transport.sessionId, 'sql')).toMatchObject({ code: 0 })
     expect(textOf(await use(client, 'search_tools', { query: 'sql' }))).not.toContain('sql__')
@@ -198,7 +198,7 @@ describe('built-in tools', () => {
 })
 
 describe('gather and resolve', () => {
-  it('read fresh lists and contents in priority order, with progress', async () => {
+  it('read fresh lists and contents in priority order, with progress', { tags: ['soak'] }, async () => {
     await define({ terms: 'changed', added: 1 })
     const client = new ApiClient({ urls: n1.url, apiKey: keys.admin })
     onTestFinished(() => client.close())
@@ -216,7 +216,7 @@ describe('gather and resolve', () => {
     })
   })
 
-  it('name every server that failed or is down', async () => {
+  it('name every server that failed or is down', { tags: ['soak'] }, async () => {
     const client = await connect(n1.mcpUrl)
     await use(client, 'register_server', { name: 'down', command: path.join(dir, 'missing') })
     await define({ bad: 'broken' })
@@ -238,7 +238,7 @@ describe('gather and resolve', () => {
     expect((await api('resources/gather', {})).body.failures).toEqual([])
   })
 
-  it('resolve by domain and priority, and log the conflict', async () => {
+  it('resolve by domain and priority, and log the conflict', { tags: ['soak'] }, async () => {
     const { structuredContent } = await use(await connect(n1.mcpUrl), 'resolve_entity', { name: 'Prodcts' })
     expect(structuredContent).toMatchObject({
       server: 'glossary',
@@ -271,7 +271,7 @@ describe('query', () => {
   const query = { query: 'How many products are there?' }
   const repeatsResult = ({ messages }) => says(messages.at(-1).content)
 
-  it('runs only valid read-only calls, and returns the trace', async () => {
+  it('runs only valid read-only calls, and returns the trace', { tags: ['soak'] }, async () => {
     endpoint.script(
       fails(429, 'slow down', { 'retry-after': '0' }),
       calls([
@@ -296,7 +296,7 @@ describe('query', () => {
     expect(JSON.stringify(first.body.tools)).not.toMatch(/sql__execute|quorate__/)
   })
 
-  it('names withheld tools, and logs the operation without the question', async () => {
+  it('names withheld tools, and logs the operation without the question', { tags: ['soak'] }, async () => {
     endpoint.script(says('Sixteen.'))
     expect((await api('query', query)).body.warnings).toEqual([
       expect.stringMatching(/sql__execute.*query\.allowTools/),
@@ -310,7 +310,7 @@ describe('query', () => {
     expect(readFileSync(n1.logFile, 'utf8')).not.toContain(query.query)
   })
 
-  it('checks the model', async () => {
+  it('checks the model', { tags: ['soak'] }, async () => {
     endpoint.script(calls([['get_tracking_code', '{"order":4711}']]), repeatsResult)
     expect(await cli('query', '--check')).toMatchObject({ code: 0, stdout: expect.stringContaining('ok\ttool-result') })
     endpoint.script(fails(404, 'no such model'))
@@ -323,7 +323,7 @@ describe('query', () => {
     expect(await cli('query', 'why?')).toMatchObject({ code: 1, stderr: expect.stringContaining('were withheld: ') })
   })
 
-  it('fails on a truncated reply and without a model', async () => {
+  it('fails on a truncated reply and without a model', { tags: ['soak'] }, async () => {
     endpoint.script(calls([['sql__query', JSON.stringify(countSql)]], 'length'))
     expect((await api('query', query)).body.error).toMatchObject({ code: 'generation-failed', details: { calls: [] } })
     expect((await api('query', query, { node: n2 })).body.error.code).toBe('not-configured')
@@ -364,7 +364,7 @@ describe('query', () => {
       content: messages.length === 1 ? content : { type: 'text', text: JSON.stringify(messages.at(-1)) },
     })
 
-  it('takes input from a stateless client whose requests alternate between nodes', async () => {
+  it('takes input from a stateless client whose requests alternate between nodes', { tags: ['soak'] }, async () => {
     const [[sampling, content]] = samplings
     const client = new v2.Client(
       { name: 'test', version: '1' },
@@ -389,7 +389,7 @@ describe('query', () => {
     expect(textOf(await client.callTool({ name: 'call_tool', arguments: { name: 'glossary__ask' } }))).toBe('sampled')
   })
 
-  it.each(samplings)("uses the client's sampling %j", async (sampling, content) => {
+  it.each(samplings)("uses the client's sampling %j", { tags: ['soak'] }, async (sampling, content) => {
     const client = await connect(n2.mcpUrl, { capabilities: { sampling } })
     client.setRequestHandler(CreateMessageRequestSchema, sampler(content))
     expect(JSON.parse(textOf(await use(client, 'process_query', query)))).toMatchObject({
@@ -412,7 +412,7 @@ it.each([
   [['prompt', 'list'], /^sql__analyze\tsql\tquestion/],
   [['prompt', 'get', 'sql__analyze', '--args', '{"question":"Why?"}'], /^user: .*Why\?/],
   [['query', 'how', 'many?'], /^Sixteen\.\n$/],
-])('runs the command %j', async (args, output) => {
+])('runs the command %j', { tags: ['soak'] }, async (args, output) => {
   await define({ logo: { blob: '//4=' } })
   endpoint.script(says('Sixteen.'))
   expect(await cli(...args)).toMatchObject({ code: 0, stdout: expect.stringMatching(output) })
@@ -431,7 +431,7 @@ describe('a start with failFast.connect', () => {
     return node
   }
 
-  it('fails and names every unreachable server', async () => {
+  it('fails and names every unreachable server', { tags: ['soak'] }, async () => {
     const missing = { command: path.join(dir, 'missing'), domains: ['shop'] }
     const node = await start({ glossary, first: missing, second: { ...missing, placement: { replicas: 1 } } })
     expect(await node.waitExit()).toBe(4)
@@ -439,7 +439,7 @@ describe('a start with failFast.connect', () => {
     expect(node.said()).toContain('first, second have the same priority (0) in domain "shop"')
   })
 
-  it('succeeds when every server connects', async () => {
+  it('succeeds when every server connects', { tags: ['soak'] }, async () => {
     const node = await start({ glossary })
     await node.waitReady()
     expect(textOf(await use(await connect(`${node.url}/mcp`), 'call_tool', { name: 'glossary__process.id' }))).toMatch(
