@@ -66,13 +66,13 @@ describe.each([
     (entry) =>
       slowly(async ({ cluster, admin, until, serve }) => {
         await serve(entry)
-        const save = async (text) => {
+        const save = async (text, machine?) => {
           const call = (key) =>
             cluster.send(
               adminKey,
               'POST /tools/s__save/call',
               { arguments: { text } },
-              { headers: { 'idempotency-key': key } },
+              { machine, headers: { 'idempotency-key': key } },
             )
           const first = await call(text)
           // A user is told once that their process is a new one.
@@ -89,7 +89,12 @@ describe.each([
         await admin(`POST /nodes/${id}/drain`, {})
         const isDrained = () => cluster.lines.some(({ event }) => event === 'node-drained')
         await until('GET /servers/s', ({ isServing }) => isServing && isDrained())
-        expect(await save('third')).not.toBe(id)
+        expect(
+          await save(
+            'third',
+            cluster.machines.find((each) => each.id !== id),
+          ),
+        ).not.toBe(id)
       }),
   )
 
