@@ -18,6 +18,9 @@ import type { NodeId } from '../../model/ids.ts'
  *   later. The call ends at most 1.6 s after that, or 0.5 s after the link closes. The guarantee thus holds for
  *   election timeouts up to 1.1 s.
  * - The upper bound is 3.5 to 4 s plus 2 s, which also applies when consensus has no lanes to the peer.
+ *
+ * A peer that consensus still hears is alive. It gets no new calls while its link is closed, and those that it has wait
+ * for it much longer.
  */
 export class LinkTimeouts {
   readonly #options: LinkTimeoutsOptions
@@ -50,6 +53,7 @@ export class LinkTimeouts {
   /** How long a call in flight on the node waits for a new link. Polled during the wait, because it can shrink. */
   linkWaitMs(node: NodeId): number {
     const sinceMs = this.#lost.get(node)
+    if (sinceMs === undefined && this.#known.has(node)) return stalledLinkWaitMs
     const isGivenUp = sinceMs !== undefined && this.#options.clock.monotonic() - sinceMs >= reconnectGraceMs
     return isGivenUp ? lostLinkWaitMs : linkWaitMs
   }
@@ -75,6 +79,8 @@ export const livenessMs = 3000
 const lostLivenessMs = 1000
 /** A transient failure between live nodes is often over by then. */
 const linkWaitMs = 2000
+/** Consensus still hears the node, so only its main thread is stalled, and its calls can be resumed afterwards. */
+const stalledLinkWaitMs = 10_000
 /**
  * Both threads redial at once, then back off from 50 to 400 ms. By this time each has tried several times, and TCP has
  * retransmitted the first attempt, which it does after one second. It also covers the four round trips of a handshake

@@ -26,6 +26,7 @@ const members = (voters: string, learners = '', votersOutgoing = '') => ({
   learners: ids(learners),
 })
 const long = { livenessMs: 3000, linkWaitMs: 2000 }
+const alive = { livenessMs: 3000, linkWaitMs: 10_000 }
 const short = { livenessMs: 1000, linkWaitMs: 500 }
 /** Time from the loss until a reconnect is no longer expected. */
 const reconnectGraceMs = 1500
@@ -40,17 +41,17 @@ describe('a peer', () => {
   it('gets short timeouts only while consensus has lost its lanes to it', () => {
     const timeouts = timeoutsOf('a')
     timeouts.update(members('a b c'), ids('b c'))
-    expect([of(timeouts, 'b'), of(timeouts, 'c')]).toEqual([long, long])
+    expect([of(timeouts, 'b'), of(timeouts, 'c')]).toEqual([alive, alive])
     timeouts.update(members('a b c'), ids('c'))
-    expect([of(timeouts, 'b'), of(timeouts, 'c')]).toEqual([{ ...short, linkWaitMs: 2000 }, long])
+    expect([of(timeouts, 'b'), of(timeouts, 'c')]).toEqual([{ ...short, linkWaitMs: 2000 }, alive])
     clock.nowMs += reconnectGraceMs - 1
     // The status is repeated every second.
     timeouts.update(members('a b c'), ids('c'))
     expect(of(timeouts, 'b').linkWaitMs).toBe(2000)
     clock.nowMs += 1
-    expect([of(timeouts, 'b'), of(timeouts, 'c')]).toEqual([short, long])
+    expect([of(timeouts, 'b'), of(timeouts, 'c')]).toEqual([short, alive])
     timeouts.update(members('a b c'), ids('b c'))
-    expect(of(timeouts, 'b')).toEqual(long)
+    expect(of(timeouts, 'b')).toEqual(alive)
   })
 
   it('gets long timeouts before its first lane, and when it is not a member', () => {
@@ -95,20 +96,20 @@ describe('a silent node', () => {
       await linked(a, b)
       await linked(a, c)
       const call = makeCall({}, { origin })
-      const [there, alive] = [forward(a, b, call), forward(a, c, makeCall({}, { origin }))]
+      const [there, living] = [forward(a, b, call), forward(a, c, makeCall({}, { origin }))]
       await waitFor('the calls', () => b.serving.length + c.serving.length === 2)
       for (const { relay } of relays) relay.swallow(true)
       lost.add(b.node)
       expect(await there.promise).toMatchObject({ kind: 'unknown', error: { code: 'outcome-unknown' } })
       expect(await resume(a, b, call.id).promise).toMatchObject({ kind: 'unknown' })
-      expect([a.links.reachable(c.node), alive.outcome]).toEqual([true, null])
+      expect([a.links.reachable(c.node), living.outcome]).toEqual([true, null])
 
       lost.clear()
       for (const { relay } of relays) relay.swallow(false)
       await linked(a, b)
       b.serving[0]?.end(result('"done"'))
       c.serving[0]?.end(result('"done"'))
-      expect(await alive.promise).toEqual(result('"done"'))
+      expect(await living.promise).toEqual(result('"done"'))
       expect(there.outcome).toMatchObject({ kind: 'unknown' })
       expect([b.serving.length, c.serving.length]).toEqual([1, 1])
     } finally {
@@ -133,7 +134,7 @@ describe('a wait for a link', () => {
   it.each([
     { how: 'fell silent and its links were closed', lostForMs: 750, returnsMs: null, overMs: reconnectGraceMs - 750 },
     { how: 'is lost while both links are reset', lostForMs: 0, returnsMs: null, overMs: reconnectGraceMs },
-    { how: 'comes back to consensus after such a reset', lostForMs: 0, returnsMs: 1100, overMs: 2000 },
+    { how: 'comes back to consensus after such a reset', lostForMs: 0, returnsMs: 1100, overMs: 10_000 },
   ])('ends on time when the node $how', async ({ lostForMs, returnsMs, overMs }) => {
     const clock = new ManualClock()
     const timeouts = new LinkTimeouts({ self: id('a'), clock })
