@@ -1,7 +1,6 @@
 /** What helps a user to type the other commands. It reads the finished command tree, so it is added last. */
 import type { Command } from 'commander'
 import type { CommandContext } from '../command.ts'
-import { addClient } from '../commands/client.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { addCompletion } from './completion.ts'
 import { commandExamples, programExamples } from './example-list.ts'
@@ -18,7 +17,6 @@ export function addGuidance(program: Command, context: CommandContext): void {
         return exitCodes.done
       }),
     )
-  addClient(program, context)
   addCompletion(program, context)
   withExamples(program, ...programExamples)
   distributeExamples(program, commandExamples)
