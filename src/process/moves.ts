@@ -1,6 +1,6 @@
 /**
  * Decides every move of an owner from one process to the next. An update, a rollback, a reload, a drain and a new member only change
- * which places are proven, so changes that overlap need no code of their own. `replica/mover.ts` performs the moves.
+ * which places are proven, so most changes that overlap need no code of their own. The exception is a drain during an update, which waits for the nodes that the update has yet to prove. `replica/mover.ts` performs the moves.
  *
  * An owner's calls stay on the old process until the next one is ready, and are switched between two calls. Another node is
  * preferred while this one is leaving, so that an owner whom an update and a drain both concern moves once.
@@ -56,28 +56,35 @@ export function nextMoves(bindings: readonly Binding[], proven: Proven, nowMs: n
   for (const binding of bindings)
     if (canLeave(binding)) companions.set(binding.route, [...(companions.get(binding.route) ?? []), binding])
   // Owners who have found no room follow one by one, in the room that the others' old processes leave.
-  // One who waits for a gap between calls may do so for long, and holds up nobody.
-  let isRoomChanging = bindings.some(
-    ({ next, activity }) =>
-      isAt(next, proven.here) && (next.state === 'starting' || (next.state !== 'no-room' && activity !== 'busy')),
-  )
+  let isRoomChanging = bindings.some((binding) => changesRoomSoon(binding, proven.here))
 
   const moveOf = (binding: Binding): Move | null => {
     const { owner, at, next, activity, isSession, keptUntil, route } = binding
     const group = canLeave(binding) ? (companions.get(binding.route) ?? []) : []
     const isOutdated = !isSamePlace(at, proven.here) && nowMs >= keptUntil
-    const to = isOutdated && isSession ? proven.here : targetOf(group, proven, isOutdated)
+    // A session follows an update on this node first, even if it has a successor on another.
+    const mustUpdateHere = isOutdated && isSession
+    const to = mustUpdateHere ? proven.here : targetOf(group, proven, isOutdated)
+    const isDue = next !== null && nowMs >= next.dueAt
     if (isOutdated && activity === 'none') return { kind: 'end', owner }
-    if (next?.state === 'switched' && !(isOutdated && isSession) && (route === null || (to && isAt(next, to))))
-      return isOutdated && nowMs >= next.dueAt ? { kind: 'end', owner } : null
-    if (to === null) return next === null || isAt(next, at) ? null : { kind: 'cancel', owner }
+
+    // Routing already leads to another node. Only the old process remains to be ended.
+    const keepsTarget = route === null || (to !== null && isAt(next, to))
+    const hasLeft = next?.state === 'switched' && keepsTarget && !mustUpdateHere
+    if (hasLeft) return isOutdated && isDue ? { kind: 'end', owner } : null
+
+    const hasNextElsewhere = next !== null && !isSamePlace(next.place, at)
+    if (to === null) return hasNextElsewhere ? { kind: 'cancel', owner } : null
     if (!isAt(next, to)) return { kind: 'start', owner, to, mayWaitForRoom: true }
     if (next.state === 'starting') return null
-    if (to !== proven.here)
-      return group.every(({ next: its }) => isAt(its, to) && its.state !== 'starting')
-        ? { kind: 'switch', owner }
-        : null
-    if (next.state !== 'no-room') return activity !== 'busy' || nowMs >= next.dueAt ? { kind: 'switch', owner } : null
+
+    if (to !== proven.here) {
+      const hasGroupArrived = group.every(({ next: its }) => isAt(its, to) && its.state !== 'starting')
+      return hasGroupArrived ? { kind: 'switch', owner } : null
+    }
+
+    const maySwitchNow = activity !== 'busy' || isDue
+    if (next.state !== 'no-room') return maySwitchNow ? { kind: 'switch', owner } : null
     if (isRoomChanging) return null
     isRoomChanging = true
     return { kind: 'start', owner, to, mayWaitForRoom: false }
@@ -91,9 +98,18 @@ export function isHandingOver(bindings: readonly Binding[], { expectsMore, other
     const { next, isSession } = binding
     // A session follows an update on this node first, and only then gets a successor on another.
     const leavesLater = expectsMore || (isSession && next !== null && others.length > 0)
-    if (next?.place.version !== null) return leavesLater && canLeave(binding)
-    return next.state !== 'switched' || next.dueAt === Infinity
+    const isBoundForOtherNode = next !== null && next.place.version === null
+    if (!isBoundForOtherNode) return leavesLater && canLeave(binding)
+    const isSwitchComplete = next.state === 'switched' && next.dueAt !== Infinity
+    return !isSwitchComplete
   })
+}
+
+/** An owner who waits for a gap between calls may do so for long, and holds up nobody. */
+function changesRoomSoon({ next, activity }: Binding, here: Place): boolean {
+  if (!isAt(next, here)) return false
+  const isAboutToSwitch = next.state !== 'no-room' && activity !== 'busy'
+  return next.state === 'starting' || isAboutToSwitch
 }
 
 /** Null if the owner stays where it is for now. */
