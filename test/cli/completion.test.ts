@@ -20,7 +20,7 @@ beforeAll(async () => {
 afterAll(() => node.close())
 
 it.each([
-  ['sta', 'start status'],
+  ['sta', 'status start'],
   ['_', ''],
   ['server vol', 'volume'],
   ['help server vol', 'volume'],
