@@ -59,6 +59,9 @@ it.each([
   'name\tsum\t\nAda\t1,5\t\n',
   'name, sum\nAda, "1,5"',
   '```csv\nname;sum\nAda;1,5\n```\n',
+  'Report\n\nname;sum\nAda;1,5',
+  'Report\nOf May\n\nname,sum\nAda,"1,5"',
+  '# exported\nname;sum\nAda;1,5',
   'Report;\n;\nname;sum\n\nAda;1,5',
 ])('reads the CSV %j', (text) => {
   expect(evaluate('fromCsv(x)', text)).toEqual([{ name: 'Ada', sum: '1,5' }])
@@ -70,6 +73,12 @@ it.each([
   ['fromCsv(x)', 'a,b\n1,"2\n3,4', 'quote from line 2'],
   ['fromCsv(x)', 'a,b\n1,"open\n2,"x"\n3,y', 'quote from line 2'],
   ['fromCsv(x)', 'id,tags,note\n1,a;b;c\n2,d;e;f', 'name the delimiter'],
+  ['fromCsv(x)', 'address\nMain St, Springfield, IL\nOak Rd, Salem, OR', 'line 2 has 3 cells'],
+  ['fromCsv(x)', 'name\nAda\nBob\n\nDoe, Jane\nRoe, Max', 'line 5 has 2 cells'],
+  ['fromCsv(x)', 'amount\n950\n1,234,567\n2,345,678', 'line 3 has 3 cells'],
+  ['fromCsv(x, ",")', 'tags\na,b,c\nd,e,f', 'line 2 has 3 cells'],
+  ['fromCsv(x)', 'tags\n\na,b\n\nc,d', 'line 3 has 2 cells'],
+  ['fromCsv(x)', 'tags\n#a\nb,c\nd,e', 'line 3 has 2 cells'],
   ['fromCsv(x)', 'a,a\n1,2', 'names a column twice'],
   ['toCsv(x, ["a", "nmae"])', [{ a: 1, name: 2 }], 'no row has column 2'],
   ['fromYaml(x)', 'a: 1\na: 2', 'line 2: the key occurs twice'],

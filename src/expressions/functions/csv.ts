@@ -69,6 +69,26 @@ function readRows(
   return mayHideRows ? readRows(budget, text, delimiter, { trimsCells, allowsStrayQuotes: false }) : rows
 }
 
+const isNumeric = (cell = ''): boolean => /^[^\p{L}\d]*\d\P{L}*$/u.test(cell)
+
+/**
+ * Lines without a delimiter, followed by lines with one, may be a single column whose cells hold unquoted commas. So
+ * the first lines count as a title only if what follows is recognizable as a table with a header of its own.
+ */
+function mayBeOneColumn(titles: readonly TextRow[], header: TextRow, body: readonly TextRow[]): boolean {
+  const isPaddedOrComment = ({ cells }: TextRow): boolean => cells.length > 1 || cells[0]?.startsWith('#') === true
+  if (titles.every(isPaddedOrComment)) return false
+  const readsAsSentence = header.cells.slice(1).some((cell) => cell.startsWith(' '))
+  if (readsAsSentence || isNumeric(header.cells[0]) || body.length === 0) return true
+  if (body.some(({ cells }) => cells.length !== header.cells.length)) return true
+  const namesNumbers = header.cells.some(
+    (name, column) => !isNumeric(name) && body.every(({ cells }) => isNumeric(cells[column])),
+  )
+  const hasGapAfterTitle = titles.length === 1 && titles.every(({ line }) => header.line > line + 1)
+  const isDoubleSpaced = body[0]?.line !== header.line + 1
+  return !namesNumbers && (!hasGapAfterTitle || isDoubleSpaced)
+}
+
 /** A title above the header fills only its first cell. Where that could be a header too, the rows stay as they are. */
 function withoutTitle(rows: readonly TextRow[]): readonly TextRow[] {
   const filledIn = ({ cells }: TextRow): number => cells.filter((cell) => isFilled(cell)).length
@@ -76,6 +96,7 @@ function withoutTitle(rows: readonly TextRow[]): readonly TextRow[] {
   const [title, header] = [rows[start - 1], rows[start]]
   if (title === undefined || header === undefined) return rows
   const table = rows.slice(start)
+  if (mayBeOneColumn(rows.slice(0, start), header, table.slice(1))) return rows
   const isSetApart = header.line > title.line + 1 || title.cells[0]?.startsWith('#') === true
   const isWideTable =
     filledIn(header) > 2 && table.length > 1 && table.every(({ cells }) => cells.length === header.cells.length)
