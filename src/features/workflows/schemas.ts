@@ -183,7 +183,9 @@ export const report = runSummary.extend({
   criticalPathMs: z.number().describe('The duration with free coordination and no queueing.'),
   overheadMs: z.number().describe('durationMs minus criticalPathMs.'),
   parallelEfficiency: z.number().describe('criticalPathMs divided by durationMs.'),
-  speedup: z.number().describe('The time of all steps in sequence divided by durationMs.'),
+  speedup: z
+    .number()
+    .describe('The time of all steps in sequence divided by durationMs. Calls that overlap at one server count once.'),
 })
 
 export type WorkflowView = View<typeof workflowSummary>

@@ -52,8 +52,41 @@ export function reportOf(
     criticalPathMs,
     overheadMs: durationMs - criticalPathMs,
     parallelEfficiency: share(criticalPathMs),
-    speedup: share(sum([...tasks.values()], (task) => (task.hasParts ? 0 : workMs(task, now)))),
+    speedup: share(sequentialMs([snapshot, ...descendants], now)),
   }
+}
+
+/**
+ * The least time that the steps would take one after another. A call's duration includes its wait inside the server,
+ * which no node can see. So calls that overlap at one server, or at the model, count once.
+ */
+function sequentialMs(runs: readonly RunSnapshot[], now: number): number {
+  const callsByServer = new Map<string | undefined, Task[]>()
+  let waitMs = 0
+  for (const task of runs.flatMap(({ tasks }) => [...tasks.values()])) {
+    if (task.hasParts || task.child !== undefined) continue
+    if (task.node === undefined) {
+      // A call that was never sent has only queued.
+      if (task.attempts !== undefined) waitMs += workMs(task, now)
+      continue
+    }
+    waitMs += task.delayMs ?? 0
+    if (!callsByServer.has(task.server)) callsByServer.set(task.server, [])
+    callsByServer.get(task.server)?.push(task)
+  }
+  return waitMs + sum([...callsByServer.values()], (calls) => busyMs(calls, now))
+}
+
+/** The time in which at least one of the calls was under way. */
+function busyMs(calls: readonly Task[], now: number): number {
+  const spans = calls.map(({ callMs = 0, finishedAt = now }) => ({ start: finishedAt - callMs, end: finishedAt }))
+  let total = 0
+  let countedUntil = 0
+  for (const { start, end } of spans.toSorted((left, right) => left.start - right.start)) {
+    total += Math.max(0, end - Math.max(start, countedUntil))
+    countedUntil = Math.max(countedUntil, end)
+  }
+  return total
 }
 
 /** The time that a task spent in calls and in waits that the definition asks for. */
