@@ -66,7 +66,7 @@ export const unrecordedTables: Readonly<Record<string, readonly string[]>> = {
     'trust.servedNames',
   ],
   // A group and a workflow record only their last author, although an earlier one's part may live on.
-  'groups and workflows that someone else has changed since': [],
+  'groups and workflows that someone else has changed since': ['workflows.versions'],
   'the state of runs and schedules': [],
   nodes: ['forcedDrains.nodes'],
 }

@@ -157,6 +157,8 @@ export const levelOf = {
 
   /** A claim of `apply` records where its files come from. */
   claimSources: 7,
+  /** The cluster keeps the earlier versions of a workflow. */
+  workflowHistory: 7,
   /** `schedule.paused` in a workflow's file. */
   declaredPause: 7,
   /** The list of people records which groups gave a user's roles. */

@@ -1,4 +1,5 @@
 /** Wires workflows into a node. The engine loads on first use, so a cluster without workflows does not pay for it. */
+import { handleAuthoring } from '../features/workflows/authoring/handlers.ts'
 import { registerRunBlobs } from '../features/workflows/blobs/run-blobs.ts'
 import { serveWorkflowRpc } from '../features/workflows/driver/messages.ts'
 import { registerFileBlobs } from '../features/workflows/files/file-blobs.ts'
@@ -63,6 +64,7 @@ export function wireWorkflows(
 
   handleWorkflows(operations, state, load, async () => (await loadEngine()).starts)
   parts.policies.startRunsWith(async (call) => (await loadEngine()).starts.serve(call))
+  handleAuthoring(operations, state, load)
   handleWorkflowFiles({ operations, rpc: peers.rpc }, state, load)
   wireWebhooks(parts, load)
   serveWorkflowRpc(peers.rpc, async () => (await load()).runtime)

@@ -17,7 +17,7 @@ import { managedKey, objectOfSetting, type ManagedObject } from '../../model/man
 import { OperatingError } from '../../model/operating-error.ts'
 import { settingSections } from '../../model/settings.ts'
 import { isObject } from '../../std/is-object.ts'
-import { documentsIn, type Document, type InputFile } from './documents.ts'
+import { documentsIn, isWorkflowTest, keysIn, type Document, type InputFile } from './documents.ts'
 import type { Findings } from './findings.ts'
 import { isSecretVariable } from '../../model/secrets.ts'
 
@@ -36,10 +36,20 @@ const sections = ['mcpServers', 'groups', ...settingSections]
 
 export function readDeclarations(files: readonly InputFile[], env: Environment, findings: Findings): Declaration[] {
   const byKey = new Map<string, Declaration>()
+  let testFiles = 0
   for (const input of files) {
-    const found = documentsIn(input).map((document) =>
-      isWorkflow(document) ? readWorkflow(document, findings) : readSections(document, env, findings),
-    )
+    const documents = documentsIn(input)
+    if (documents.length > 0 && documents.every(isWorkflowTest)) {
+      // With nothing declared, pruning would remove everything.
+      if (++testFiles === files.length)
+        findings.reject('the files hold only tests; run them with "quorate workflow test"')
+      continue
+    }
+    const found = documents
+      .filter((document) => !isWorkflowTest(document))
+      .map((document) =>
+        isWorkflow(document) ? readWorkflow(document, findings) : readSections(document, env, findings),
+      )
     if (found.every((each) => each?.length === 0))
       findings.reject(`${input.file}: declares nothing; expected a workflow, or one of ${sections.join(', ')}`)
     for (const declaration of found.flatMap((each) => each ?? [])) {
@@ -50,6 +60,12 @@ export function readDeclarations(files: readonly InputFile[], env: Environment, 
     }
   }
   return [...byKey.values()]
+}
+
+/** Whether it holds servers, groups or settings, as the first document of an export does. */
+export function isConfiguration(document: Document): boolean {
+  const hasSection = keysIn(document).some((key) => sections.some((section) => section.split('.')[0] === key))
+  return hasSection && !isWorkflow(document)
 }
 
 /** With only `name`, it is a workflow whose steps are missing or misspelt. */

@@ -81,3 +81,11 @@ function shifted({ tree, problems, warnings }: ParsedTree, offset: number): Pars
   walk(tree, (node) => void (node.line += offset))
   return { tree, problems: problems.map(shift), warnings: warnings.map(shift) }
 }
+
+export const keysIn = ({ parsed: { tree } }: Document): string[] =>
+  tree.kind === 'map' ? [...tree.entries.keys()] : []
+
+/** The tests of a workflow usually lie beside it, and declare nothing. */
+export function isWorkflowTest(document: Document): boolean {
+  return keysIn(document).toSorted().join() === 'tests,workflow'
+}

@@ -1,9 +1,10 @@
 /** `quorate run`: inspect and control the runs of workflows. */
 import { Option, type Command } from 'commander'
+import { runEval } from '../../features/workflows/authoring/operations.ts'
 import * as operations from '../../features/workflows/operations.ts'
 import type { RunView } from '../../features/workflows/schemas.ts'
 import { runStatuses, type RunStatus } from '../../features/workflows/state/records.ts'
-import { onward, wholeNumberOption, type CommandContext, type NodeOptions } from '../command.ts'
+import { argumentText, onward, wholeNumberOption, type CommandContext, type NodeOptions } from '../command.ts'
 import type { ExitCode } from '../exit-codes.ts'
 import { verbsOf, type Invocation } from '../node-command.ts'
 import { printJson } from '../printers/printers.ts'
@@ -62,6 +63,10 @@ export function addRun(program: Command, context: CommandContext): void {
   onRun('show <id>', 'show a run and its steps', show)
   addRunDownload(verb)
   verb('step <id> <step>', about(operations.runStep), showStep)
+  verb('eval <id> <expression>', `${about(runEval)} (- reads stdin)`, evaluate).option(
+    '--step <step>',
+    'see what this step sees, such as item and output',
+  )
   onRun('watch <id>', 'show the progress of a run until it ends', ({ terminal, client, options }, { id }) =>
     watchRun(terminal, client, id, options),
   )
@@ -134,6 +139,16 @@ async function show({ terminal, client, options }: Invocation, { id }: Target): 
 
 async function showStep({ terminal, client }: Invocation, given: string, step: string): Promise<void> {
   printJson(terminal, await client.call(operations.runStep, { id: await fullRunId(client, given), step }))
+}
+
+async function evaluate(
+  { terminal, client, options, report }: Invocation<NodeOptions & { step?: string }>,
+  given: string,
+  source: string,
+): Promise<void> {
+  const expression = (await argumentText(terminal, source)).trim()
+  const result = await client.call(runEval, { id: await fullRunId(client, given), expression, step: options.step })
+  report(result, ({ value }) => printJson(terminal, value))
 }
 
 /** Prints the run as the request leaves it. */

@@ -6,15 +6,21 @@ import { decodeText } from '../../std/decode-text.ts'
 import { argumentText } from '../command.ts'
 import type { Terminal } from '../printers/terminal.ts'
 
-const fileBytesMax = 4 * 1024 * 1024
+export const fileBytesMax = 4 * 1024 * 1024
 
 export const isFileArgument = (argument: string): boolean => /^-$|[/\\]|\.(?:ya?ml|jsonc?)$/i.test(argument)
 
-export async function readWorkflowFile(
-  terminal: Terminal,
-  file: string,
-): Promise<{ text: string; workflow: CompiledWorkflow; findWarnings: () => string[] }> {
-  const text = await readDefinitionText(terminal, file)
+export type WorkflowFile = {
+  readonly text: string
+  readonly workflow: CompiledWorkflow
+  readonly findWarnings: () => string[]
+}
+
+export async function readWorkflowFile(terminal: Terminal, file: string): Promise<WorkflowFile> {
+  return parseWorkflowFile(file, await readDefinitionText(terminal, file))
+}
+
+export async function parseWorkflowFile(file: string, text: string): Promise<WorkflowFile> {
   const { parseWorkflow } = await import('../../features/workflows/definition/parse.ts')
   const { workflowWarnings } = await import('../../features/workflows/warnings/warnings.ts')
   const { parseDocument } = await import('../../config/document/parse.ts')

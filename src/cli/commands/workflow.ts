@@ -1,7 +1,6 @@
 /** `quorate workflow`: define, check, plan and start workflows. */
 import type { Command } from 'commander'
 import type { ApiClient } from '../../api/client/client.ts'
-import { stepsOf } from '../../features/workflows/definition/uses.ts'
 import * as operations from '../../features/workflows/operations.ts'
 import { runExecute, workflowDraft } from '../../features/workflows/planning/operations.ts'
 import type { PlanView, RunSummary, WorkflowView } from '../../features/workflows/schemas.ts'
@@ -13,11 +12,21 @@ import { allPages } from '../pages.ts'
 import { printJson, printRows, timeText } from '../printers/printers.ts'
 import { followStarted, startsRun, type StartingOptions } from './run-start.ts'
 import { harmless, say, warn, type Terminal } from '../printers/terminal.ts'
-import { isFileArgument, readWorkflowFile } from './workflow-file.ts'
+import {
+  isFileArgument,
+  parseWorkflowFile,
+  readDefinitionText,
+  readWorkflowFile,
+  type WorkflowFile,
+} from './workflow-file.ts'
 import { readInputs, storedInputSchema, typedInputs, type GivenInputs } from './workflow-inputs.ts'
 import { printPlan, toMermaid } from '../printers/workflow-plan.ts'
 import { rotateAdvice } from '../../features/workflows/webhooks/secrets.ts'
 import { addWebhook } from './workflow-webhook.ts'
+import { storedOnlyKeys } from '../../features/workflows/planning/core/restrictions.ts'
+import type { CheckInvocation } from './workflow-check.ts'
+import { addHistoryVerbs } from './workflow-history.ts'
+import type { TestInvocation } from './workflow-test.ts'
 
 type PlanOptions = NodeOptions & { readonly mermaid?: boolean }
 type RunOptions = StartingOptions & { readonly once?: boolean }
@@ -48,10 +57,21 @@ export function addWorkflow(program: Command, context: CommandContext): void {
   )
   startsRun(verb('run <name|file>', 'start a run and show its progress; a file is applied first', run)).option(
     '--once',
-    'run the file without storing it',
+    'run the file without storing it, and ignore its triggers',
   )
-  verb('lint <file...>', 'check workflow files; needs no node', lint)
-  verb('validate <file...>', "check workflow files against the cluster's tools, and store nothing", validate)
+  addHistoryVerbs(verb)
+  for (const [check, description] of [
+    ['lint', 'check the workflows in files or folders; needs no node'],
+    ['validate', "check the workflows in files or folders against the cluster's tools, and store nothing"],
+  ] as const)
+    verb(`${check} <file...>`, description, async (invocation: CheckInvocation, paths: string[]) =>
+      (await import('./workflow-check.ts'))[check](invocation, paths),
+    ).option('--strict', 'fail on warnings too')
+  verb(
+    'test [file...]',
+    'run the workflow tests in files or folders; needs no node and calls no tool',
+    async (invocation: TestInvocation, paths: string[]) => (await import('./workflow-test.ts')).test(invocation, paths),
+  ).option('--record <run>', "print a finished run as a test; the file is then the workflow's")
   printsJson(workflow.command('schema').description('print the JSON Schema of workflow files; needs no node')).action(
     () =>
       context.run(async () => {
@@ -86,12 +106,22 @@ async function draft({ terminal, client, options }: Invocation<NodeOptions & { g
 }
 
 async function applyFiles({ terminal, client, report }: Invocation, files: readonly string[]): Promise<void> {
-  for (const file of files)
-    report(await apply(terminal, client, file), (applied) => printWorkflows(terminal, [applied]))
+  const { documentsIn, isWorkflowTest } = await import('../apply/documents.ts')
+  let skipped = 0
+  for (const file of files) {
+    const text = await readDefinitionText(terminal, file)
+    const documents = documentsIn({ file, text })
+    if (documents.length > 0 && documents.every(isWorkflowTest)) skipped += 1
+    else
+      report(await apply(terminal, client, await parseWorkflowFile(file, text)), (applied) =>
+        printWorkflows(terminal, [applied]),
+      )
+  }
+  if (skipped === files.length)
+    throw new OperatingError('bad-request', 'the files hold only tests; run them with "quorate workflow test"')
 }
 
-async function apply(terminal: Terminal, client: ApiClient, file: string): Promise<WorkflowView> {
-  const { text, workflow } = await readWorkflowFile(terminal, file)
+async function apply(terminal: Terminal, client: ApiClient, { text, workflow }: WorkflowFile): Promise<WorkflowView> {
   const applied = await client.call(operations.workflowApply, { name: workflow.definition.name, definition: text })
   for (const warning of applied.warnings) warn(terminal, warning)
   const upcoming = applied.schedule?.upcoming ?? []
@@ -121,33 +151,6 @@ function printWorkflows(terminal: Terminal, workflows: readonly WorkflowView[]):
   ])
 }
 
-async function lint({ terminal, report }: Invocation, files: readonly string[]): Promise<void> {
-  for (const file of files) {
-    const { workflow, findWarnings } = await readWorkflowFile(terminal, file)
-    const { definition, steps } = workflow
-    const warnings = findWarnings()
-    for (const warning of warnings) warn(terminal, `${file}: ${warning}`)
-    report(
-      { valid: true, definition, warnings },
-      `${file}: workflow ${definition.name} is valid (steps: ${steps.size})`,
-    )
-  }
-}
-
-async function validate({ terminal, client, options }: Invocation, files: readonly string[]): Promise<void> {
-  for (const file of files) {
-    const { text, workflow } = await readWorkflowFile(terminal, file)
-    const { name } = workflow.definition
-    const result = await client.call(operations.workflowValidate, { name, definition: text })
-    for (const warning of result.warnings) warn(terminal, `${file}: ${warning}`)
-    if (options.json === true) printJson(terminal, result)
-    const problems = result.problems.map(({ line, path, message }) => `\n  line ${line}: ${path}: ${message}`)
-    if (!result.valid) throw new OperatingError('bad-request', `${file}: invalid workflow:${problems.join('')}`)
-    if (options.json !== true)
-      say(terminal, `${file}: workflow ${name} is valid (steps: ${stepsOf(workflow.definition).length})`)
-  }
-}
-
 async function plan({ terminal, client, options, report }: Invocation<PlanOptions>, target: string): Promise<void> {
   const planned = isFileArgument(target)
     ? await planFile(terminal, target)
@@ -174,7 +177,12 @@ async function startStored(
   target: string,
   { given, idempotencyKey }: StartOptions,
 ): Promise<RunSummary> {
-  const name = isFileArgument(target) ? (await apply(terminal, client, target)).name : target
+  const applied = isFileArgument(target)
+    ? await apply(terminal, client, await readWorkflowFile(terminal, target))
+    : undefined
+  const name = applied?.name ?? target
+  if (applied !== undefined && applied.version > 1)
+    say(terminal, `the file is stored as version ${applied.version} of ${name}; --once runs a draft without storing it`)
   const inputs = await typedInputs(given, () => storedInputSchema(client, name))
   return client.call(operations.workflowRun, { name, inputs }, { idempotencyKey })
 }
@@ -190,10 +198,21 @@ async function startOnce(
       'bad-request',
       `--once needs a file, such as ./${file}.yaml; omit it to run a stored workflow`,
     )
-  const { text, workflow } = await readWorkflowFile(terminal, file)
+  const { text, workflow, findWarnings } = await readWorkflowFile(terminal, file)
   const inputs = await typedInputs(given, async () => workflow.definition.inputs)
-  const started = await client.call(runExecute, { definition: text, inputs }, { idempotencyKey })
-  for (const warning of started.warnings) warn(terminal, warning)
+  // The node refuses these keys, because an agent that sends a schedule does not mean a single run.
+  const ignored: string[] = storedOnlyKeys.filter((key) => (workflow.definition[key] ?? false) !== false)
+  const rest = Object.fromEntries(Object.entries(workflow.definition).filter(([key]) => !ignored.includes(key)))
+  if (ignored.length > 0) say(terminal, `--once ignores what only a stored workflow has: ${ignored.join(', ')}`)
+  const started = await client.call(
+    runExecute,
+    { definition: ignored.length === 0 ? text : rest, inputs },
+    { idempotencyKey },
+  )
+  // Without the text, the node knows neither lines nor how a number was written.
+  const ofText = ignored.length === 0 ? [] : findWarnings()
+  const ofNode = started.warnings.filter((warning) => !ofText.some((known) => known.endsWith(warning)))
+  for (const warning of [...ofText, ...ofNode]) warn(terminal, warning)
   return started
 }
 

@@ -123,12 +123,17 @@ workflow run deploy.yaml --once # Run the file without storing it
 workflow run report --input year=2026
 workflow run report.yaml --detach # Apply the file, start a run and print its id
 workflow lint report.yaml
-workflow validate report.yaml
+workflow validate report.yaml --strict
+workflow test report.test.yaml
+workflow test --record RUN_ID report.yaml > report.test.yaml
+workflow history report
+workflow rollback report 3
 workflow schema
 run list --workflow report --status failed
 run show RUN_ID
 run download RUN_ID export rows.csv --output rows.csv
 run step RUN_ID export
+run eval RUN_ID 'size(steps.export.output.rows)'
 run watch RUN_ID
 run report RUN_ID
 run pause RUN_ID

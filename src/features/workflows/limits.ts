@@ -7,6 +7,8 @@ const MiB = 1024 * KiB
 export const limits = {
   workflows: 10_000,
   definitionBytes: MiB,
+  /** Versions of one workflow in its history, including the current one. */
+  versions: 10,
   /** Steps of one definition, including `finally` and those in blocks. */
   steps: 5000,
   /** Items of one `forEach` step. */

@@ -162,7 +162,7 @@ export const workflowRun = defineOperation({
 })
 
 /** Every operation on one run includes this. */
-const onRun: Pick<Operation, 'audit' | 'owned' | 'exactNumbers'> = {
+export const onRun: Pick<Operation, 'audit' | 'owned' | 'exactNumbers'> = {
   exactNumbers: true,
   audit: { fields: ({ id }) => ({ run: id }) },
   owned: { kind: 'run', field: 'id' },

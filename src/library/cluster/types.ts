@@ -8,6 +8,7 @@ import type * as resources from '../../features/clients/resources/operations.ts'
 import type * as tools from '../../features/clients/tools/operations.ts'
 import type * as servers from '../../features/servers/management/operations.ts'
 import type { serverHistory } from '../../features/servers/rollout/operations.ts'
+import type { workflowHistory, workflowRollback } from '../../features/workflows/authoring/operations.ts'
 import type * as workflows from '../../features/workflows/operations.ts'
 import type { definitionSchema } from '../../features/workflows/definition/schema.ts'
 import type { ServerEntry } from '../config.ts'
@@ -60,10 +61,17 @@ export type Cluster = {
     readonly show: KeyedMethod<typeof workflows.workflowShow>
     readonly plan: KeyedMethod<typeof workflows.workflowPlan>
     readonly delete: KeyedMethod<typeof workflows.workflowDelete>
+    readonly history: KeyedMethod<typeof workflowHistory>
+    readonly rollback: KeyedMethod<typeof workflowRollback>
   }
   readonly runs: {
     readonly list: Method<typeof workflows.runList>
     readonly show: KeyedMethod<typeof workflows.runShow>
+    /** Resolves when the run has ended, also if it has failed. Giving up the wait leaves the run going. */
+    wait(id: string, options?: WaitOptions): Output<typeof workflows.runShow>
+    /** One step or item, such as `each[2].save`, with its whole result. */
+    step(id: string, step: string, options?: CallOptions): Output<typeof workflows.runStep>
+    readonly signal: KeyedMethod<typeof workflows.runSignal>
     readonly report: KeyedMethod<typeof workflows.runReport>
     readonly pause: KeyedMethod<typeof workflows.runPause>
     readonly resume: KeyedMethod<typeof workflows.runResume>
@@ -84,6 +92,14 @@ export type CallOptions = {
   readonly idempotencyKey?: string | undefined
   /** The timeout of a tool call. For other operations, how long to wait for a quorum (default: 5000). */
   readonly timeoutMs?: number | undefined
+}
+
+export type WaitOptions = {
+  /** With `blocked`, it also resolves when the run or a child run is paused, or waits for an approval or a signal. */
+  readonly until?: 'finished' | 'blocked' | undefined
+  /** Rejects with `timeout` after this time. Default: no limit. */
+  readonly timeoutMs?: number | undefined
+  readonly signal?: AbortSignal | undefined
 }
 
 export type ListedTool = JsonObject & { name: string; server: string; description?: string; inputSchema: JsonObject }

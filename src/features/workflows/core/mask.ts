@@ -56,6 +56,12 @@ export class Mask {
     return digits !== '' && (this.#whole.has(digits) || this.#whole.size > secretsMax) ? redacted : value
   }
 
+  /** Masks a value as thoroughly as the first one, however much this mask has searched before. */
+  separateValue(value: unknown): unknown {
+    this.#unescapedCharacters = 0
+    return this.value(value)
+  }
+
   failure<Kind extends Failure>(error: Kind | undefined): Kind | undefined {
     return error && { ...error, message: this.message(error.message) }
   }

@@ -36,21 +36,25 @@ const knownKeys = new Set(
   ].flatMap(Object.keys),
 )
 
-export function schemaProblems(issues: readonly z.core.$ZodIssue[], base: Path = []): Problem[] {
+export function schemaProblems(
+  issues: readonly z.core.$ZodIssue[],
+  base: Path = [],
+  keys: ReadonlySet<string> = knownKeys,
+): Problem[] {
   return issues.flatMap((issue) => {
     const path = [...base, ...(issue.path as Path)]
     if (issue.code === 'unrecognized_keys')
       return issue.keys.map((key) => ({
         path: [...path, key],
-        message: `unknown key "${key}"${key === 'max_duration' ? '; write "timeoutMs: 2h", or another duration, instead' : suggest(key, knownKeys)}`,
+        message: `unknown key "${key}"${key === 'max_duration' ? '; write "timeoutMs: 2h", or another duration, instead' : suggest(key, keys)}`,
       }))
-    if (issue.code === 'invalid_key') return schemaProblems(issue.issues, path)
+    if (issue.code === 'invalid_key') return schemaProblems(issue.issues, path, keys)
     if (issue.code === 'invalid_union') {
       // Report the alternative that has the right type, if there is one.
       const meant = issue.errors.find((inner) =>
         inner.every(({ code, path }) => code !== 'invalid_type' || path.length > 0),
       )
-      if (meant !== undefined) return schemaProblems(meant, path)
+      if (meant !== undefined) return schemaProblems(meant, path, keys)
     }
     if (issue.code === 'invalid_type' && issue.input === undefined) return [{ path, message: 'is required' }]
     return [

@@ -28,6 +28,7 @@ import { heapBytes } from '../../../std/heap-bytes.ts'
 import { collidingWorkflow } from '../state/result-tools.ts'
 import { losesSecret, triggerKinds, triggersOf, type TriggerKind } from '../state/triggers.ts'
 import { lostSecretWarning, webhookView } from '../webhooks/secrets.ts'
+import { planHistory } from '../authoring/history.ts'
 
 /** How many of the latest runs a plan searches for observed durations. */
 const historyMax = 5000
@@ -74,9 +75,11 @@ export class WorkflowService {
     this.#checkRoomFor(name, text)
     const ofWebhook = this.#webhookWarnings(definition, request)
     await this.#skipMissedFirings(name, timeoutMs)
+    const { history, historyWarnings } = planHistory(this.#runtime.options, workflow, request)
     const input = {
       workflow,
       text,
+      history,
       scheduledBy: schedule === undefined ? null : request,
       webhook: webhook && { verify: webhook.verify, context: request },
     }
@@ -91,7 +94,7 @@ export class WorkflowService {
     if (stored === null) this.#refuseCollision(definition)
     if (stored === null)
       throw new OperatingError('conflict', `the limit of ${limits.workflows} workflows is reached; delete one`)
-    const warnings = [...(await findWarnings()), ...ofWebhook]
+    const warnings = [...(await findWarnings()), ...ofWebhook, ...historyWarnings]
     return { ...this.#appliedView(stored, compiled), warnings }
   }
 

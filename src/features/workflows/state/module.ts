@@ -25,6 +25,7 @@ import { levelOf } from '../../../model/feature-level.ts'
 import { collidingWorkflow } from './result-tools.ts'
 import { defineWebhook, endWebhookSecret, pauseWebhook, setWebhookSecret } from './triggers.ts'
 import type { DeclaredWebhook, TriggerKind } from './triggers.ts'
+import { recordVersion, type HistoryChange } from './versions.ts'
 
 export const workflowState = defineModule({
   name: 'workflows',
@@ -76,6 +77,8 @@ export type WorkflowState = ModuleHandle<typeof workflowState>
 type Define = {
   readonly workflow: Omit<Workflow, 'version' | 'updatedAt'>
   readonly text: string
+  /** Level 7. */
+  readonly history?: HistoryChange | undefined
   /** Whose permissions scheduled runs have. Null: there is no schedule. */
   readonly scheduledBy: RequestContext | null
   /** Level 7. */
@@ -83,7 +86,7 @@ type Define = {
 }
 
 /** Returns null if there are too many workflows or, from level 7, if another workflow has one of its tools. */
-function define(context: Context, { workflow, text, scheduledBy, webhook }: Define): Workflow | null {
+function define(context: Context, { workflow, text, scheduledBy, webhook, history }: Define): Workflow | null {
   const { tables, time } = context
   const { name, digest } = workflow
   const before = tables.workflows.get(name)
@@ -97,6 +100,7 @@ function define(context: Context, { workflow, text, scheduledBy, webhook }: Defi
   if (before?.digest === digest) return before
 
   const after = { ...workflow, version: (before?.version ?? 0) + 1, updatedAt: time }
+  if (history !== undefined) recordVersion(context, after, history)
   tables.workflows.set(name, after)
   tables.definitions.set(digest, text)
   countDefinitionUse(context, digest, 1)
@@ -124,6 +128,7 @@ function defineWithPause(
 function undefine(context: Context, name: string): boolean {
   const workflow = context.tables.workflows.get(name)
   if (workflow === undefined) return false
+  context.tables.versions.clear({ prefix: `${name}/` })
   context.tables.workflows.delete(name)
   context.tables.schedules.delete(name)
   context.tables.webhooks.delete(name)

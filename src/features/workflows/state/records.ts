@@ -12,6 +12,8 @@ export const tables = {
   /** JSON text by digest. A definition lives as long as a workflow or a run uses it. */
   definitions: table<string>({ holderOf: (digest) => digest }),
   definitionUses: table<number>(),
+  /** Level 7. By `WORKFLOW/VERSION`, oldest first. */
+  versions: table<Version>({ holderOf: (key) => key.slice(0, key.indexOf('/')) }),
   schedules: table<ScheduleState>(),
   /** Level 7. By workflow. */
   webhooks: table<WebhookState>(),
@@ -58,6 +60,14 @@ export type Workflow = {
   readonly expose: boolean
   /** Level 7. Its `expose.waitMs`. */
   readonly waitMs?: number
+}
+
+export type Version = Pick<Workflow, 'version' | 'digest'> & {
+  readonly at: number
+  /** Null without authentication, and for a version that was applied below feature level 7. */
+  readonly by: string | null
+  /** The definition as JSON. Absent while the version is current, because `definitions` has it. */
+  readonly text?: string
 }
 
 export type ScheduleState = {

@@ -11,7 +11,7 @@ export type Rights = {
 }
 
 /** These outlast a run, or count other runs. */
-const storedOnlyKeys = ['schedule', 'webhook', 'expose', 'concurrency', 'concurrencyMax'] as const
+export const storedOnlyKeys = ['schedule', 'webhook', 'expose', 'concurrency', 'concurrencyMax'] as const
 
 export function* restrictedUses(definition: Definition, { hasQuota, mayStartWorkflows }: Rights): Generator<Problem> {
   for (const key of storedOnlyKeys)

@@ -1,0 +1,60 @@
+/** Connects the operations for authors. None gives a right of its own: each also needs the operations that it builds on. */
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { Operation, OperationContext } from '../../../operations/operation.ts'
+import type { OperationRegistry } from '../../../operations/registry.ts'
+import { runShow, runStep, workflowApply, workflowShow } from '../operations.ts'
+import type { WorkflowServices } from '../service/index.ts'
+import type { WorkflowState } from '../state/module.ts'
+import { runEval, runRecord, workflowHistory, workflowRollback } from './operations.ts'
+
+export function handleAuthoring(
+  operations: OperationRegistry,
+  state: WorkflowState,
+  load: () => Promise<WorkflowServices>,
+): void {
+  async function servicesFor(
+    { request, timeoutMs }: OperationContext,
+    needed: readonly Pick<Operation, 'name' | 'permission'>[],
+    { isStale = false } = {},
+  ): Promise<WorkflowServices> {
+    if (!isStale) await state.barrier(timeoutMs)
+    const services = await load()
+    const lacking = needed.find((operation) => !services.inspector.mayInvoke(request, operation))
+    if (lacking !== undefined)
+      throw new OperatingError('denied', `this request also needs the right to ${lacking.name}`)
+    return services
+  }
+
+  operations.register(workflowHistory, async ({ name, version, consistency }, context) => {
+    // An author may have replaced a definition to remove a secret, so only those who could restore it may read it.
+    const needed = version === undefined ? [] : [workflowShow, workflowApply]
+    const { runtime } = await servicesFor(context, needed, { isStale: consistency === 'stale' })
+    const { historyOf, readVersion } = await import('./history.ts')
+    const shown = version === undefined ? undefined : await runtime.pacer.run(() => readVersion(runtime, name, version))
+    return { versions: await historyOf(runtime, name), yaml: shown?.yaml }
+  })
+
+  operations.register(workflowRollback, async ({ name, version: wanted }, context) => {
+    const { runtime } = await servicesFor(context, [workflowApply])
+    const { readVersion } = await import('./history.ts')
+    const ifDigest = runtime.definitions.find(name).digest
+    const { version, yaml } = await runtime.pacer.run(() => readVersion(runtime, name, wanted))
+    // The registry passes it through every check of an apply, such as the trust rule.
+    return {
+      ...(await operations.invoke(workflowApply, { name, definition: yaml, ifDigest }, context)),
+      restored: version,
+    }
+  })
+
+  operations.register(runEval, async (input, context) => {
+    const services = await servicesFor(context, [runShow, runStep])
+    const { evaluateInRun } = await import('./evaluate-in-run.ts')
+    return { value: await evaluateInRun(services, input, context.request) }
+  })
+
+  operations.register(runRecord, async ({ id }, context) => {
+    const services = await servicesFor(context, [runShow, runStep])
+    const { recordRun } = await import('./record.ts')
+    return recordRun(services, id, context.request)
+  })
+}

@@ -1,0 +1,61 @@
+/** Hands out the results of one test, and records the calls that asked for them. */
+import { namesCovering } from './addresses.ts'
+import type { GivenResult, WorkflowTest } from './format.ts'
+
+/** Ends a test at once. It is no ValueError, so neither `retry` nor `continueOnError` can hide it. */
+export class TestAborted extends Error {}
+
+/** Ends a poll whose condition never holds. It is above the items that one run may have. */
+const callsMax = 100_000
+
+export class Script {
+  readonly #results: ReadonlyMap<string, GivenResult | GivenResult[]>
+  /** How many results have been taken, by their name in the test. */
+  readonly #taken = new Map<string, number>()
+  /** The arguments of each call, under every name that covers it. */
+  readonly #calls = new Map<string, unknown[]>()
+  #callCount = 0
+
+  constructor({ results }: WorkflowTest) {
+    this.#results = new Map(Object.entries(results ?? {}))
+  }
+
+  has(address: string): boolean {
+    return this.#nameFor(address) !== undefined
+  }
+
+  /** Records a call, and returns its result if the test has one left. */
+  take(address: string, input: unknown): GivenResult | undefined {
+    if (++this.#callCount > callsMax)
+      throw new TestAborted(
+        `step ${address} still calls after ${callsMax} calls of the run; give it a result that ends it`,
+      )
+    for (const name of namesCovering(address)) {
+      if (!this.#calls.has(name)) this.#calls.set(name, [])
+      this.#calls.get(name)?.push(input)
+    }
+    const name = this.#nameFor(address)
+    if (name === undefined) return undefined
+    const [given, taken = 0] = [this.#results.get(name), this.#taken.get(name)]
+    this.#taken.set(name, taken + 1)
+    return Array.isArray(given) ? given[taken] : given
+  }
+
+  callsOf(name: string): readonly unknown[] {
+    return this.#calls.get(name) ?? []
+  }
+
+  /** Tests often share results, so a step that never ran is no surprise. A list that was only begun is. */
+  leftovers(): string[] {
+    return [...this.#taken].flatMap(([name, taken]) => {
+      const given = this.#results.get(name)
+      return Array.isArray(given) && taken < given.length
+        ? [`step ${name} used only ${taken} of its ${given.length} results`]
+        : []
+    })
+  }
+
+  #nameFor(address: string): string | undefined {
+    return namesCovering(address).find((name) => this.#results.has(name))
+  }
+}

@@ -1,0 +1,100 @@
+// An author's commands, and the programs of the manual, against one real node.
+import { execFile } from 'node:child_process'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import { promisify } from 'node:util'
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
+import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
+import { repositoryRoot } from '../../../scripts/lib/node-process.ts'
+import { connect } from '../../../src/library/cluster/connect.ts'
+import { runAgainst } from '../../cli/fake-node.ts'
+import { captures } from '../../markdown.ts'
+
+const folder = mkdtempSync(path.join(tmpdir(), 'quorate-authoring-'))
+const page = readFileSync(path.join(repositoryRoot, 'docs/workflows/programs.md'), 'utf8')
+const example = (language) => captures(page, new RegExp(`\`\`\`${language}\n(.*?)\`\`\``, 'gs'))[0]
+const keyOf = (role) => `${role}-key-for-the-authoring-tests-0123456789`
+let cluster, url
+
+const cli = (...args) => runAgainst(url, args, { env: { QUORATE_API_KEY: keyOf('operator') } })
+
+function file(name, text) {
+  writeFileSync(path.join(folder, name), text)
+  return path.join(folder, name)
+}
+
+beforeAll(async () => {
+  const apiKeys = ['admin', 'operator', 'client', 'undoer'].map((role) => ({
+    name: role,
+    key: keyOf(role),
+    roles: [role],
+  }))
+  const roles = { undoer: { operations: ['workflow.rollback'] } }
+  cluster = await startLocalCluster({ nodes: 1, config: { auth: { apiKeys, roles } } })
+  url = cluster.nodes[0].url
+  await cli('workflow', 'apply', file('order.yaml', example('yaml')))
+})
+afterAll(async () => {
+  await cluster?.stop()
+  rmSync(folder, { recursive: true })
+})
+
+it.each([
+  ['JavaScript', process.execPath, ['--input-type=module', '-e', example('js')]],
+  ['Python', 'python3', ['-c', example('python')]],
+  ['Python, a second time', 'python3', ['-c', example('python')]],
+])('follows a run from %s', async (_, command, args) => {
+  const env = { ...process.env, no_proxy: '*', QUORATE_URL: url, QUORATE_API_KEY: keyOf('client') }
+  expect((await promisify(execFile)(command, args, { env, cwd: repositoryRoot })).stdout).toBe('succeeded paid 40\n')
+})
+
+it('sees that a child is blocked, and gives up a wait without ending the run', async () => {
+  const remote = connect(url, { apiKey: keyOf('operator') })
+  onTestFinished(() => remote.close())
+  await remote.workflows.apply('parent', { steps: { a: { workflow: 'order', inputs: { count: 1 } } } })
+  const { id } = await remote.workflows.start('parent')
+  await expect(remote.runs.wait(id, { timeoutMs: 50 })).rejects.toMatchObject({ code: 'timeout' })
+  await expect(remote.runs.wait(id, { signal: AbortSignal.timeout(50) })).rejects.toMatchObject({ code: 'cancelled' })
+  await expect(remote.runs.wait('nothing')).rejects.toMatchObject({ code: 'not-found' })
+  expect((await remote.runs.wait(id, { until: 'blocked' })).status).toBe('waiting')
+})
+
+it('tries a draft, records it, stores it and rolls it back', async () => {
+  const triggers = 'schedule: 0 6 * * *\nexpose: true\nconcurrency: {max: 1}'
+  const version = (n) =>
+    file('w.yaml', `name: w\n${triggers}\nsteps: {a: {value: ${n}}}\noutputs: '[steps.a.output, inputs]'`)
+  await cli('workflow', 'apply', version(1))
+  const draft = version(2)
+  const tried = await cli('workflow', 'run', draft, '--once', '--json', '--inputs', '{"id":9007199254740993}')
+  expect(tried).toMatchObject({ code: 0, stderr: expect.stringContaining('--once ignores') })
+  expect((await cli('workflow', 'show', 'w')).stdout).toContain('value: 1')
+  const { id } = JSON.parse(tried.stdout)
+  expect((await cli('run', 'eval', id, 'inputs.id')).stdout).toBe('9007199254740993\n')
+
+  const tests = file('w.test.yaml', (await cli('workflow', 'test', '--record', id, draft)).stdout)
+  expect(readFileSync(tests, 'utf8')).toContain('9007199254740993')
+  expect(await cli('workflow', 'test', tests)).toMatchObject({ code: 0 })
+  expect((await cli('workflow', 'test', '--record', id, version(3))).stderr).toContain('outputs[0]: expected 2, got 3')
+
+  expect(await cli('workflow', 'apply', tests, draft)).toMatchObject({ code: 0 })
+  const refused = await runAgainst(url, ['workflow', 'rollback', 'w'], { env: { QUORATE_API_KEY: keyOf('undoer') } })
+  expect(refused).toMatchObject({ code: 6, stderr: expect.stringContaining('workflow.apply') })
+  expect((await cli('workflow', 'rollback', 'w')).stderr).toContain('version 1 as version 3')
+  expect((await cli('workflow', 'history', 'w')).stdout).toMatch(/3\s+current.*key:operator\s+steps.a/)
+  const linted = await cli('workflow', 'lint', file('export.yaml', (await cli('export')).stdout))
+  expect(linted).toMatchObject({ code: 0, stderr: expect.stringMatching(/order is valid.*w is valid/s) })
+})
+
+it('fails a misspelt tool only with --strict', async () => {
+  const typo = file('typo.yaml', 'name: typo\nsteps: {a: {tool: fs__write_fil}}')
+  expect(await cli('workflow', 'validate', typo)).toMatchObject({ code: 0 })
+  expect(await cli('workflow', 'validate', typo, '--strict')).toMatchObject({
+    code: 1,
+    stderr: expect.not.stringContaining('is valid'),
+  })
+  expect(await cli('apply', typo, '--dry-run', '--strict')).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining('fs__write_fil'),
+  })
+})
