@@ -204,6 +204,38 @@ describe('runs', () => {
     await expectText(card(page, 'Run inputs and outputs'), 'approved.txt')
   })
 
+  it('folds and labels the items of a run, leads with those that need a person, and rolls the workflow back', async () => {
+    const steps = {
+      total: { value: '${{ index == 70 ? fail("no table") : index }}' },
+      review: { when: 'steps.total.output == 90', approval: { message: 'Pay it?' } },
+    }
+    const each = {
+      forEach: 'lists.range(120).map(n, {"file": "bill-" + string(n) + ".pdf"})',
+      continueOnError: true,
+      steps,
+    }
+    await request(`${url}/v1/workflows/bills`, 'PUT', { steps: { first: { value: 1 } } })
+    await request(`${url}/v1/workflows/bills`, 'PUT', { steps: { each } })
+    const { id } = await request(`${url}/v1/workflows/bills/runs?wait=true`, 'POST', {})
+    const page = await visit(`runs/${id}`)
+    await expectText(
+      page.locator('.notice'),
+      /1 step failed.*\(bill-70.pdf\): no table.*\(bill-90.pdf\) needs approval/,
+    )
+    const rows = card(page, 'Timeline').locator('tbody tr')
+    expect(await rows.count()).toBe(5)
+    await expectAccessible(page, 'run-items')
+    await page.getByRole('button', { name: 'Items of each.total' }).click()
+    await expectText(rows, /each\[70\].total bill-70.pdf failed.*each\[0\].total bill-0.pdf/)
+    await page.getByLabel('Search steps').fill('bill-119')
+    await expect.poll(() => rows.count()).toBe(3)
+    await request(`${url}/v1/runs/${id}/cancel`, 'POST', {})
+
+    await link(page, 'bills').click()
+    await act(card(page, 'Versions'), 'Roll back')
+    await expectText(card(page, 'Versions'), '3 (current) steps.first, steps.each')
+  })
+
   it('rejects, retries, pauses, resumes and cancels a run', async () => {
     const page = await visit(`runs/${await startReport('rejected.txt')}`)
     await act(page, 'Reject', { Comment: 'wrong year' })

@@ -33,6 +33,7 @@ import type { serverHeadroom } from '../../features/servers/placement/operations
 import type { serverHistory } from '../../features/servers/rollout/operations.ts'
 import type { routingShow } from '../../features/servers/routing/operations.ts'
 import type { settingsShow } from '../../features/settings/operations.ts'
+import type { workflowHistory, workflowRollback } from '../../features/workflows/authoring/operations.ts'
 import type { runDownload } from '../../features/workflows/files/operations.ts'
 import type { runApprove, runCancel, runList, runPause, runReject, runResolve, runResume, runRetry, runShow, runSignal, runStep, runTerminate, workflowApply, workflowDelete, workflowList, workflowPause, workflowPlan, workflowResume, workflowRun, workflowShow, workflowValidate } from '../../features/workflows/operations.ts'
 import type { webhookRotate, webhookShow } from '../../features/workflows/webhooks/operations.ts'
@@ -146,10 +147,12 @@ export const routes = {
   'usage.show': ['GET', '/v1/usage'] as Route<typeof usageShow>,
   'workflow.apply': ['PUT', '/v1/workflows/{name}', { text: 'definition' }] as Route<typeof workflowApply>,
   'workflow.delete': ['DELETE', '/v1/workflows/{name}'] as Route<typeof workflowDelete>,
+  'workflow.history': ['GET', '/v1/workflows/{name}/history'] as Route<typeof workflowHistory>,
   'workflow.list': ['GET', '/v1/workflows'] as Route<typeof workflowList>,
   'workflow.pause': ['POST', '/v1/workflows/{name}/pause'] as Route<typeof workflowPause>,
   'workflow.plan': ['GET', '/v1/workflows/{name}/plan'] as Route<typeof workflowPlan>,
   'workflow.resume': ['POST', '/v1/workflows/{name}/resume'] as Route<typeof workflowResume>,
+  'workflow.rollback': ['POST', '/v1/workflows/{name}/rollback'] as Route<typeof workflowRollback>,
   'workflow.run': ['POST', '/v1/workflows/{name}/runs', { query: ['wait'] }] as Route<typeof workflowRun>,
   'workflow.show': ['GET', '/v1/workflows/{name}'] as Route<typeof workflowShow>,
   'workflow.validate': ['POST', '/v1/workflows/{name}/validate', { text: 'definition' }] as Route<typeof workflowValidate>,

@@ -6,6 +6,8 @@ export type RunTask = Task & {
   /** It only summarizes `forEach` items or the steps of a block, so it cannot be approved or resolved itself. */
   readonly isGroup: boolean
   readonly isCompensation: boolean
+  /** What its item is, such as a file's name. */
+  readonly label?: string | undefined
 }
 
 export function tasksOf(run: Run): RunTask[] {
@@ -18,13 +20,23 @@ export function tasksOf(run: Run): RunTask[] {
   )
 }
 
+/** Lower is more urgent. A sleep or a delay before a retry also waits, but not for a person. */
+export function urgencyOf({ status, step, isCompensation }: RunTask): number {
+  if (status === 'unknown') return 0
+  if (status === 'failed') return 1
+  const waitsForInput = status === 'waiting' && !isCompensation && ['approval', 'signal'].includes(step.kind)
+  return waitsForInput ? 2 : notUrgent
+}
+
+export const notUrgent = 3
+
 /** The task that an operator would open first. */
 export function mostRelevant(tasks: readonly RunTask[]): RunTask | undefined {
-  const urgent = ['unknown', 'failed', 'waiting'].map((status) =>
-    tasks.find((task) => task.status === status && !task.isGroup),
-  )
-  return urgent.find(Boolean) ?? tasks[0]
+  const open = tasks.filter((task) => !task.isGroup && (urgencyOf(task) < notUrgent || task.status === 'waiting'))
+  return open.toSorted((a, b) => urgencyOf(a) - urgencyOf(b))[0] ?? tasks[0]
 }
+
+export const titleOf = ({ key, label }: RunTask): string => (label ? `${key} (${label})` : key)
 
 export function decisionOf(
   run: Run,

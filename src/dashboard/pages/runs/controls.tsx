@@ -4,7 +4,7 @@ import { ActionButton, Field, type FormValues } from '../../components/forms.tsx
 import { Code } from '../../components/layout.tsx'
 import { Notice } from '../../components/status.tsx'
 import { parseField } from '../../core/json.ts'
-import { decisionOf, type RunTask } from '../../core/tasks.ts'
+import { decisionOf, titleOf, type RunTask } from '../../core/tasks.ts'
 import type { Input, Run } from '../../client/operations.ts'
 import { route } from '../../client/router.ts'
 
@@ -146,7 +146,7 @@ function Signal({ id, task }: { id: string; task: RunTask }): VNode {
   )
   return (
     <Notice tone="warn" actions={action}>
-      <strong>Step {step} waits for a signal.</strong> {message}
+      <strong>Step {titleOf(task)} waits for a signal.</strong> {message}
     </Notice>
   )
 }
@@ -188,7 +188,7 @@ function Approval({ id, task }: { id: string; task: RunTask }): VNode {
   )
   return (
     <Notice tone="warn" actions={actions}>
-      <strong>Step {step} needs approval.</strong> {message}
+      <strong>Step {titleOf(task)} needs approval.</strong> {message}
     </Notice>
   )
 }

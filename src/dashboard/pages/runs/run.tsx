@@ -2,7 +2,7 @@
 import type { VNode } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import { Card, Code, Facts, Page } from '../../components/layout.tsx'
-import { Badge, Empty, Loaded, Notice } from '../../components/status.tsx'
+import { Badge, Empty, Loaded } from '../../components/status.tsx'
 import { formatDuration, formatTime } from '../../core/format.ts'
 import { mostRelevant, tasksOf } from '../../core/tasks.ts'
 import { onRunEvents } from '../../client/cluster.ts'
@@ -10,7 +10,9 @@ import type { Run } from '../../client/operations.ts'
 import { useQuery } from '../../client/query.ts'
 import { link, route } from '../../client/router.ts'
 import { Decisions, LeftUndone, RunControls } from './controls.tsx'
+import { Failures } from './failures.tsx'
 import { StepGraph } from './graph.tsx'
+import { useLabelledTasks } from './labels.ts'
 import { ToolProgress } from './progress.tsx'
 import { StepDetail } from './step.tsx'
 import { Timeline } from './timeline.tsx'
@@ -41,16 +43,12 @@ export function RunPage({ id }: { id: string }): VNode {
 }
 
 function RunBody({ run }: { run: Run }): VNode {
-  const { error, createdAt, finishedAt = Date.now() } = run
-  const tasks = tasksOf(run)
+  const { createdAt, finishedAt = Date.now() } = run
+  const tasks = useLabelledTasks(run, tasksOf(run))
   const selected = tasks.find(({ key }) => key === route.value.parameters.step) ?? mostRelevant(tasks)
   return (
     <>
-      {error && (
-        <Notice tone="bad">
-          <strong>{error.step ?? error.code}:</strong> {error.message}
-        </Notice>
-      )}
+      <Failures run={run} tasks={tasks} />
       <LeftUndone run={run} />
       <Decisions run={run} tasks={tasks} />
       <ToolProgress tasks={tasks} />

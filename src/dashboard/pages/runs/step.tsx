@@ -31,6 +31,7 @@ export function StepDetail({ run, task }: { run: Run; task: RunTask }): VNode {
               ) : (
                 step.kind
               ),
+              Item: task.label,
               Node: task.node,
               Attempts: task.attempts || undefined,
               Polls: task.polls,

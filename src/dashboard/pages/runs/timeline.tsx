@@ -1,9 +1,11 @@
 /** When each step of a run started and ended. */
 import type { VNode } from 'preact'
+import { useState } from 'preact/hooks'
 import { Card } from '../../components/layout.tsx'
 import { Badge, Empty, toneOf } from '../../components/status.tsx'
-import { PagedTable, SearchFilter, SelectFilter } from '../../components/table.tsx'
-import { formatDuration, missing } from '../../core/format.ts'
+import { matchesSearch, PagedTable, SearchFilter, SelectFilter } from '../../components/table.tsx'
+import { formatDuration, formatNumber, missing } from '../../core/format.ts'
+import { byStart, foldedRows, isItem } from '../../core/items.ts'
 import type { RunTask } from '../../core/tasks.ts'
 import type { Run } from '../../client/operations.ts'
 import { linkWith, route } from '../../client/router.ts'
@@ -12,9 +14,15 @@ export function Timeline({ run, tasks, selected }: { run: Run; tasks: readonly R
   const { q = '', status } = route.value.parameters
   const end = run.finishedAt ?? Math.max(run.updatedAt, Date.now())
   const share = (ms: number): string => `${Math.max(0, Math.min(100, (ms / Math.max(1, end - run.createdAt)) * 100))}%`
-  const rows = tasks
-    .filter((task) => task.key.toLowerCase().includes(q.toLowerCase()) && (!status || task.status === status))
-    .sort((a, b) => (a.startedAt ?? Number.MAX_VALUE) - (b.startedAt ?? Number.MAX_VALUE))
+  const [unfolded, setUnfolded] = useState<readonly string[]>([])
+  const toggle = (key: string): void =>
+    setUnfolded(unfolded.includes(key) ? unfolded.filter((other) => other !== key) : [...unfolded, key])
+  const isFiltered = Boolean(q || status)
+  const rows = isFiltered
+    ? tasks
+        .filter((task) => matchesSearch(task.key, task.label ?? '') && (!status || task.status === status))
+        .sort(byStart)
+    : foldedRows(tasks, unfolded, selected)
   return (
     <Card
       title="Timeline"
@@ -31,10 +39,16 @@ export function Timeline({ run, tasks, selected }: { run: Run; tasks: readonly R
         empty={<Empty title="No step matches the filters" />}
         numeric={['Duration']}
         columns={{
-          Step: ({ key }) => (
-            <a class="name" href={linkWith({ step: key })} aria-current={key === selected}>
-              {key}
-            </a>
+          Step: (task) => (
+            <div class={isItem(task) && !isFiltered ? 'step-item' : undefined}>
+              <a class="name" href={linkWith({ step: task.key })} aria-current={task.key === selected}>
+                {task.key}
+              </a>
+              {task.label && <small class="block">{task.label}</small>}
+              {!isFiltered && (
+                <Fold task={task} isOpen={unfolded.includes(task.key)} onToggle={() => toggle(task.key)} />
+              )}
+            </div>
           ),
           Status: (task) => <Badge state={task.status} />,
           Time: ({ startedAt, finishedAt = end, status }) =>
@@ -52,5 +66,31 @@ export function Timeline({ run, tasks, selected }: { run: Run; tasks: readonly R
         }}
       />
     </Card>
+  )
+}
+
+function Fold({
+  task: { key, step },
+  isOpen,
+  onToggle,
+}: {
+  task: RunTask
+  isOpen: boolean
+  onToggle: () => void
+}): VNode | null {
+  if (key !== step.key || !step.items?.length) return null
+  const counts = new Map<string, number>()
+  for (const { status } of step.items) counts.set(status, (counts.get(status) ?? 0) + 1)
+  const summary = Array.from(counts, ([status, count]) => `${formatNumber(count)} ${status}`).join(', ')
+  return (
+    <button
+      type="button"
+      class="fold"
+      aria-expanded={isOpen}
+      aria-label={`Items of ${key}: ${summary}`}
+      onClick={onToggle}
+    >
+      {summary}
+    </button>
   )
 }

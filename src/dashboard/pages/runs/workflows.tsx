@@ -17,6 +17,7 @@ import { WorkflowEditor } from './editor.tsx'
 import { StepGraph } from './graph.tsx'
 import { RunList } from './list.tsx'
 import { WebhookCard } from './webhook.tsx'
+import { WorkflowVersions } from './versions.tsx'
 import { ChangePreview } from '../../components/consequences.tsx'
 
 const onWorkflowEvents = { events: /^workflow-/, everyMs: 15_000 }
@@ -150,6 +151,7 @@ function WorkflowDetail({ workflow: { name, definition, webhook, yaml = '' } }: 
       </div>
       {webhook && may('workflow.webhook') && <WebhookCard key={name} name={name} />}
       <RunList workflow={name} />
+      {may('workflow.history') && <WorkflowVersions name={name} />}
     </>
   )
 }
