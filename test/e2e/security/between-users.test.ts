@@ -95,7 +95,7 @@ describe('ownership', () => {
     await send('admin', 'PUT /v1/workflows/gated', { name: 'gated', steps: { gate: { approval: { message: 'Go?' } } } })
     const run = (await send('ada', 'POST /v1/workflows/gated/runs?wait=true', {})).body.id
     const ids = { run, session: (await connect('ada')).transport.sessionId }
-    const samples = { step: 'gate', outcome: 'failed', server: 'a', name: 'file' }
+    const samples = { step: 'gate', outcome: 'failed', server: 'a', name: 'file', expression: 'inputs' }
     const operations = declared.filter(({ owned }) => owned?.kind in ids)
     expect(operations.length).toBeGreaterThanOrEqual(16)
     for (const { name, path, owned } of operations.filter((each) => each.owned.field === undefined)) {

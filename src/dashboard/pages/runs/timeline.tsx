@@ -81,7 +81,7 @@ function Fold({
   if (key !== step.key || !step.items?.length) return null
   const counts = new Map<string, number>()
   for (const { status } of step.items) counts.set(status, (counts.get(status) ?? 0) + 1)
-  const summary = Array.from(counts, ([status, count]) => `${formatNumber(count)} ${status}`).join(', ')
+  const summary = Array.from(counts, ([status, count]) => `${formatNumber(count)}\u00A0${status}`).join(', ')
   return (
     <button
       type="button"
