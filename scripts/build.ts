@@ -49,6 +49,7 @@ const vendored = [
   loadOnFirstUse('undici', '../vendor/undici.cjs'),
   loadFrom('sql.js', '../vendor/sql.cjs'),
   callOnFirstUse(/expressions[/\\]for-config\.ts$/, 'expressionProblem', '../vendor/expressions.cjs'),
+  callOnFirstUse(/printers[/\\]table\.ts$/, 'tableText', '../vendor/table.cjs'),
 ]
 const modules = {
   ...common,
@@ -69,6 +70,7 @@ const [dashboard, ...bundles] = await Promise.all([
     ...common,
     entryPoints: {
       'vendor/undici': 'undici',
+      'vendor/table': 'src/cli/printers/table.ts',
       'vendor/sql': 'sql.js',
       'vendor/expressions': 'src/expressions/for-config.ts',
     },

@@ -1,8 +1,8 @@
 /** Prints rows: a table on a terminal, tab-separated lines in a pipe, or JSON on request. */
-import Table from 'cli-table3'
 import { createColors } from 'picocolors'
 import { escapeControls } from '../../std/escape-controls.ts'
 import { stringifyExact } from '../../std/exact-json.ts'
+import { tableText } from './table.ts'
 import { hasColour, oneLine, writeStyled, type Terminal } from './terminal.ts'
 
 export type Column<Row> = {
@@ -30,13 +30,9 @@ export function printRows<Row>(terminal: Terminal, rows: readonly Row[], columns
     return
   }
   const colours = createColors(hasColour(terminal, stdout))
-  const table = new Table({
-    head: columns.map((column) => colours.bold(oneLine(column.title))),
-    chars: noLines,
-    style: noStyle,
-  })
-  for (const line of cells) table.push(line.map((cell, index) => cut(cell, columns[index]?.max ?? 60)))
-  writeStyled(stdout, `${table.toString()}\n`)
+  const head = columns.map((column) => colours.bold(oneLine(column.title)))
+  const lines = cells.map((line) => line.map((cell, index) => cut(cell, columns[index]?.max ?? 60)))
+  writeStyled(stdout, `${tableText(head, lines)}\n`)
 }
 
 /** Prints one name and value per line. */
@@ -60,26 +56,6 @@ export function nameColumn(names: Names = {}): Column<{ readonly principal: stri
 /** Formats a wall time in ms as a log-style timestamp. */
 export function timeText(ms: unknown): string {
   return typeof ms === 'number' && Math.abs(ms) < 8.64e15 ? new Date(ms).toISOString() : '-'
-}
-
-const noStyle = { head: [], border: [], 'padding-left': 0, 'padding-right': 2, compact: true }
-
-const noLines = {
-  top: '',
-  'top-mid': '',
-  'top-left': '',
-  'top-right': '',
-  bottom: '',
-  'bottom-mid': '',
-  'bottom-left': '',
-  'bottom-right': '',
-  left: '',
-  'left-mid': '',
-  mid: '',
-  'mid-mid': '',
-  right: '',
-  'right-mid': '',
-  middle: '',
 }
 
 function cut(text: string, max: number): string {
