@@ -1,13 +1,17 @@
 /** `quorate workflow history` and `rollback`. */
 import { workflowHistory, workflowRollback } from '../../features/workflows/authoring/operations.ts'
-import { wholeNumberOption } from '../command.ts'
+import { rotateAdvice } from '../../features/workflows/webhooks/secrets.ts'
+import { wholeNumberOption, type NodeOptions } from '../command.ts'
 import type { Invocation, Verb } from '../node-command.ts'
 import { printRows, timeText } from '../printers/printers.ts'
 import { harmless, say, warn } from '../printers/terminal.ts'
 
 export function addHistoryVerbs(verb: Verb): void {
   verb('history <name> [version]', 'list the last ten versions of a workflow, or print one', history)
-  verb('rollback <name> [version]', 'apply an earlier version again (default: the previous one)', rollback)
+  verb('rollback <name> [version]', 'apply an earlier version again (default: the previous one)', rollback).option(
+    '--dry-run',
+    'show the warnings, and change nothing',
+  )
 }
 
 function versionOf(text: string | undefined): number | undefined {
@@ -27,13 +31,19 @@ async function history({ terminal, client, report }: Invocation, name: string, v
   })
 }
 
-async function rollback({ terminal, client, report }: Invocation, name: string, wanted?: string): Promise<void> {
-  const applied = await client.call(workflowRollback, { name, version: versionOf(wanted) })
+async function rollback(
+  { terminal, client, options: { dryRun }, report }: Invocation<NodeOptions & { dryRun?: true }>,
+  name: string,
+  wanted?: string,
+): Promise<void> {
+  const applied = await client.call(workflowRollback, { name, version: versionOf(wanted), dryRun })
   const { restored, version, warnings, schedule } = applied
   for (const warning of warnings) warn(terminal, warning)
+  if (dryRun) return report(applied, `dry run: workflow ${name} would return to version ${restored}`)
   report(
     applied,
     `workflow ${name} has the definition of version ${restored}${version === restored ? '' : ` as version ${version}`}`,
   )
   if (schedule?.runsAs !== undefined) say(terminal, `its schedule runs as ${schedule.runsAs}`)
+  if (applied.webhook?.hasSecret === false) say(terminal, `the webhook needs a secret; ${rotateAdvice(name)}`)
 }

@@ -35,8 +35,9 @@ export async function waitForRun(backend: Backend, id: string, options: WaitOpti
     if (status === 'paused') return true
     for (const step of Object.values(steps))
       for (const task of step.items ?? [step]) {
-        const { status: state, childRun } = task.compensation ?? task
+        const { status: state, childRun, error } = task.compensation ?? task
         if (state !== 'waiting') continue
+        if (error?.code === 'approval-pending') return true
         if (task.status === 'waiting' && (step.kind === 'approval' || step.kind === 'signal')) return true
         if (childRun !== undefined && (await isBlocked(await show(childRun, false)))) return true
       }

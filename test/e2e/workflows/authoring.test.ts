@@ -61,7 +61,7 @@ it('sees that a child is blocked, and gives up a wait without ending the run', a
 })
 
 it('tries a draft, records it, stores it and rolls it back', async () => {
-  const triggers = 'schedule: 0 6 * * *\nexpose: true\nconcurrency: {max: 1}'
+  const triggers = 'schedule: 0 6 * * *\nexpose: {waitMs: 3s}\nwebhook: {verify: token}\nconcurrency: {max: 1}'
   const version = (n) =>
     file('w.yaml', `name: w\n${triggers}\nsteps: {a: {value: ${n}}}\noutputs: '[steps.a.output, inputs]'`)
   await cli('workflow', 'apply', version(1))
@@ -80,6 +80,9 @@ it('tries a draft, records it, stores it and rolls it back', async () => {
   expect(await cli('workflow', 'apply', tests, draft)).toMatchObject({ code: 0 })
   const refused = await runAgainst(url, ['workflow', 'rollback', 'w'], { env: { QUORATE_API_KEY: keyOf('undoer') } })
   expect(refused).toMatchObject({ code: 6, stderr: expect.stringContaining('workflow.apply') })
+  await cli('workflow', 'webhook', 'w', '--rotate')
+  const asAdmin = { env: { QUORATE_API_KEY: keyOf('admin') } }
+  expect((await runAgainst(url, ['workflow', 'rollback', 'w', '--dry-run'], asAdmin)).stderr).toMatch(/warning.*secret/)
   expect((await cli('workflow', 'rollback', 'w')).stderr).toContain('version 1 as version 3')
   expect((await cli('workflow', 'history', 'w')).stdout).toMatch(/3\s+current.*key:operator\s+steps.a/)
   const linted = await cli('workflow', 'lint', file('export.yaml', (await cli('export')).stdout))

@@ -37,7 +37,8 @@ export function WorkflowVersions({ name }: { name: string }): VNode {
                 >
                   <ManagedNotice kind="workflow" name={name} />
                   <p>
-                    This definition becomes a new version. Runs that a schedule or a webhook starts then act as you.
+                    This definition becomes a new version. Runs that a schedule or a webhook starts then act as you. If
+                    someone else applied the current version, a webhook needs a new secret.
                   </p>
                   <EarlierDefinition name={name} version={version} />
                 </ActionButton>

@@ -34,14 +34,25 @@ export function handleAuthoring(
     return { versions: await historyOf(runtime, name), yaml: shown?.yaml }
   })
 
-  operations.register(workflowRollback, async ({ name, version: wanted }, context) => {
-    const { runtime } = await servicesFor(context, [workflowApply])
+  operations.register(workflowRollback, async ({ name, version: wanted, dryRun }, context) => {
+    const { runtime, workflows } = await servicesFor(context, [workflowApply])
     const { readVersion } = await import('./history.ts')
-    const ifDigest = runtime.definitions.find(name).digest
+    const current = runtime.definitions.find(name)
     const { version, yaml } = await runtime.pacer.run(() => readVersion(runtime, name, wanted))
+    if (dryRun === true) {
+      const {
+        problems: [problem],
+        warnings,
+      } = await workflows.validate(name, yaml, context.request)
+      if (problem === undefined) return { ...workflows.view(current), warnings, restored: version }
+      throw new OperatingError(
+        'bad-request',
+        `version ${version} is no longer valid: ${problem.path}: ${problem.message}`,
+      )
+    }
     // The registry passes it through every check of an apply, such as the trust rule.
     return {
-      ...(await operations.invoke(workflowApply, { name, definition: yaml, ifDigest }, context)),
+      ...(await operations.invoke(workflowApply, { name, definition: yaml, ifDigest: current.digest }, context)),
       restored: version,
     }
   })

@@ -45,6 +45,10 @@ export const workflowRollback = defineOperation({
   input: z.strictObject({
     name,
     version: z.int().min(1).optional().describe('Default: the one before the current one.'),
+    dryRun: z
+      .boolean()
+      .optional()
+      .describe('Change nothing, and return the current workflow with the warnings of `workflow.validate`.'),
   }),
   output: workflowApply.output.extend({ restored: z.int() }),
   permission: 'operate',

@@ -83,7 +83,9 @@ async function testOf({ runtime }: WorkflowServices, masked: MaskedRun): Promise
     ),
     expect: {
       status,
-      error: error && { code: error.code, step: error.step },
+      // A test cancels a run as a person does, which leaves no error.
+      error:
+        error === undefined || error.code === 'call-cancelled' ? undefined : { code: error.code, step: error.step },
       outputs: outputs === undefined ? undefined : masked.read(outputs),
       calls: Object.fromEntries([...calls].filter(([address]) => !withUnknownCount.has(address))),
     },
