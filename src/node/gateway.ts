@@ -39,6 +39,7 @@ export function wireGateway(
   return makeGateway(
     {
       node,
+      clusterId: () => parts.consensus.status().clusterId,
       sessions,
       access: parts.access,
       unmounted: (session) => settings.unmounted.get(session),

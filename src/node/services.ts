@@ -198,6 +198,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const servers = makeLocalServers(node, {
     config,
     configFile: configSource?.file,
+    clusterId: () => consensus.status().clusterId,
     generation,
     version,
     cluster,
@@ -339,7 +340,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     get isBusy() {
       return draining.isBusy
     },
-    reload: () => parts.reloader.reloadUnattended(),
+    reload: () => parts.reloader.reload(),
     drain: () => scaling?.leaveIfSurplus().then(() => draining.stop()) ?? draining.stop(),
     stop: () => stops.run(),
   }

@@ -95,6 +95,7 @@ export type ServerFeatures = Required<Omit<Providers, 'units' | 'sandboxHost' | 
 export type LocalServersOptions = {
   readonly config: Config
   readonly configFile: string | undefined
+  readonly clusterId: () => string | null
   readonly generation: number
   readonly version: string
   readonly cluster: Pick<Cluster, 'watch' | 'module' | 'state'>
@@ -154,6 +155,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     generation,
     sessions,
     programs,
+    clusterId: options.clusterId,
     transit: options.transit,
     processMemory: config.node.processMemory,
     log,

@@ -35,6 +35,7 @@ export type UpstreamsOptions = {
   /** This node's id and generation. The ids of server-initiated requests contain both. */
   readonly node: NodeId
   readonly generation: number
+  readonly clusterId?: ServerOptions['clusterId']
   readonly programs: Programs
   /** `node.processMemory`, if it is written. */
   readonly processMemory?: number | null
@@ -138,6 +139,7 @@ export class Upstreams {
       ...common,
       ...owner,
       node,
+      clusterId: this.#options.clusterId,
       clients,
       serverRequests,
       pool: this.pool,

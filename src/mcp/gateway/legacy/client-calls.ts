@@ -94,7 +94,7 @@ export class ClientCalls {
   }
 
   /** Like `perform`, for a list request that a per-session connection answers. */
-  list(at: ClientRequest, { fallback, wantsEvents, ...asked }: ListCall): Promise<void> {
+  list(at: ClientRequest, { fallback, trail, wantsEvents, ...asked }: ListCall): Promise<void> {
     const { session, id, reply } = at
     const { limits } = this.#options
     const callId = this.#options.nextCallId()
@@ -110,7 +110,7 @@ export class ClientCalls {
       const origin: CallOrigin = { session: session.id, requestId: id.text, isKept, isContinued: false }
       const call: Call = { ...asked, id: callId, timeoutMs: null, origin, context: at.context }
       const withinMs = fallback === null ? limits.sessionPageMs : limits.sessionListMs
-      return performList(this.#options, { call, caller, fallback, withinMs })
+      return performList(this.#options, { call, caller, fallback, trail, withinMs })
     })
   }
 
@@ -398,7 +398,7 @@ export type ClientCall = ServerCall &
     readonly first: () => ServerCall | null
   }
 
-export type ListCall = ServerCall & Pick<Route, 'wantsEvents'> & Pick<SessionList, 'fallback'>
+export type ListCall = ServerCall & Pick<Route, 'wantsEvents'> & Pick<SessionList, 'fallback' | 'trail'>
 
 export type SearchCall = {
   /** In search order. */

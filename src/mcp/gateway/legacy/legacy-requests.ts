@@ -33,6 +33,8 @@ import { withTraceFromMeta } from '../../protocol/trace-meta.ts'
 import { withObjectSchemasOnly } from '../../protocol/structured-output.ts'
 import { modernRevision } from '../../protocol/revisions.ts'
 import { cursorOf, listMethods, listOf } from '../shared/list-requests.ts'
+import { withTrail, type Trail } from '../../protocol/cluster-trail.ts'
+import { trailFor } from '../shared/list-trail.ts'
 
 /**
  * Handles the requests of a legacy session, on any transport. Lists come from the catalog's cached text or from the
@@ -65,13 +67,15 @@ export class LegacyRequests {
     }
     if (list !== undefined) {
       const isFirstPage = cursorOf(params) === undefined
-      const own = lists && this.#listPerSession({ session, context, id, reply }, request, list)
+      const client = this.#options.sessions.find(session.id)
+      const trail = trailFor(client?.clientInfo, { catalog, lists: lists ?? emptyScope }, this.#options)
+      const own = lists && this.#listPerSession({ session, context, id, reply }, request, list, trail)
       if (own !== undefined) return own
       if (isFirstPage && !isCaughtUp) return this.#answerAfterCatchUp(asked)
       const initialize = session.scope.server && catalog.servers.get(session.scope.server)?.initialize
       const isModernServer = jsonScalarAt(initialize ?? '{}', 'protocolVersion') === modernRevision
-      const hasApps = supportsApps(this.#options.sessions.find(session.id)?.capabilities ?? asJsonText('{}'))
-      return finish(listMessage(id, { lists, list, params, isModernServer, hasApps }))
+      const hasApps = supportsApps(client?.capabilities ?? asJsonText('{}'))
+      return finish(listMessage(id, { lists, list, params, isModernServer, hasApps, trail }))
     }
     if (method === 'ping') return finish(resultMessage(id, asJsonText('{}')))
     const at: ClientRequest = { session, context, id, reply }
@@ -145,7 +149,12 @@ export class LegacyRequests {
   }
 
   /** Lists from the per-session connection. Returns undefined if the catalog should answer. */
-  #listPerSession(at: ClientRequest, { method, params }: Request, list: ListKind): Promise<void> | undefined {
+  #listPerSession(
+    at: ClientRequest,
+    { method, params }: Request,
+    list: ListKind,
+    trail: Trail,
+  ): Promise<void> | undefined {
     const { id, scope } = at.session
     const shown = scope.server === null ? undefined : this.#options.catalog().servers.get(scope.server)
     const cursor = cursorOf(params)
@@ -155,13 +164,17 @@ export class LegacyRequests {
     if (!shown.isolations.some((isolation) => isIsolated(isolation, { asks }))) return undefined
     const { server } = shown
     const fallback = (): JsonText =>
-      this.#options.access.catalog(at.context).servers.get(server)?.[list].page(null) ?? emptyPage(list)
+      withTrail(
+        this.#options.access.catalog(at.context).servers.get(server)?.[list].page(null) ?? emptyPage(list),
+        trail,
+      )
     return this.calls.list(at, {
       server,
       method,
       params: paramsOfPage(params),
       wantsEvents: hasProgressToken(params),
       fallback: cursor === undefined ? fallback : null,
+      trail,
     })
   }
 
@@ -220,9 +233,10 @@ type ListRequest = {
   readonly isModernServer: boolean
   /** Whether the client supports MCP Apps. */
   readonly hasApps: boolean
+  readonly trail: Trail
 }
 
-function listMessage(id: RequestId, { lists, list, params, isModernServer, hasApps }: ListRequest): Json {
+function listMessage(id: RequestId, { lists, list, params, isModernServer, hasApps, trail }: ListRequest): Json {
   const cursor = cursorOf(params)
   if (lists === undefined && cursor === undefined) return resultMessage(id, emptyPage(list))
   const all = lists && listed(lists, list)
@@ -230,7 +244,7 @@ function listMessage(id: RequestId, { lists, list, params, isModernServer, hasAp
   const page = cursor === undefined || typeof cursor === 'string' ? listing?.encodedPage(cursor ?? null) : undefined
   if (page === undefined) return errorMessage(id, rpcError(rpcCodes.invalidParams, 'invalid cursor'))
   const shown = isModernServer ? withObjectSchemasOnly(wholeText(page)) : page
-  return editOutline(shown, (outline) => resultMessage(id, outline))
+  return editOutline(shown, (outline) => resultMessage(id, withTrail(outline, trail)))
 }
 
 function emptyPage(list: ListKind): JsonText {

@@ -6,6 +6,7 @@ import { jsonScalarAt, toJsonText, withJsonMember } from '../../../std/json-text
 import type { JsonText } from '../../../std/json-text.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { withTrail, type Trail } from '../../protocol/cluster-trail.ts'
 
 /**
  * A list request of a session that has a per-session connection. The server may list more for this client's
@@ -18,6 +19,8 @@ export type SessionList = {
   readonly caller: Caller
   /** Returns the catalog's page. Null for a later page, which only the server can supply. */
   readonly fallback: (() => JsonText) | null
+  /** Added to the server's page. */
+  readonly trail: Trail
   /** The server's time limit, including opening the connection. */
   readonly withinMs: number
 }
@@ -27,7 +30,7 @@ type Ports = { readonly calls: Calls; readonly clock: Pick<Clock, 'after'> }
 export async function performList(ports: Ports, list: SessionList): Promise<Outcome> {
   const { call, fallback } = list
   const outcome = await callWithin(ports, list)
-  if (outcome.kind === 'result') return { kind: 'result', result: pageToClient(outcome.result) }
+  if (outcome.kind === 'result') return { kind: 'result', result: withTrail(pageToClient(outcome.result), list.trail) }
   const hasNone = outcome.kind === 'not-sent' || outcome.kind === 'rejected' || outcome.kind === 'unknown'
   if (!hasNone) return outcome
   if (fallback !== null) return { kind: 'result', result: fallback() }

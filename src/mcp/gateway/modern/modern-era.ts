@@ -36,6 +36,8 @@ import { holderOf } from '../../../model/caller.ts'
 import { overShare, refusalOfSlot } from '../../../model/over-share.ts'
 import { Budget } from '../../../std/budget.ts'
 import { nodeCalls } from '../shared/limits.ts'
+import { withTrail } from '../../protocol/cluster-trail.ts'
+import { trailFor } from '../shared/list-trail.ts'
 
 /** Serves MCP 2026-07-28. Requests are stateless: none writes to the Raft log, and any node can take any of them. */
 export class ModernEra {
@@ -148,7 +150,9 @@ export class ModernEra {
   async #list(exchange: Exchange, list: ListKind): Promise<void> {
     const cursor = cursorOf(exchange.request.params)
     if (cursor === undefined) await catchUpFor(this.#options, exchange)
-    const lists = this.#listsOf({ scope: exchange.scope, context: viewOf(this.#options, exchange) }) ?? emptyScope
+    const catalog = this.#options.access.catalog(viewOf(this.#options, exchange))
+    const lists = listsOf(catalog, exchange.scope) ?? emptyScope
+    const trail = trailFor(exchange.request.client.clientInfo, { catalog, lists }, this.#options)
     const isDeclared = (list === 'resourceTemplates' ? 'resources' : list) in lists.capabilities
     if (!isDeclared && lists[list].entries.length === 0) return exchange.fail(methodNotFound)
     const all = listed(lists, list)
@@ -156,7 +160,7 @@ export class ModernEra {
     const page = cursor === undefined || typeof cursor === 'string' ? listing.encodedPage(cursor ?? null) : undefined
     return page === undefined
       ? exchange.rejectParams('invalid cursor')
-      : exchange.succeed(editOutline(page, (outline) => this.#results.uncacheable(outline)))
+      : exchange.succeed(editOutline(page, (outline) => withTrail(this.#results.uncacheable(outline), trail)))
   }
 
   async #listen(exchange: Exchange): Promise<void> {

@@ -20,6 +20,8 @@ import type { SessionServers } from '../../calls/session-servers.ts'
  */
 export type GatewayOptions = {
   readonly node: NodeId
+  /** Null until the cluster has formed. */
+  readonly clusterId?: () => string | null
   readonly sessions: ClusterSessions
   /** The current catalog. Returns the same object until it changes. */
   catalog(): Catalog

@@ -261,6 +261,12 @@ export class McpConnection {
     return this.closed
   }
 
+  /** Closes because of a fault of the server. The reason is reported first, before the link can give one of its own. */
+  fail(reason: string): void {
+    this.#onEnded({ kind: 'dead', reason })
+    void this.close()
+  }
+
   /** Resolves once the link has released everything. */
   get closed(): Promise<void> {
     return this.#closed.promise

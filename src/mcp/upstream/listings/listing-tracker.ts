@@ -5,10 +5,11 @@ import type { Log } from '../../../std/log/log.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import type { Offer } from '../../../model/offer.ts'
+import { trailOf, withTrail, type Trail } from '../../protocol/cluster-trail.ts'
 import { parseObject } from '../../protocol/json-rpc.ts'
 import { declares } from '../server/isolation-of.ts'
 import { allLists, capabilityOf, composeListings, fetchList } from './listings.ts'
-import type { FetchedList, ListKind, ListSource } from './listings.ts'
+import type { FetchedList, ListKind, ListReply, ListSource } from './listings.ts'
 
 /**
  * Keeps the lists of one connection up to date. Each list is fetched on its own, so one that fails or hangs does not
@@ -19,6 +20,8 @@ export type ListingTrackerOptions = ListSource & {
   readonly clock: Clock
   /** A remote server can be redeployed without notice, so its change notifications are not enough. */
   readonly isRemote: boolean
+  /** Called for each page that comes from a Quorate cluster. Throws an OperatingError to refuse it. */
+  checkTrail(trail: Trail): void
   /** Called for each change after `start`. */
   changed(offer: Offer): void
 }
@@ -37,6 +40,8 @@ export class ListingTracker {
   #polled: readonly ListKind[] = []
   #reported: readonly string[] = []
   #offer: Offer | null = null
+  /** That of the latest page. */
+  #trail: Trail = []
   #timer: Timer | null = null
   /** The monotonic time at which the full burst of `relistsMax` fetches is allowed again. */
   #burstAtMs = -Infinity
@@ -122,13 +127,24 @@ export class ListingTracker {
     const done = this.#stale.get(kind) ?? deferred<void>()
     this.#stale.delete(kind)
     this.#fetching.set(kind, done.promise)
-    void fetchList(this.#options, kind).then((list) => {
+    const source: ListSource = { ...this.#options, ask: (method, params) => this.#askPage(method, params) }
+    void fetchList(source, kind).then((list) => {
       this.#fetching.delete(kind)
       if (!this.#ended.aborted && (list.failure === null || this.#declared.includes(kind))) this.#store(kind, list)
       this.#schedule()
       done.resolve()
     })
     return done.promise
+  }
+
+  async #askPage(method: string, params: JsonText): Promise<ListReply> {
+    const reply = await this.#options.ask(method, params)
+    const trail = reply.kind === 'result' ? trailOf(reply.text) : []
+    if (trail.length > 0) {
+      this.#options.checkTrail(trail)
+      this.#trail = trail
+    }
+    return reply
   }
 
   #store(kind: ListKind, list: FetchedList): void {
@@ -138,7 +154,7 @@ export class ListingTracker {
     const before = this.#offer
     if (before === null) return
     const offer = this.#compose(before.initialize)
-    if (allLists.every((each) => offer[each] === before[each])) return
+    if (offer.initialize === before.initialize && allLists.every((each) => offer[each] === before[each])) return
     this.#offer = offer
     this.#options.changed(offer)
   }
@@ -156,7 +172,7 @@ export class ListingTracker {
 
   /** Also logs each problem once for as long as it lasts. */
   #compose(initialize: JsonText): Offer {
-    const { offer, problems } = composeListings(this.#options, initialize, this.#lists)
+    const { offer, problems } = composeListings(this.#options, withTrail(initialize, this.#trail), this.#lists)
     for (const error of problems)
       if (!this.#reported.includes(error.message)) this.#options.log.warn('upstream-offer-refused', { error })
     this.#reported = problems.map(({ message }) => message)

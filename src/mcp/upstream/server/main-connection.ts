@@ -9,12 +9,14 @@
  */
 import type { Offer } from '../../../model/offer.ts'
 import type { Isolation } from '../../../model/isolation.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
 import { reasonForCallers } from '../../../model/replica.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { jsonScalarAt } from '../../../std/json-text.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
+import { loopIn, type Trail } from '../../protocol/cluster-trail.ts'
 import { emptyResult } from '../../protocol/results.ts'
 import { dependsOnState } from '../connection/lost-state.ts'
 import { nodeIdentity, type McpConnection } from '../connection/mcp-connection.ts'
@@ -201,6 +203,7 @@ export class MainConnection {
       isRemote: server.link.kind === 'http',
       isListed,
       ask: (method, params) => connection.ask(method, params),
+      checkTrail: (trail) => this.#refuseLoop(connection, trail),
       changed: (offer) => this.#report({ offer }),
     })
     void connection.listen()
@@ -210,6 +213,14 @@ export class MainConnection {
       void this.sessions.attach(connection)
       this.#report({ status: 'ready', reason: '', cause: null, offer, isolation: isolationOf(server, connection) })
     }
+  }
+
+  #refuseLoop(connection: McpConnection, trail: Trail): void {
+    const { server, clusterId } = this.#options
+    const loop = loopIn(trail, clusterId?.() ?? null)
+    if (loop === null) return
+    connection.fail(loop)
+    throw new OperatingError('server-failed', `server ${server.name} ${loop}`)
   }
 
   #lost({ reason, cause, isRenewable }: Loss): void {

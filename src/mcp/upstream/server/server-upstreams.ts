@@ -57,6 +57,8 @@ import type { ClientSession } from './upstream.ts'
 
 export type ServerOptions = Omit<LoopSettings, 'ping'> & {
   readonly node: NodeId
+  /** The node's cluster, to which no server may lead back. */
+  readonly clusterId?: (() => string | null) | undefined
   /** Quorate's version, sent in `initialize`. */
   readonly version: string
   readonly programs: Programs
