@@ -64,7 +64,8 @@ export function wirePeople(parts: PeopleParts, chain: () => string | null): Hold
   handleKeys(operations, ports)
   const others = (): NodeId[] => members().filter((node) => node !== parts.node)
   handlePeople(operations, { ...ports, people: parts.people, removals, rpc: peers.rpc, others })
-  handleInvitations(operations, { ...ports, publicUrl: config.http.publicUrl, nodeUrls, chain })
+  const isPod = config.cluster.statefulSet !== null
+  handleInvitations(operations, { ...ports, publicUrl: config.http.publicUrl, isPod, nodeUrls, chain })
   return holdings
 }
 

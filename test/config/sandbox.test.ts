@@ -138,7 +138,9 @@ describe('the remedy for a guard', () => {
     expect(remedy(violation, 'dev-secret', 'install it')).toMatch(
       /^; this machine cannot run a sandbox: install it.*--allow-commands/,
     )
-    expect(remedy(violation, 'dev-secret')).not.toContain('--allow-commands')
+    expect(remedy(violation, 'dev-secret')).toMatch(
+      /^; set it in a file.*If you trust every command, add --allow-commands/,
+    )
   })
 })
 

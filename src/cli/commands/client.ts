@@ -27,6 +27,7 @@ import {
   type Connection,
   type Key,
 } from '../client-install/clients.ts'
+import { repeatedServersWarning, type ClusterOffer } from '../client-install/repeated-servers.ts'
 import { clientAt, makeClient } from '../client.ts'
 import { caFileOf, trustedCa, urlsOf } from '../cluster-address.ts'
 import type { CommandContext, NodeOptions } from '../command.ts'
@@ -92,7 +93,7 @@ export async function installClient(
   options: Options,
   { isChecked }: { readonly isChecked: boolean },
 ): Promise<Installed> {
-  const { applyChange, entryText, planChange } = await import('../client-install/client-file.ts')
+  const { applyChange, entriesIn, entryText, planChange } = await import('../client-install/client-file.ts')
   const client = clients[clientName]
   const { group, name = group === undefined ? 'quorate' : `quorate-${group}`, dryRun = false } = options
   if (group !== undefined && !/^\w[\w.-]*$/.test(group)) throw badUsage('--group must be the name of a group')
@@ -128,6 +129,13 @@ export async function installClient(
   if (removed.length > 0)
     say(terminal, `the entry loses what belongs to its old connection or key: ${removed.join(', ')}`)
   for (const step of furtherSteps(terminal, client, options, connection, key)) say(terminal, step)
+  if (options.search !== true) {
+    const target = { ...options, file, name }
+    const repeated = await repeatedServersWarning(entriesIn(file, client), target, () =>
+      askOffer(terminal, options, key),
+    )
+    if (repeated !== null) warn(terminal, repeated)
+  }
   if (isChecked && !dryRun)
     await checkAccess(terminal, options, connection, key, `next, in ${client.title}: ${client.signIn(name)}`)
   return installed
@@ -255,11 +263,20 @@ async function checkGroup(terminal: Terminal, options: Options, group: string): 
   warn(terminal, `group "${group}" does not exist yet; the client cannot connect until it does`)
 }
 
-/** The cluster may also be started later, which `checkAccess` reports. */
-async function checkServers(terminal: Terminal, options: Options, servers: readonly string[]): Promise<void> {
-  const client = makeClient(terminal, nodeUrls(terminal, options).join(','))
+/** Null without an answer. The cluster may also be started later, which `checkAccess` reports. */
+async function askOffer(terminal: Terminal, options: Options, key: Key = null): Promise<ClusterOffer | null> {
+  const client = makeClient({ ...terminal, env: environmentWith(terminal, key) }, nodeUrls(terminal, options).join(','))
   const offer = await client.call(offerShow, {}, { waitMs: checkWithinMs }).catch(() => null)
   await client.close()
+  return offer
+}
+
+function environmentWith({ env }: Terminal, key: Key): Terminal['env'] {
+  return changedEnvironment(env, key !== null && 'value' in key ? { [keyVariable]: key.value } : {})
+}
+
+async function checkServers(terminal: Terminal, options: Options, servers: readonly string[]): Promise<void> {
+  const offer = await askOffer(terminal, options)
   for (const name of servers)
     if (offer?.servers.every((each) => each.name !== name))
       warn(terminal, `no server "${name}" is offered to you; see "${terminal.self} offer"`)
@@ -277,7 +294,7 @@ async function checkAccess(
   key: Key,
   signInStep: string,
 ): Promise<void> {
-  const env = changedEnvironment(terminal.env, key !== null && 'value' in key ? { [keyVariable]: key.value } : {})
+  const env = environmentWith(terminal, key)
   const nodes = nodeUrls(terminal, options)
   // Only the bridge can use the login that this CLI has saved.
   const isAnonymous = key === null && connection.kind === 'http'

@@ -57,6 +57,11 @@ function directoryProblem(cwd: string | null): string | null {
   }
 }
 
+/** Whether a message holds this file's description of a command that does not exist. */
+export function isMissingCommand(message: string): boolean {
+  return /\bcommand "[^"]+" not found/.test(message)
+}
+
 function commandProblem(code: string, { command, cwd, env }: Spawned): string | null {
   // A whole command line pasted into `command` may contain secrets after the first word.
   const shown = command.replace(/\s.*/s, ' ...')

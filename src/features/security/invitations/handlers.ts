@@ -32,6 +32,8 @@ import { certificatesIn, caFingerprint, rootOf } from './certificates.ts'
 
 export type InvitationPorts = KeyPorts & {
   readonly publicUrl: string | null
+  /** Whether the nodes are the pods of a StatefulSet. */
+  readonly isPod: boolean
   /** The HTTP addresses of the members as URLs, this node's first. */
   readonly nodeUrls: () => readonly string[]
   /** The PEM chain of this node's listener. Null without TLS. */
@@ -212,7 +214,20 @@ function warningsOf(ports: InvitationPorts, ca: string | null): string[] {
   const warnings = []
   if (isLoopback(url)) warnings.push('the link has a loopback address, so it works only on the machine of the nodes')
   else if (url.startsWith('http:')) warnings.push('the link uses plain HTTP, so others on the network can read the key')
+  const internal = internalNameWarning(ports, url)
+  if (internal !== null) warnings.push(internal)
   if (ca === null && leaf !== undefined && isFromInit(leaf) && ports.publicUrl === null)
     warnings.push('the link pins no CA, so its holder needs ca.pem; append ca.pem to tls.certFile on each node')
   return warnings
+}
+
+/** Containers and pods know each other by names that nobody else can resolve. */
+function internalNameWarning({ publicUrl, isPod }: InvitationPorts, url: string): string | null {
+  if (publicUrl !== null || isLoopback(url)) return null
+  const { name } = hostAndPortOf(url)
+  if (isPod)
+    return `the link names the pod ${name}, so it may work only inside Kubernetes; set httpRoute.host, ingress.host or config.http.publicUrl in the chart's values, and invite again`
+  const isShortName = !/[.:]/.test(name)
+  if (!isShortName) return null
+  return `the link names the host ${name}, which may be unknown outside the nodes' own network; if so, set http.publicUrl or each node's advertise.http (PUBLIC_HOST in the Compose example), and invite again`
 }

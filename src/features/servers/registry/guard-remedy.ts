@@ -24,8 +24,11 @@ export function guardRemedy(violation: string, paths: readonly string[], node: G
   if (isDevNode(config)) {
     if (needsPaths) return restartDev(flags([...config.registry.allowPaths, ...paths]))
     if (violation.includes('registry.allowCommands: true')) return restartDev('--allow-commands')
-    const problem = violation.includes('registry.allowCommands') ? node.sandboxProblem() : null
-    if (problem === null) return '; set it in a file, and restart the cluster with "quorate dev --config FILE"'
+    const setInFile = '; set it in a file, and restart the cluster with "quorate dev --config FILE"'
+    if (!violation.includes('registry.allowCommands')) return setInFile
+    const problem = node.sandboxProblem()
+    if (problem === null)
+      return `${setInFile}. If you trust every command, add --allow-commands instead, which also allows them without a sandbox`
     return `; this machine cannot run a sandbox: ${problem}; then restart the cluster. If you trust every command, it can also run unconfined${restartDev('--allow-commands')}`
   }
   if (config.cluster.statefulSet !== null)

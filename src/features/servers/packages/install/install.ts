@@ -9,6 +9,7 @@ import { readLauncherCommand } from '../../../../model/launcher-command.ts'
 import { describeError, OperatingError } from '../../../../model/operating-error.ts'
 import { installTimeoutMsDefault } from '../../../../model/package.ts'
 import { isWithin } from '../../../../model/sandbox.ts'
+import { isMissingCommand } from '../../../../process/child/spawn-failure.ts'
 import { installedToolsOf } from '../../../../process/sandbox/installed-tools.ts'
 import { npmVariables } from '../../../../process/site/npmrc.ts'
 import { siteSettingsOf, warnOfSettings, type SiteSettings } from '../../../../process/site/settings.ts'
@@ -67,7 +68,11 @@ export async function install(order: InstallOrder, ports: InstallPorts): Promise
     const runtime = await describeRuntime(workspace, order.signal, ports)
     const { command } = workspace.subject.link
     const optOut = order.origin === 'file' ? 'set package: false' : 'use --no-package'
-    const ending = `${runtime}; to run ${path.basename(command)} itself on each node, ${optOut}`
+    const launcher = path.basename(command)
+    // Without its launcher, the server could not run outside a package either.
+    const ending = isMissingCommand(text)
+      ? `${runtime}; install ${launcher} on the nodes, or in their image`
+      : `${runtime}; to run ${launcher} itself on each node, ${optOut}`
     const warnings = Array.from(workspace.warnings, (each) => `; ${each}`)
       .join('')
       .slice(0, errorLengthMax)
