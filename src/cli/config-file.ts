@@ -1,7 +1,9 @@
 /** Selects a command's configuration: `--config`, else ./cluster.yaml if it exists, else the environment alone. */
 import { existsSync } from 'node:fs'
+import { devSourceOf } from '../config/dev-recipe.ts'
 import { loadConfig, type LoadedConfig } from '../config/load.ts'
 import type { FlagOverride } from '../config/override.ts'
+import type { ConfigSource } from '../features/cluster/reload/reloader.ts'
 import { warn, type Terminal } from './printers/terminal.ts'
 
 export const usualFile = 'cluster.yaml'
@@ -14,6 +16,27 @@ export function loadFor(
   const loaded = loadConfig({ ...options, file: fileOf(options.file), env: terminal.env })
   for (const text of loaded.warnings) warn(terminal, text)
   return loaded
+}
+
+/**
+ * Also returns the way to load the file again, if there is one. A file that `dev` has generated is first brought up to
+ * date with the user's own.
+ */
+export function loadForNode(
+  terminal: Terminal,
+  options: { file: string | undefined; flags: readonly FlagOverride[]; isJustGenerated: boolean },
+): { loaded: LoadedConfig; configSource?: ConfigSource } {
+  const { env } = terminal
+  const file = fileOf(options.file)
+  const dev = file === null ? null : devSourceOf(file, env)
+  if (!options.isJustGenerated) dev?.regenerate()
+  const loaded = loadFor(terminal, options)
+  if (file === null) return { loaded }
+  const load = (): LoadedConfig => {
+    const warnings = dev?.regenerate()
+    return { ...loadConfig({ file, env, flags: options.flags }), ...(warnings && { warnings }) }
+  }
+  return { loaded, configSource: { file: dev?.baseFile ?? file, loaded, load } }
 }
 
 export function fileOf(file: string | undefined): string | null {

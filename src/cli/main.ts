@@ -6,6 +6,9 @@ import { loadWithCodeCache } from '../std/code-cache.ts'
 import type { runProcess } from './process.ts'
 
 const [command, ...words] = process.argv.slice(2)
+// A reload must not kill a node that is still loading. With a listener, the signal waits for the event loop, and by
+// then `start` has read from its configuration what SIGHUP means.
+if (command === 'start') process.on('SIGHUP', () => undefined)
 const rest = words.at(-1) === '--search' ? words.slice(0, -1) : words
 const isPlainBridge =
   command === 'stdio' &&

@@ -1,13 +1,16 @@
 /** The terminal of this process: real streams, signals and the exit code. */
 import { readFileSync } from 'node:fs'
 import path from 'node:path'
+import { isStderrJournal, withPriority } from '../std/journal.ts'
 import { exitCodes, type ExitCode } from './exit-codes.ts'
-import { shellWord, type Terminal } from './printers/terminal.ts'
+import { shellWord, type Output, type Terminal } from './printers/terminal.ts'
 
 /** A launcher forwards the signal that the terminal already sent, so a repeat within this time is ignored. */
 const sameSignalMs = 500
 /** How long to wait at exit for stderr to be read. */
 const unreadLogMs = 1000
+
+const journal: Output = { write: (data) => process.stderr.write(typeof data === 'string' ? withPriority(data) : data) }
 
 /** `onClientDone` is called after a command that talks to a node has succeeded. */
 export async function withProcessTerminal(
@@ -43,7 +46,7 @@ export async function withProcessTerminal(
   let isClient = false
   const terminal: Terminal = {
     stdout: process.stdout,
-    stderr: process.stderr,
+    stderr: isStderrJournal() ? journal : process.stderr,
     get stdin() {
       stdinIsUsed = true
       return process.stdin

@@ -9,3 +9,8 @@ export const devAdminKeyName = 'dev-admin.key'
 export function isDevNode({ cluster }: Pick<Config, 'cluster'>): boolean {
   return path.basename(cluster.secretFile ?? '') === devSecretName
 }
+
+/** Whether a variable sets a key that differs between the nodes, which therefore must not inherit it. */
+export function isLauncherVariable(name: string): boolean {
+  return /^QUORATE_(?:CLUSTER_(?!NAME)|NODE_ID|NODE_DATA_DIR|LISTEN_|ADVERTISE_)/.test(name)
+}

@@ -5,6 +5,7 @@
 import { OperatingError } from '../model/operating-error.ts'
 import { checkConfig, hasCredentials, missingSecret } from './check.ts'
 import { normalizeConfig } from './dialects/normalize.ts'
+import type { IsOwnUrl } from './dialects/own-entries.ts'
 import { formatOf, parseTree, treeOf } from './document/parse.ts'
 import { keyText } from './document/tree.ts'
 import { checkTlsFiles, readConfigFile, readEnvFiles, readSecretFile } from './files.ts'
@@ -34,6 +35,8 @@ export type LoadOptions = {
   readonly flags?: readonly FlagOverride[]
   /** False accepts a configuration without a cluster secret or join token. Default: true. */
   readonly needsSecret?: boolean
+  /** The file's entries for these URLs are skipped. */
+  readonly isOwnUrl?: IsOwnUrl
 }
 
 /** With a null `file`, only the environment and flags apply. Throws `bad-config`. */
@@ -41,7 +44,11 @@ export function loadConfig(options: LoadOptions & { readonly file: string | null
   const { file, env = {} } = options
   if (file === null) return load(new Source({ kind: 'default' }, { env }), options)
   const source = new Source({ kind: 'file', file, line: 1 }, { env })
-  if (!source.read(parseTree(readConfigFile(file), formatOf(file)), (root) => normalizeConfig(root, file)))
+  if (
+    !source.read(parseTree(readConfigFile(file), formatOf(file)), (root) =>
+      normalizeConfig(root, file, options.isOwnUrl),
+    )
+  )
     throw badConfig(source)
   return load(source, options)
 }

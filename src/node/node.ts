@@ -13,7 +13,7 @@ import { makeLog } from '../std/log/pino-log.ts'
 import { listenAddress, openConsensus, type ConsensusHandleOptions } from './consensus.ts'
 import { HttpListener } from '../api/http/http-listener.ts'
 import { settleMembership } from '../features/cluster/membership/membership.ts'
-import type { ConfigSource } from '../features/cluster/reload/reloader.ts'
+import type { ConfigSource, Reloaded } from '../features/cluster/reload/reloader.ts'
 import { Stops } from './shutdown.ts'
 import type { ServerFeatures } from '../features/servers/local-servers.ts'
 import type { NodeParts } from './parts.ts'
@@ -50,8 +50,8 @@ export type RunningNode = {
    * StatefulSet no longer has leaves the cluster first, which ends in `onLeft`.
    */
   drain(): Promise<void>
-  /** Reloads the configuration file and logs the result. */
-  reload(): void
+  /** Reloads the configuration file and logs the result. Throws unless the whole file is in force afterwards. */
+  reload(): Reloaded
   stop(): Promise<void>
 }
 

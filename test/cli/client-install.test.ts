@@ -9,6 +9,7 @@ import { bridgeCommand } from '../../src/cli/client-install/bridge-command.ts'
 import { clients } from '../../src/cli/client-install/clients.ts'
 import { jsonFile } from '../../src/cli/client-install/json-file.ts'
 import { tomlFile } from '../../src/cli/client-install/toml-file.ts'
+import { loadDevBase } from '../../src/config/dev-recipe.ts'
 import { createAuthority } from '../../src/features/security/tls/authority.ts'
 import { FakeNode, refuse, runAgainst } from './fake-node.ts'
 
@@ -36,6 +37,7 @@ afterAll(() => node.close())
 beforeEach(() => {
   home = fs.mkdtempSync(path.join(tmpdir(), 'quorate-home-'))
   node.answers.set('GET /v1/tools', { body: { tools: [] } })
+  node.answers.set('GET /v1/offer', { body: { servers: [], groups: [] } })
   node.answers.set('GET /v1/whoami', { body: {} })
   node.answers.set('GET /mcp', refuse(401, 'unauthenticated'))
   node.answers.set('GET /v1/status', { body: {} })
@@ -363,4 +365,31 @@ describe('keys and certificates', () => {
       },
     )
   })
+})
+
+it.each([
+  ['', 'My Notes, sql'],
+  [' --servers sql', 'sql'],
+  [' --group support', 'My Notes'],
+  [' --search', undefined],
+])('names the servers whose tools the client would see twice, with "%s"', async (flags, expected) => {
+  const servers = ['My-Notes', 'sql', 'off'].map((name) => ({ name, tools: 1 }))
+  const groups = [{ name: 'support', discovery: 'list', servers: ['My-Notes'] }]
+  node.answers.set('GET /v1/offer', { body: { servers, groups } })
+  const entry = { command: 'node' }
+  const mcpServers = { 'My Notes': entry, sql: entry, own: entry, off: { ...entry, disabled: true } }
+  write(cursor, JSON.stringify({ mcpServers }))
+  const { code, stderr } = await install(`cursor${flags}`)
+  expect([code, /both have (.*), so the client will see those tools twice/.exec(stderr)?.[1]]).toEqual([0, expected])
+})
+
+it.each(Object.keys(clients))('writes entries for %s that "dev" does not take for servers', async (client) => {
+  const baseFile = at(`client.${clients[client].format}`)
+  for (const flags of ['', ' --name renamed', ' --name bridged --bridge', ' --group support'])
+    expect(await install(`${client} --file ${baseFile}${flags}`)).toMatchObject({ code: 0 })
+  const serversAt = (address: string): string[] =>
+    Object.keys(loadDevBase({ baseFile, count: 1 }, { QUORATE_LISTEN_HTTP: address }).base.config.mcpServers)
+  expect(serversAt(new URL(url).host)).toEqual([])
+  // Another cluster may be a server, under any name but the reserved one.
+  expect(serversAt('127.0.0.1:1').sort()).toEqual(['bridged', 'quorate-support', 'renamed'])
 })

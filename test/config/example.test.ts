@@ -1,4 +1,4 @@
-import { mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs'
+import { mkdtempSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
@@ -10,7 +10,6 @@ import { upstreamServersOf } from '../../src/config/servers.ts'
 import { OperatingError } from '../../src/model/operating-error.ts'
 
 const file = path.resolve(import.meta.dirname, '../../cluster.example.yaml')
-const lines = readFileSync(file, 'utf8').split('\n')
 
 let example: LoadedConfig
 let dataDir = ''
@@ -24,32 +23,11 @@ function derive(count: number): ReturnType<typeof deriveDevNodes> {
   return deriveDevNodes({ base: example, count, dataDir })
 }
 
-/** Lines of the file that give the key, as the loader found them. */
-function linesOf(keyPath: readonly string[]): string[] {
-  const pattern = new RegExp(
-    `^${keyPath.map((step) => (step === '*' ? String.raw`[\w-]+` : step)).join(String.raw`\.`)}$`,
-  )
-  return [...example.origins].flatMap(([key, place]) =>
-    pattern.test(key) && place.kind === 'file' ? [lines[place.line - 1] ?? ''] : [],
-  )
-}
-
 describe('cluster.example.yaml', () => {
   it('is a configuration without warnings', () => {
     expect(example.warnings).toEqual([])
     expect(Object.keys(example.config.mcpServers)).toEqual(['files', 'sql', 'remote'])
   })
-
-  it.each(configKeys.map((key) => [key.path.join('.'), key] as const))(
-    'names %s with its default and its unit',
-    (_, { path: keyPath, note }) => {
-      const standard =
-        note.default === null ? 'none' : typeof note.default === 'string' ? note.default : JSON.stringify(note.default)
-      const unit = / of ([a-z() ]+) from /.exec(note.expected)?.[1]
-      const comment = `# default: ${standard}${unit === undefined ? '' : `; unit: ${unit}`}`
-      expect(linesOf(keyPath).filter((line) => line.endsWith(comment))).toHaveLength(1)
-    },
-  )
 
   it('sets every node key to its default, except the secret and the built-in tools', () => {
     const others = configKeys.filter(

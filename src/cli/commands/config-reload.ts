@@ -12,6 +12,7 @@ import { onward, type CommandContext, type NodeOptions } from '../command.ts'
 import { talksToNode, type Invocation } from '../node-command.ts'
 import { printJson, printPairs } from '../printers/printers.ts'
 import { say, warn, type Terminal } from '../printers/terminal.ts'
+import { requestReload } from '../supervisor.ts'
 
 export function addConfigReload(config: Command, context: CommandContext): void {
   const reload = config
@@ -20,9 +21,14 @@ export function addConfigReload(config: Command, context: CommandContext): void 
     .option('--node <id>', 'reload this node instead of the one that answers')
     .addOption(new Option('--all', 'reload every node, one after another').conflicts('node'))
     .option('--no-wait', 'do not wait for the new processes of changed servers')
-  talksToNode(reload, context, (invocation: Invocation<ReloadOptions>) =>
-    (invocation.options.all ? reloadAll : reloadOne)(invocation),
-  )
+    .addOption(
+      new Option('--socket <file>', 'the path of "start --reload-socket"').conflicts(['node', 'all']).hideHelp(),
+    )
+  talksToNode(reload, context, async (invocation: Invocation<ReloadOptions>) => {
+    const { terminal, options, report } = invocation
+    if (options.socket === undefined) return (options.all ? reloadAll : reloadOne)(invocation)
+    report(await requestReload(options.socket, terminal.interrupted), (result) => printReload(terminal, result, false))
+  })
   withExamples(reload, 'config reload --all', 'config reload --node n2')
 }
 
@@ -66,7 +72,12 @@ async function reloadAll({ terminal, client, options }: Invocation<ReloadOptions
   )
 }
 
-type ReloadOptions = NodeOptions & { readonly wait: boolean; readonly all?: boolean; readonly node?: string }
+type ReloadOptions = NodeOptions & {
+  readonly wait: boolean
+  readonly all?: boolean
+  readonly node?: string
+  readonly socket?: string
+}
 type Reloaded = View<typeof configReload.output>
 type Replacement = View<typeof serverShow.output>['replacements'][number]
 

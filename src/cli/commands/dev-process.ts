@@ -7,6 +7,7 @@ import { spawn, type ChildProcess } from 'node:child_process'
 import { closeSync, existsSync, openSync, readFileSync, renameSync } from 'node:fs'
 import path from 'node:path'
 import { packageRoot } from '../../std/package-root.ts'
+import { isLauncherVariable } from '../../config/dev-files.ts'
 import type { DevNode } from '../../config/dev.ts'
 import { realClock } from '../../std/clock.ts'
 import { rotateIfFull } from './dev-log.ts'
@@ -28,9 +29,6 @@ const stopWithinMs = 15_000
 const lastLines = 15
 const rotationCheckMs = 250
 
-/** Per-node keys, which the nodes must not inherit from the launcher's environment. */
-const ownKeys = /^QUORATE_(?:CLUSTER_(?!NAME)|NODE_ID|NODE_DATA_DIR|LISTEN_|ADVERTISE_)/
-
 export function startDevNode(node: DevNode, env: Readonly<Record<string, string | undefined>>): DevProcess {
   const logFile = path.join(node.dataDir, 'node.log')
   if (existsSync(logFile)) renameSync(logFile, `${logFile}.1`)
@@ -39,7 +37,7 @@ export function startDevNode(node: DevNode, env: Readonly<Record<string, string 
   const child = spawn(process.execPath, [main, 'start', '--config', node.configFile, '--stop-with-stdin'], {
     stdio: ['pipe', log, log],
     detached: true,
-    env: Object.fromEntries(Object.entries(env).filter(([name]) => !ownKeys.test(name))),
+    env: Object.fromEntries(Object.entries(env).filter(([name]) => !isLauncherVariable(name))),
   })
   closeSync(log)
   const rotation = setInterval(() => rotateIfFull(logFile), rotationCheckMs).unref()

@@ -4,12 +4,11 @@
  */
 import { connect } from 'node:net'
 import path from 'node:path'
-import { packageRoot } from '../../std/package-root.ts'
 import type { Command } from 'commander'
 import { devAdminKeyName } from '../../config/dev-files.ts'
 import { probeSandbox } from '../../process/sandbox/support.ts'
-import { deriveDevNodes, devAdminKey, withClientDefaults, type DevNode } from '../../config/dev.ts'
-import type { LoadedConfig } from '../../config/load.ts'
+import { devAdminKey, type DevNode } from '../../config/dev.ts'
+import { loadDevBase, writeDevNodes, type DevRecipe } from '../../config/dev-recipe.ts'
 import { valueAt } from '../../config/values.ts'
 import { realClock } from '../../std/clock.ts'
 import { pause } from '../../std/pause.ts'
@@ -19,12 +18,11 @@ import { toolList } from '../../features/clients/tools/operations.ts'
 import type { ApiClient } from '../../api/client/client.ts'
 import { makeClient } from '../client.ts'
 import { wholeNumberOption, type CommandContext } from '../command.ts'
-import { loadFor } from '../config-file.ts'
 import { allowedPaths, allowPathOption } from './allow-path.ts'
 import { startDevNode, type DevProcess } from './dev-process.ts'
 import { reportServers, type DevCluster } from './dev-servers.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
-import { say, shellWord, type Terminal } from '../printers/terminal.ts'
+import { say, shellWord, warn, type Terminal } from '../printers/terminal.ts'
 import { hasAuthentication } from '../../config/sections/auth.ts'
 
 type DevOptions = {
@@ -35,9 +33,6 @@ type DevOptions = {
   readonly allowPath?: readonly string[]
   readonly auth?: boolean
 }
-
-/** The example file in the package, which is also the configuration reference. */
-const exampleFile = path.join(packageRoot, 'cluster.example.yaml')
 
 const readyWithinMs = 60_000
 /** Slower servers are reported in the background. */
@@ -61,18 +56,17 @@ async function runCluster(context: CommandContext, options: DevOptions): Promise
   const { terminal } = context
   const count = wholeNumberOption('--nodes', options.nodes, 1)
   if (count > nodesMax) throw new OperatingError('bad-request', `--nodes must be at most ${nodesMax}`)
-  const given = loadFor(terminal, { file: options.config ?? relative(exampleFile), flags: [], needsSecret: false })
-  const { base, singles } = withClientDefaults(options.config === undefined ? withBundledServers(given) : given)
-  const generatedKey = devAdminKey(options.dataDir, options.auth === true)
-  const nodes = deriveDevNodes({
-    base,
-    count,
+  const recipe: DevRecipe = {
     baseFile: options.config,
+    count,
     dataDir: options.dataDir,
-    allowCommands: allowedCommands(options, base),
+    allowCommands: allowedCommands(options),
     allowPaths: allowedPaths(options.allowPath),
-    adminKey: generatedKey,
-  })
+  }
+  const { base, singles } = loadDevBase(recipe, terminal.env)
+  for (const warning of base.warnings) warn(terminal, warning)
+  const generatedKey = devAdminKey(options.dataDir, options.auth === true)
+  const nodes = writeDevNodes(recipe, base, terminal.env)
   for (const node of nodes) await refuseTaken(node)
   say(terminal, `starting ${count} ${count === 1 ? 'node' : 'nodes'}, data in ${options.dataDir}`)
   if (count > 1 && singles.length > 0)
@@ -107,21 +101,9 @@ async function runCluster(context: CommandContext, options: DevOptions): Promise
 }
 
 /** The example cluster accepts commands where it can confine them. A user's own file decides for itself. */
-function allowedCommands(
-  { allowCommands, allowPath, config }: DevOptions,
-  base: LoadedConfig,
-): true | 'sandboxed' | undefined {
+function allowedCommands({ allowCommands, config }: DevOptions): DevRecipe['allowCommands'] {
   if (allowCommands === true) return true
-  // Paths would mean nothing without commands.
-  if (allowPath !== undefined && base.config.registry.allowCommands === false) return 'sandboxed'
   return config === undefined && probeSandbox().problem === null ? 'sandboxed' : undefined
-}
-
-/** The example's server paths are relative to the package folder, but `dev` may run anywhere. */
-function withBundledServers(example: LoadedConfig): LoadedConfig {
-  const found = (_: string, value: unknown): unknown =>
-    typeof value === 'string' && value.startsWith('dist/') ? relative(path.join(packageRoot, value)) : value
-  return { ...example, written: JSON.parse(JSON.stringify(example.written), found) as LoadedConfig['written'] }
 }
 
 /** Another cluster on the same address would answer for a node of ours that could not start. */
@@ -235,9 +217,4 @@ async function untilEnd(terminal: Terminal, processes: readonly DevProcess[]): P
   if ((await Promise.race([stopAsked, allEnded])) === 'stop') return exitCodes.done
   say(terminal, 'error: all nodes have exited')
   return exitCodes.failed
-}
-
-function relative(file: string): string {
-  const short = path.relative(process.cwd(), file)
-  return short.startsWith('..') ? file : short
 }

@@ -7,17 +7,18 @@
  */
 import { Option, type Command } from 'commander'
 import { checkStart } from '../../config/check.ts'
-import { loadConfig } from '../../config/load.ts'
 import type { FlagOverride } from '../../config/override.ts'
 import type { Config } from '../../config/schema.ts'
 import type { NodeOptions, RunningNode } from '../../node/node.ts'
 import { deferred } from '../../std/deferred.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { CommandContext } from '../command.ts'
-import { fileOf, loadFor } from '../config-file.ts'
+import { loadForNode } from '../config-file.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { say, warn, type Terminal } from '../printers/terminal.ts'
 import { missingInitWarning } from '../../std/missing-init.ts'
+import type { Reloaded } from '../../features/cluster/reload/reloader.ts'
+import { notifyStarted, serveReloads } from '../supervisor.ts'
 
 /** `startNode` of node/node.ts, or a test double. */
 export type StartNode = (config: Config, options: NodeOptions) => Promise<RunningNode>
@@ -26,6 +27,7 @@ type StartOptions = Readonly<Record<string, string | boolean | undefined>> & {
   readonly config?: string
   readonly insecure?: boolean
   readonly stopWithStdin?: boolean
+  readonly reloadSocket?: string
 }
 
 /** Flag, argument, configuration key and help text. */
@@ -52,20 +54,26 @@ export function addStart(program: Command, context: CommandContext, startNode: S
   start
     .option('--insecure', 'allow a non-loopback listen.http without authentication or TLS')
     .addOption(new Option('--stop-with-stdin', 'stop when stdin closes').hideHelp())
+    .addOption(new Option('--reload-socket <file>', 'answer "config reload --socket" at this path').hideHelp())
     .action((options: StartOptions) => context.run(() => runNode(context, options, startNode)))
 }
 
 async function runNode(context: CommandContext, options: StartOptions, startNode: StartNode): Promise<ExitCode> {
   const { terminal, version } = context
-  const file = fileOf(options.config)
-  const flags = flagsOf(options)
-  const loaded = loadFor(terminal, { file: options.config, flags })
+  const { loaded, configSource } = loadForNode(terminal, {
+    file: options.config,
+    flags: flagsOf(options),
+    isJustGenerated: options.stopWithStdin === true,
+  })
   const { config, origins } = loaded
   const started = deferred<RunningNode>()
-  if (config.node.onSighup === 'reload') terminal.onHangup?.(() => void started.promise.then((node) => node.reload()))
+  const reload = (): Promise<Reloaded> => started.promise.then((node) => node.reload())
+  // The node logs a failure, and a signal has nobody else to tell.
+  if (config.node.onSighup === 'reload') terminal.onHangup?.(() => void reload().catch(() => undefined))
   checkStart(config, { insecure: options.insecure === true })
   const noInit = missingInitWarning()
   if (noInit !== null) warn(terminal, noInit)
+  const reloads = options.reloadSocket === undefined ? null : await serveReloads(options.reloadSocket, reload)
   const end = new EndOfNode()
   const stopped = new AbortController()
   const ask = (how: 'asked' | 'at-once'): void => {
@@ -77,9 +85,7 @@ async function runNode(context: CommandContext, options: StartOptions, startNode
     const node = await startNode(config, {
       version,
       isNameGiven: origins.has('cluster.name'),
-      ...(file !== null && {
-        configSource: { file, loaded, load: () => loadConfig({ file, env: terminal.env, flags }) },
-      }),
+      ...(configSource && { configSource }),
       stopAsked: stopped.signal,
       onFatal: (error) => end.tell({ kind: 'failed', error }),
       onLeft: () => end.tell({ kind: 'left' }),
@@ -87,6 +93,7 @@ async function runNode(context: CommandContext, options: StartOptions, startNode
     started.resolve(node)
     say(terminal, `node ${node.id} serves MCP at ${node.urls.mcp}`)
     say(terminal, `next: ${terminal.self} status --url ${node.urls.http}`)
+    void notifyStarted(terminal)
     let how = await end.first
     if (how.kind === 'asked') how = await drain(terminal, { node, end, limitMs: config.node.drainTimeoutMs })
     if (how.kind === 'left') say(terminal, `node ${node.id} has left the cluster`)
@@ -101,6 +108,7 @@ async function runNode(context: CommandContext, options: StartOptions, startNode
     return exitCodes.done
   } finally {
     forget()
+    reloads?.close()
   }
 }
 

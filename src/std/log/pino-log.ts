@@ -4,6 +4,7 @@
  */
 import { pino, type DestinationStream, type Logger } from 'pino'
 import { escapeControls } from '../escape-controls.ts'
+import { isStderrJournal, withPriority } from '../journal.ts'
 import type { Log, LogFields } from './log.ts'
 import { RecentLines } from './recent-lines.ts'
 import { redact } from './redactor.ts'
@@ -16,6 +17,7 @@ const unreadBytesMax = 256 * 1024
 /** `destination` defaults to stderr. */
 export function makeLog(options: { level: LogLevel; destination?: DestinationStream }): Log {
   let lost = 0
+  const isJournal = isStderrJournal()
   const stderr: DestinationStream = {
     write(line) {
       if (process.stderr.writableLength > unreadBytesMax) {
@@ -26,7 +28,7 @@ export function makeLog(options: { level: LogLevel; destination?: DestinationStr
       lost = 0
       if (lines > 0) logger.warn({ event: 'log-lines-lost', lines })
       // JSON leaves C1 control characters raw, and a log is often read in a terminal.
-      process.stderr.write(escapeControls(line))
+      process.stderr.write(escapeControls(isJournal ? withPriority(line) : line))
     },
   }
   const logger = pino(

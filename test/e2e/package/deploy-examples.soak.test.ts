@@ -18,7 +18,7 @@ const dir = mkdtempSync(path.join(tmpdir(), 'quorate-deploy-'))
 const cli = path.resolve('dist/cli/main.js')
 const example = (file) => readFileSync(path.join('examples/deploy', file), 'utf8')
 const generated = (file) => readFileSync(path.join(dir, file), 'utf8').trim()
-const moved = (value) => value.replaceAll(/\/(?:etc|var\/lib)\/quorate(?:\/tls|\/config)?/g, dir)
+const moved = (value) => value.replaceAll(/\/(?:etc|run|var\/lib)\/quorate(?:\/tls|\/config)?/g, dir)
 const imageDirectory = /.*^WORKDIR (\S+)/ms.exec(example('docker/Dockerfile'))?.[1]
 const runNode = (...args) => promisify(execFile)(process.execPath, args)
 

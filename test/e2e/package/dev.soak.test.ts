@@ -111,6 +111,45 @@ describe('quorate dev', () => {
     ])
   }, 120_000)
 
+  it("reloads the client's file, and starts again after its own entry was installed there", async () => {
+    const echo = { command: 'node', args: [path.resolve(import.meta.dirname, '../../fixtures/echo.mjs')] }
+    const file = path.join(folder, 'mcp.json')
+    writeFileSync(file, JSON.stringify({ mcpServers: { first: echo } }))
+    const { http, peer, raft } = await roomyAddresses()
+    const env = { QUORATE_LISTEN_HTTP: http, QUORATE_LISTEN_PEER: peer, QUORATE_LISTEN_RAFT: raft }
+    const dev = launch(['--config', 'mcp.json'], env)
+    await waitFor('the server', () => dev.stderr().includes('1 of 1 servers are ready'), 60_000)
+    const run = (...args: string[]) => runAgainst(`http://${http}`, args, { env: { HOME: folder } })
+
+    writeFileSync(file, JSON.stringify({ mcpServers: { first: echo, second: echo } }))
+    expect((await run('client', 'install', 'cursor', '--file', file)).stderr).toContain('both have first,')
+    const { nodes } = JSON.parse((await run('config', 'reload', '--all', '--json')).stdout)
+    expect(nodes).toMatchObject(['n1', 'n2', 'n3'].map((node) => ({ node, file: 'mcp.json', added: ['second'] })))
+
+    dev.child.kill('SIGINT')
+    await dev.ended
+    const again = launch(['--config', 'mcp.json'], env)
+    await waitFor(
+      () => again.stderr(),
+      () => again.stderr().includes('2 of 2 servers are ready'),
+      60_000,
+    )
+    expect(again.stderr()).toContain('ignoring "quorate"')
+  })
+
+  it('runs a copy of the example file in another directory', async () => {
+    writeFileSync(config, readFileSync('cluster.example.yaml'))
+    const { http, peer, raft } = await roomyAddresses()
+    const env = { QUORATE_LISTEN_HTTP: http, QUORATE_LISTEN_PEER: peer, QUORATE_LISTEN_RAFT: raft }
+    const dev = launch(['--config', config, '--nodes', '1'], env)
+    await waitFor(
+      () => dev.stderr(),
+      () => dev.stderr().includes('servers are ready'),
+      60_000,
+    )
+    expect(dev.stderr()).toContain('2 of 2 servers are ready')
+  })
+
   it('runs a VS Code file without a secret and reports each failed server', async () => {
     const crash = (delayMs) => ({
       command: 'node',

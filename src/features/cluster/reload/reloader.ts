@@ -89,7 +89,7 @@ export class Reloader {
     }
   }
 
-  /** For signals and file changes, which have no caller to report a failure to. */
+  /** For file changes, which have no caller to report a failure to. */
   reloadUnattended(): void {
     try {
       this.reload()
@@ -154,7 +154,7 @@ type Handler = {
   readonly canApply: (config: Config) => boolean
 }
 type Running = Pick<LoadedConfig, 'config' | 'variables'>
-type Reloaded = View<typeof configReload.output>
+export type Reloaded = View<typeof configReload.output>
 type Section = Readonly<Record<string, unknown>>
 
 /**

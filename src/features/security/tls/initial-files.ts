@@ -69,7 +69,7 @@ export async function initialFiles(
     const { cert, key } = await authority.issue(id, certificateNames(host, aliases))
     files.set(
       `${id}/cluster.yaml`,
-      `# cluster.example.yaml describes every key.\n${stringify(config, { lineWidth: 0 })}`,
+      `# docs/reference/configuration.md describes every key.\n${stringify(config, { lineWidth: 0 })}`,
     )
     // The chain ends with the CA, so that the node can pin it in invitations.
     files
