@@ -31,7 +31,7 @@ it('passes lint, and renders the manifest with its defaults', async () => {
   for (const values of [{}, everything])
     expect(await helm(['lint', '--strict', chart], values)).toContain('0 chart(s) failed')
   const manifest = readFileSync('examples/deploy/kubernetes/quorate.yaml', 'utf8')
-  expect(parsed(await helm(['template', 'quorate', chart]))).toEqual(parsed(manifest))
+  expect(parsed(await helm(['template', 'quorate', chart, '--no-hooks']))).toEqual(parsed(manifest))
 })
 
 it("applies the values and the release's name", async () => {
@@ -105,6 +105,29 @@ it('passes the values for a pod on, without letting a label break the selector',
   expect(Object.keys(objects)).not.toContain('ServiceAccount/edge')
 })
 
+it("checks the nodes' file beforehand, with their image and variables, in a pod that no Service selects", async () => {
+  const { objects, template, container, config } = await render({
+    ...everything,
+    envFrom: [{ secretRef: { name: 'a' } }],
+  })
+  const job = objects['Job/edge-check']
+  const { metadata, spec } = job.spec.template
+  const env = container.env.map((each) => (each.name === 'POD_NAME' ? { name: each.name, value: 'edge-0' } : each))
+  expect(job.metadata.annotations['helm.sh/hook']).toBe('pre-install,pre-upgrade')
+  expect(objects['ConfigMap/edge-check'].data['cluster.yaml']).toEqual(config)
+  expect(spec).toMatchObject({ hostUsers: false, securityContext: template.spec.securityContext })
+  expect(spec.containers).toMatchObject([{ image: container.image, env, envFrom: container.envFrom }])
+  expect(metadata.labels).not.toMatchObject(objects['Service/edge'].spec.selector)
+  expect(Object.keys((await render({ configCheck: { enabled: false } })).objects)).not.toContain('Job/edge-check')
+})
+
+it('restarts the pods for a public URL, and probes the configured path', async () => {
+  const http = { publicUrl: 'https://mcp.example.org', health: { path: '/alive' } }
+  const { template, container } = await render({ config: { http } })
+  expect(template.metadata.annotations).toHaveProperty(['checksum/hosts'])
+  expect([container.startupProbe.httpGet.path, container.livenessProbe.httpGet.path]).toEqual(['/alive', '/alive'])
+})
+
 it('gives a sandbox what it needs, and no capability', async () => {
   const { template, container, config } = await render({ sandbox: { enabled: true } })
   const unconfined = { type: 'Unconfined' }
@@ -153,7 +176,7 @@ it('routes a Gateway to the pods over HTTPS, alone or beside an Ingress', async 
 })
 
 it('renders the same without the defaults of newer values, as after "helm upgrade --reuse-values"', async () => {
-  const newer = `extraEnv sandbox extraVolumes extraVolumeMounts serviceAccountName rbac podSecurityContext securityContext
+  const newer = `extraEnv configCheck sandbox extraVolumes extraVolumeMounts serviceAccountName rbac podSecurityContext securityContext
     podLabels serviceAnnotations affinity ingress httpRoute serviceMonitor networkPolicy`
   const without = Object.fromEntries(newer.split(/\s+/).map((name) => [name, null]))
   expect((await render({ ...without, image: 'quorate:local' })).objects).toEqual((await render({})).objects)
@@ -161,6 +184,10 @@ it('renders the same without the defaults of newer values, as after "helm upgrad
 
 it.each([
   [{ replica: 5 }, 'replica'],
+  [{ config: { auth: { apiKeys: [] } } }, 'without authentication'],
+  [{ config: { tls: { certFile: '' } } }, 'without a certificate'],
+  [{ config: { listen: { http: '0.0.0.0:8080' } } }, 'config.listen.http must accept other pods on port 6270'],
+  [{ config: { listen: { raft: '127.0.0.1:6272' } } }, 'config.listen.raft must accept'],
   [{ image: { tags: '1' } }, 'tags'],
   // As after --reuse-values, if the earlier image was one string.
   [{ image: { repository: null, tag: '1' } }, 'set image.repository'],

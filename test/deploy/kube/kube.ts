@@ -78,7 +78,7 @@ export class Kube {
 
   /** Like `helm upgrade --install`. Running pods keep their files until `syncVolumes`. */
   async install(values: object, from = chart): Promise<void> {
-    this.objects = objectsOf(await helm(['template', 'quorate', from], values))
+    this.objects = objectsOf(await helm(['template', 'quorate', from, '--no-hooks'], values))
   }
 
   syncVolumes(): void {

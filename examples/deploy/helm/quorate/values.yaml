@@ -26,11 +26,18 @@ config:
 envFrom: []
 extraEnv: []
 
+# Before each install and upgrade, a Job validates the configuration with the new image, Secrets and variables. Turn it
+# off if the configuration names a file on the nodes' own volumes, or if a second pod cannot mount your extraVolumes.
+configCheck:
+  enabled: true
+
 # Lets operators add commands and packages as servers, each in a sandbox. The pods get a user namespace and an unmasked
-# /proc, and no seccomp or AppArmor profile. That needs Kubernetes 1.33 and the Pod Security level "privileged".
+# /proc, and no seccomp or AppArmor profile. That needs Kubernetes 1.33, containerd 2 or CRI-O, Linux 6.3, and the
+# Pod Security level "privileged".
 sandbox:
   enabled: false
 
+# Existing volumes keep their class and size. After a change of the size, Helm prints the steps that grow them.
 storage:
   size: 10Gi
   className: ''

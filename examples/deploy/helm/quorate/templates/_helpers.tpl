@@ -51,3 +51,86 @@
 {{- end }}
 {{- end }}
 {{- end }}
+
+{{- define "quorate.image" -}}
+{{- $image := .Values.image }}
+{{- if kindIs "map" $image }}
+{{- $tag := $image.tag | default "local" }}
+{{- $repository := required "set image.repository together with image.tag" $image.repository -}}
+image: {{ printf "%s:%v" $repository (kindIs "string" $tag | ternary $tag (int64 $tag)) | quote }}
+{{- with $image.pullPolicy }}
+imagePullPolicy: {{ . }}
+{{- end }}
+{{- else -}}
+image: {{ quote $image }}
+{{- end }}
+{{- end }}
+
+{{- define "quorate.tlsSecretName" -}}
+{{ .Values.tlsSecretName | default (printf "%s-tls" .Release.Name) | quote }}
+{{- end }}
+
+{{/* The fields of a pod that the nodes share with the check of their configuration. */}}
+{{- define "quorate.podFields" -}}
+automountServiceAccountToken: false
+# Service links would set QUORATE_* variables, a prefix that Quorate uses for its own settings.
+enableServiceLinks: false
+securityContext: {{ include "quorate.podSecurityContext" . }}
+{{- if (.Values.sandbox).enabled }}
+hostUsers: false
+{{- end }}
+{{- range $name := list "imagePullSecrets" "nodeSelector" "tolerations" }}
+{{- with get $.Values $name }}
+{{ $name }}: {{ toJson . }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The variables that the nodes share with the check of their configuration. */}}
+{{- define "quorate.env" -}}
+{{- $secret := .Values.secretName | default .Release.Name | quote -}}
+- { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
+- { name: CLUSTER_SECRET, valueFrom: { secretKeyRef: { name: {{ $secret }}, key: cluster-secret } } }
+- { name: ADMIN_KEY, valueFrom: { secretKeyRef: { name: {{ $secret }}, key: admin-key } } }
+- { name: QUORATE_CLUSTER_STATEFUL_SET, value: {{ quote .Release.Name }} }
+- { name: QUORATE_CLUSTER_SERVICE_ACCOUNT_DIR, value: /etc/quorate/kubernetes }
+{{- range .Values.extraEnv }}
+- {{ toJson . }}
+{{- end }}
+{{- end }}
+
+{{/* The nodes' file. It refuses values that are valid for a node, but with which no pod of this chart becomes ready. */}}
+{{- define "quorate.clusterYaml" -}}
+{{- $config := mergeOverwrite (include "quorate.config" . | fromYaml) (.Values.config | default dict) }}
+{{- if not (or ($config.auth).apiKeys ($config.auth).jwt) }}
+{{- fail "config.auth leaves the pods without authentication: keep a key in auth.apiKeys, or set auth.jwt" }}
+{{- end }}
+{{- if not ($config.tls).certFile }}
+{{- fail "config.tls leaves the pods without a certificate: remove it, and name your own in tlsSecretName" }}
+{{- end }}
+{{- range $name, $port := dict "http" 6270 "peer" 6271 "raft" 6272 }}
+{{- $address := get ($config.listen | default dict) $name | toString }}
+{{- if or (not (hasSuffix (printf ":%d" $port) $address)) (regexMatch `^(127\.|localhost:|\[::1\])` $address) }}
+{{- fail (printf "config.listen.%s must accept other pods on port %d: remove it" $name $port) }}
+{{- end }}
+{{- end }}
+{{- toYaml $config }}
+{{- end }}
+
+{{/* Kubernetes forbids a change of the claim template, so a running StatefulSet keeps its size. NOTES.txt says so. */}}
+{{- define "quorate.storageSize" -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+{{- (first .spec.volumeClaimTemplates).spec.resources.requests.storage }}
+{{- else }}
+{{- .Values.storage.size }}
+{{- end }}
+{{- end }}
+
+{{- define "quorate.refuseOtherStorageClass" -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+{{- $running := (first .spec.volumeClaimTemplates).spec.storageClassName | default "" }}
+{{- if ne $running ($.Values.storage.className | default "") }}
+{{- fail (printf "storage.className cannot change from %q, because volumes keep their class: set it back; if the first install has failed, see \"helm get notes %s\"" $running $.Release.Name) }}
+{{- end }}
+{{- end }}
+{{- end }}

@@ -55,4 +55,4 @@ metadata:
   name: {{ .Release.Name }}
 data:
   cluster.yaml: |
-    {{- mergeOverwrite (include "quorate.config" . | fromYaml) (.Values.config | default dict) | toYaml | nindent 4 }}
+    {{- include "quorate.clusterYaml" . | nindent 4 }}

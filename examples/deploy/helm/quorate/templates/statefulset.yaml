@@ -1,18 +1,12 @@
-{{- $secret := .Values.secretName | default .Release.Name | quote }}
-{{- $tlsSecret := .Values.tlsSecretName | default (printf "%s-tls" .Release.Name) | quote }}
-{{- $image := .Values.image }}
-{{- $pullPolicy := "" }}
-{{- if kindIs "map" $image }}
-{{- $pullPolicy = $image.pullPolicy }}
-{{- $tag := $image.tag | default "local" }}
-{{- $image = printf "%s:%v" (required "set image.repository together with image.tag" $image.repository) (kindIs "string" $tag | ternary $tag (int64 $tag)) }}
-{{- end }}
 {{- $annotations := deepCopy (.Values.podAnnotations | default dict) }}
-{{- with concat (.Values.extraHosts | default list) (list (include "quorate.ingressHost" .) (include "quorate.routeHost" .)) | compact }}
+{{- $healthPath := (((.Values.config).http).health).path | default "/healthz" | quote }}
+{{- $publicUrl := ((.Values.config).http).publicUrl }}
+{{- with concat (.Values.extraHosts | default list) (list (include "quorate.ingressHost" .) (include "quorate.routeHost" .) $publicUrl) | compact }}
 {{- /* A node reads its host names only when it starts. */}}
 {{- $_ := set $annotations "checksum/hosts" (toJson . | sha256sum) }}
 {{- end }}
 {{- include "quorate.refuseEarlyScaling" . }}
+{{- include "quorate.refuseOtherStorageClass" . }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -36,25 +30,10 @@ spec:
       # A pod that leaves waits up to 120 s for its servers to move, drains, and hands over its data. A restart ends sooner.
       terminationGracePeriodSeconds: {{ add 240 (div (dig "node" "drainTimeoutMs" 30000 (.Values.config | default dict)) 500) }}
       serviceAccountName: {{ include "quorate.serviceAccountName" . }}
-      {{- if (.Values.sandbox).enabled }}
-      hostUsers: false
-      {{- end }}
       {{- with .Values.affinity }}
       affinity: {{ toJson . }}
       {{- end }}
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets: {{ toJson . }}
-      {{- end }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector: {{ toJson . }}
-      {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations: {{ toJson . }}
-      {{- end }}
-      automountServiceAccountToken: false
-      # Service links would set QUORATE_* variables, a prefix that Quorate uses for its own settings.
-      enableServiceLinks: false
-      securityContext: {{ include "quorate.podSecurityContext" . }}
+      {{- include "quorate.podFields" . | nindent 6 }}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -64,22 +43,12 @@ spec:
               app.kubernetes.io/name: {{ .Release.Name }}
       containers:
         - name: quorate
-          image: {{ quote $image }}
-          {{- with $pullPolicy }}
-          imagePullPolicy: {{ . }}
-          {{- end }}
+          {{- include "quorate.image" . | nindent 10 }}
           args: [start, --config, /etc/quorate/config/cluster.yaml]
           env:
             - { name: HOME, value: /tmp }
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
-            - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
-            - { name: CLUSTER_SECRET, valueFrom: { secretKeyRef: { name: {{ $secret }}, key: cluster-secret } } }
-            - { name: ADMIN_KEY, valueFrom: { secretKeyRef: { name: {{ $secret }}, key: admin-key } } }
-            - { name: QUORATE_CLUSTER_STATEFUL_SET, value: {{ quote .Release.Name }} }
-            - { name: QUORATE_CLUSTER_SERVICE_ACCOUNT_DIR, value: /etc/quorate/kubernetes }
-            {{- range .Values.extraEnv }}
-            - {{ toJson . }}
-            {{- end }}
+            {{- include "quorate.env" . | nindent 12 }}
           {{- with .Values.envFrom }}
           envFrom: {{ toJson . }}
           {{- end }}
@@ -88,12 +57,12 @@ spec:
             - { name: peer, containerPort: 6271 }
             - { name: raft, containerPort: 6272 }
           startupProbe:
-            httpGet: { path: /healthz, port: https, scheme: HTTPS }
+            httpGet: { path: {{ $healthPath }}, port: https, scheme: HTTPS }
             periodSeconds: 2
             failureThreshold: 150
           # Liveness does not depend on a quorum, so losing one restarts nothing.
           livenessProbe:
-            httpGet: { path: /healthz, port: https, scheme: HTTPS }
+            httpGet: { path: {{ $healthPath }}, port: https, scheme: HTTPS }
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
@@ -117,7 +86,7 @@ spec:
             {{- end }}
       volumes:
         - { name: config, configMap: { name: {{ .Release.Name }} } }
-        - { name: tls, secret: { secretName: {{ $tlsSecret }} } }
+        - { name: tls, secret: { secretName: {{ include "quorate.tlsSecretName" . }} } }
         - name: kubernetes
           projected:
             sources:
@@ -137,4 +106,4 @@ spec:
         storageClassName: {{ toJson . }}
         {{- end }}
         resources:
-          requests: { storage: {{ .Values.storage.size }} }
+          requests: { storage: {{ include "quorate.storageSize" . }} }
