@@ -57,6 +57,7 @@ export const soakParts: readonly SoakPart[] = [
   suite('browser', [...vitest, '--config', 'test/browser/vitest.config.ts']),
   suite('sandbox', [...vitest, '--config', 'test/sandbox/vitest.config.ts']),
   suite('deploy', ['bash', 'test/deploy/run.sh']),
+  suite('hosts', ['bash', 'test/deploy/hosts/run.sh']),
   suite('published', ['bash', 'test/published/run.sh']),
   suite('interop', ['bash', 'test/interop/run.sh']),
   { name: 'macos', command: ['bash', 'scripts/as-macos.sh', ...onMacos], files: [] },

@@ -76,6 +76,7 @@ export const pathsOf = {
   // The soak suite. It also runs the suites above at full size, with their `*.soak.test.ts` files.
   published: ['published'],
   interop: ['interop'],
+  hosts: ['deploy/hosts'],
 }
 
 export type Suite = keyof typeof pathsOf

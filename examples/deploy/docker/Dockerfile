@@ -1,14 +1,27 @@
-# From the repository root: docker build -f examples/deploy/docker/Dockerfile -t quorate:local .
-FROM node:22-bookworm-slim AS build
-WORKDIR /opt/quorate
-COPY package.json package-lock.json ./
-RUN npm ci --ignore-scripts
-COPY . .
-RUN npm run build && npm prune --omit=dev --ignore-scripts
+# In a clone, or in the folder of the npm package: docker build -f examples/deploy/docker/Dockerfile -t quorate:local .
+FROM node:22-trixie-slim AS system
+# Sandboxes need bubblewrap, and iproute2 if an entry allows an IP address. uvx needs Python, and both launchers use git.
+RUN apt-get update \
+  && apt-get install -y --no-install-recommends bubblewrap ca-certificates git iproute2 python3 tini \
+  && rm -rf /var/lib/apt/lists/*
 
-FROM node:22-bookworm-slim
-# Sandboxes need bubblewrap, and iproute2 if an entry allows an IP address.
-RUN apt-get update && apt-get install -y --no-install-recommends bubblewrap ca-certificates iproute2 tini && rm -rf /var/lib/apt/lists/*
+FROM system AS uv
+ARG UV_VERSION=0.12.21
+RUN apt-get update \
+  && apt-get install -y --no-install-recommends python3-pip \
+  && pip install --only-binary :all: --target /opt/uv "uv==$UV_VERSION"
+
+# A clone has a lock file and sources. The package has neither, and is already built.
+FROM node:22-trixie-slim AS build
+WORKDIR /opt/quorate
+COPY package*.json ./
+RUN if [ -f package-lock.json ]; then npm ci --ignore-scripts; \
+  else npm pkg delete devDependencies && npm install --ignore-scripts; fi
+COPY . .
+RUN if [ -d src ]; then npm run build && npm prune --omit=dev --ignore-scripts; fi && chmod +x dist/cli/main.js
+
+FROM system
+COPY --from=uv /opt/uv/bin/uv /opt/uv/bin/uvx /usr/local/bin/
 COPY --from=build /opt/quorate/package.json /opt/quorate/LICENSE /opt/quorate/cluster.example.yaml /opt/quorate/
 COPY --from=build /opt/quorate/node_modules /opt/quorate/node_modules
 COPY --from=build /opt/quorate/dist /opt/quorate/dist

@@ -4,12 +4,12 @@ name: quorate
 x-node: &node
   image: quorate:local
   pull_policy: never
-  # The files that `quorate init` writes are readable only by their owner.
+  # The files that `quorate init` writes are readable only by their owner. Root cannot make a sandbox here.
   user: '${HOST_USER:?set HOST_USER to the UID:GID that owns quorate-cluster}'
   # The paths in cluster.yaml start here.
   working_dir: /etc/quorate/node
   command: [start, --config, /etc/quorate/node/cluster.yaml, --data-dir, /var/lib/quorate/data]
-  environment:
+  environment: &environment
     HOME: /tmp
   restart: unless-stopped
   stop_grace_period: 45s
@@ -31,24 +31,35 @@ x-node: &node
     timeout: 5s
     start_period: 60s
 
+# PUBLIC_HOST is the name under which clients reach this machine, and BIND_ADDRESS is where it accepts them. Invitations
+# name the advertised addresses. Without PUBLIC_HOST, those are n1:6270 and so on, which only containers can reach.
 services:
   n1:
     <<: *node
-    ports: ['127.0.0.1:6270:6270']
+    ports: ['${BIND_ADDRESS:-127.0.0.1}:6270:6270']
+    environment:
+      <<: *environment
+      QUORATE_ADVERTISE_HTTP: '${PUBLIC_HOST:-n1:6270}${PUBLIC_HOST:+:6270}'
     volumes:
       - n1:/var/lib/quorate
       - ./quorate-cluster/n1:/etc/quorate/node:ro
       - ./quorate-cluster/ca.pem:/etc/quorate/ca.pem:ro
   n2:
     <<: *node
-    ports: ['127.0.0.1:6280:6270']
+    ports: ['${BIND_ADDRESS:-127.0.0.1}:6280:6270']
+    environment:
+      <<: *environment
+      QUORATE_ADVERTISE_HTTP: '${PUBLIC_HOST:-n2:6270}${PUBLIC_HOST:+:6280}'
     volumes:
       - n2:/var/lib/quorate
       - ./quorate-cluster/n2:/etc/quorate/node:ro
       - ./quorate-cluster/ca.pem:/etc/quorate/ca.pem:ro
   n3:
     <<: *node
-    ports: ['127.0.0.1:6290:6270']
+    ports: ['${BIND_ADDRESS:-127.0.0.1}:6290:6270']
+    environment:
+      <<: *environment
+      QUORATE_ADVERTISE_HTTP: '${PUBLIC_HOST:-n3:6270}${PUBLIC_HOST:+:6290}'
     volumes:
       - n3:/var/lib/quorate
       - ./quorate-cluster/n3:/etc/quorate/node:ro

@@ -1,0 +1,98 @@
+/** The guide's steps for Docker Compose, as root on one host. */
+import path from 'node:path'
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
+import { repositoryRoot } from '../../../scripts/lib/node-process.ts'
+import { addMemory, inviteColleague, upgradeUnderCalls } from './colleague.ts'
+import { bootHost, forContainers, type Host } from './host.ts'
+import { cache, mirrorUrl } from './places.ts'
+import { guide, withVariables, type Shell } from './shell.ts'
+
+const address = '10.0.0.4'
+const baseImage = 'node:22-trixie-slim'
+const example = '/srv/current/package/examples/deploy/docker'
+const steps = guide('PUBLIC_HOST').replace('mcp.example.org', address)
+const askTime = `get_current_time --args '{"timezone": "UTC"}'`
+
+let host: Host
+const inExample: Shell = (script) => host.sh(`cd ${example}\n${script}`)
+const admin = withVariables(inExample, steps)
+const buildIn = (folder: string): Promise<string> => host.sh(`cd ${folder}\n${guide('docker build')}`)
+
+async function removeCluster(): Promise<void> {
+  await host.sh(`docker compose --project-name quorate down --volumes --timeout 0; rm -rf ${example}/quorate-cluster`)
+}
+
+beforeAll(async () => {
+  // Docker's layers are kept for as long as the base image is.
+  host = await bootHost(address, [
+    ...forContainers(path.join(cache, 'base/docker'), '/var/lib/docker'),
+    `--bind-ro=${cache}/base/image.tar:/mnt/base.tar`,
+    `--bind-ro=${repositoryRoot}:/mnt/clone`,
+  ])
+  await host.sh(`systemctl start docker
+    docker image inspect ${baseImage} ||
+      docker import --change 'ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin' /mnt/base.tar ${baseImage}
+    npm install -g /srv/current/quorate-*.tgz`)
+  // An interrupted run may have left one.
+  await removeCluster()
+  console.log(await host.sh('docker --version; docker compose version'))
+})
+
+afterAll(async () => {
+  await host?.sh('docker image prune --force; systemctl stop docker')
+  await host?.stop()
+})
+
+describe('a new cluster, with an image from the clone', () => {
+  beforeAll(async () => {
+    await buildIn('/mnt/clone')
+    await inExample(steps)
+  })
+  afterAll(removeCluster)
+
+  it('serves a colleague on another machine', async () => {
+    console.log(
+      await inExample('for each in node python3 uv git bwrap; do docker compose exec n1 $each --version; done'),
+    )
+    await admin(addMemory)
+    await inviteColleague(admin)
+  })
+
+  it.each([
+    ['npx-git', `npx -y git+${mirrorUrl}/git/memory.git`, 'read_graph', 'entities'],
+    ['uvx', 'uvx mcp-server-time', askTime, 'datetime'],
+    ['uvx-git', `uvx --from git+${mirrorUrl}/git/time.git time-from-git`, askTime, 'datetime'],
+  ])('runs a server in a sandbox, without a warning: %s', async (name, command, call, expected) => {
+    expect(await admin(`quorate server add ${name} -- ${command} 2>&1`)).not.toContain('warning')
+    expect(await admin(`quorate tool call ${name}__${call}`)).toContain(expected)
+    expect(JSON.parse(await admin(`quorate server show ${name} --json`)).definition.sandbox).toBeTruthy()
+  })
+
+  it('has no warning about its sandbox or its process 1', async () => {
+    const said = await admin('quorate status 2>&1; docker compose logs')
+    expect(said).toContain('node-started')
+    expect(said).not.toMatch(/bubblewrap|is process 1/)
+  })
+
+  it('takes renewed certificates', async () => {
+    await inExample('quorate init --renew')
+    await expect.poll(() => inExample('docker compose logs n1')).toContain('certificate-reloaded')
+  })
+
+  it("warns of a link with the containers' own names", async () => {
+    await inExample('sed -i /PUBLIC_HOST/d .env; docker compose up --detach --wait n1')
+    const invite = 'quorate invite bob --role client --url https://localhost:6270 2>&1'
+    expect(await admin(invite)).toContain('warning: the link names the host n1')
+  })
+})
+
+it('upgrades the last release to an image from the package, without a failed call', async () => {
+  onTestFinished(removeCluster)
+  // The release's own Dockerfile cannot build from a package.
+  await inExample('cp Dockerfile* /srv/released/package/examples/deploy/docker/')
+  await buildIn('/srv/released/package')
+  await inExample(`docker tag quorate:local quorate:released\n${steps}`)
+  await admin(addMemory)
+  await buildIn('/srv/current/package')
+  await upgradeUnderCalls(admin, await inviteColleague(admin), () => inExample(guide('--force-recreate')))
+})
