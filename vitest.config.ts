@@ -1,6 +1,6 @@
 import { availableParallelism } from 'node:os'
 import { defineConfig } from 'vitest/config'
-import { bundledCluster, simulatorFlags } from './scripts/lib/bundle-simulator.ts'
+import { bundledCluster, shortRunFlags, simulatorFlags } from './scripts/lib/bundle-simulator.ts'
 import { filesOf, isAt, isOnNodes, sourceOf, suiteOf, tags } from './test/tiers.ts'
 
 /** `--mode` selects a suite of `test/tiers.ts`. Without it, any file can be named on the command line. */
@@ -71,6 +71,7 @@ export default defineConfig(({ mode }) => {
             name: 'nodes',
             include: files.filter(isOnNodes),
             maxWorkers: 2,
+            execArgv: shortRunFlags,
             sequence: { groupOrder: 1 },
           },
         },

@@ -17,7 +17,8 @@ export function launchChromium(): Promise<Browser> {
 
 function findChromium(): string {
   const folders = (process.env['PATH'] ?? '').split(path.delimiter)
-  const candidates = ['chromium', 'chromium-browser', 'google-chrome'].flatMap((name) =>
+  // The headless shell has the same engine, and saves the CPU that a browser spends on its own windows.
+  const candidates = ['chromium-headless-shell', 'chromium', 'chromium-browser', 'google-chrome'].flatMap((name) =>
     folders.map((folder) => path.join(folder, name)),
   )
   const found = process.env['CHROMIUM_PATH'] ?? candidates.find((file) => existsSync(file))

@@ -1,4 +1,5 @@
 import { defineConfig } from 'vitest/config'
+import { shortRunFlags } from '../../scripts/lib/bundle-simulator.ts'
 import { filesOf, tags } from '../tiers.ts'
 
 export default defineConfig({
@@ -7,6 +8,7 @@ export default defineConfig({
     tags,
     setupFiles: ['test/environment.ts'],
     maxWorkers: 2,
+    execArgv: shortRunFlags,
     expect: { poll: { timeout: 30_000 } },
     testTimeout: 180_000,
     hookTimeout: 180_000,
