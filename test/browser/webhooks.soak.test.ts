@@ -10,7 +10,8 @@ it('sets the secret of a webhook, shows its deliveries, and lets an approver dec
   const [{ url }] = cluster.nodes
   async function send(key, method, path, body = {}) {
     const headers = { authorization: `Bearer ${key}` }
-    return (await fetch(`${url}/v1/${path}`, { method, headers, body: JSON.stringify(body) })).status
+    const request = { method, headers, body: JSON.stringify(body) }
+    return (await fetch(`${url}/v1/${path}`, request)).status
   }
   const steps = { review: { approval: { message: 'Ship it?', roles: ['client'] } } }
   await send(keyOf('admin'), 'PUT', 'workflows/ship', { webhook: { verify: 'token' }, steps })

@@ -10,7 +10,7 @@ import { Deadline, deadlineExceeded } from './deadline.ts'
 import type { ErrorAnswer } from './error-response.ts'
 import { hasBody } from './field-location.ts'
 import type { Limits } from './http-context.ts'
-import { LargeBodies } from './large-bodies.ts'
+import type { BodyAllowance, LargeBodies } from './large-bodies.ts'
 import { InputReader } from './operation-input.ts'
 import { idempotencyKeyOf, timeoutOf } from './request-input.ts'
 import { commonHeaders, send } from './responses.ts'
@@ -19,6 +19,7 @@ import { sendBytes, sendEvents } from './stream-responses.ts'
 import { streamProgress } from './progress-stream.ts'
 import { contentOf } from '../../std/large-json.ts'
 import { holderOf } from '../../model/caller.ts'
+import { UnverifiedRequests } from './unverified-requests.ts'
 
 export type RouteOptions = {
   readonly operations: OperationRegistry
@@ -38,11 +39,8 @@ export type RouteOptions = {
   readonly answerFailure: (error: unknown, incoming: IncomingMessage) => ErrorAnswer
 }
 
-const unverifiedBytesMax = 64 * 1024 * 1024
-
 export function operationRoutes(options: RouteOptions): Route[] {
-  // Anybody can send these, so they take no room from callers who have authenticated.
-  const unverifiedBodies = new LargeBodies(unverifiedBytesMax)
+  const unverified = new UnverifiedRequests(options.clock)
   return options.operations
     .list()
     .toSorted(mostSpecificFirst)
@@ -53,10 +51,15 @@ export function operationRoutes(options: RouteOptions): Route[] {
         const { incoming, outgoing, params } = exchange
         if (operation.drain === 'wait') options.holdDrain(outgoing)
         await authorizeBody(incoming, operation, params, options)
-        const allowance =
-          operation.body?.format === 'raw'
-            ? unverifiedBodies.allowanceFor(incoming, outgoing, incoming.socket.remoteAddress ?? '')
-            : options.largeBodies.allowanceFor(incoming, outgoing, holderOf(options.contextOf(incoming)))
+        if (operation.body?.format === 'raw')
+          return unverified.serve(exchange, (allowance) => answer(exchange, allowance))
+        return answer(
+          exchange,
+          options.largeBodies.allowanceFor(incoming, outgoing, holderOf(options.contextOf(incoming))),
+        )
+      }
+      const answer = async (exchange: Exchange, allowance: BodyAllowance): Promise<void> => {
+        const { incoming, params } = exchange
         const input = await reader.read(incoming, params, allowance)
         const isStreamed = operation.reportsProgress === true && incoming.headers.accept === 'text/event-stream'
         const output = await (isStreamed

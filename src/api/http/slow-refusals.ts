@@ -28,10 +28,11 @@ export class SlowRefusals {
     this.#dueAt = new ExpiringMap({ clock, max: callersMax, keptMs: waitMsMax })
   }
 
-  send(caller: string, res: Pick<ServerResponse, 'once'>, refuse: () => void, queuedMs = 0): void {
+  /** `costMs` is how much longer the caller's next refusal waits. */
+  send(caller: string, res: Pick<ServerResponse, 'once'>, refuse: () => void, queuedMs = 0, costMs = gapMs): void {
     const nowMs = this.#clock.monotonic()
     const dueInMs = Math.min(waitMsMax, Math.max(0, (this.#dueAt.get(caller) ?? 0) - nowMs))
-    this.#dueAt.set(caller, nowMs + dueInMs + gapMs)
+    this.#dueAt.set(caller, nowMs + dueInMs + costMs)
     const waitMs = Math.min(dueInMs, waitMsMax - queuedMs)
     if (waitMs < stepMs || this.#waiting >= waitingMax) return refuse()
     this.#waiting += 1

@@ -116,6 +116,18 @@ it('writes nothing for a flood of unverified requests, and answers them all alik
     expect((await parts.metrics.scrape()).match(/^quorate_webhook_deliveries_total.* 100$/gm)).toHaveLength(2)
   }))
 
+it('keeps a flood waiting while it answers a large verified delivery', () =>
+  withTeam({}, async ({ cluster, must }) => {
+    await must('ana', 'PUT /workflows/w', byToken)
+    const token = (await must('ana', rotate)).secret
+    let refused = 0
+    const flood = Array.from({ length: 100 }, () => statusWith(cluster, 'wrong').then(() => refused++))
+    await cluster.waitFor('a refusal', () => refused > 0)
+    expect((await cluster.send(token, 'POST /hooks/w', { text: 'x'.repeat(600_000) })).status).toBe(202)
+    expect(refused).toBeLessThan(50)
+    await Promise.all(flood)
+  }))
+
 it("lends nobody another's rights, and shows the secret only once", () =>
   withTeam({}, async ({ cluster, must, send, keys }) => {
     const definition = { ...byToken, steps: { a: { workflow: 'child' } } }

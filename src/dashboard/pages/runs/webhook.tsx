@@ -47,14 +47,16 @@ export function WebhookCard({ name }: { name: string }): VNode {
         <Loaded query={query}>
           {({ url, verify, runsAs, secretSetAt, deliveries, unreachable }) => (
             <>
-              <Facts
-                facts={{
-                  URL: <code>{url}</code>,
-                  Verify: verify,
-                  'Runs as': runsAs,
-                  'Secret set': secretSetAt && formatTime(secretSetAt),
-                }}
-              />
+              <div class="padded">
+                <Facts
+                  facts={{
+                    URL: <code>{url}</code>,
+                    Verify: verify,
+                    'Runs as': runsAs,
+                    'Secret set': secretSetAt && formatTime(secretSetAt),
+                  }}
+                />
+              </div>
               {unreachable.length > 0 && (
                 <Notice tone="warn">The deliveries of {unreachable.join(', ')} are missing.</Notice>
               )}

@@ -49,6 +49,6 @@ export class RecentDeliveries {
   }
 
   of(workflow: string): DeliveryView[] {
-    return Object.values(this.#kept).flatMap((kept) => kept.get(workflow)?.toArray().reverse() ?? [])
+    return Object.values(this.#kept).flatMap((kept) => kept.get(workflow)?.toArray().toReversed() ?? [])
   }
 }
