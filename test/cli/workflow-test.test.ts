@@ -12,7 +12,8 @@ const inRepository = (file) => path.resolve(import.meta.dirname, '../..', file)
 /** The node has no answers, and must get no request. */
 async function offline(...args) {
   const node = new FakeNode()
-  const result = await runAgainst(await node.open(), ['workflow', ...args]).finally(() => node.close())
+  onTestFinished(() => node.close())
+  const result = await runAgainst(await node.open(), ['workflow', ...args])
   expect(node.seen).toEqual([])
   return result
 }

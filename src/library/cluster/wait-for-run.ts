@@ -46,7 +46,8 @@ export async function waitForRun(backend: Backend, id: string, options: WaitOpti
 
   const deadline = performance.now() + timeoutMs
   let answeredAt = performance.now()
-  for (let delayMs = pollMs.first; given?.aborted !== true; delayMs = Math.min(pollMs.max, 2 * delayMs)) {
+  for (let delayMs = pollMs.first; ; delayMs = Math.min(pollMs.max, 2 * delayMs)) {
+    if (given?.aborted === true) throw stoppedWaiting('cancelled', id)
     try {
       const run = await show(id, false)
       if (run.finishedAt !== undefined || (until === 'blocked' && (await isBlocked(run)))) return await show(id, true)
@@ -59,7 +60,6 @@ export async function waitForRun(backend: Backend, id: string, options: WaitOpti
     if (performance.now() >= deadline) throw stoppedWaiting('timeout', id)
     await pause(Math.min(delayMs, deadline - performance.now()), { signal })
   }
-  throw stoppedWaiting('cancelled', id)
 }
 
 function stoppedWaiting(code: 'stopped' | 'timeout' | 'cancelled', id: string): OperatingError {

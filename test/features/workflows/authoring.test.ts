@@ -127,12 +127,13 @@ it('records runs as tests that pass', async () => {
     const id = await cluster.start(definition)
     if (control) {
       await cluster.advance(1000)
-      await expect(cluster.call('run.record', { id })).rejects.toThrow('once it has ended')
       await cluster.call(control, { id })
     }
     expect(await cluster.reach(id)).toMatchObject({ status })
     await recordAndReplay(cluster, id, definition)
   }
+  const id = await cluster.start({ steps: { a: { signal: {} } } })
+  await expect(cluster.call('run.record', { id })).rejects.toThrow('once it has ended')
 })
 
 describe('run.eval and run.record', () => {

@@ -1,4 +1,6 @@
-/** Connects the operations for authors. None gives a right of its own: each also needs the operations that it builds on. */
+/**
+ * Connects the operations for authors. None gives a right of its own: each also needs the operations that it builds on.
+ */
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Operation, OperationContext } from '../../../operations/operation.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'

@@ -1,7 +1,7 @@
 /**
- * Drives one run for `workflow test`. The engine and the state machine are those of a node, and only the driver differs:
- * an update is applied at once, an effect is answered from the test's script, and the clock jumps to the next event.
- * It does no I/O and reads no real clock, so a test always takes the same course.
+ * Drives one run for `workflow test`. The engine and the state machine are those of a node, and only the driver
+ * differs: an update is applied at once, an effect is answered from the test's script, and the clock jumps to the next
+ * event. It does no I/O and reads no real clock, so a test always takes the same course.
  */
 import { ValueError } from '../../../expressions/budget.ts'
 import type { NodeId } from '../../../model/ids.ts'
