@@ -43,11 +43,11 @@ const pagesOnReleases = ['docs/operate/upgrade.md', 'docs/internals/state.md', '
 const releaseMention =
   /feature[\s-]+levels?\b|\blevel\s+\d|(?<![\w.-])0\.[1-9]\.0\b(?!\.\d)|\b(?:older|earlier|first|previous)\s+release|\b(?:older|upgraded)\s+node/gi
 
-it('mentions feature levels and older releases only on the upgrade page', () => {
+it('mentions feature levels and older releases only on the upgrade page, apart from the glossary', () => {
   const mentionsIn = (page: string) => [...written(page).matchAll(releaseMention)].map(([found]) => `${page}: ${found}`)
   expect(mentionsIn('docs/operate/upgrade.md').length).toBeGreaterThan(10)
   const others = ['README.md', ...pages.filter((page) => page.startsWith('docs/') && !pagesOnReleases.includes(page))]
-  expect(others.flatMap(mentionsIn)).toEqual([])
+  expect(others.flatMap(mentionsIn)).toEqual(['docs/start/concepts.md: Feature level'])
 })
 
 it('has every page and heading that messages, help, the dashboard, comments and examples refer to', () => {
