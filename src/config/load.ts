@@ -5,7 +5,7 @@
 import { OperatingError } from '../model/operating-error.ts'
 import { checkConfig, hasCredentials, missingSecret } from './check.ts'
 import { normalizeConfig } from './dialects/normalize.ts'
-import type { IsOwnUrl } from './dialects/own-entries.ts'
+import { skipOwnEntries, type IsOwnUrl } from './dialects/own-entries.ts'
 import { formatOf, parseTree, treeOf } from './document/parse.ts'
 import { keyText } from './document/tree.ts'
 import { checkTlsFiles, readConfigFile, readEnvFiles, readSecretFile } from './files.ts'
@@ -44,12 +44,11 @@ export function loadConfig(options: LoadOptions & { readonly file: string | null
   const { file, env = {} } = options
   if (file === null) return load(new Source({ kind: 'default' }, { env }), options)
   const source = new Source({ kind: 'file', file, line: 1 }, { env })
-  if (
-    !source.read(parseTree(readConfigFile(file), formatOf(file)), (root) =>
-      normalizeConfig(root, file, options.isOwnUrl),
-    )
-  )
-    throw badConfig(source)
+  const isWellFormed = source.read(parseTree(readConfigFile(file), formatOf(file)), (root) => {
+    normalizeConfig(root, file)
+    skipOwnEntries(root, options.isOwnUrl)
+  })
+  if (!isWellFormed) throw badConfig(source)
   return load(source, options)
 }
 

@@ -180,3 +180,10 @@ it.each([
 ])("keeps the node's credentials from the manifest %j", (config, options) => {
   expect(() => bundle(manifest(config, options))).toThrow('refers to a variable of the node')
 })
+
+it("takes a client's connection to another cluster as a server with a new name", () => {
+  const entry = { url: 'https://team.example.org/mcp' }
+  const text = JSON.stringify({ mcpServers: { quorate: entry } })
+  const given = { file: 'mcp.json', text, name: 'team', takesOnly: true, inputs: [], provided: [], platform: 'linux' }
+  expect(readServerFile(given).entry).toEqual(entry)
+})

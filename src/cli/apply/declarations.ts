@@ -20,6 +20,7 @@ import { isObject } from '../../std/is-object.ts'
 import { documentsIn, isWorkflowTest, keysIn, type Document, type InputFile } from './documents.ts'
 import type { Findings } from './findings.ts'
 import { isSecretVariable } from '../../model/secrets.ts'
+import { skipOwnEntries } from '../../config/dialects/own-entries.ts'
 
 export type Declaration = ManagedObject & {
   /** A server keeps its `${NAME}`. In groups and settings, it is expanded. */
@@ -113,6 +114,7 @@ function readSections({ file, parsed }: Document, env: Environment, findings: Fi
   let servers: Readonly<Record<string, unknown>> = {}
   const isWellFormed = source.read(parsed, (root) => {
     normalizeConfig(root, file)
+    skipOwnEntries(root)
     refuseOtherSections(root)
     servers = takeServers(root, source, file)
   })

@@ -9,12 +9,11 @@ import { collectContinueServers } from './continue.ts'
 import type { MapEditor } from './editor.ts'
 import { collectGooseServers } from './goose.ts'
 import { normalizeOrchestration } from './orchestration.ts'
-import { skipOwnEntries, type IsOwnUrl } from './own-entries.ts'
 import { translateClientRestrictions } from './restrictions.ts'
 import { ignoreSharedAllowRules } from './sandbox.ts'
 import { normalizeServer } from './server.ts'
 
-export function normalizeConfig(root: MapEditor, file = '', isOwnUrl?: IsOwnUrl): void {
+export function normalizeConfig(root: MapEditor, file = ''): void {
   const format = formatOf(file)
   wrapBareServers(root)
   const hasSnakeCase = root.has('mcp_servers')
@@ -54,7 +53,6 @@ export function normalizeConfig(root: MapEditor, file = '', isOwnUrl?: IsOwnUrl)
     root.names().filter((name) => isClientSetting(root, name, isSettingsFile)),
     'not used by Quorate',
   )
-  if (file !== '') skipOwnEntries(root, isOwnUrl)
 }
 
 /** The closest name that uses only the allowed characters. It may still be empty or reserved. */
