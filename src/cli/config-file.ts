@@ -29,6 +29,7 @@ export function loadForNode(
   const { env } = terminal
   const file = fileOf(options.file)
   const dev = file === null ? null : devSourceOf(file, env)
+  if (dev?.warning !== undefined) warn(terminal, dev.warning)
   if (!options.isJustGenerated) dev?.regenerate()
   const loaded = loadFor(terminal, options)
   if (file === null) return { loaded }

@@ -24,8 +24,14 @@ export type DevRecipe = {
   readonly allowPaths: readonly string[]
 }
 
-/** A recipe as a node keeps it, with the variables that the node does not inherit from the launcher. */
-type KeptRecipe = DevRecipe & { readonly node: string; readonly variables: Environment }
+/** A recipe as a node keeps it. */
+type KeptRecipe = DevRecipe & {
+  readonly node: string
+  /** The launcher's working directory, where the relative paths of the recipe and of the user's file start. */
+  readonly cwd: string
+  /** The variables that the node does not inherit from the launcher. */
+  readonly variables: Environment
+}
 
 const exampleFile = path.join(packageRoot, 'cluster.example.yaml')
 
@@ -51,7 +57,7 @@ export function writeDevNodes(recipe: DevRecipe, base: LoadedConfig, env: Enviro
   variables['QUORATE_CLUSTER_SECRET'] &&= exampleSecret
   const nodes = derive(recipe, base)
   for (const { id, configFile } of nodes) {
-    const kept: KeptRecipe = { ...recipe, node: id, variables }
+    const kept: KeptRecipe = { ...recipe, node: id, cwd: process.cwd(), variables }
     writeFileSync(recipeFileOf(configFile), JSON.stringify(kept), { mode: 0o600 })
   }
   return nodes
@@ -59,6 +65,8 @@ export function writeDevNodes(recipe: DevRecipe, base: LoadedConfig, env: Enviro
 
 export type DevSource = {
   readonly baseFile: string | undefined
+  /** Says why the node cannot follow the user's file, if so. */
+  readonly warning?: string
   /** Generates the node's file again, and returns the warnings about the user's. Throws `bad-config`. */
   regenerate(): readonly string[]
 }
@@ -68,6 +76,10 @@ export function devSourceOf(configFile: string, env: Environment): DevSource | n
   const file = recipeFileOf(configFile)
   if (!existsSync(file)) return null
   const recipe = JSON.parse(readFileSync(file, 'utf8')) as KeptRecipe
+  if (recipe.cwd !== process.cwd()) {
+    const warning = `"quorate dev" ran in another directory, so ${configFile} is not generated again, and its relative paths differ; start the node in ${recipe.cwd}`
+    return { baseFile: undefined, warning, regenerate: () => [warning] }
+  }
   return {
     baseFile: recipe.baseFile,
     regenerate() {

@@ -1,7 +1,7 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { expect, it, onTestFinished } from 'vitest'
+import { expect, it, onTestFinished, vi } from 'vitest'
 import { loadForNode } from '../../src/cli/config-file.ts'
 import { loadDevBase, writeDevNodes, type DevRecipe } from '../../src/config/dev-recipe.ts'
 
@@ -44,4 +44,19 @@ it('gives a node that is started by hand the edits that it has missed', () => {
   const { edit, start } = launched()
   edit({ second: { command: 'second' } })
   expect(Object.keys(start().loaded.config.mcpServers)).toEqual(['second'])
+})
+
+// Relative paths would lead to another file there, and to an empty data directory with a new secret.
+it('generates nothing for a node that is started in another directory, and says where to start it', () => {
+  const { file, edit } = launched()
+  edit({ second: { command: 'second' } })
+  const launchedIn = process.cwd()
+  const cwd = vi.spyOn(process, 'cwd').mockReturnValue(tmpdir())
+  onTestFinished(() => cwd.mockRestore())
+  const stderr = { write: vi.fn<(text: string) => void>() }
+  const { loaded, configSource } = loadForNode({ env: {}, stderr }, { file, flags: [], isJustGenerated: false })
+  const advice = expect.stringContaining(`start the node in ${launchedIn}`)
+  expect(Object.keys(loaded.config.mcpServers)).toEqual(['first'])
+  expect(stderr.write).toHaveBeenCalledWith(advice)
+  expect([configSource.file, configSource.load().warnings]).toEqual([file, [advice]])
 })
