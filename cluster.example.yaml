@@ -73,7 +73,7 @@ mcpServers:
 # A selection of tools, served at /mcp/group/reading. See docs/clients/groups.md.
 # groups:
 #   reading:
-#     include: ['files__read_*']
+#     include: [files__list, files__read]
 
 log:
   # debug, info, warn or error. The log is JSON lines on stderr.

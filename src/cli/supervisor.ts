@@ -62,9 +62,8 @@ export async function requestReload(file: string, signal: AbortSignal): Promise<
     const chunks = (await connect({ path: file, signal }).toArray()) as Buffer[]
     answer = JSON.parse(Buffer.concat(chunks).toString()) as Answer
   } catch (cause) {
-    throw new OperatingError('connection-failed', `no node answers at ${file}; restart it after a change of its unit`, {
-      cause,
-    })
+    const remedy = "check that the unit's ExecStart= has --reload-socket, and restart the node"
+    throw new OperatingError('connection-failed', `no node answers at ${file}; ${remedy}`, { cause })
   }
   if ('result' in answer) return answer.result
   throw new OperatingError(answer.code, answer.message)

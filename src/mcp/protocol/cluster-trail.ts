@@ -45,5 +45,5 @@ export function loopIn(trail: Trail, clusterId: string | null): string | null {
   if (position === -1) return null
   return position === 0
     ? 'is this cluster itself, and a cluster cannot be its own server; remove the entry, or correct its address'
-    : 'leads back to this cluster through another one, and a cluster cannot be its own server; remove one of the entries, or use a group of the other cluster that leaves this one out'
+    : 'leads back to this cluster through another one, and a cluster cannot be its own server; remove one of the entries, or let each cluster use a group of the other whose "include" names only that cluster\'s own servers'
 }
