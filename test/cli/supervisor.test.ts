@@ -13,7 +13,7 @@ it("ends a reload through the private socket with the node's own result", async 
   const socket = path.join(folder, 'reload.sock')
   const reload = () => runAgainst('http://127.0.0.1:1', ['config', 'reload', '--socket', socket])
   const node = vi
-    .fn()
+    .fn<Parameters<typeof serveReloads>[1]>()
     .mockRejectedValueOnce(new OperatingError('bad-config', 'a.yaml:3: unknown key'))
     .mockResolvedValue({ file: 'a.yaml', added: ['notes'], changed: [], removed: [], settings: [], warnings: [] })
   const server = await serveReloads(socket, node)
