@@ -479,10 +479,27 @@ describe('failover', () => {
       return name === 'tools/call' || path === '/readyz'
     })
     const under = await open([node], 500, { ...patient, headMaxMs: 1000 })
-    await under.bridge.take(call('1'))
+    // The time that a large call gets for its upload does not prolong this wait.
+    await under.bridge.take(call('1').replace('"x"', `"x","arguments":{"a":"${'a'.repeat(4_000_000)}"}`))
     const error = { message: expect.stringContaining('overloaded or frozen'), data: { retry: 'after' } }
     expect(await answered(under)).toMatchObject([{ id: 1, error }])
     expect(named(node, 'tools/call')).toEqual([])
+  })
+
+  it('sends a whole burst of long calls to a node that is far away', async () => {
+    const node = await startNode(({ id, name, method, response }) => {
+      setTimeout(() => {
+        if (name === 'initialize')
+          answerJson(response.setHeader('mcp-session-id', 's'), { id, result: { protocolVersion: '2025-11-25' } })
+        else if (name !== 'tools/call') response.writeHead(method === 'GET' ? 405 : 202).end()
+        else sendEvent(response, null)
+      }, 600)
+      return true
+    })
+    const under = await open([node])
+    for (let id = 1; id <= 50; id += 1) await under.bridge.take(call(String(id)))
+    await waitFor('the calls', () => named(node, 'tools/call').length === 50 || under.lines.length > 0)
+    expect(under.lines).toEqual([])
   })
 
   it('gives a live node enough time to send a keep-alive', () => {

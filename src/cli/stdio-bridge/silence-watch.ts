@@ -21,8 +21,8 @@ export const silenceDefaults: Silence = { headLateMs: 750, headMaxMs: 12_000, st
 
 export type SilenceEvents = {
   heard(): void
-  /** The response headers have arrived, later than a healthy node sends them. */
-  answeredLate(tookMs: number): void
+  /** The response headers have arrived. */
+  answered(tookMs: number): void
   /** Repeated while the silence lasts. */
   late(): void
   exceeded(): void
@@ -61,8 +61,7 @@ export class SilenceWatch implements Sender {
         handler.onRequestStart(controller)
       },
       onResponseStart: (controller, status, headers) => {
-        const tookMs = performance.now() - this.#sinceMs
-        if (tookMs > this.#limits.headLateMs) this.#events.answeredLate(tookMs)
+        this.#events.answered(performance.now() - this.#sinceMs)
         this.#enter('streaming')
         handler.onResponseStart(controller, status, headers)
       },
@@ -96,7 +95,8 @@ export class SilenceWatch implements Sender {
     const isStream = this.#phase === 'streaming'
     const silentMs = performance.now() - this.#sinceMs
     const untilLateMs = (isStream ? streamLateMs : headLateMs) - silentMs
-    const leftMs = (isStream ? streamMaxMs : headMaxMs + this.#uploadMs) - silentMs
+    const uploadMs = this.#phase === 'sent' ? this.#uploadMs : 0
+    const leftMs = (isStream ? streamMaxMs : headMaxMs + uploadMs) - silentMs
     if (this.#isOverdue) return this.#events.exceeded()
     this.#isOverdue = leftMs <= 0
     // All late exchanges are checked at the same moments, so that a bridge with many of them wakes up rarely.

@@ -94,6 +94,8 @@ export class BridgedNodes {
   readonly #nodes: readonly Node[]
   readonly #inFlight = new Map<HttpExchange, InFlight>()
   readonly #patience = new Patience()
+  /** The quickest answer of any node. A node that was first heard under load would otherwise seem far away. */
+  #roundTripMs: number | undefined
   #at = 0
   #isClosed = false
   #isProbing = false
@@ -148,11 +150,17 @@ export class BridgedNodes {
     assert(target !== undefined, 'the present node is one of the nodes')
     const { url, tokens } = target
     const isWanted = (): boolean => this.#inFlight.has(exchange)
-    const greeting = request.needsAcceptedConnection === true ? { path: readinessPath(url), isWanted } : undefined
+    const greeting =
+      request.needsAcceptedConnection === true
+        ? { path: readinessPath(url), isWanted, roundTripMs: this.#roundTripMs }
+        : undefined
     const dispatch: Sender['dispatch'] = (outgoing, handler) => target.pool.dispatch({ ...outgoing, greeting }, handler)
     const pool = new SilenceWatch({ dispatch }, this.#options.silence, {
       heard: () => void (target.heardAtMs = performance.now()),
-      answeredLate: (tookMs) => this.#patience.answeredLate(node, tookMs, performance.now()),
+      answered: (tookMs) => {
+        this.#roundTripMs = Math.min(this.#roundTripMs ?? Infinity, tookMs)
+        if (tookMs > this.#options.silence.headLateMs) this.#patience.answeredLate(node, tookMs, performance.now())
+      },
       late: () => {
         if (isProbe) return
         if (this.#at === node) void this.#leaveLate(node, target)

@@ -3,13 +3,13 @@ import type { IncomingHttpHeaders } from 'node:http'
 import type { Socket } from 'node:net'
 import { clientError } from './client-error.ts'
 import { ResponseParser, type ResponseEvents } from './response-parser.ts'
-import type { Controller, ResponseHandler } from './sender.ts'
+import type { Controller, Greeting, ResponseHandler } from './sender.ts'
 
 export type UnsentRequest = {
   readonly head: string
   readonly body: string | Buffer
   readonly handler: ResponseHandler
-  readonly greeting?: { readonly head: string; readonly isWanted: () => boolean }
+  readonly greeting?: Greeting & { readonly head: string }
   /** It has already waited for a greeting. */
   readonly wasHeld?: true
 }

@@ -50,13 +50,13 @@ export class DirectPool implements Sender, ConnectionOwner {
     if (head === null) return handler.onResponseError(null, clientError('invalid request'))
     const unsent = { head, body: request.body ?? '', handler }
     if (request.greeting === undefined) return this.#assign(unsent)
-    const { path, isWanted } = request.greeting
+    const { path } = request.greeting
     const greetingHead = requestHead(
       { origin: request.origin, path, method: 'GET', headers: {}, body: null },
       this.#host,
     )
     if (greetingHead === null) return handler.onResponseError(null, clientError('invalid request'))
-    this.#assign({ ...unsent, greeting: { head: greetingHead, isWanted } })
+    this.#assign({ ...unsent, greeting: { ...request.greeting, head: greetingHead } })
   }
 
   destroy(): Promise<void> {

@@ -7,7 +7,8 @@
  * server nothing and can be withdrawn. It takes the first connection that becomes idle, new or old.
  *
  * Few greetings are under way at first, and each quick answer allows one more. So a burst soon has its connections,
- * while a slow server gets another one only when it has begun to answer on those that it has.
+ * while a slow server gets another one only when it has begun to answer on those that it has. Distance is not
+ * load: a distant server has longer to answer, and each answer allows several more, because rounds are costly there.
  */
 import { clientError } from './client-error.ts'
 import type { UnsentRequest } from './direct-connection.ts'
@@ -18,6 +19,10 @@ type HeldRequest = UnsentRequest & Required<Pick<UnsentRequest, 'greeting'>>
 type Open = (request: UnsentRequest) => { readonly isClosed: boolean; close(error: Error): void } | null
 
 const lateMs = 500
+/** A longer round trip is taken for load. */
+const roundTripMaxMs = 1000
+/** A quick answer allows a further greeting for each such part of the round trip. */
+const roundTripPerGreetingMs = 200
 /** Two, because one greeting may have reached a frozen server behind a proxy. */
 const windowMin = 2
 const greetingMaxMs = 30_000
@@ -71,11 +76,13 @@ export class Greetings {
         this.#recheck = setTimeout(() => this.#greetAsNeeded(), 2 * lateMs).unref()
         return
       }
-      this.#greet(next.greeting.head)
+      this.#greet(next.greeting)
     }
   }
 
-  #greet(head: string): void {
+  #greet({ head, roundTripMs = 0 }: HeldRequest['greeting']): void {
+    const distanceMs = Math.min(roundTripMs, roundTripMaxMs)
+    const growth = 1 + Math.floor(distanceMs / roundTripPerGreetingMs)
     this.#unanswered += 1
     let sentAtMs: number | undefined
     let isOverdue = false
@@ -87,8 +94,9 @@ export class Greetings {
       clearTimeout(timer)
       this.#unanswered -= 1
       if (sentAtMs === undefined) return this.failAll(error ?? clientError('connection closed'))
-      this.#isServerSlow = performance.now() - sentAtMs > lateMs
-      this.#window = this.#isServerSlow ? windowMin : this.#window + 1
+      // A tunnel needs one more round trip for its own connection.
+      this.#isServerSlow = performance.now() - sentAtMs > lateMs + 2 * distanceMs
+      this.#window = this.#isServerSlow ? windowMin : this.#window + growth
       // Some proxies keep no connection alive, or drop paths that they do not know. They must still get the request.
       const isClosedByServer = connection?.isClosed === true && !isOverdue
       const request = isClosedByServer ? this.take() : undefined

@@ -24,6 +24,8 @@ export type Greeting = {
   readonly path: string
   /** False once the request has been withdrawn. */
   readonly isWanted: () => boolean
+  /** How long an answer takes without load. Default: 0. */
+  readonly roundTripMs?: number | undefined
 }
 
 export type ResponseHandler = {
