@@ -73,6 +73,8 @@ export class StalenessGate {
 
   async #read(): Promise<void> {
     const { log } = this.#ports
+    // A slow read still confirms the rules, as long as it takes less than their limit.
+    const readMs = Math.min(readMaxMs, Math.max(readMinMs, this.#limitMs))
     const confirmed = this.#freshness.confirm(() => this.#policies.state.barrier(readMs))
     this.#isFailing = await confirmed.then(
       () => false,
@@ -89,5 +91,7 @@ export class StalenessGate {
 type Ports = { readonly clock: Clock; readonly log: Log }
 
 const confirmationsPerLimit = 4
-const readMs = 2000
+const readMinMs = 2000
+/** Requests may be waiting for the read, and must be refused before their clients give up. */
+const readMaxMs = 8000
 const retryMs = 1000

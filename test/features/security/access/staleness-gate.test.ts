@@ -49,3 +49,17 @@ it('counts the time for which the machine was suspended', async () => {
   await expect(gate.wait()).rejects.toMatchObject({ code: 'no-leader' })
   gate.stop()
 })
+
+it('stays open while each confirmation takes a few seconds', async () => {
+  const { gate, barrier } = await gateUnder({ staleMaxMs: 60_000 })
+  barrier.mockImplementation(
+    (timeoutMs) =>
+      new Promise((resolve, reject) => {
+        clock.after(3000, resolve)
+        clock.after(timeoutMs, () => reject(new Error('no quorum')))
+      }),
+  )
+  await vi.advanceTimersByTimeAsync(120_000)
+  expect(gate.isClosed).toBe(false)
+  gate.stop()
+})
