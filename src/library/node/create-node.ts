@@ -11,7 +11,7 @@ import { attachLibrary, type Attached } from './attach.ts'
 import { embeddedHandlers } from './handler.ts'
 import { configLoader } from './load-config.ts'
 import { localBackend } from './local-backend.ts'
-import { hasSettled, waitUntil } from './readiness.ts'
+import { awaitStart, hasSettled, waitUntil } from './readiness.ts'
 import { checkRoots } from './roots.ts'
 import type { CreateNodeOptions, MountOptions, NodeEvents, QuorateNode } from './types.ts'
 import { systemContext } from '../../model/principal.ts'
@@ -151,9 +151,8 @@ async function untilReady(parts: Attached['parts'], backend: Backend): Promise<v
     parts.log.warn('node-not-ready', await backend.call(nodeReady, {}))
   const { registry, upstreams } = parts.servers
   const starts = [...registry.entries.values()].map(async ({ name, policy }) => {
-    const settled = (timeoutMs: number): Promise<boolean> =>
-      waitUntil(() => hasSettled(parts, name), backend.closed, timeoutMs)
-    if (!(await settled(placementMs)) && upstreams.has(name)) await settled(policy.startTimeoutMs)
+    const isSettled = await waitUntil(() => hasSettled(parts, name), backend.closed, placementMs)
+    if (!isSettled && upstreams.has(name)) await awaitStart(parts, name, backend.closed, policy.startTimeoutMs)
   })
   await Promise.all(starts)
 }

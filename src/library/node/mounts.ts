@@ -10,7 +10,7 @@ import { isObject } from '../../std/is-object.ts'
 import { Definition, definitionOf } from '../server/definition.ts'
 import { sdkServerFor, type Host } from '../server/sdk-server.ts'
 import { nodeClosed } from './local-backend.ts'
-import { hasSettled, waitUntil } from './readiness.ts'
+import { awaitStart, commitMs, waitUntil } from './readiness.ts'
 import { checkRoots } from './roots.ts'
 import { sdkLinks } from './sdk-bridge.ts'
 import type { MountOptions, Roots, SdkServer } from './types.ts'
@@ -117,7 +117,7 @@ export class Mounts {
     if (this.#mounted.get(name) === mount) servers.mount(server, mount.links)
     else throw new OperatingError('cancelled', `"${name}" was unmounted while it started`)
     const timeoutMs = startTimeoutMs + commitMs
-    if (!(await waitUntil(() => hasSettled(this.#parts, name), this.#options.closed, timeoutMs)))
+    if (!(await awaitStart(this.#parts, name, this.#options.closed, timeoutMs)))
       throw new OperatingError(
         'timeout',
         `cannot mount "${name}": no replica became ready within ${timeoutMs} ms; check the quorum and the placement`,
@@ -163,8 +163,6 @@ export type Mount = {
   readonly definition: Definition | undefined
   readonly roots: Roots | undefined
 }
-
-const commitMs = 5000
 
 function targetsOf({ name, target }: MountRequest): [string, unknown][] {
   const block = isObject(target) ? target['mcpServers'] : undefined

@@ -1,5 +1,6 @@
 import type { ServerName } from '../../model/ids.ts'
 import type { NodeParts } from '../../node/parts.ts'
+import { startTimeoutsMax } from '../../process/start-turns.ts'
 import { pause } from '../../std/pause.ts'
 import { sameValue } from '../../std/same-value.ts'
 import { nodeClosed } from './local-backend.ts'
@@ -36,3 +37,23 @@ export function hasSettled({ node, generation, config, servers }: NodeParts, nam
   if (published?.generation !== generation || published.status !== 'ready') return false
   return sameValue(published.offer, upstreams.allowed(name, local.offer))
 }
+
+/**
+ * Returns whether the start has settled in time. The node times a local start itself, from its turn in the queue. So
+ * the wait is renewed while the server is starting here.
+ */
+export async function awaitStart(
+  parts: NodeParts,
+  name: ServerName,
+  closed: AbortSignal,
+  timeoutMs: number,
+): Promise<boolean> {
+  for (let round = 0; round <= startTimeoutsMax; round += 1) {
+    if (await waitUntil(() => hasSettled(parts, name), closed, timeoutMs)) return true
+    if (parts.servers.upstreams.statuses().get(name)?.status !== 'starting') break
+  }
+  // The start may have ended just now, and its replica is then still to be published.
+  return parts.servers.upstreams.statuses().has(name) && waitUntil(() => hasSettled(parts, name), closed, commitMs)
+}
+
+export const commitMs = 5000

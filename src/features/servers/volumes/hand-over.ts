@@ -26,7 +26,8 @@ type Patience = {
 }
 
 const answerMs = 200
-const timeoutMs = 1000
+/** Longer than a link may be silent. The link to a dead or frozen node closes first, which ends the request. */
+const timeoutMs = 5000
 
 /** Equal requests share one run of `store`. */
 export function serveHandOver<Request>(

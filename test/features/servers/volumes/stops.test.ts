@@ -114,3 +114,20 @@ it('lets an heir wait for the previous node only while that node answers', async
   down.add('n1')
   expect(await ask()).toBe(false)
 })
+
+it('lets an heir wait for a previous node whose answers take seconds', async () => {
+  const { clock, until } = setUp()
+  const request = (_node, _method, _input, { timeoutMs }) =>
+    new Promise((resolve, reject) => {
+      clock.after(2000, () => resolve('done'))
+      clock.after(timeoutMs, () => reject(new Error('no answer')))
+    })
+  const waited = vi.fn<() => void>()
+  void awaitHandOver(
+    { rpc: { request }, clock, reachable: () => true },
+    { method: { name: 'volumes.hand-over' }, from: 'n1', request: { server: 's' } },
+    { busyMs: 60_000, silentMs: 0, cancelled: new LightSignal() },
+  ).then(waited)
+  await until(() => expect(waited).toHaveBeenCalledOnce(), 500)
+  expect(waited).toHaveBeenCalledWith(true)
+})
