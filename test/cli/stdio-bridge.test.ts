@@ -486,6 +486,18 @@ describe('failover', () => {
     expect(named(node, 'tools/call')).toEqual([])
   })
 
+  it('gives a large call time for its upload only while the node answers', async () => {
+    let isFrozen = false
+    const node = await startNode(({ name }) => isFrozen || name === 'tools/call')
+    const under = await open([node], 500, { ...patient, headLateMs: 100, headMaxMs: 2000 })
+    await under.bridge.take(call('1').replace('"x"', `"x","arguments":{"a":"${'a'.repeat(4_000_000)}"}`))
+    await waitFor('probes beyond the limit', () => node.asked.filter(({ path }) => path === '/readyz').length > 25)
+    expect(under.lines).toEqual([])
+    isFrozen = true
+    await under.bridge.finish(25_000)
+    expect(under.lines.join()).toContain('outcome-unknown')
+  })
+
   it('sends a whole burst of long calls to a node that is far away', async () => {
     const node = await startNode(({ id, name, method, response }) => {
       setTimeout(() => {

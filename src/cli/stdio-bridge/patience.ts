@@ -1,22 +1,28 @@
 /**
- * Decides how long a late node may be silent, and then leave a probe unanswered, before the bridge looks for another one. A node that has
- * just answered late is slow rather than frozen. And if several have, moving would only add connections to their load.
+ * Decides how long a late node may be silent, and then leave a probe unanswered, before the bridge looks for another one. A node that
+ * keeps answering late is slow rather than frozen. And if several do, moving would only add connections to their load.
  */
 
 /** A node that answers a probe in this time is not silent; it only has a slow call. */
 export const quickProbeMs = 200
 const patienceMaxMs = 4000
 const rememberedMs = 10_000
+/** The late answers after a single pause arrive together, and do not show that anything is still slow. */
+const lastingMs = 500
 
 export class Patience {
   /** The slowest recent answer of each node. */
   readonly #slowest = new Map<number, { readonly tookMs: number; readonly atMs: number }>()
+  #lateness = { fromMs: -Infinity, untilMs: -Infinity }
 
   answeredLate(node: number, tookMs: number, atMs: number): void {
+    const goesOn = atMs - this.#lateness.untilMs < rememberedMs
+    this.#lateness = { fromMs: goesOn ? this.#lateness.fromMs : atMs, untilMs: atMs }
     if (tookMs >= this.#slowestOf(node, atMs)) this.#slowest.set(node, { tookMs, atMs })
   }
 
   msFor(node: number, nowMs: number): number {
+    if (this.#lateness.untilMs <= this.#lateness.fromMs + lastingMs) return quickProbeMs
     const ofAll = [...this.#slowest.keys()].map((each) => this.#slowestOf(each, nowMs))
     const [, secondSlowestMs = 0] = ofAll.toSorted((a, b) => b - a)
     const expectedMs = Math.max(this.#slowestOf(node, nowMs), secondSlowestMs)

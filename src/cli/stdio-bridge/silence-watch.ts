@@ -26,6 +26,8 @@ export type SilenceEvents = {
   /** Repeated while the silence lasts. */
   late(): void
   exceeded(): void
+  /** Asked repeatedly while a large request may still be uploading. False ends the extra time for that. */
+  isNodeAlive(): boolean
 }
 
 /** After a pause of this process, timers run before the sockets are read. */
@@ -95,7 +97,8 @@ export class SilenceWatch implements Sender {
     const isStream = this.#phase === 'streaming'
     const silentMs = performance.now() - this.#sinceMs
     const untilLateMs = (isStream ? streamLateMs : headLateMs) - silentMs
-    const uploadMs = this.#phase === 'sent' ? this.#uploadMs : 0
+    const mayBeUploading = this.#phase === 'sent' && this.#uploadMs > 0 && this.#events.isNodeAlive()
+    const uploadMs = mayBeUploading ? this.#uploadMs : 0
     const leftMs = (isStream ? streamMaxMs : headMaxMs + uploadMs) - silentMs
     if (this.#isOverdue) return this.#events.exceeded()
     this.#isOverdue = leftMs <= 0

@@ -168,6 +168,10 @@ export class BridgedNodes {
           this.#withdrawFrom(node)
       },
       exceeded: () => giveUp('timed out'),
+      isNodeAlive: () => {
+        void target.probe.isReadyWithin(quickProbeMs)
+        return performance.now() - target.heardAtMs < this.#options.silence.headMaxMs
+      },
     })
     const ended = deferred<NodeAnswer>()
     const settle = (end: ExchangeEnd): void => {
