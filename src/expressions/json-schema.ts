@@ -172,7 +172,7 @@ const namedSchemas = new Set([
 ])
 
 /** Also visits objects under unknown keywords, since a `$ref` may point there. */
-function mapSchemas(part: unknown, change: (schema: Record<string, unknown>) => unknown): unknown {
+export function mapSchemas(part: unknown, change: (schema: Record<string, unknown>) => unknown): unknown {
   if (Array.isArray(part)) return part.map((each) => mapSchemas(each, change))
   if (!isObject(part)) return part
   if (typeof part.$ref === 'string' && pointsIntoData(part.$ref))

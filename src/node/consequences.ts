@@ -5,10 +5,12 @@ import type { ConsequencePorts } from '../features/consequences/ports.ts'
 import { RegistryChanges } from '../features/servers/registry/changes.ts'
 import { userVolumesState } from '../features/servers/volumes/users/state.ts'
 import { workflowState } from '../features/workflows/state/module.ts'
+import { openSecret } from '../features/workflows/webhooks/secrets.ts'
 import type { RequestContext } from '../model/principal.ts'
 import type { Invoke } from '../operations/registry.ts'
 import type { Stage } from '../std/stage.ts'
 import type { Parts } from './parts.ts'
+import { runBoundsOf } from './run-bounds.ts'
 
 export type ConsequenceWarnings = {
   readonly addToChanges: Stage<Invoke>
@@ -20,6 +22,7 @@ type ConsequenceParts = Parts<
   | 'catalog'
   | 'catchUp'
   | 'cluster'
+  | 'consensus'
   | 'fileInventory'
   | 'operations'
   | 'people'
@@ -55,6 +58,7 @@ export function wireConsequences(parts: ConsequenceParts): ConsequenceWarnings {
 function portsOf(parts: ConsequenceParts): ConsequencePorts {
   const { access, catalog, cluster, fileInventory, storedSettings } = parts
   const { registry } = parts.servers
+  const secretPorts = { sealer: parts.consensus.sealer, bounds: runBoundsOf(parts) }
   return {
     access,
     catalog,
@@ -69,6 +73,7 @@ function portsOf(parts: ConsequenceParts): ConsequencePorts {
     }),
     module: (module) => cluster.module(module),
     policies: () => parts.policies.declared.current,
+    hasUsableSecret: (workflow, webhook) => openSecret(secretPorts, workflow, webhook) !== null,
     people: () => parts.people.ids(),
   }
 }

@@ -147,6 +147,29 @@ describe('workflow test', () => {
     expect(result.code).toBe(code)
   })
 
+  it.each([
+    ['{}', 'error: boom', 0],
+    ['{error: no}', 'error: boom', 1],
+    ['{unknown: gone}', 'error: boom', 1],
+    ['{error: no}', 'error: boom, status: compensation-failed', 0],
+  ])('judges a compensation that gets %s by {%s}', async (undo, expected, code) => {
+    const steps = 'steps: {a: {tool: t, compensate: {tool: u}}, b: {tool: t, dependsOn: a}}'
+    const results = `results: {a: {}, b: {error: boom}, "a:compensate": ${undo}}`
+    expect(await runOne(steps, `${results}, expect: {${expected}}`)).toMatchObject({ code })
+  })
+
+  it('judges the inputs beside a masked secret, and gives them their defaults', async () => {
+    const inputs = '{required: [id], properties: {pin: {type: integer, writeOnly: true}, unit: {default: EUR}}}'
+    const definition = `inputs: ${inputs}, steps: {a: {value: 1}}, outputs: inputs.unit`
+    expect((await runOne(definition, 'inputs: {pin: "[redacted]"}')).stdout).toContain("required property 'id'")
+    expect((await runOne(definition, 'inputs: {pin: "[redacted]", id: 1}, expect: {outputs: EUR}')).code).toBe(0)
+  })
+
+  it('judges a result for an item that made no call worth a warning', async () => {
+    const result = await runOne('steps: {a: {forEach: [x, y], tool: t}}', 'results: {a: {}, "a[2]": {error: no}}')
+    expect(result.stderr).toContain('a[2] made no call')
+  })
+
   it('fails where it finds no test', async () => {
     expect(await offline('test', inRepository('examples/workflows/invoices.yaml'))).toMatchObject({ code: 2 })
   })

@@ -16,7 +16,8 @@ import { mergeSettings } from './merge-settings.ts'
 import { allGroups, allWorkflows, type Client } from './requests.ts'
 import type { GroupMove, Move, SettingsMove } from './steps.ts'
 import { workflowChange } from './workflow-change.ts'
-import { lostSecretWarning, rotateAdvice } from '../../features/workflows/webhooks/secrets.ts'
+import { lastingWarnings } from './workflow-warnings.ts'
+import { rotateAdvice } from '../../features/workflows/webhooks/secrets.ts'
 
 type Subject = {
   readonly owner: string
@@ -176,7 +177,7 @@ export class Survey {
 
   async #workflows(principal: string | null): Promise<void> {
     const present = new Set((await allWorkflows(this.#client)).map(({ name }) => name))
-    const warnings: string[] = []
+    const warnings = new Map<string, readonly string[]>()
     for (const { name, value, text: definition = '', locate } of this.#of('workflow'))
       await this.attempt(locate, async () => {
         const shown = present.has(name) ? await this.#client.call(workflowShow, { name }) : undefined
@@ -200,8 +201,7 @@ export class Survey {
         if (!isStored) return
         const checked = await this.#client.call(workflowValidate, { name, definition })
         for (const problem of checked.problems) this.#findings.reject(locate(workflowProblemText(problem)))
-        // The forecast reports the end of a secret.
-        warnings.push(...checked.warnings.filter((text) => text !== lostSecretWarning(name)).map(locate))
+        warnings.set(name, checked.warnings)
         const earlier = shown?.schedule?.runsAs
         const notes = earlier !== undefined && earlier !== runsAs ? [`its schedule has run as ${earlier} so far`] : []
         if (hasWebhook && runsAs !== null) notes.push(`its webhook runs as ${runsAs}`)
@@ -210,9 +210,12 @@ export class Survey {
         this.changes.push({ kind: 'workflow', name, action, keys, affects: null, notes })
         this.inner.push({ kind: 'workflow', name, action, changesAccess: true })
       })
-    // The cluster judges by the tools and workflows that it has now, and would miss those that this run brings.
-    const bringsMore = (move: Move): boolean => move.changesAccess && (move.kind === 'server' || this.inner.length > 1)
-    if (!this.inner.some(bringsMore)) for (const warning of warnings) this.#findings.warn(warning)
+    const run = { moves: this.inner, roles: this.#of('role').map(({ name }) => name) }
+    for (const workflow of this.#of('workflow')) {
+      const ofCluster = warnings.get(workflow.name)
+      if (ofCluster === undefined) continue
+      for (const warning of lastingWarnings(workflow, ofCluster, run)) this.#findings.warn(workflow.locate(warning))
+    }
     for (const { name } of this.#removed.filter(({ kind }) => kind === 'workflow')) {
       this.changes.push({ kind: 'workflow', name, action: 'remove', keys: [], affects: null, notes: [] })
       this.inner.push({ kind: 'workflow', name, action: 'remove', changesAccess: true })

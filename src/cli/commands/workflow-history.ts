@@ -5,13 +5,13 @@ import { wholeNumberOption, type NodeOptions } from '../command.ts'
 import type { Invocation, Verb } from '../node-command.ts'
 import { printRows, timeText } from '../printers/printers.ts'
 import { harmless, say, warn } from '../printers/terminal.ts'
+import { confirmEndOfSecret, consentOption, type Consent } from './workflow-consent.ts'
 
 export function addHistoryVerbs(verb: Verb): void {
   verb('history <name> [version]', 'list the last ten versions of a workflow, or print one', history)
-  verb('rollback <name> [version]', 'apply an earlier version again (default: the previous one)', rollback).option(
-    '--dry-run',
-    'show the warnings, and change nothing',
-  )
+  verb('rollback <name> [version]', 'apply an earlier version again (default: the previous one)', rollback)
+    .option('--dry-run', 'show the warnings, and change nothing')
+    .option(...consentOption)
 }
 
 function versionOf(text: string | undefined): number | undefined {
@@ -32,11 +32,14 @@ async function history({ terminal, client, report }: Invocation, name: string, v
 }
 
 async function rollback(
-  { terminal, client, options: { dryRun }, report }: Invocation<NodeOptions & { dryRun?: true }>,
+  { terminal, client, options: { dryRun, yes }, report }: Invocation<NodeOptions & Consent & { dryRun?: true }>,
   name: string,
   wanted?: string,
 ): Promise<void> {
-  const applied = await client.call(workflowRollback, { name, version: versionOf(wanted), dryRun })
+  const input = { name, version: versionOf(wanted) }
+  if (!dryRun && !yes)
+    await confirmEndOfSecret(terminal, name, client.call(workflowRollback, { ...input, dryRun: true }))
+  const applied = await client.call(workflowRollback, { ...input, dryRun })
   const { restored, version, warnings, schedule } = applied
   for (const warning of warnings) warn(terminal, warning)
   if (dryRun) return report(applied, `dry run: workflow ${name} would return to version ${restored}`)

@@ -25,16 +25,19 @@ import { rotateAdvice } from '../../features/workflows/webhooks/secrets.ts'
 import { addWebhook } from './workflow-webhook.ts'
 import { storedOnlyKeys } from '../../features/workflows/planning/core/restrictions.ts'
 import type { CheckInvocation } from './workflow-check.ts'
+import { confirmEndOfSecret, consentOption, type Consent } from './workflow-consent.ts'
 import { addHistoryVerbs } from './workflow-history.ts'
 import type { TestInvocation } from './workflow-test.ts'
 
 type PlanOptions = NodeOptions & { readonly mermaid?: boolean }
-type RunOptions = StartingOptions & { readonly once?: boolean }
+type RunOptions = StartingOptions & Consent & { readonly once?: boolean }
 
 export function addWorkflow(program: Command, context: CommandContext): void {
   const workflow = program.command('workflow').description('define, check, plan and run workflows')
   const verb = verbsOf(workflow, context)
-  verb('apply <file...>', 'create or replace workflows from YAML or JSON files (- reads stdin)', applyFiles)
+  verb('apply <file...>', 'create or replace workflows from YAML or JSON files (- reads stdin)', applyFiles).option(
+    ...consentOption,
+  )
   verb('list', 'list workflows', list)
   verb('show <name>', 'print the definition of a workflow', show)
   verb('delete <name>', 'delete a workflow with its schedule and webhook; its runs continue', remove)
@@ -55,10 +58,9 @@ export function addWorkflow(program: Command, context: CommandContext): void {
     '--goal <tool>',
     'the tool to reach',
   )
-  startsRun(verb('run <name|file>', 'start a run and show its progress; a file is applied first', run)).option(
-    '--once',
-    'run the file without storing it, and ignore its triggers',
-  )
+  startsRun(verb('run <name|file>', 'start a run and show its progress; a file is applied first', run))
+    .option('--once', 'run the file without storing it, and ignore its triggers')
+    .option(...consentOption)
   addHistoryVerbs(verb)
   for (const [check, description] of [
     ['lint', 'check the workflows in files or folders; needs no node'],
@@ -105,7 +107,10 @@ async function draft({ terminal, client, options }: Invocation<NodeOptions & { g
   for (const warning of drafted.warnings) warn(terminal, warning)
 }
 
-async function applyFiles({ terminal, client, report }: Invocation, files: readonly string[]): Promise<void> {
+async function applyFiles(
+  { terminal, client, options, report }: Invocation<NodeOptions & Consent>,
+  files: readonly string[],
+): Promise<void> {
   const { documentsIn, isWorkflowTest } = await import('../apply/documents.ts')
   let skipped = 0
   for (const file of files) {
@@ -113,7 +118,7 @@ async function applyFiles({ terminal, client, report }: Invocation, files: reado
     const documents = documentsIn({ file, text })
     if (documents.length > 0 && documents.every(isWorkflowTest)) skipped += 1
     else
-      report(await apply(terminal, client, await parseWorkflowFile(file, text)), (applied) =>
+      report(await apply(terminal, client, await parseWorkflowFile(file, text), options), (applied) =>
         printWorkflows(terminal, [applied]),
       )
   }
@@ -121,8 +126,17 @@ async function applyFiles({ terminal, client, report }: Invocation, files: reado
     throw new OperatingError('bad-request', 'the files hold only tests; run them with "quorate workflow test"')
 }
 
-async function apply(terminal: Terminal, client: ApiClient, { text, workflow }: WorkflowFile): Promise<WorkflowView> {
-  const applied = await client.call(operations.workflowApply, { name: workflow.definition.name, definition: text })
+async function apply(
+  terminal: Terminal,
+  client: ApiClient,
+  { text, workflow }: WorkflowFile,
+  { yes }: Consent,
+): Promise<WorkflowView> {
+  const { name, webhook } = workflow.definition
+  const input = { name, definition: text }
+  if (webhook !== undefined && !yes)
+    await confirmEndOfSecret(terminal, name, client.call(operations.workflowValidate, input))
+  const applied = await client.call(operations.workflowApply, input)
   for (const warning of applied.warnings) warn(terminal, warning)
   const upcoming = applied.schedule?.upcoming ?? []
   if (upcoming.length > 0) say(terminal, `the schedule fires at ${upcoming.map(timeText).join(', ')}, ...`)
@@ -175,10 +189,10 @@ async function startStored(
   terminal: Terminal,
   client: ApiClient,
   target: string,
-  { given, idempotencyKey }: StartOptions,
+  { given, idempotencyKey, yes = false }: StartOptions,
 ): Promise<RunSummary> {
   const applied = isFileArgument(target)
-    ? await apply(terminal, client, await readWorkflowFile(terminal, target))
+    ? await apply(terminal, client, await readWorkflowFile(terminal, target), { yes })
     : undefined
   const name = applied?.name ?? target
   if (applied !== undefined && applied.version > 1)

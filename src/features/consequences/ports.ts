@@ -5,6 +5,7 @@ import type { WholeEntryParts } from '../servers/management/whole-entries.ts'
 import type { CatalogSource } from '../servers/registry/catalog-source.ts'
 import type { Inventory } from '../servers/user-files/inventory.ts'
 import type { StoredSettings } from '../settings/stored-settings.ts'
+import type { WebhookState } from '../workflows/state/records.ts'
 import type { PolicyFacts } from './core/situation.ts'
 
 export type ConsequencePorts = Pick<WholeEntryParts, 'registry' | 'changes' | 'facts'> & {
@@ -15,6 +16,7 @@ export type ConsequencePorts = Pick<WholeEntryParts, 'registry' | 'changes' | 'f
   readonly fileInventory: Pick<Inventory, 'of' | 'find'>
   /** Those in force, from nodes' files and from the stored settings. */
   readonly policies: () => readonly PolicyFacts[]
+  readonly hasUsableSecret: (workflow: string, webhook: WebhookState) => boolean
   /** The ids of all known people. */
   readonly people: () => Iterable<string>
 }

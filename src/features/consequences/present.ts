@@ -23,7 +23,7 @@ export class PresentState {
   }
 
   situation(): Situation {
-    const { access, catalog, registry, module, policies } = this.#ports
+    const { access, catalog, registry, module, policies, hasUsableSecret } = this.#ports
     const { workflows, definitions, schedules, webhooks } = module(workflowState).tables
     const usesOf = (workflow: { readonly digest: string }): Uses => {
       const uses = this.#uses.get(workflow) ?? namesUsedBy(definitions.get(workflow.digest) ?? '{}')
@@ -50,7 +50,12 @@ export class PresentState {
       schedules: new Map(
         schedules.entries().flatMap(([name, { isPaused, context }]) => (isPaused ? [] : [[name, context] as const])),
       ),
-      webhooks: new Map(webhooks.entries()),
+      webhooks: new Map(
+        webhooks.entries().map(([name, webhook]) => {
+          const hasEnded = webhook.secret !== 'unset' && !hasUsableSecret(name, webhook)
+          return [name, hasEnded ? { ...webhook, secret: 'ended' } : webhook]
+        }),
+      ),
       groups: new Map(Array.from(catalog.definitions, ([name, group]) => [name, namesInGroup(group)])),
       policies: policies(),
     }

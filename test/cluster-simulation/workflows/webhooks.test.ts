@@ -208,6 +208,20 @@ it('obeys policies and pauses, and keeps its secret through a restore and a new 
   })
 })
 
+it('warns in the status of a secret that the cluster cannot decrypt', () =>
+  withTeam({}, async ({ cluster, must }) => {
+    await must('ana', 'PUT /workflows/w', byToken)
+    await must('ana', rotate)
+    const warnings = async () => (await cluster.admin('GET /status')).warnings.join()
+    expect(await warnings()).not.toContain('webhook')
+    const { parts } = cluster.machines[0]
+    const state = parts.cluster.module(workflowState)
+    const { principal } = state.tables.webhooks.get('w').context
+    const sealed = await parts.consensus.sealer.seal(secret, 'another purpose')
+    await state.propose('setWebhookSecret', { name: 'w', sealed, setBy: principal, runsAs: principal })
+    expect(await warnings()).toContain('refuses every delivery')
+  }))
+
 it('accepts nothing on a node that is cut off, and starts one run if the leader dies with the delivery', () =>
   withTeam({ nodes: 3 }, async ({ cluster, must, reach, runs }) => {
     await must('ana', 'PUT /workflows/w', { ...byToken, steps: { a: { sleepMs: 1 } } })

@@ -101,3 +101,26 @@ it('fails a misspelt tool only with --strict', async () => {
     stderr: expect.stringContaining('fs__write_fil'),
   })
 })
+
+it("warns before a change ends a webhook's secret, and needs --yes for it", async () => {
+  const plain = 'name: hooked\nsteps: {a: {value: 1}}'
+  const hooked = file('hooked.yaml', `${plain}\nwebhook: {verify: token}`)
+  const asAdmin = (...args) => runAgainst(url, args, { env: { QUORATE_API_KEY: keyOf('admin') } })
+  const hasSecret = async () => JSON.parse((await cli('workflow', 'webhook', 'hooked', '--json')).stdout).hasSecret
+  await cli('workflow', 'apply', file('plain.yaml', plain), hooked)
+  await cli('workflow', 'webhook', 'hooked', '--rotate')
+  expect(await cli('workflow', 'apply', hooked)).toMatchObject({ code: 0 })
+
+  for (const refused of [
+    await asAdmin('workflow', 'apply', hooked),
+    await asAdmin('workflow', 'run', hooked),
+    await asAdmin('workflow', 'rollback', 'hooked', '2'),
+    await cli('workflow', 'rollback', 'hooked'),
+  ])
+    expect(refused.stderr).toMatch(/ends its secret.*was not changed.*--yes/s)
+  expect(await hasSecret()).toBe(true)
+  expect(await asAdmin('workflow', 'apply', hooked, '--yes')).toMatchObject({ code: 0 })
+  expect(await hasSecret()).toBe(false)
+  await asAdmin('workflow', 'webhook', 'hooked', '--rotate')
+  expect((await cli('workflow', 'rollback', 'hooked', '--yes')).stderr).toMatch(/ends its secret.*as version 3/s)
+})

@@ -8,6 +8,7 @@ import { runShow, runStep, workflowApply, workflowShow } from '../operations.ts'
 import type { WorkflowServices } from '../service/index.ts'
 import type { WorkflowState } from '../state/module.ts'
 import { runEval, runRecord, workflowHistory, workflowRollback } from './operations.ts'
+import { lostWebhookWarning } from '../webhooks/secrets.ts'
 
 export function handleAuthoring(
   operations: OperationRegistry,
@@ -40,23 +41,27 @@ export function handleAuthoring(
     const { runtime, workflows } = await servicesFor(context, [workflowApply])
     const { readVersion } = await import('./history.ts')
     const current = runtime.definitions.find(name)
-    const { version, yaml } = await runtime.pacer.run(() => readVersion(runtime, name, wanted))
+    const { version, yaml, hasWebhook } = await runtime.pacer.run(() => readVersion(runtime, name, wanted))
+    const view = workflows.view(current)
+    const ofWebhook = view.webhook?.hasSecret && !hasWebhook ? [lostWebhookWarning(name)] : []
     if (dryRun === true) {
       const {
         problems: [problem],
         warnings,
       } = await workflows.validate(name, yaml, context.request)
-      if (problem === undefined) return { ...workflows.view(current), warnings, restored: version }
+      if (problem === undefined) return { ...view, warnings: [...warnings, ...ofWebhook], restored: version }
       throw new OperatingError(
         'bad-request',
         `version ${version} is no longer valid: ${problem.path}: ${problem.message}`,
       )
     }
     // The registry passes it through every check of an apply, such as the trust rule.
-    return {
-      ...(await operations.invoke(workflowApply, { name, definition: yaml, ifDigest: current.digest }, context)),
-      restored: version,
-    }
+    const applied = await operations.invoke(
+      workflowApply,
+      { name, definition: yaml, ifDigest: current.digest },
+      context,
+    )
+    return { ...applied, warnings: [...applied.warnings, ...ofWebhook], restored: version }
   })
 
   operations.register(runEval, async (input, context) => {

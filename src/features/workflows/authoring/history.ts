@@ -53,11 +53,14 @@ export function readVersion(
   { tables, definitions }: WorkflowRuntime,
   name: string,
   wanted: number | undefined,
-): { version: number; yaml: string } {
+): { version: number; yaml: string; hasWebhook: boolean } {
   const current = definitions.find(name).version
   const versions = versionsOf(tables, name)
   const found = versions.find(({ version }) => version === (wanted ?? current - 1))
-  if (found !== undefined) return { version: found.version, yaml: printDefinition(JSON.parse(found.text)) }
+  if (found !== undefined) {
+    const definition = JSON.parse(found.text) as Record<string, unknown>
+    return { version: found.version, yaml: printDefinition(definition), hasWebhook: 'webhook' in definition }
+  }
   const missing = wanted === undefined ? 'earlier version' : `version ${wanted}`
   const kept = versions.map(({ version }) => version).join(', ')
   throw new OperatingError('not-found', `workflow "${name}" has no ${missing}; its history holds ${kept}`)

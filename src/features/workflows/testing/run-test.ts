@@ -1,5 +1,6 @@
 /** Runs one test of a workflow, and judges the run by the test's `expect`. */
 import { ValueError } from '../../../expressions/budget.ts'
+import { compileSchema, mapSchemas } from '../../../expressions/json-schema.ts'
 import { redacted } from '../../../model/secrets.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { publicStatus } from '../core/values.ts'
@@ -16,6 +17,8 @@ import { TestRun } from './test-run.ts'
 export type TestVerdict = { readonly failures: readonly string[]; readonly warnings: readonly string[] }
 
 const failuresShownMax = 20
+/** The keywords of a schema that refuse no value, but give a default or a target for references. */
+const neutralKeywords = new Set(['default', '$id', '$anchor', '$dynamicAnchor', '$defs', 'definitions'])
 
 export function runTest(workflow: CompiledWorkflow, test: WorkflowTest): TestVerdict {
   try {
@@ -35,14 +38,15 @@ function shortened(lines: string[]): string[] {
   return more > 0 ? [...lines.slice(0, failuresShownMax), `and ${more} more`] : lines
 }
 
-/** A recorded secret no longer fits its schema, but the recorded inputs have passed it before. */
+/** A recorded secret no longer fits its schema. The other inputs must fit theirs, and get their defaults. */
 function checkedInputs({ checkInputs, definition }: CompiledWorkflow, given: unknown): unknown {
-  try {
-    return checkInputs(given)
-  } catch (error) {
-    if (splitSecrets(definition, given).secrets.includes(redacted)) return given
-    throw error
-  }
+  if (!splitSecrets(definition, given).secrets.includes(redacted)) return checkInputs(given)
+  const relaxed = mapSchemas(definition.inputs, (schema) =>
+    schema['writeOnly'] === true
+      ? Object.fromEntries(Object.entries(schema).filter(([keyword]) => neutralKeywords.has(keyword)))
+      : schema,
+  )
+  return compileSchema(relaxed as Record<string, unknown>, 'inputs')(given)
 }
 
 function* unmetExpectations(
@@ -54,6 +58,8 @@ function* unmetExpectations(
   const { progress } = snapshot.run
   if (status !== undefined || error === undefined)
     yield* differences(status ?? 'succeeded', progress.status, ['status'])
+  else if (!isFinished(snapshot.run) || progress.status === 'compensation-failed')
+    yield `status: expected "failed" or "compensated", got "${progress.status}"; set expect.status if that is intended`
   if (outputs !== undefined) yield* differences(outputs, values.read(progress.outputs ?? 'null'), ['outputs'])
   if (error !== undefined) {
     const { message = '', ...fields } = typeof error === 'string' ? { message: error } : error

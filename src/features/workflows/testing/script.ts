@@ -45,11 +45,13 @@ export class Script {
     return this.#calls.get(name) ?? []
   }
 
-  /** Tests often share results, so a step that never ran is no surprise. A list that was only begun is. */
+  /** Tests often share results, so only those of a step that has made calls count as left over. */
   leftovers(): string[] {
-    return [...this.#taken].flatMap(([name, taken]) => {
-      const given = this.#results.get(name)
-      return Array.isArray(given) && taken < given.length
+    return [...this.#results].flatMap(([name, given]) => {
+      const isMissedItem = !this.#calls.has(name) && namesCovering(name).some((wider) => this.#calls.has(wider))
+      if (isMissedItem) return [`${name} made no call, so its result was not used; items count from 0`]
+      const taken = this.#taken.get(name)
+      return Array.isArray(given) && taken !== undefined && taken < given.length
         ? [`step ${name} used only ${taken} of its ${given.length} results`]
         : []
     })

@@ -17,6 +17,8 @@ export function* checkExposure(definition: Definition): Generator<Problem> {
   if (step !== undefined) yield { path: ['expose'], message }
 }
 
+export const undefinedRoleText = (role: string): string => `the role "${role}" is not defined`
+
 /** `known` holds the cluster's roles, and is null while authentication is off. */
 export function* checkApprovers(definition: Definition, known: ReadonlySet<string> | null): Generator<Problem> {
   for (const { path, call } of stepsOf(definition)) {
@@ -27,7 +29,7 @@ export function* checkApprovers(definition: Definition, known: ReadonlySet<strin
       if (known?.has(role) === false)
         yield {
           path: [...path, 'approval', 'roles'],
-          message: `the role "${role}" is not defined${suggest(role, known)}`,
+          message: undefinedRoleText(role) + suggest(role, known),
         }
   }
 }

@@ -17,6 +17,9 @@ export const rotateAdvice = (workflow: string): string => `set one with "quorate
 export const lostSecretWarning = (workflow: string): string =>
   `applying workflow ${workflow} makes its webhook run as you, which ends its secret; afterwards, ${rotateAdvice(workflow)}`
 
+export const lostWebhookWarning = (workflow: string): string =>
+  `that version of workflow ${workflow} has no webhook, so the rollback removes the webhook and ends its secret`
+
 /** The principal that has seen the secret, and the one whose rights it lends. A leak or a removal of either ends it. */
 export function holdersOfSecret({ secret, context }: WebhookState): { principal: Principal; origin: Origin }[] {
   if (typeof secret !== 'object') return []
