@@ -130,8 +130,9 @@ export const webhookSecretHoldings: HoldingSource = {
   noun: 'webhook secret',
   tables: [],
   onLeak: 'ends',
-  onRevoke: 'stays',
+  onRevoke: 'ends',
   onRemove: 'ends',
+  outlivesExpiry: true,
   list: ({ module }, { id }) =>
     module(workflowState)
       .tables.webhooks.entries()

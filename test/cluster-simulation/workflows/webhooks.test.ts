@@ -182,8 +182,15 @@ it('follows the rotation, leak, removal and revocation of its principal', () =>
     expect((await cluster.admin('DELETE /keys/bo')).warnings.join()).toContain(
       'the webhook of workflow w runs as key:bo',
     )
-    expect(await statusWith(cluster, ofBo)).toBe(403)
+    expect(await statusWith(cluster, ofBo)).toBe(401)
     expect((await apply(cluster, byToken, { takeOver: true })).changes).toEqual(['change workflow w'])
+
+    // Whoever has set a secret knows it, and must not go on starting another principal's runs.
+    const { key } = await cluster.admin('POST /keys', { name: 'deputy', roles: ['admin'] })
+    const ofDeputy = (await cluster.must(key, rotate, {})).secret
+    expect(await statusWith(cluster, ofDeputy)).toBe(202)
+    expect(JSON.stringify(await cluster.admin('DELETE /keys/deputy'))).toContain('1 webhook secret (w)')
+    expect(await statusWith(cluster, ofDeputy)).toBe(401)
   }))
 
 it('obeys policies and pauses, and keeps its secret through a restore and a new cluster secret', () => {

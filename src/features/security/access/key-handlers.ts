@@ -149,7 +149,7 @@ export function handleKeys(operations: OperationRegistry, ports: KeyPorts): void
     if (result === 'last-admin') throw lastAdmin(name)
     if (!result && isListed) throw noSuchKey()
     await Promise.all([holdings.end(doomed), ports.keptKeys.release(ids)]).catch((error: unknown) => {
-      const message = `key ${name} is revoked, but its files may remain (${describeError(error)}); run "quorate person remove key:${name}"`
+      const message = `key ${name} is revoked, but its files and webhook secrets may remain (${describeError(error)}); run "quorate person remove key:${name}"`
       throw new OperatingError('outcome-unknown', message)
     })
     const deleted = doomed.length === 0 ? {} : { deleted: viewsOf(doomed) }
