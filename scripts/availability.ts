@@ -1,14 +1,16 @@
 /**
- * The share of calls that succeed while one of five nodes after another is killed, frozen or drained, or the servers are updated.
- * `availability.ts [--minutes 10] [--every 30] [--faults kill,freeze,drain,update] [--users N] [--busy N]
+ * The share of calls that succeed while one of five nodes after another is killed, frozen or drained, or the servers
+ * are updated. `availability.ts [--minutes 10] [--every 30] [--faults kill,freeze,drain,update] [--users N] [--busy N]
  * [--pace 100] [--release COMMIT]`
  *
- * The clients are the official SDK behind `quorate stdio`, which knows all nodes. They send at a fixed rate, whether or not
- * earlier calls have ended, and never retry. Two published servers run as packages, one of them with a volume, and their
- * registry is off after the install. The command fails if an unmarked call ran twice, an answer was wrong or a write was lost.
+ * The clients are the official SDK behind `quorate stdio`, which knows all nodes. They send at a fixed rate, whether or
+ * not earlier calls have ended, and never retry. Two published servers run as packages, one of them with a volume, and
+ * their registry is off after the install. The command fails if an unmarked call ran twice, an answer was wrong or a
+ * write was lost.
  *
- * With `--users`, the nodes require keys, and each of that many users has a key and a bridge. The users take turns, so the rate of
- * each kind of call stays the same. They also call a fourth server, a shell script, of which each user has a process.
+ * With `--users`, the nodes require keys, and each of that many users has a key and a bridge. The users take turns, so
+ * the rate of each kind of call stays the same. They also call a fourth server, a shell script, of which each user has
+ * a process.
  *
  * With `--busy`, that many loops compete for the CPU for 40 s, from the second period on. A `--pace` of 200 ms
  * halves the rate, for a machine that the calls alone would saturate.
@@ -288,7 +290,8 @@ try {
       for (const kind of frequentKinds) void call(userAt(5 * turn + at), kind, `<${++sent}>`)
     void call(userAt(turn), 'volume', `<${++sent}>`)
   }, paceMs)
-  // The numbers of faults and of nodes have no common factor, so five periods for each fault give every node every fault.
+  // The numbers of faults and of nodes have no common factor, so five periods for each fault give every node every
+  // fault.
   for (let period = 0; period < periods; period += 1) {
     const name = chosen[period % chosen.length] ?? ''
     // A period is a multiple of the pace, so every fault would otherwise meet the calls at the same point.

@@ -1,6 +1,6 @@
 /**
- * Builds the dashboard as one HTML file and its Content Security Policy. One file works under any path prefix, and a load
- * balancer cannot mix the assets of two versions during an upgrade.
+ * Builds the dashboard as one HTML file and its Content Security Policy. One file works under any path prefix, and a
+ * load balancer cannot mix the assets of two versions during an upgrade.
  */
 import { createHash } from 'node:crypto'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
@@ -8,7 +8,10 @@ import { createRequire } from 'node:module'
 import path from 'node:path'
 import { build, type Metafile, type Plugin } from 'esbuild'
 
-/** The page shares files that import this package, and calls none of it. A bundler keeps CommonJS unless it is told that. */
+/**
+ * The page shares files that import this package, and calls none of it. A bundler keeps CommonJS unless it is told
+ * that.
+ */
 const dropUnusedAddressParser: Plugin = {
   name: 'drop-unused-address-parser',
   setup: (bundler) =>

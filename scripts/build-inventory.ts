@@ -1,4 +1,7 @@
-/** Lists the packages that a build bundled, which `npm audit` cannot see: a CycloneDX bill of materials, and their licences. */
+/**
+ * Lists the packages that a build bundled, which `npm audit` cannot see: a CycloneDX bill of materials, and their
+ * licences.
+ */
 import { readFile, readdir, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import type { Metafile } from 'esbuild'

@@ -3,8 +3,8 @@ import { createRequire } from 'node:module'
 import type { Plugin } from 'esbuild'
 
 /**
- * Replaces a CommonJS package with getters that require `target` when an export is first used. Unlike `import()`, this also
- * serves synchronous callers.
+ * Replaces a CommonJS package with getters that require `target` when an export is first used. Unlike `import()`, this
+ * also serves synchronous callers.
  */
 export function loadOnFirstUse(name: string, target = name): Plugin {
   const namespace = `lazy-${name}`

@@ -1,6 +1,7 @@
 /**
- * Builds the CLI, the stdio bridge and the consensus thread. Each is one script that std/code-cache.ts can load, and a small loader beside it.
- * A script contains the JavaScript of its dependencies too, because finding and compiling their files would dominate a start.
+ * Builds the CLI, the stdio bridge and the consensus thread. Each is one script that std/code-cache.ts can load, and a
+ * small loader beside it. A script contains the JavaScript of its dependencies too, because finding and compiling their
+ * files would dominate a start.
  */
 import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -17,7 +18,10 @@ const withoutLocales: Plugin = {
   },
 }
 
-/** Native code stays in node_modules. `classic-level` is a pinned dependency, so its binding fits the bundled JavaScript. */
+/**
+ * Native code stays in node_modules. `classic-level` is a pinned dependency, so its binding fits the bundled
+ * JavaScript.
+ */
 const nativeCodeInstalled: Plugin = {
   name: 'native-code-installed',
   setup(bundler) {
@@ -40,7 +44,9 @@ const nativeCodeInstalled: Plugin = {
 
 const prelude = `'use strict'; const __url = require('node:url').pathToFileURL(__filename).href;`
 
-/** Large packages that few runs need. V8 keeps a script's whole source in memory, so each of these is a file of its own. */
+/**
+ * Large packages that few runs need. V8 keeps a script's whole source in memory, so each of these is a file of its own.
+ */
 const rarelyUsed =
   /^(?:@opentelemetry|@peculiar|@marcbachmann|ajv|re2js|csv-parse|croner|jose|tough-cookie|proxy-chain|dns-packet|yauzl|tar|minisearch|reflect-metadata|ignore|@modelcontextprotocol\/server|https?-proxy-agent|uuidv7)(?:\/|$)/
 

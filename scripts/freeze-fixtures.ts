@@ -1,6 +1,7 @@
 /**
  * Writes test/fixtures/releases/COMMIT/ with the build of the last release: a data directory, a backup, what the API
- * reported about them, and the CLI's saved logins. Run it once per release, after adding the release's new kinds of state. It overwrites nothing.
+ * reported about them, and the CLI's saved logins. Run it once per release, after adding the release's new kinds of
+ * state. It overwrites nothing.
  */
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'

@@ -1,6 +1,6 @@
 /**
- * Tests real nodes on faulty networks. It plays the scenarios in scripts/partition/scenarios against a cluster whose links
- * pass through fault proxies, while clients write, read and call, and then checks the clients' history.
+ * Tests real nodes on faulty networks. It plays the scenarios in scripts/partition/scenarios against a cluster whose
+ * links pass through fault proxies, while clients write, read and call, and then checks the clients' history.
  *
  *   partition isolate-leader ring      runs these scenarios (names or files)
  *   partition --all | --short          runs all, or the few that CI runs

@@ -1,4 +1,6 @@
-/** Saves the README's picture: the dashboard's overview of three local nodes, after a minute of calls to four servers. */
+/**
+ * Saves the README's picture: the dashboard's overview of three local nodes, after a minute of calls to four servers.
+ */
 import { randomBytes } from 'node:crypto'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'

@@ -1,6 +1,7 @@
 /**
- * Builds, and runs the parts of the soak suite that the arguments name, or all of them. `seeds` also names `seeds-1`, `seeds-2` and so on, and
- * `--list` prints the names. A failed part does not stop the others, and makes the exit code 1.
+ * Builds, and runs the parts of the soak suite that the arguments name, or all of them. `seeds` also names `seeds-1`,
+ * `seeds-2` and so on, and `--list` prints the names. A failed part does not stop the others, and makes the exit code
+ * 1.
  */
 import { spawnSync } from 'node:child_process'
 import { soakParts, type SoakPart } from '../test/soak-parts.ts'

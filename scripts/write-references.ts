@@ -1,4 +1,7 @@
-/** Writes the generated pages of the manual, and the dashboard's routes. A page that cannot be generated does not hold up the others. */
+/**
+ * Writes the generated pages of the manual, and the dashboard's routes. A page that cannot be generated does not hold
+ * up the others.
+ */
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { repositoryRoot } from './lib/node-process.ts'

@@ -1,4 +1,7 @@
-/** Reads the links and headings of Markdown pages. All paths are relative to a root: the repository or an installed package. */
+/**
+ * Reads the links and headings of Markdown pages. All paths are relative to a root: the repository or an installed
+ * package.
+ */
 import { existsSync, readFileSync, readdirSync } from 'node:fs'
 import path from 'node:path'
 

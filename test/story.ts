@@ -3,8 +3,9 @@ import path from 'node:path'
 import { describe, expect, it } from 'vitest'
 
 /**
- * A story is a text: lines that begin with `>` are commands, what follows is what happened by them, up to a blank line, a
- * comment (`#`) or the next command. This returns the text with what happens now; a command after `quiet` says nothing.
+ * A story is a text: lines that begin with `>` are commands, what follows is what happened by them, up to a blank line,
+ * a comment (`#`) or the next command. This returns the text with what happens now; a command after `quiet` says
+ * nothing.
  */
 export function renderStory(text: string, run: (words: readonly string[]) => readonly string[]): string {
   const lines: string[] = []
@@ -24,7 +25,9 @@ export function renderStory(text: string, run: (words: readonly string[]) => rea
   return lines.join('\n') + '\n'
 }
 
-/** Each file of the folder is a story; UPDATE_SCENARIOS=1 writes what happens now (read the diff before you commit it). */
+/**
+ * Each file of the folder is a story; UPDATE_SCENARIOS=1 writes what happens now (read the diff before you commit it).
+ */
 export function describeStories(folder: string, render: (text: string) => string): void {
   describe('scenarios', () => {
     for (const name of readdirSync(folder).filter((name) => name.endsWith('.txt'))) {

@@ -2,8 +2,8 @@ import { existsSync, readFileSync, readdirSync } from 'node:fs'
 import path from 'node:path'
 import { describe, expect, it } from 'vitest'
 
-// The layering of docs/internals/architecture.md as data: which folders each folder of src/ may import, which packages it may use
-// (any, if none are listed), and whether it is pure (no clock, timer, randomness, promise or node: module).
+// The layering of docs/internals/architecture.md as data: which folders each folder of src/ may import, which packages
+// it may use (any, if none are listed), and whether it is pure (no clock, timer, randomness, promise or node: module).
 type Folder = { imports: readonly string[]; packages?: readonly string[]; pure?: true }
 
 const base = ['std', 'model', 'std/log']
@@ -88,8 +88,8 @@ const table: Record<string, Folder> = {
   dashboard: { imports: [] },
 }
 
-// What each group of features may import from the other groups: a whole group or one of its folders. Every group may use
-// `cluster-state`, which in turn assembles the state of the features.
+// What each group of features may import from the other groups: a whole group or one of its folders. Every group may
+// use `cluster-state`, which in turn assembles the state of the features.
 const featureImports: Record<string, readonly string[]> = {
   kv: [],
   managed: [],
@@ -141,7 +141,10 @@ const pureFile =
   /^(?:features\/.*\/(?:state\.ts$|state\/|core\/)|state\/machine\/|process\/resources\/core\/|(?:replica|process)\/(?:lifecycle|instance|model|moves)\.ts$)/
 const importPattern =
   /(?:^|\n)\s*(?:import|export)\s(?:[^'"]*?\sfrom\s)?['"]([^'"]+)['"]|import\(\s*['"]([^'"]+)['"]\s*\)/g
-/** The dashboard may import the types of operation declarations, which add no code to it, and the rules that it shares with the CLI. */
+/**
+ * The dashboard may import the types of operation declarations, which add no code to it, and the rules that it shares
+ * with the CLI.
+ */
 const dashboardImports =
   /^import (?:type [^']*'[./]+(?:features\/[\w/-]+\/operations|operations\/operation)|[^']*'[./]+(?:model\/(?:server-defaults|upload)|features\/observability\/usage\/report|std\/decode-text))\.ts'$/gm
 
@@ -279,7 +282,8 @@ describe('source layout', () => {
       OTLPTraceExporter: 'collectorAgent',
       'oauth.*Request\\(': 'customFetch',
     }
-    // Links between nodes are direct, the sandbox's proxy applies the settings itself, and the dashboard runs in a browser.
+    // Links between nodes are direct, the sandbox's proxy applies the settings itself, and the dashboard runs in a
+    // browser.
     const exempt = /^(?:net\/(?:http-client|transport|peers)\/|dashboard\/|process\/sandbox\/egress(?:-proxy)?\.ts)/
     const violations = files.filter((file) => {
       const text = withoutComments(readFileSync(file, 'utf8'))

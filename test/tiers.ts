@@ -1,6 +1,6 @@
 /**
- * Assigns every test file to one suite, and every suite to a tier: `npm test`, `.ci/run` or the soak suite. The longest path that
- * matches a file decides, and a file that matches none is quick. So a new file always runs somewhere.
+ * Assigns every test file to one suite, and every suite to a tier: `npm test`, `.ci/run` or the soak suite. The longest
+ * path that matches a file decides, and a file that matches none is quick. So a new file always runs somewhere.
  */
 import { readFileSync, readdirSync } from 'node:fs'
 import path from 'node:path'
@@ -14,7 +14,8 @@ export const pathsOf = {
     'cluster-simulation/world',
     'e2e/cluster/three-nodes',
   ],
-  // `.ci/run`. Integration tests run in one process, but take seconds: they simulate clusters, or wait for sockets and programs.
+  // `.ci/run`. Integration tests run in one process, but take seconds: they simulate clusters, or wait for sockets and
+  // programs.
   integration: [
     'api/http/load-shedder',
     'blobs/copies',

@@ -5,8 +5,8 @@ import { beforeEach, vi } from 'vitest'
 const turnsPerTimer = 10
 
 /**
- * Runs each test of the file in virtual time, which jumps to the next timer instead of waiting for it. Real sockets and files
- * cannot keep up with that, so a test that uses them starts with `vi.useRealTimers()`.
+ * Runs each test of the file in virtual time, which jumps to the next timer instead of waiting for it. Real sockets and
+ * files cannot keep up with that, so a test that uses them starts with `vi.useRealTimers()`.
  */
 export function useVirtualTime(): void {
   beforeEach(() => {

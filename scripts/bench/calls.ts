@@ -10,7 +10,8 @@
  * - `--warmup SECONDS` is the load on each path before the rounds, which would otherwise measure the JIT compiler.
  * - `--released` also runs each path through the last release (lib/released-build.ts) and reports the ratio.
  * - `--gateways` compares the paths to the HTTP server with other projects' gateways (lib/gateways.ts).
- * - `--large` measures results of 1 and 10 MB: CPU against the bare relay, and a node's longest stall. It takes `--released`.
+ * - `--large` measures results of 1 and 10 MB: CPU against the bare relay, and a node's longest stall. It takes
+ *   `--released`.
  */
 import { parseArgs } from 'node:util'
 import { measure, pathNamed, startBed, type CallPath, type CallsBed } from './lib/calls-bed.ts'

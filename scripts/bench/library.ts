@@ -1,7 +1,7 @@
 /**
- * Compares one echo tool over HTTP on fastmcp and on our `FastMCP` class, standalone and mounted on a node. The systems take turns in
- * each round. It first measures what a stdio server costs to start. fastmcp is installed into a temporary folder, so the run needs
- * access to an npm registry, unless `--installed` names a folder that has it.
+ * Compares one echo tool over HTTP on fastmcp and on our `FastMCP` class, standalone and mounted on a node. The systems
+ * take turns in each round. It first measures what a stdio server costs to start. fastmcp is installed into a temporary
+ * folder, so the run needs access to an npm registry, unless `--installed` names a folder that has it.
  *
  * `npm run bench:library -- [--seconds 2] [--rounds 3] [--sessions 1,32] [--installed FOLDER]`
  */

@@ -1,8 +1,8 @@
 /**
  * What busy servers cost a bystander, and what it costs to watch idle ones. It needs Linux.
  *
- * - `busy`: 60 users each call a tool that computes for 20 s, while a bystander calls another server 400 times a second.
- *   With `--cold`, the users' processes start with those calls. `--compare` also runs the last release.
+ * - `busy`: 60 users each call a tool that computes for 20 s, while a bystander calls another server 400 times a
+ *   second. With `--cold`, the users' processes start with those calls. `--compare` also runs the last release.
  * - `idle`: the resource watch alone, with 640 idle trees of three processes.
  *
  * The nodes run without privileges, each in a session of its own. The exit code is 1 if this build fails a call or

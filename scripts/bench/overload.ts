@@ -1,8 +1,8 @@
 /**
- * What a node does for others while one key offers more than it can serve, and what the sharing costs a call without contention.
- * `team` measures one user's event among `--users`, on `--nodes`.
- * `--rows` chooses the tables, and `--times` the multiples of the capacity that are offered.
- * `--cli` measures another build, and `--baseline` is the build that `cost` compares with.
+ * What a node does for others while one key offers more than it can serve, and what the sharing costs a call without
+ * contention. `team` measures one user's event among `--users`, on `--nodes`. `--rows` chooses the tables, and
+ * `--times` the multiples of the capacity that are offered. `--cli` measures another build, and `--baseline` is the
+ * build that `cost` compares with.
  */
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'

@@ -1,11 +1,11 @@
 /**
  * Measures writes and reads on three node processes with a real disk, from a separate client process. It compares them
  * with a ceiling that does the same work without Raft and, with `--against etcd`, with three etcd processes over both
- * HTTP and gRPC (lib/peers.ts finds the program). The systems take turns in each round, so that a slow minute affects them all. Results are medians over
- * the rounds, and ratios.
+ * HTTP and gRPC (lib/peers.ts finds the program). The systems take turns in each round, so that a slow minute affects
+ * them all. Results are medians over the rounds, and ratios.
  *
- * `--released` adds every release and `--baseline MAIN_JS` another build.
- * `--at leader,spread` selects where the clients connect (`--spread` means `--at spread`). `--warmup SECONDS` is per system.
+ * `--released` adds every release and `--baseline MAIN_JS` another build. `--at leader,spread` selects where the
+ * clients connect (`--spread` means `--at spread`). `--warmup SECONDS` is per system.
  */
 import { mkdtemp, rm, statfs } from 'node:fs/promises'
 import { availableParallelism, loadavg, tmpdir } from 'node:os'

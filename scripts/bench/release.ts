@@ -1,11 +1,13 @@
 /**
  * Compares this build with the last release, side by side, in the figures that a release must not worsen. Needs Linux.
  *
- * The release runs twice. Its second copy is the control, whose ratio shows how much identical systems differ in this run.
+ * The release runs twice. Its second copy is the control, whose ratio shows how much identical systems differ in this
+ * run.
  *
  * - `--only steps,writes` selects benchmarks, and `--no-control` omits the control.
  * - `--against` names another commit, or the directory of a built checkout.
- * - `--rounds` and `--scale` change the number and the size of the rounds, and `--servers` the number of servers to register.
+ * - `--rounds` and `--scale` change the number and the size of the rounds, and `--servers` the number of servers to
+ *   register.
  * - `--profile DIR` runs this build alone, and writes V8 CPU profiles of its nodes and bridges to DIR/BENCHMARK.
  */
 import { existsSync } from 'node:fs'

@@ -1,6 +1,6 @@
 /**
- * One writer on three nodes whose every sync is slow, for this build, the last release and etcd in turn. strace adds the
- * delay to the running processes, so it needs Linux and the right to trace them.
+ * One writer on three nodes whose every sync is slow, for this build, the last release and etcd in turn. strace adds
+ * the delay to the running processes, so it needs Linux and the right to trace them.
  *
  *   npm run bench:slow-disks -- [--sync-ms 700] [--seconds 40]
  */

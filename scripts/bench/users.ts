@@ -3,15 +3,15 @@
  *
  * - `one`: 500 users call one server.
  * - `ten`: 2,000 users have each called one of ten servers, and a tenth of them keep calling all ten.
- * - `changes`: 200 users keep calling through an update, a bad update, a rollback, a reload, and a drain during an update.
- *   With `--published`, they call the published memory server. `--only drain` runs one step.
- * - `volumes`: 500 users have called a server, and a tenth of them call again. Then the idle nodes' CPU is measured, once without and
- *   once with a volume for each user.
+ * - `changes`: 200 users keep calling through an update, a bad update, a rollback, a reload, and a drain during an
+ *   update. With `--published`, they call the published memory server. `--only drain` runs one step.
+ * - `volumes`: 500 users have called a server, and a tenth of them call again. Then the idle nodes' CPU is measured,
+ *   once without and once with a volume for each user.
  *
  * `--users N` sets the scale, and `--idle SECONDS` how long the idle nodes are measured.
  *
- * Every answer of the small server is checked: it must come from the caller's own process, and continue its count unless it says
- * that the state was lost. The exit code is 1 if a call failed or an answer was wrong.
+ * Every answer of the small server is checked: it must come from the caller's own process, and continue its count
+ * unless it says that the state was lost. The exit code is 1 if a call failed or an answer was wrong.
  */
 import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'

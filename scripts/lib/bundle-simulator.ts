@@ -1,6 +1,6 @@
 /**
- * Bundles the cluster simulator with the source that it runs. In one file, a feature that loads on first use is there at once, so
- * that no real file read can fall between two virtual events. It also starts and runs several times faster.
+ * Bundles the cluster simulator with the source that it runs. In one file, a feature that loads on first use is there
+ * at once, so that no real file read can fall between two virtual events. It also starts and runs several times faster.
  */
 import { createHash } from 'node:crypto'
 import { mkdir, rename, writeFile } from 'node:fs/promises'
@@ -37,8 +37,8 @@ export async function bundleSimulator(entry: string): Promise<string> {
 }
 
 /**
- * V8's defaults suit a long-lived program with idle cores. A test process ends within minutes, and its time is spread over
- * thousands of functions, so optimizing them early and with inlining costs more CPU than it saves.
+ * V8's defaults suit a long-lived program with idle cores. A test process ends within minutes, and its time is spread
+ * over thousands of functions, so optimizing them early and with inlining costs more CPU than it saves.
  */
 export const shortRunFlags = [
   '--no-turbo-inlining',

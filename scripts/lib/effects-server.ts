@@ -1,6 +1,7 @@
 /**
- * A stdio MCP server for workflow tests and benchmarks: `effects-server.ts [FOLDER]`. Its tools `act` and `prepare` return
- * their arguments. With a folder, every call appends a `start` and an `end` line to FOLDER/effects, which replicas share.
+ * A stdio MCP server for workflow tests and benchmarks: `effects-server.ts [FOLDER]`. Its tools `act` and `prepare`
+ * return their arguments. With a folder, every call appends a `start` and an `end` line to FOLDER/effects, which
+ * replicas share.
  */
 import { appendFileSync, existsSync } from 'node:fs'
 import path from 'node:path'

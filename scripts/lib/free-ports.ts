@@ -24,8 +24,8 @@ export async function freePorts(count: number): Promise<number[]> {
 }
 
 /**
- * False if the port is in use or reserved. A port is reserved by holding the UDP port of its number until this process ends. Other
- * processes then skip it before it is used and while a node is down.
+ * False if the port is in use or reserved. A port is reserved by holding the UDP port of its number until this process
+ * ends. Other processes then skip it before it is used and while a node is down.
  */
 export async function reservePort(port: number): Promise<boolean> {
   const held = await claim(port)

@@ -1,6 +1,8 @@
 /** MCP servers without a file, so that stored definitions hold no path. */
 
-/** A stdio server's entry. `tools` maps each name to the source of a function from the arguments to the result's text. */
+/**
+ * A stdio server's entry. `tools` maps each name to the source of a function from the arguments to the result's text.
+ */
 export function inlineServer(tools: Readonly<Record<string, string>>): { command: string; args: string[] } {
   const functions = Object.entries(tools).map(([name, source]) => `${name}: ${source}`)
   const program = `const fs = require('fs'), tools = { ${functions.join(', ')} }

@@ -1,4 +1,6 @@
-/** `library-server.ts KIND PORT DIR`: runs one fastmcp program with fastmcp, or with Quorate standalone or on a node. */
+/**
+ * `library-server.ts KIND PORT DIR`: runs one fastmcp program with fastmcp, or with Quorate standalone or on a node.
+ */
 import { createRequire } from 'node:module'
 import path from 'node:path'
 import { z } from 'zod'

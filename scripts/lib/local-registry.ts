@@ -1,4 +1,7 @@
-/** An npm registry and a Python index on loopback, for tests of packages. It can ask for a token, stall, stop and start again. */
+/**
+ * An npm registry and a Python index on loopback, for tests of packages. It can ask for a token, stall, stop and start
+ * again.
+ */
 import { createHash } from 'node:crypto'
 import { once } from 'node:events'
 import {

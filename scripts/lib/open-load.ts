@@ -1,6 +1,6 @@
 /**
- * A load process that sends calls at a fixed rate, whether or not they are answered. A call that finds no idle connection opens
- * one. It writes to sockets directly, because it must be several times as fast as a node.
+ * A load process that sends calls at a fixed rate, whether or not they are answered. A call that finds no idle
+ * connection opens one. It writes to sockets directly, because it must be several times as fast as a node.
  */
 import { connect, type Socket } from 'node:net'
 import { quantile } from './table.ts'

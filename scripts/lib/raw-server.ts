@@ -61,7 +61,10 @@ function largeResult({ shape, bytes = 0 }: Arguments): string {
   return result
 }
 
-/** An image in base64, source code with quotes and a euro sign on each line, or small rows as text and as structured content. */
+/**
+ * An image in base64, source code with quotes and a euro sign on each line, or small rows as text and as structured
+ * content.
+ */
 function resultOf(shape: string | undefined, bytes: number): object {
   if (shape === 'image')
     return { content: [{ type: 'image', mimeType: 'image/png', data: randomBytes(bytes * 0.75).toString('base64') }] }

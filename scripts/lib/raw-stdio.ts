@@ -1,4 +1,7 @@
-/** The smallest MCP client of a stdio server: one process, raw lines, calls matched by id. What a bridge is measured against. */
+/**
+ * The smallest MCP client of a stdio server: one process, raw lines, calls matched by id. What a bridge is measured
+ * against.
+ */
 import { spawn, type ChildProcessByStdio } from 'node:child_process'
 import { once } from 'node:events'
 import { createInterface } from 'node:readline'

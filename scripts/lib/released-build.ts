@@ -20,8 +20,8 @@ export const releases = [
 export const [firstRelease, secondRelease, thirdRelease, , , lastRelease] = releases
 
 /**
- * Builds a release from git with its own lock file, and keeps the result in node_modules/.cache, or in `RELEASED_BUILDS_DIR`
- * if that is set. A folder there that is named like the commit is used as it is.
+ * Builds a release from git with its own lock file, and keeps the result in node_modules/.cache, or in
+ * `RELEASED_BUILDS_DIR` if that is set. A folder there that is named like the commit is used as it is.
  */
 export async function releasedBuild({ commit }: { commit: string } = lastRelease): Promise<{
   dir: string

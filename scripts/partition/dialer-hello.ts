@@ -1,6 +1,6 @@
 /**
- * Identifies the dialing node from the first bytes of a connection: the key identity in a TLS ClientHello or, from the first
- * release, a plaintext hello or join request. Nothing is verified; the result only selects the link.
+ * Identifies the dialing node from the first bytes of a connection: the key identity in a TLS ClientHello or, from the
+ * first release, a plaintext hello or join request. Nothing is verified; the result only selects the link.
  */
 import { createHash } from 'node:crypto'
 import { decodeFrame } from '../../src/net/wire/frame.ts'

@@ -1,4 +1,7 @@
-/** Clients whose calls a policy holds, an approver, and the comparison of each approval's status with what the server did. */
+/**
+ * Clients whose calls a policy holds, an approver, and the comparison of each approval's status with what the server
+ * did.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Random } from '../../src/std/random.ts'
 import { countingTool, readExecutions } from './executions.ts'

@@ -10,12 +10,14 @@
  *   fails with leaver-stays-a-voter the weakening or mutant with which a check must fail (`--prove`)
  *
  * Steps: `isolate NODE`, `split A B | C`, `cut A -> B`, `cut A - B`, `bridge NODE`, `ring`,
- * `flap A - B every 500ms for 5s`, `delay A - B 200ms +-100ms`, `loss A - B 20%`, `bandwidth A - B 64KiB/s`, `pause NODE`,
- * `resume [NODE]`, `kill NODE`, `restart [NODE]`, `join NODE`, `leave NODE`, `drain NODE`, `undrain [NODE]`, `heal`,
- * `storm every 2s for 20s`, and `wait`, which delays later steps until earlier ones finish and restarted nodes are ready.
+ * `flap A - B every 500ms for 5s`, `delay A - B 200ms +-100ms`, `loss A - B 20%`, `bandwidth A - B 64KiB/s`,
+ * `pause NODE`, `resume [NODE]`, `kill NODE`, `restart [NODE]`, `join NODE`, `leave NODE`, `drain NODE`,
+ * `undrain [NODE]`, `heal`, `storm every 2s for 20s`, and `wait`, which delays later steps until earlier ones finish
+ * and restarted nodes are ready.
  *
- * A NODE is an id (`n3`), `leader`, or `follower1` (the first other running node), resolved when the step runs. Where several
- * nodes are allowed, `others` means all that the step does not name. Parsing is strict, and errors name the line.
+ * A NODE is an id (`n3`), `leader`, or `follower1` (the first other running node), resolved when the step runs. Where
+ * several nodes are allowed, `others` means all that the step does not name. Parsing is strict, and errors name the
+ * line.
  */
 import type { Expectation } from './types.ts'
 

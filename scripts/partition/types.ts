@@ -151,7 +151,8 @@ export type FinalNode = {
 }
 
 /**
- * `expect gap <= 5s`: gap and recovery in ms, availability from 0 to 1 (both of writes), leaders and failed-calls as counts.
+ * `expect gap <= 5s`: gap and recovery in ms, availability from 0 to 1 (both of writes), leaders and failed-calls as
+ * counts.
  */
 export type Expectation = {
   readonly line: number

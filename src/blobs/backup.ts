@@ -1,7 +1,7 @@
 /**
- * Blobs in a backup file. They follow the snapshot in the order of a list that is derived from it, each as a marker byte and its
- * content. A backup without blobs is therefore a plain snapshot. The length of a download is announced first, so a blob that
- * turns out to be gone is written as zeros.
+ * Blobs in a backup file. They follow the snapshot in the order of a list that is derived from it, each as a marker
+ * byte and its content. A backup without blobs is therefore a plain snapshot. The length of a download is announced
+ * first, so a blob that turns out to be gone is written as zeros.
  */
 import { createHash } from 'node:crypto'
 import { open, type FileHandle } from 'node:fs/promises'
@@ -27,7 +27,10 @@ export async function* encodeBlobs<Item extends StoredBlob>(
   }
 }
 
-/** Verifies the blobs at the end of a file, copies them to `target` if there is one, and returns those that the file lacks. */
+/**
+ * Verifies the blobs at the end of a file, copies them to `target` if there is one, and returns those that the file
+ * lacks.
+ */
 export async function readBlobs(
   file: string,
   blobs: readonly StoredBlob[],

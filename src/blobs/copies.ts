@@ -1,14 +1,15 @@
 /**
- * Keeps blobs safe across a change of the voters. Raft moves the log to a new majority by itself, but not the blobs that the log
- * refers to. Every promotion and removal therefore goes through `change`, on the node that proposes it:
+ * Keeps blobs safe across a change of the voters. Raft moves the log to a new majority by itself, but not the blobs
+ * that the log refers to. Every promotion and removal therefore goes through `change`, on the node that proposes it:
  *
  * 1. The voters after the change fetch the referenced blobs. Writes are not affected, however long this takes.
- * 2. The change is announced to every member. From then on, a write needs a majority of both the old and the new voters. Each
- *    member answers with the blobs that it has replicated and that have no reference yet.
+ * 2. The change is announced to every member. From then on, a write needs a majority of both the old and the new
+ *    voters. Each member answers with the blobs that it has replicated and that have no reference yet.
  * 3. After a linearizable read, step 1 is repeated for those blobs and for the references that are new.
  *
- * So each blob is either counted in step 1 or 3, or was written for the new voters. A learner is promoted only with every blob that
- * any node can supply. A member is removed only if a majority of the remaining voters has every blob that it may hold.
+ * So each blob is either counted in step 1 or 3, or was written for the new voters. A learner is promoted only with
+ * every blob that any node can supply. A member is removed only if a majority of the remaining voters has every blob
+ * that it may hold.
  */
 import { levelOf } from '../model/feature-level.ts'
 import type { NodeId } from '../model/ids.ts'
@@ -78,7 +79,10 @@ export class BlobCopies {
     rpc.handle(withdrawChange, ({ node, attempt }) => (store.quorums.withdraw(node, attempt), null))
   }
 
-  /** Calls `propose` once the blobs allow the change, or rejects with `CopiesMissing`. With `force`, it only tries to copy them. */
+  /**
+   * Calls `propose` once the blobs allow the change, or rejects with `CopiesMissing`. With `force`, it only tries to
+   * copy them.
+   */
   async change(
     change: VoterChange,
     { timeoutMs, force = false }: { readonly timeoutMs: number; readonly force?: boolean },

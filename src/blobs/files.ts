@@ -36,8 +36,8 @@ export class BlobFiles {
   }
 
   /**
-   * Writes the parts to a file, which is durable once this resolves. Its key is `prefix` and the hash. With `expected`, other
-   * content is discarded and the result is null. An error of `parts` is passed on as it is.
+   * Writes the parts to a file, which is durable once this resolves. Its key is `prefix` and the hash. With `expected`,
+   * other content is discarded and the result is null. An error of `parts` is passed on as it is.
    */
   add(prefix: string, parts: Parts, expected?: BlobKey): Promise<StoredBlob | null> {
     return this.#write(prefix, parts, { expected })
@@ -51,7 +51,10 @@ export class BlobFiles {
     )
   }
 
-  /** Like `add`, for the parts after `receivedBytes`. If they end early, what has arrived is kept. One call at a time per blob. */
+  /**
+   * Like `add`, for the parts after `receivedBytes`. If they end early, what has arrived is kept. One call at a time
+   * per blob.
+   */
   resume({ key, bytes }: StoredBlob, parts: Parts): Promise<StoredBlob | null> {
     return this.#write(prefixOf(key), parts, {
       expected: key,

@@ -2,8 +2,8 @@
 import { createHash } from 'node:crypto'
 
 /**
- * `GROUP/HASH`, or `GROUP/TAG-HASH` with a tag of 16 hex digits. A group has one owner, such as a run or a volume. Groups
- * share no files, so deleting one never affects another.
+ * `GROUP/HASH`, or `GROUP/TAG-HASH` with a tag of 16 hex digits. A group has one owner, such as a run or a volume.
+ * Groups share no files, so deleting one never affects another.
  */
 export type BlobKey = string
 

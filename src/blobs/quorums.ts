@@ -67,7 +67,9 @@ export class WriteQuorums {
     this.#pending.delete(key)
   }
 
-  /** Makes later writes satisfy the voters after the change too. Returns the earlier ones that have no reference yet. */
+  /**
+   * Makes later writes satisfy the voters after the change too. Returns the earlier ones that have no reference yet.
+   */
   announce({ kind, node, attempt = '' }: VoterChange & AttemptId): StoredBlob[] {
     const earlier = this.#announced.get(node)
     const attempts = (earlier?.kind === kind ? earlier.attempts : new Set<string>()).add(attempt)

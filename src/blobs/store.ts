@@ -1,7 +1,8 @@
 /**
- * Content-addressed data across the cluster, for what is too large for the Raft log. A feature writes a blob, replicates it to
- * a majority, and only then commits a command that refers to it. Nodes pull blobs from each other in parts and verify them; a
- * small one can be sent instead. Every member, also a learner, fetches all referenced blobs (upkeep.ts), and a change of the voters waits for them (copies.ts).
+ * Content-addressed data across the cluster, for what is too large for the Raft log. A feature writes a blob,
+ * replicates it to a majority, and only then commits a command that refers to it. Nodes pull blobs from each other in
+ * parts and verify them; a small one can be sent instead. Every member, also a learner, fetches all referenced blobs
+ * (upkeep.ts), and a change of the voters waits for them (copies.ts).
  */
 import { createHash } from 'node:crypto'
 import pLimit from 'p-limit'
@@ -75,8 +76,8 @@ export class BlobStore {
   }
 
   /**
-   * Makes the store repair the blobs that a feature refers to, and keep them from collection. Call it while the node starts.
-   * Returns the function that reports keys which were added to or deleted from `source.referenced`.
+   * Makes the store repair the blobs that a feature refers to, and keep them from collection. Call it while the node
+   * starts. Returns the function that reports keys which were added to or deleted from `source.referenced`.
    */
   register(source: BlobSource): (changed: Iterable<BlobKey>) => void {
     return this.#upkeep.register(source)
@@ -112,7 +113,10 @@ export class BlobStore {
     return blob
   }
 
-  /** Like `write`, for up to about `partBytes`. The voters write their copies at the same time; pass `sent` to `replicate`. */
+  /**
+   * Like `write`, for up to about `partBytes`. The voters write their copies at the same time; pass `sent` to
+   * `replicate`.
+   */
   async writeAndSend(
     prefix: string,
     data: Uint8Array,
@@ -130,8 +134,9 @@ export class BlobStore {
   }
 
   /**
-   * Resolves once a majority of the voters has a blob of this node on disk. While the voters change, that holds for both the old
-   * and the new ones. Rejects with `no-quorum`. `idleMs` limits how long a voter may take no data, not the whole copy.
+   * Resolves once a majority of the voters has a blob of this node on disk. While the voters change, that holds for
+   * both the old and the new ones. Rejects with `no-quorum`. `idleMs` limits how long a voter may take no data, not the
+   * whole copy.
    */
   async replicate({ key, bytes }: StoredBlob, idleMs = copyIdleMs(bytes), sent?: SentCopies): Promise<void> {
     const { clock } = this.#options
@@ -180,8 +185,8 @@ export class BlobStore {
   }
 
   /**
-   * Leaves a verified copy on this node, asking `source` first. Rejects with `not-found` only if every node answered that it
-   * has none.
+   * Leaves a verified copy on this node, asking `source` first. Rejects with `not-found` only if every node answered
+   * that it has none.
    */
   fetch(blob: StoredBlob, source?: NodeId): Promise<void> {
     const { key, bytes } = blob

@@ -12,8 +12,8 @@ export type BlobSource = {
   /** Whether the group's owner exists. A group that no source owns is deleted whole. */
   ownsGroup(group: string): boolean
   /**
-   * Whether a later command may still refer to an unreferenced blob of an owned group. Otherwise the blob is kept for at least
-   * ten minutes after it was written.
+   * Whether a later command may still refer to an unreferenced blob of an owned group. Otherwise the blob is kept for
+   * at least ten minutes after it was written.
    */
   mayBeCommitted(key: BlobKey): boolean
   /** How long a blob stays after its reference is deleted, for reads in progress. */
@@ -43,7 +43,9 @@ const repairConcurrency = 4
 const lostRetryMs = 60_000
 /** A node outside a write's majority is always a little behind. A blob counts as missing after this long. */
 const overdueMs = 500
-/** A blob is stored before its reference is committed, so an unreferenced one is deleted only when two sweeps find it. */
+/**
+ * A blob is stored before its reference is committed, so an unreferenced one is deleted only when two sweeps find it.
+ */
 const sweepIntervalMs = 600_000
 /** How much one sweep verifies. The next one continues from there. */
 const scrubBytes = 256 * 1024 * 1024
@@ -206,7 +208,9 @@ export class BlobUpkeep {
     }
   }
 
-  /** Finds what changes do not report: blobs that were never committed, were released before a restart, or are damaged. */
+  /**
+   * Finds what changes do not report: blobs that were never committed, were released before a restart, or are damaged.
+   */
   async #sweep(): Promise<void> {
     const { files, barrier } = this.#options
     const stored = new Map<string, BlobKey[]>()

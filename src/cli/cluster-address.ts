@@ -7,14 +7,18 @@ import { itemsOf } from './lists.ts'
 
 export const defaultUrl = 'http://127.0.0.1:6270'
 
-/** A key in the environment may be that of another cluster, so it never goes to the one from `quorate connect` unasked. */
+/**
+ * A key in the environment may be that of another cluster, so it never goes to the one from `quorate connect` unasked.
+ */
 export function urlsOf({ env }: Terminal, urls = env['QUORATE_URL']): string[] {
   if (urls !== undefined) return itemsOf(urls)
   const connected = env['QUORATE_API_KEY']?.trim() ? undefined : SavedLogins.of(env)?.default
   return connected?.urls ?? [defaultUrl]
 }
 
-/** Whether an address that a node reports means the same here. The loopback address of a remote node is another process. */
+/**
+ * Whether an address that a node reports means the same here. The loopback address of a remote node is another process.
+ */
 export function isReachableFrom(reporter: string, url: string): boolean {
   const isLocal = (each: string): boolean => isLoopbackHost(new URL(each).hostname.replaceAll(/[[\]]/g, ''))
   return isLocal(reporter) || !isLocal(url)

@@ -1,11 +1,16 @@
-/** Options that take a list. PowerShell turns `a,b` into `a b`, as one argument or as several, so those forms count too. */
+/**
+ * Options that take a list. PowerShell turns `a,b` into `a b`, as one argument or as several, so those forms count too.
+ */
 import type { Command } from 'commander'
 
 export function itemsOf(list: string): string[] {
   return list.trim().split(/\s*,\s*|\s+/)
 }
 
-/** Joins the words after a list option, if the command could not take them as its arguments. Other lines stay as they are. */
+/**
+ * Joins the words after a list option, if the command could not take them as its arguments. Other lines stay as they
+ * are.
+ */
 export function withJoinedLists(program: Command, args: readonly string[]): readonly string[] {
   let command = program
   /** The positions of the words that would be arguments, each with that of the list which it directly follows. */

@@ -1,4 +1,7 @@
-/** Exchanges a login's session for a new token. It is a file of its own, so that the stdio bridge loads the API client only for this. */
+/**
+ * Exchanges a login's session for a new token. It is a file of its own, so that the stdio bridge loads the API client
+ * only for this.
+ */
 import { loginRefresh } from '../features/security/sign-in/operations.ts'
 import { clientAt } from './client.ts'
 import type { Terminal } from './printers/terminal.ts'

@@ -12,8 +12,8 @@ export type SavedAccess = {
 }
 
 /**
- * `url` is that of a node or of an MCP endpoint. `otherCa` applies if no login is saved for it. Undefined if QUORATE_API_KEY is set,
- * or there is no place for logins.
+ * `url` is that of a node or of an MCP endpoint. `otherCa` applies if no login is saved for it. Undefined if
+ * QUORATE_API_KEY is set, or there is no place for logins.
  */
 export function savedAccess(terminal: Terminal, url: string, otherCa: string | undefined): SavedAccess | undefined {
   const store = terminal.env['QUORATE_API_KEY']?.trim() ? undefined : SavedLogins.of(terminal.env)
@@ -24,7 +24,10 @@ export function savedAccess(terminal: Terminal, url: string, otherCa: string | u
   return { ca: ca ?? undefined, login: saved?.login, tokens: new LoginTokens(terminal, store, base, ca) }
 }
 
-/** A list that names a saved node counts only for its saved addresses, because the others would get requests without the login. */
+/**
+ * A list that names a saved node counts only for its saved addresses, because the others would get requests without the
+ * login.
+ */
 export function withoutUnsaved(terminal: Terminal, urls: readonly string[]): readonly string[] {
   const store = urls.length < 2 || terminal.env['QUORATE_API_KEY']?.trim() ? undefined : SavedLogins.of(terminal.env)
   const logins = urls.map((url) => store?.find(url))
@@ -66,7 +69,10 @@ class LoginTokens implements TokenSource {
     }
   }
 
-  /** `key rotate` holds the store's lock from before the old secret ends until the new one is saved, so this waits for it. */
+  /**
+   * `key rotate` holds the store's lock from before the old secret ends until the new one is saved, so this waits for
+   * it.
+   */
   async replace(rejected: string): Promise<string | null> {
     await this.#store.update(this.#url, (saved) => saved)
     const token = this.#load()?.token ?? null

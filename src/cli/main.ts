@@ -1,5 +1,8 @@
 #!/usr/bin/env node
-/** The CLI's entry point. It runs process.ts, or stdio-process.ts, from a script whose compiled code is kept for the next run. */
+/**
+ * The CLI's entry point. It runs process.ts, or stdio-process.ts, from a script whose compiled code is kept for the
+ * next run.
+ */
 import { existsSync } from 'node:fs'
 import path from 'node:path'
 import { loadWithCodeCache } from '../std/code-cache.ts'

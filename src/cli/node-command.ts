@@ -1,6 +1,7 @@
 /**
- * The frame of every command that talks to a node. It adds `--url` and `--json`, opens and closes the client, and chooses
- * between JSON and text. A command supplies its usage, its own options and a function of the invocation and its arguments.
+ * The frame of every command that talks to a node. It adds `--url` and `--json`, opens and closes the client, and
+ * chooses between JSON and text. A command supplies its usage, its own options and a function of the invocation and its
+ * arguments.
  */
 import type { Command } from 'commander'
 import type { ApiClient } from '../api/client/client.ts'

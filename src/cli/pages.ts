@@ -5,7 +5,8 @@ const pageItemsMax = 1000
 
 /**
  * Reads a listing to its end, or until `list` has `limit` items, and returns it as one page. Lists are joined without
- * repeating a string, such as an unreachable node. `names` are merged. Other fields, and `next`, are those of the last page.
+ * repeating a string, such as an unreachable node. `names` are merged. Other fields, and `next`, are those of the last
+ * page.
  */
 export async function allPages<List extends string, Page extends Paged<List>>(
   list: List,

@@ -38,8 +38,8 @@ export async function withProcessTerminal(
     unread.abort()
     if (!unreadIsUsed) process.exit(error.code === 'EPIPE' ? 0 : exitCodes.failed)
   })
-  // The reader of stderr may exit first (`2>&1 | tee` at Ctrl-C). A node must still drain, and a completed write must not
-  // be reported as failed.
+  // The reader of stderr may exit first (`2>&1 | tee` at Ctrl-C). A node must still drain, and a completed write must
+  // not be reported as failed.
   process.stderr.on('error', () => undefined)
 
   let stdinIsUsed = false

@@ -5,8 +5,9 @@ import { ownVersion, withProcessTerminal } from './process-terminal.ts'
 import { runProgram } from './program.ts'
 
 /**
- * `onWarm` is called when a typical run's code has been compiled: once a node has caught up, before any V8 flag changes, or
- * after a command that talks to a node has succeeded. Help and `init` often come first, but compile little of that code.
+ * `onWarm` is called when a typical run's code has been compiled: once a node has caught up, before any V8 flag
+ * changes, or after a command that talks to a node has succeeded. Help and `init` often come first, but compile little
+ * of that code.
  */
 export async function runProcess(onWarm?: () => void): Promise<void> {
   const startNode: StartNode = async (config, options) => {

@@ -11,7 +11,9 @@ import { readKeyFile, readSecret } from './secret-input.ts'
 
 type Target = Destination & { readonly apiKey?: string }
 
-/** Calls one operation, without the credentials of the environment or the saved login. `url` is the node that answered. */
+/**
+ * Calls one operation, without the credentials of the environment or the saved login. `url` is the node that answered.
+ */
 export async function callOnce<Input extends z.ZodType, Output extends z.ZodType>(
   terminal: Terminal,
   to: Target,
@@ -52,8 +54,8 @@ export async function keyFromUser(
 const attemptsMax = 3
 
 /**
- * Repeats an exchange that may have been applied, each time starting at another node. `pending` is forgotten only once a node
- * has refused it for good, so that the command can be run again.
+ * Repeats an exchange that may have been applied, each time starting at another node. `pending` is forgotten only once
+ * a node has refused it for good, so that the command can be run again.
  */
 export async function exchange<Value>(
   urls: readonly string[],

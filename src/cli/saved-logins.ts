@@ -1,8 +1,8 @@
 /**
  * The logins of `quorate login` and `quorate connect`, in one file that only its owner can read.
  *
- * A login's secrets go only to its own addresses, under its own CA. `secretsFor` is the only way to read them, and it takes the
- * destination. Addresses and a CA are saved only by the rules in sign-in-destination.ts.
+ * A login's secrets go only to its own addresses, under its own CA. `secretsFor` is the only way to read them, and it
+ * takes the destination. Addresses and a CA are saved only by the rules in sign-in-destination.ts.
  */
 import { randomBytes } from 'node:crypto'
 import { existsSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
@@ -82,8 +82,8 @@ export class SavedLogins {
   }
 
   /**
-   * A new secret that is on disk before a node hears of it. So if a response is lost or the command is killed, the same command
-   * finishes the exchange. `replaces` is the link or the secret that is exchanged for it.
+   * A new secret that is on disk before a node hears of it. So if a response is lost or the command is killed, the same
+   * command finishes the exchange. `replaces` is the link or the secret that is exchanged for it.
    */
   pendingKey(replaces: string): { readonly key: string; readonly isRepeat: boolean; forget(): void } {
     const file = this.#beside('pending', replaces, '.key')
@@ -127,13 +127,18 @@ export class SavedLogins {
     return { token: login.token, session: login.session }
   }
 
-  /** `quorate login` of 0.5.0 and earlier saved no CA, so such a login follows QUORATE_CA_FILE. `connect` always saved one. */
+  /**
+   * `quorate login` of 0.5.0 and earlier saved no CA, so such a login follows QUORATE_CA_FILE. `connect` always saved
+   * one.
+   */
   #caOf({ caFile, trustsSystem, isDefault }: SavedLogin): string | null {
     if (caFile !== undefined) return readCertificates('the CA of the saved login', caFile)
     return trustsSystem || isDefault ? null : environmentCa(this.#env)
   }
 
-  /** Replaces a login. Other processes wait meanwhile, because an issuer ends a login whose refresh token is used twice. */
+  /**
+   * Replaces a login. Other processes wait meanwhile, because an issuer ends a login whose refresh token is used twice.
+   */
   async update(
     url: string,
     change: (login: SavedLogin | undefined) => ChangedLogin | Promise<ChangedLogin>,

@@ -1,9 +1,9 @@
 /**
  * Decides where `connect` and `login` sign in, and which addresses they save.
  *
- * Anyone can write a link. So if a link or a list of URLs names a node of a saved login, it counts only for that login's addresses,
- * under that login's CA. Further addresses come from the cluster itself. Another CA needs the user's consent, and its holder counts
- * as another cluster, which gets nothing that is saved.
+ * Anyone can write a link. So if a link or a list of URLs names a node of a saved login, it counts only for that
+ * login's addresses, under that login's CA. Further addresses come from the cluster itself. Another CA needs the user's
+ * consent, and its holder counts as another cluster, which gets nothing that is saved.
  */
 import { loginShow } from '../features/security/sign-in/operations.ts'
 import { OperatingError } from '../model/operating-error.ts'
@@ -56,7 +56,10 @@ export async function answers(terminal: Terminal, to: Destination): Promise<bool
   }
 }
 
-/** Those of the addresses that the node `at` has reported which its login may take: none of another login, and none without TLS. */
+/**
+ * Those of the addresses that the node `at` has reported which its login may take: none of another login, and none
+ * without TLS.
+ */
 export function learntUrls(terminal: Terminal, store: SavedLogins, at: string, reported: readonly string[]): string[] {
   const usable = reported.filter((url) => URL.canParse(url) && (usesTls([url]) || !usesTls([at])))
   const own = store.find(at)?.urls[0]

@@ -1,6 +1,6 @@
 /**
- * Runs `quorate stdio` without the rest of the CLI, because every open editor starts one and keeps it. main.ts chooses this
- * script for the plain forms of the command. Help and mistakes go through the whole program.
+ * Runs `quorate stdio` without the rest of the CLI, because every open editor starts one and keeps it. main.ts chooses
+ * this script for the plain forms of the command. Help and mistakes go through the whole program.
  */
 import { setFlagsFromString } from 'node:v8'
 import { reportFailure } from './printers/failure.ts'

@@ -2,7 +2,10 @@ import type { Config } from './schema.ts'
 import type { Source } from './source.ts'
 import { valueAt } from './values.ts'
 
-/** Warns where only their names would decide between two servers of one domain, or two without domains that were given a priority. */
+/**
+ * Warns where only their names would decide between two servers of one domain, or two without domains that were given a
+ * priority.
+ */
 export function warnOfEqualPriorities({ mcpServers }: Config, source: Source): void {
   const ties = new Map<string, string[]>()
   for (const [name, { disabled, domains, priority }] of Object.entries(mcpServers)) {

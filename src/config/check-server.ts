@@ -19,7 +19,9 @@ const lastPriority = 1001
 const httpKeys = ['headers', 'forwardHeaders', 'identityHeaders', 'oauth', 'tls'] as const
 const stdioKeys = ['args', 'env', 'envFile', 'cwd', 'sandbox', 'package'] as const
 
-/** Also ranks the server last if it has no priority and the lowest one wins, and notes whether it writes `timeoutMaxMs`. */
+/**
+ * Also ranks the server last if it has no priority and the lowest one wins, and notes whether it writes `timeoutMaxMs`.
+ */
 export function checkServer(name: string, server: ServerConfig, defaults: OrchestrationConfig, source: Source): void {
   const path = ['mcpServers', name]
   if (reservedServerNames.includes(name)) source.reject(path, `the name ${name} is reserved; choose another`)

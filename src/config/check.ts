@@ -64,7 +64,10 @@ function checkLabels({ node: { labels } }: Config, source: Source): void {
       source.reject([...path, name], `label names and values are limited to ${labelLengthMax} characters`)
 }
 
-/** What `quorate start` asks beyond a valid configuration. `authenticates`: a program supplies its own hook. Throws `bad-config`. */
+/**
+ * What `quorate start` asks beyond a valid configuration. `authenticates`: a program supplies its own hook. Throws
+ * `bad-config`.
+ */
 export function checkStart(config: Config, options: { insecure: boolean; authenticates?: boolean }): void {
   if (config.cluster.secret === exampleSecret)
     throw new OperatingError(

@@ -85,8 +85,9 @@ export function deriveDevNodes(options: DevOptions): DevNode[] {
 }
 
 /**
- * An MCP client runs one copy of each stdio server, so `dev` does the same with a client's file. A file with a `cluster` or
- * `node` section is Quorate's own, and so is an entry with `placement`. Also returns the names of the changed servers.
+ * An MCP client runs one copy of each stdio server, so `dev` does the same with a client's file. A file with a
+ * `cluster` or `node` section is Quorate's own, and so is an entry with `placement`. Also returns the names of the
+ * changed servers.
  */
 export function withClientDefaults(base: LoadedConfig): { base: LoadedConfig; singles: string[] } {
   if ('cluster' in base.written || 'node' in base.written) return { base, singles: [] }

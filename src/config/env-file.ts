@@ -1,4 +1,7 @@
-/** Parses a dotenv file. The `dotenv` package skips what it cannot read, so each statement is parsed alone and accounted for. */
+/**
+ * Parses a dotenv file. The `dotenv` package skips what it cannot read, so each statement is parsed alone and accounted
+ * for.
+ */
 import { parse } from 'dotenv'
 
 export type EnvFile = {

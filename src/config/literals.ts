@@ -3,7 +3,10 @@ import { describePasted } from './document/pasted.ts'
 import type { Path } from './document/tree.ts'
 
 const foreignVariable = /(?<![\w$])\$([A-Z_][A-Z\d_]+)\b|(?<!\$)\{env:(\w+)\}|(?<![\w%])%([A-Z_]{3,})%/
-/** Look-alikes are normal inside a sentence or file name, but not at the ends of a value. Invisible characters never are. */
+/**
+ * Look-alikes are normal inside a sentence or file name, but not at the ends of a value. Invisible characters never
+ * are.
+ */
 const suspectCharacters = /^.|.$|[\p{Cf}\u00A0]/gsu
 
 export function literalWarning(text: string, path: Path): string | undefined {

@@ -1,6 +1,6 @@
 /**
- * Loads a configuration: parse, normalize dialects, expand variables, apply overrides (environment, then flags), validate.
- * All problems are reported together, each with its place.
+ * Loads a configuration: parse, normalize dialects, expand variables, apply overrides (environment, then flags),
+ * validate. All problems are reported together, each with its place.
  */
 import { OperatingError } from '../model/operating-error.ts'
 import { checkConfig, hasCredentials, missingSecret } from './check.ts'
@@ -88,7 +88,9 @@ function applyOverrides(source: Source, { env = {}, flags = [] }: LoadOptions): 
   for (const kept of keptAddresses(valueAt(source.values, ['node', 'dataDir']), source.places)) apply(kept)
 }
 
-/** A disabled server may lack its variables. It is then omitted, so that nobody can enable it with incomplete values. */
+/**
+ * A disabled server may lack its variables. It is then omitted, so that nobody can enable it with incomplete values.
+ */
 function omitUnresolvedServers(config: Config, source: Source): void {
   const servers = { ...config.mcpServers }
   for (const [key, { path, text, isUnresolved }] of source.problems) {

@@ -1,6 +1,7 @@
 /**
- * `NAME: ${env:NAME:-}` in a server's `env` passes the node's variable on, and leaves it unset if the node lacks it. Programs
- * treat an empty `SSL_CERT_FILE`, for example, differently from none. Earlier releases read the same text as an empty value.
+ * `NAME: ${env:NAME:-}` in a server's `env` passes the node's variable on, and leaves it unset if the node lacks it.
+ * Programs treat an empty `SSL_CERT_FILE`, for example, differently from none. Earlier releases read the same text as
+ * an empty value.
  */
 import type { ServerConfig } from './server-schema.ts'
 import { valueAt } from './values.ts'

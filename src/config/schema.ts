@@ -1,6 +1,6 @@
 /**
- * The configuration schema, which drives parsing, error messages, overrides and `config show`. To add a section, declare it in
- * sections/, list it below and run "npm run docs".
+ * The configuration schema, which drives parsing, error messages, overrides and `config show`. To add a section,
+ * declare it in sections/, list it below and run "npm run docs".
  */
 import { z } from 'zod'
 import { noteOf, type KeyNote } from './keys.ts'

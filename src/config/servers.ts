@@ -11,7 +11,10 @@ import { writesTimeoutMax, type ServerConfig, type ServerType } from './server-s
 
 /** Converts the servers of a configuration to their runnable form, for one node or for all. */
 
-/** The default of a server's `isolatedMax`, the limit on per-session connections. Spread users are limited by memory instead. */
+/**
+ * The default of a server's `isolatedMax`, the limit on per-session connections. Spread users are limited by memory
+ * instead.
+ */
 function defaultIsolatedMax(server: ServerConfig, link: ConfiguredServer['link']): number {
   if (link.kind !== 'stdio') return 1024
   return spreadsUsers(server) ? 100_000 : isolatedProcesses

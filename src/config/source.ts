@@ -112,7 +112,10 @@ export class Source {
     if (!this.problems.has(key)) this.problems.set(key, { ...problem, text })
   }
 
-  /** Files that started the first release must still load. It had no `auth` section and took no objects, so those are strict. */
+  /**
+   * Files that started the first release must still load. It had no `auth` section and took no objects, so those are
+   * strict.
+   */
   #isLenientAt([section]: Path): boolean {
     return this.#origin.kind === 'file' && section !== 'auth' && section !== 'groups' && section !== 'policies'
   }

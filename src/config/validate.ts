@@ -16,7 +16,10 @@ export function validate(source: Source): Config | null {
   return validateWith(configSchema, source)
 }
 
-/** For a source that has only `mcpServers`. Filling in the defaults of all other sections would cost more than the entry. */
+/**
+ * For a source that has only `mcpServers`. Filling in the defaults of all other sections would cost more than the
+ * entry.
+ */
 export function validateServers(source: Source): Config['mcpServers'] | null {
   return validateWith((serversSchema ??= configSchema.pick({ mcpServers: true })), source)?.mcpServers ?? null
 }

@@ -23,8 +23,8 @@ type Checker = Record<'dynType' | 'intType' | 'doubleType' | 'listType', Type> &
 const scopesMet = new Set<Scope>()
 
 /**
- * Type-checks a program. The library reuses its scopes, which would keep the variables of the last evaluation alive for as long
- * as the program is. Call the returned function after each evaluation.
+ * Type-checks a program. The library reuses its scopes, which would keep the variables of the last evaluation alive for
+ * as long as the program is. Call the returned function after each evaluation.
  */
 export function checkProgram(program: ReturnType<Environment['parse']>): () => void {
   const { error } = program.check()
@@ -40,7 +40,9 @@ const optionalMethods = new Set(['hasValue', 'value', 'or', 'orValue'])
 /** The name of a type can double with each level of an expression, and the library keeps every type for good. */
 const typeNameMax = 32
 
-/** JSON has one kind of number, and `condition ? "text" : null` is normal for it. Such types are checked at run time. */
+/**
+ * JSON has one kind of number, and `condition ? "text" : null` is normal for it. Such types are checked at run time.
+ */
 function relaxTypes(checker: Checker): void {
   const check = checker.check.bind(checker)
   const branches = new WeakSet<ASTNode>()
@@ -73,7 +75,10 @@ const libraryTypes: Record<string, string> = {
   ...Object.fromEntries(namespaces.map((name) => [name, 'Namespace'])),
 }
 
-/** Tells the checker about the functions that the library lacks. The evaluator calls them, and gets here only on a mismatch. */
+/**
+ * Tells the checker about the functions that the library lacks. The evaluator calls them, and gets here only on a
+ * mismatch.
+ */
 function declareFunctions(target: Environment): void {
   const keyOf = (signature: string): string => signature.replaceAll(/<[^>]*>|: .*$/g, '')
   const known = new Set(target.getDefinitions().functions.map(({ signature }) => keyOf(signature)))

@@ -1,6 +1,6 @@
 /**
- * Meters the library's evaluator. The library limits parsing only, and its functions cannot be replaced, so every node passes
- * through here. This file and environment.ts are the only ones that rely on the library's internals.
+ * Meters the library's evaluator. The library limits parsing only, and its functions cannot be replaced, so every node
+ * passes through here. This file and environment.ts are the only ones that rely on the library's internals.
  */
 import { Optional, type ASTNode } from '@marcbachmann/cel-js'
 import { isObject } from '../std/is-object.ts'
@@ -34,7 +34,10 @@ export function testedField(node: ASTNode): readonly [ASTNode, string] | null {
   return operand?.op === '.' ? operand.args : null
 }
 
-/** Nodes whose value is used as an optional, as in `list.last().orValue(0)`. Elsewhere `first()` and `last()` give the element. */
+/**
+ * Nodes whose value is used as an optional, as in `list.last().orValue(0)`. Elsewhere `first()` and `last()` give the
+ * element.
+ */
 export const usedAsOptional = new WeakSet<ASTNode>()
 
 const binaryOperators = new Set(['==', '!=', 'in', '+', '-', '*', '/', '%', '<', '<=', '>', '>=', '[]', '[?]'])
@@ -43,7 +46,9 @@ const binaryOperators = new Set(['==', '!=', 'in', '+', '-', '*', '/', '%', '<',
 const hidesType = (value: unknown): value is Record<string, unknown> =>
   isObject(value) && Object.hasOwn(value, 'constructor')
 
-/** The functions that pass a value on. A number keeps its digits until an operator or another function computes with it. */
+/**
+ * The functions that pass a value on. A number keeps its digits until an operator or another function computes with it.
+ */
 const keepsDigits = new Set(['dyn', 'of', 'toJson', 'sqlQuote', 'urlEncode'])
 
 const toOperand = (value: unknown): unknown => (value instanceof ExactNumber ? value.computable : value)

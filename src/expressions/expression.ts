@@ -1,4 +1,7 @@
-/** Compiles a CEL expression. This is the entry point for features; docs/reference/expressions.md describes the language. */
+/**
+ * Compiles a CEL expression. This is the entry point for features; docs/reference/expressions.md describes the
+ * language.
+ */
 import type { ASTNode } from '@marcbachmann/cel-js'
 import { isObject } from '../std/is-object.ts'
 import { CostBudget, DeliberateFailure, ValueError } from './budget.ts'
@@ -13,15 +16,17 @@ export type Variables = Readonly<Record<string, unknown>>
 export type Expression = {
   /** The variables that it reads. The caller checks that they exist. */
   readonly variables: ReadonlySet<string>
-  /** The names of the functions that it calls. A conversion of a known type is also listed with it, as in `int(uint)`. */
+  /**
+   * The names of the functions that it calls. A conversion of a known type is also listed with it, as in `int(uint)`.
+   */
   readonly calls: ReadonlySet<string>
   /** Returns a JSON value, which may share parts with the variables. Throws ValueError. */
   evaluate(variables: Variables, budget?: CostBudget): unknown
 }
 
 /**
- * Sees each use of a variable with the constant keys that follow it: `steps.a["b"][index]` is `steps`, `['a', 'b']`. It may throw
- * ValueError to refuse the expression.
+ * Sees each use of a variable with the constant keys that follow it: `steps.a["b"][index]` is `steps`, `['a', 'b']`. It
+ * may throw ValueError to refuse the expression.
  */
 export type ReferenceCheck = (variable: string, keys: readonly string[]) => void
 
@@ -80,7 +85,9 @@ function callsOf(tree: unknown, calls: Set<string>): Set<string> {
   return node.op === 'value' ? calls : callsOf(node.args, calls)
 }
 
-/** An expression of an earlier release may have bound the name `regex` to a text, whose `replace` takes two arguments. */
+/**
+ * An expression of an earlier release may have bound the name `regex` to a text, whose `replace` takes two arguments.
+ */
 function isRegexCall({ args: [name, receiver, operands] }: ASTNode & { op: 'rcall' }): boolean {
   return receiver.op === 'id' && receiver.args === 'regex' && (name !== 'replace' || operands.length > 2)
 }

@@ -1,6 +1,7 @@
 /**
- * The compiler, for checking expressions while a configuration loads. Loading is synchronous, so the build turns this file into a
- * bundle of its own that is required on first use. Its classes are copies: use it only for messages, never to evaluate.
+ * The compiler, for checking expressions while a configuration loads. Loading is synchronous, so the build turns this
+ * file into a bundle of its own that is required on first use. Its classes are copies: use it only for messages, never
+ * to evaluate.
  */
 import { compileExpression } from './expression.ts'
 import { level7Calls } from './functions/table.ts'

@@ -1,6 +1,6 @@
 /**
- * Validates a value against a user's JSON Schema and fills in its defaults. Validation is charged like an expression, because a
- * few `$ref`s can multiply its work without bound.
+ * Validates a value against a user's JSON Schema and fills in its defaults. Validation is charged like an expression,
+ * because a few `$ref`s can multiply its work without bound.
  */
 import { Ajv, type ErrorObject, type Options } from 'ajv'
 import { Ajv2020 } from 'ajv/dist/2020.js'

@@ -19,7 +19,10 @@ export function metValues(error: unknown, host: Host): string {
   return described.length === 0 ? '' : `; it met ${described.join(' and ')}`
 }
 
-/** Our own messages leave values to `metValues`. Those of the CEL library, the JSON parser and RE2 quote one after these words. */
+/**
+ * Our own messages leave values to `metValues`. Those of the CEL library, the JSON parser and RE2 quote one after these
+ * words.
+ */
 const quotingMessage =
   /^(No such key(?:: index out of bounds)?|bool\(\) conversion error|\w*\s?integer overflow|error parsing regexp: [^:]*)[:,] (.*)$/is
 

@@ -3,7 +3,9 @@ import type { Principal } from '../model/principal.ts'
 
 export type PrincipalVariable = Required<Pick<Principal, 'id' | 'roles' | 'claims' | 'data'>>
 
-/** Without authentication it is `anonymous` with no roles, so that `"x" in principal.roles` is false and does not fail. */
+/**
+ * Without authentication it is `anonymous` with no roles, so that `"x" in principal.roles` is false and does not fail.
+ */
 export function principalVariable(principal: Principal | null | undefined): PrincipalVariable {
   const { id = 'anonymous', roles = [], claims = {}, data = {} } = principal ?? {}
   return { id, roles, claims, data }

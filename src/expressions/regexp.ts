@@ -1,4 +1,6 @@
-/** Regular expressions on RE2, which matches in linear time. Compiling is charged first, from the text of the pattern. */
+/**
+ * Regular expressions on RE2, which matches in linear time. Compiling is charged first, from the text of the pattern.
+ */
 import { RE2JS } from 're2js'
 import { ValueError, type CostBudget } from './budget.ts'
 

@@ -1,6 +1,6 @@
 /**
- * What every replicated table holds for a principal. A table belongs to a source, or is unrecorded, or is impersonal; a test fails
- * for one that is none of these.
+ * What every replicated table holds for a principal. A table belongs to a source, or is unrecorded, or is impersonal; a
+ * test fails for one that is none of these.
  */
 import type { HoldingSource } from '../state/holding-source.ts'
 import { groupHoldings } from './clients/groups/holdings.ts'

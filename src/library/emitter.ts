@@ -1,4 +1,6 @@
-/** Typed events. Unlike with `node:events`, neither a failing listener nor an unheard `error` event ends the process. */
+/**
+ * Typed events. Unlike with `node:events`, neither a failing listener nor an unheard `error` event ends the process.
+ */
 export type Listenable<Events> = {
   /** Returns a function that removes the listener. */
   on<Name extends keyof Events>(name: Name, listener: (event: Events[Name]) => unknown): () => void

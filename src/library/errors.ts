@@ -1,4 +1,7 @@
-/** The base of the library's own errors. The hierarchy is that of fastmcp, so that `instanceof` checks keep their meaning. */
+/**
+ * The base of the library's own errors. The hierarchy is that of fastmcp, so that `instanceof` checks keep their
+ * meaning.
+ */
 export abstract class FastMCPError extends Error {}
 
 /** A session ended before it was ready, or cannot do what was asked. */

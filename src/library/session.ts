@@ -26,8 +26,8 @@ export type Session<Data = JsonObject> = Listenable<SessionEvents> & {
   /** Hides a server from this session on every node, or removes one that the session has mounted. */
   unmount(server: string): Promise<void>
   /**
-   * Serves `server` to this session alone, until the session ends. Without `server` it reverses `unmount`, and rejects if the name
-   * is unknown. It never grants what the session's roles do not permit.
+   * Serves `server` to this session alone, until the session ends. Without `server` it reverses `unmount`, and rejects
+   * if the name is unknown. It never grants what the session's roles do not permit.
    */
   mount(name: string, server?: DefinedServer): Promise<void>
   requestSampling(request: SamplingRequest, options?: RequestOptions): Promise<SamplingResult>

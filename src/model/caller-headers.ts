@@ -27,8 +27,8 @@ export function forwardsAuthorization(headers: ForwardHeaders | null | undefined
 }
 
 /**
- * The caller's headers for one request to a server. The allow-list applies again here, because the node that received the call
- * may know another version of the definition.
+ * The caller's headers for one request to a server. The allow-list applies again here, because the node that received
+ * the call may know another version of the definition.
  */
 export function callerHeaders(
   { forwardHeaders, identityHeaders }: Pick<ConfiguredServer, 'forwardHeaders' | 'identityHeaders'>,

@@ -1,15 +1,17 @@
 /**
  * Who a request is from, and the keys under which features keep what belongs to that caller.
  *
- * A caller is a principal (its name, the credential that proved it, its roles and its claims) and the headers that it forwards.
- * Every `RequestContext` is one, so nothing is allocated for an ordinary call, and nothing but the context travels or is stored.
+ * A caller is a principal (its name, the credential that proved it, its roles and its claims) and the headers that it
+ * forwards. Every `RequestContext` is one, so nothing is allocated for an ordinary call, and nothing but the context
+ * travels or is stored.
  *
- * A caller has two identities. Its name, such as `key:ci`, is for people, and passes to a later key of that name. Its credential
- * is one API key with all the secrets that `key rotate` gives it, or one subject of one issuer: a new key of an old name is another credential. A token that the cluster issues
- * carries the principal of the key or user behind it, so it is the same caller.
+ * A caller has two identities. Its name, such as `key:ci`, is for people, and passes to a later key of that name. Its
+ * credential is one API key with all the secrets that `key rotate` gives it, or one subject of one issuer: a new key of
+ * an old name is another credential. A token that the cluster issues carries the principal of the key or user behind
+ * it, so it is the same caller.
  *
- * Data belongs to the credential, and ends with it. Only what must survive the replacement of a key belongs to the name. `callerKeys` lists
- * which is which; features take their keys from there and never compare `principal.id`.
+ * Data belongs to the credential, and ends with it. Only what must survive the replacement of a key belongs to the
+ * name. `callerKeys` lists which is which; features take their keys from there and never compare `principal.id`.
  */
 import { sha256Hex } from '../std/hash.ts'
 import type { HeaderValues } from './caller-headers.ts'
@@ -65,7 +67,9 @@ export function holderOf(caller: CallerIdentity | undefined): string {
   return nameOf(caller) ?? ''
 }
 
-/** The caller as records and messages name it. Releases before feature level 4 also keyed held calls and answers by it. */
+/**
+ * The caller as records and messages name it. Releases before feature level 4 also keyed held calls and answers by it.
+ */
 export function nameOf(caller: CallerIdentity | undefined): string | null {
   return caller?.principal?.id ?? null
 }
@@ -81,7 +85,9 @@ export function nameOfAuthor(author: string): string {
   return author.startsWith('[') ? (JSON.parse(author) as [realm: string, name: string])[1] : author
 }
 
-/** An opaque key of 33 characters for the caller's credential. It is the same on every node, and safe in a file name. */
+/**
+ * An opaque key of 33 characters for the caller's credential. It is the same on every node, and safe in a file name.
+ */
 export function credentialKeyOf(caller: CallerIdentity | undefined): string | null {
   const principal = caller?.principal
   if (!principal) return null
@@ -90,7 +96,10 @@ export function credentialKeyOf(caller: CallerIdentity | undefined): string | nu
   return key
 }
 
-/** Stored accounts and homes depend on this form. `assumedIssuer` stands in for a principal that was stored without its own. */
+/**
+ * Stored accounts and homes depend on this form. `assumedIssuer` stands in for a principal that was stored without its
+ * own.
+ */
 export function credentialKey({ id, keyId = '', issuer, removals }: Principal, assumedIssuer = ''): string {
   const proof = id.startsWith('jwt:') ? (issuer ?? assumedIssuer) : keyId
   const isKey = id.startsWith('key:')
@@ -109,15 +118,21 @@ export function credentialIn(key: string): string {
   return key.slice(0, credentialKeyLength)
 }
 
-/** Tells the features that keep something for a caller when it is removed, or its API key is revoked, expires or leaves the files. */
+/**
+ * Tells the features that keep something for a caller when it is removed, or its API key is revoked, expires or leaves
+ * the files.
+ */
 export type Revocations = {
   /**
-   * The listener ends whatever it holds under a key for which `hasEnded` is true. It is called when this node learns that a key
-   * has ended, and soon after it subscribes, once the node has caught up. So it must be idempotent. If it throws or rejects, it is called
-   * again. Returns a function that unsubscribes.
+   * The listener ends whatever it holds under a key for which `hasEnded` is true. It is called when this node learns
+   * that a key has ended, and soon after it subscribes, once the node has caught up. So it must be idempotent. If it
+   * throws or rejects, it is called again. Returns a function that unsubscribes.
    */
   onRevoked(listener: RevocationListener): () => void
-  /** Reports an ended key that no other key of its name has overlapped, as one does in a rotation. For state in memory only. */
+  /**
+   * Reports an ended key that no other key of its name has overlapped, as one does in a rotation. For state in memory
+   * only.
+   */
   onNameEnded(listener: (principal: Principal) => void): void
 }
 

@@ -1,6 +1,6 @@
 /**
- * A link to a cluster, for a browser or `quorate connect`. Its details are in the fragment, which a browser sends to no server:
- * `BASE/#/invite/qi1.SECRET.PIN.REST` for an invitation, and `BASE/#/setup/PIN.REST` for someone who has a key.
+ * A link to a cluster, for a browser or `quorate connect`. Its details are in the fragment, which a browser sends to no
+ * server: `BASE/#/invite/qi1.SECRET.PIN.REST` for an invitation, and `BASE/#/setup/PIN.REST` for someone who has a key.
  */
 export type ClusterLink = {
   /** The base URLs of nodes, which differ only in their hosts and ports. */

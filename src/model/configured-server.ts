@@ -24,7 +24,9 @@ export type ConfiguredServer = {
   readonly asksForProgress?: true
   readonly protocol: 'auto' | 'legacy' | 'modern'
   readonly isolation: 'auto' | 'shared' | 'session' | 'principal'
-  /** What the next call gets after its process was replaced: an error, or its result with a notice. Unset means `fail`. */
+  /**
+   * What the next call gets after its process was replaced: an error, or its result with a notice. Unset means `fail`.
+   */
   readonly lostState?: LostStatePolicy | null
   /** Which calls stay on one replica. Unset means `auto`. */
   readonly affinity?: Affinity | null
@@ -32,7 +34,10 @@ export type ConfiguredServer = {
   readonly hasOwnBalancing?: true
   /** Maximum number of per-session and per-principal connections. */
   readonly isolatedMax: number
-  /** The entry sets `isolatedMax` itself. Otherwise a program may have further processes while the memory budget has room. */
+  /**
+   * The entry sets `isolatedMax` itself. Otherwise a program may have further processes while the memory budget has
+   * room.
+   */
   readonly hasOwnIsolatedMax?: true
   /** Filters what clients see, by name or `*` pattern. An empty `allow` list allows everything; `deny` wins. */
   readonly allow: OfferedNames
@@ -55,7 +60,10 @@ export type ConfiguredServer = {
   readonly secrets?: Readonly<Record<string, string>>
   /** For a registered server with credentials: the digest of its definition, by which they are bound to it. */
   readonly recipient?: string
-  /** For a registered command: a digest of the secrets that it may see, and its incarnation. Only definitions that agree in it share a sandbox home. */
+  /**
+   * For a registered command: a digest of the secrets that it may see, and its incarnation. Only definitions that agree
+   * in it share a sandbox home.
+   */
   readonly trustDomain?: string
   /** Set in one principal's copy of a personal server. */
   readonly account?: string
@@ -93,11 +101,14 @@ export type ConfiguredServer = {
         readonly cwd: string | null
         /** Set for a sandboxed server that was registered through the API. */
         readonly sandboxBounds?: SandboxBounds
-        /** The GPUs whose devices its sandbox gets: the replica's own units, or all if the node names none or lends them to calls. */
+        /**
+         * The GPUs whose devices its sandbox gets: the replica's own units, or all if the node names none or lends them
+         * to calls.
+         */
         readonly gpus?: readonly string[] | 'all'
         /**
-         * Set for a process of a package: its copy, and the node's interpreter that runs it. With a `layer`, the copy is shared, and
-         * the sandbox puts the process's changes into that directory's `code`.
+         * Set for a process of a package: its copy, and the node's interpreter that runs it. With a `layer`, the copy
+         * is shared, and the sandbox puts the process's changes into that directory's `code`.
          */
         readonly package?: {
           readonly directory: string
@@ -137,7 +148,10 @@ export type LostStatePolicy = (typeof lostStatePolicies)[number]
 export const userPlacements = ['replicas', 'spread'] as const
 export type UserPlacement = (typeof userPlacements)[number]
 
-/** Whether `placement.users: spread` takes effect. It needs a process for each user, and a server that may run more than once. */
+/**
+ * Whether `placement.users: spread` takes effect. It needs a process for each user, and a server that may run more than
+ * once.
+ */
 export function spreadsUsers(server: Pick<ConfiguredServer, 'isolation' | 'placement' | 'volume'>): boolean {
   const { isolation, placement } = server
   return placement.users === 'spread' && isolation === 'principal' && !placement.exclusive && !hasSharedVolume(server)

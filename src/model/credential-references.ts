@@ -1,6 +1,6 @@
 /**
- * `${credential:NAME}` and `${personal:NAME}` in a server definition. They stay unexpanded until a node starts the server, so
- * neither a stored definition nor its validation ever holds a value. `$${` is a literal `${`.
+ * `${credential:NAME}` and `${personal:NAME}` in a server definition. They stay unexpanded until a node starts the
+ * server, so neither a stored definition nor its validation ever holds a value. `$${` is a literal `${`.
  */
 import type { ConfiguredServer } from './configured-server.ts'
 import { OperatingError } from './operating-error.ts'
@@ -37,7 +37,10 @@ export function referencesIn(text: string): { kind: CredentialKind; name: string
   )
 }
 
-/** Adds `credentials` to a definition that has references or per-principal tokens. Any other definition only loses its escapes. */
+/**
+ * Adds `credentials` to a definition that has references or per-principal tokens. Any other definition only loses its
+ * escapes.
+ */
 export function withCredentialUse(server: ConfiguredServer): ConfiguredServer {
   const found = { credential: new Set<string>(), personal: new Set<string>() }
   const plain = mapTexts(server, (text) => {
@@ -61,8 +64,9 @@ export function withCredentialUse(server: ConfiguredServer): ConfiguredServer {
 }
 
 /**
- * Replaces the references with the values in `server.secrets` and `personal`, in one pass, so that a value is never read as
- * a reference. A reference without a value stays. Throws `bad-request` if a value cannot stand where it is used.
+ * Replaces the references with the values in `server.secrets` and `personal`, in one pass, so that a value is never
+ * read as a reference. A reference without a value stays. Throws `bad-request` if a value cannot stand where it is
+ * used.
  */
 export function withCredentialValues(server: ConfiguredServer, personal: Values = {}): ConfiguredServer {
   if (server.credentials === undefined) return server

@@ -3,7 +3,9 @@ import { OperatingError } from './operating-error.ts'
 /** The highest feature level that this build supports. A level is frozen once a release has it. */
 export const supportedFeatureLevel = 7
 
-/** The level that each behaviour needs. Code that checks the cluster's level names a row of this table, never a number. */
+/**
+ * The level that each behaviour needs. Code that checks the cluster's level names a row of this table, never a number.
+ */
 export const levelOf = {
   /** Links between nodes use TLS. */
   peerTls: 2,
@@ -92,7 +94,9 @@ export const levelOf = {
   people: 5,
   /** `clientDocuments` and `refreshGraceMs` of the authorization server. */
   refreshGrace: 5,
-  /** A context says that its run is one-off, or confined to a group. The start of a one-off run is held for approval. */
+  /**
+   * A context says that its run is one-off, or confined to a group. The start of a one-off run is held for approval.
+   */
   runBounds: 5,
   /** An upload records who sent it. */
   uploaders: 5,
@@ -107,7 +111,10 @@ export const levelOf = {
   /** Idempotency keys and sessions record whom they are charged to. */
   holders: 5,
 
-  /** Every node applies a change to running processes if they could not tell, and says whose processes another would replace. */
+  /**
+   * Every node applies a change to running processes if they could not tell, and says whose processes another would
+   * replace.
+   */
   liveSettings: 6,
   /** The cluster records which names a protected server has served, and which servers an operator has disabled. */
   protectedNames: 6,
@@ -143,7 +150,9 @@ export const levelOf = {
   drainedAt: 6,
   /** A small blob is sent to the voters with the request to store it. */
   sentBlobs: 6,
-  /** A client that was served by a replaced process stays marked, even if another node writes its record at that time. */
+  /**
+   * A client that was served by a replaced process stays marked, even if another node writes its record at that time.
+   */
   lastingMarks: 6,
   /** Removed servers and the data of expired keys are kept. Nodes list, move and delete users' files for each other. */
   keptFiles: 7,

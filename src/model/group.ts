@@ -33,7 +33,10 @@ export const groupBytesMax = 256 * 1024
 /** In one configuration file, and registered through the API. */
 export const definedGroupsMax = 256
 
-/** The paths to use, if roles that are held to groups give nothing at the endpoint of `group`, or at one without a group. */
+/**
+ * The paths to use, if roles that are held to groups give nothing at the endpoint of `group`, or at one without a
+ * group.
+ */
 export function endpointsInstead(
   {
     groups,

@@ -15,8 +15,8 @@ export function bareHost(name: string): string {
 }
 
 /**
- * A host as clients compare it with a certificate: in lower case, and an IPv6 address in hexadecimal without brackets. Null if they
- * could not use it, or would read it as another host, as with `10.1` or `010.0.0.1`.
+ * A host as clients compare it with a certificate: in lower case, and an IPv6 address in hexadecimal without brackets.
+ * Null if they could not use it, or would read it as another host, as with `10.1` or `010.0.0.1`.
  */
 export function certifiableHost(written: string): string | null {
   const host = written.toLowerCase().replace(/^\[(.*)\]$/, '$1')
@@ -57,7 +57,9 @@ export function isLinkLocal(host: string): boolean {
   return address?.range() === 'linkLocal' || address?.toString() === 'fd00:ec2::254'
 }
 
-/** Whether the host is written as this machine: `localhost`, a loopback address, or an unspecified one such as 0.0.0.0. */
+/**
+ * Whether the host is written as this machine: `localhost`, a loopback address, or an unspecified one such as 0.0.0.0.
+ */
 export function namesLoopback(host: string): boolean {
   const range = parseIp(host)?.range()
   return range === 'loopback' || range === 'unspecified' || /(?:^|\.)localhost$/.test(host)

@@ -15,8 +15,8 @@ type Entry = Readonly<Record<string, unknown>>
 type Replacement = { readonly entry: Entry; readonly stored: Entry; readonly state: StateAnswer | undefined }
 
 /**
- * For a key that has a default and that the entry leaves out, the stored value stays if it could be a default. So does its absence.
- * Any other value gives way to the default of a new server.
+ * For a key that has a default and that the entry leaves out, the stored value stays if it could be a default. So does
+ * its absence. Any other value gives way to the default of a new server.
  */
 export function withKeptDefaults({ entry: given, stored, state }: Replacement, facts: ClusterFacts): Entry {
   const entry = { ...given, ...(stored['timeoutMaxMs'] !== undefined && progressDefault(given)) }

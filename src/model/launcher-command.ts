@@ -154,7 +154,10 @@ export function isRegistryToken(name: string): boolean {
   )
 }
 
-/** The variables of an entry that its install gets: settings of the installer, of the network, and of well-known install scripts. */
+/**
+ * The variables of an entry that its install gets: settings of the installer, of the network, and of well-known install
+ * scripts.
+ */
 export function isInstallSetting(name: string): boolean {
   return installSettings.test(name) && !isSecretName(name) && !isRegistryToken(name)
 }

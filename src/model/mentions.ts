@@ -73,8 +73,8 @@ const urlHosts = /(?<![\w+])(?!git\+)([a-z][a-z\d]*)(?:\+\w+)?:\/\/(?:[^\s/]*@)?
 const wholeHost = new RegExp(String.raw`^${host}(?::(\d{1,5}))?$`, 'i')
 
 /**
- * The hosts that the entry certainly means the server to use, as patterns of `allowHosts`: those of its URLs, and the values of
- * settings such as `PGHOST` or `--host`. `source` names the place without its text.
+ * The hosts that the entry certainly means the server to use, as patterns of `allowHosts`: those of its URLs, and the
+ * values of settings such as `PGHOST` or `--host`. `source` names the place without its text.
  */
 export function namedHosts({ args, env }: Mentioning): { pattern: string; source: string }[] {
   const settings = [
@@ -105,7 +105,10 @@ function patternOf(text: string, usualPort: string | undefined, needsPort: boole
   return [hostAndPortOf(`http://${name}`).name + (port === undefined ? '' : `:${Number(port)}`)]
 }
 
-/** Paths, absolute or below `~`, that are a whole argument or value, or the value of an option. `source` names the place without its text. */
+/**
+ * Paths, absolute or below `~`, that are a whole argument or value, or the value of an option. `source` names the place
+ * without its text.
+ */
 export function mentionedPaths({ args, env }: Mentioning): { path: string; source: string }[] {
   const texts = [
     ...args.map((arg) => ({ text: arg.replace(/^--?[\w-]+=/, ''), source: 'args' })),

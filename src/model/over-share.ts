@@ -19,7 +19,10 @@ export function overShare(
   return new OperatingError('overloaded', message, { ...options, details })
 }
 
-/** The refusal of one more of this node's slots, if it has none for the holder. `what` is a plural, such as "calls in flight". */
+/**
+ * The refusal of one more of this node's slots, if it has none for the holder. `what` is a plural, such as "calls in
+ * flight".
+ */
 export function refusalOfSlot(
   slots: ReadonlyBudget,
   holder: string,

@@ -1,6 +1,7 @@
 /**
- * The authenticated identity behind a request. It is plain JSON and holds no credential, so it can travel with a forwarded
- * call and be stored with a run. Where a `Principal | null` is expected, null means that authentication is off.
+ * The authenticated identity behind a request. It is plain JSON and holds no credential, so it can travel with a
+ * forwarded call and be stored with a run. Where a `Principal | null` is expected, null means that authentication is
+ * off.
  */
 export type Principal = {
   /** Stable and unique across identity sources, for example `key:ci`. To key data by caller, see `callerKeys`. */
@@ -36,11 +37,14 @@ export type RequestContext = {
   /** The grant of the client's token, if the cluster has issued it. A held call or a run ends with it. */
   readonly grant?: string
   /**
-   * The group at whose endpoint the request arrived, if a role of the principal is held to it. A run that a tool of the group
-   * starts keeps it. A built-in tool does not, because its caller chooses what it calls.
+   * The group at whose endpoint the request arrived, if a role of the principal is held to it. A run that a tool of the
+   * group starts keeps it. A built-in tool does not, because its caller chooses what it calls.
    */
   readonly group?: string
-  /** Level 5. A token for this group has called a built-in tool. What that tool calls, or a run that it starts, stays in the group. */
+  /**
+   * Level 5. A token for this group has called a built-in tool. What that tool calls, or a run that it starts, stays in
+   * the group.
+   */
   readonly confinedTo?: string
   /** Level 5. Set on a one-off run and on the runs that it starts. They end with the principal's key. */
   readonly isOneOff?: true
@@ -77,7 +81,10 @@ export const builtinRoleNames: readonly string[] = ['admin', 'operator', 'viewer
 /** The names of keys and roles. */
 export const accessNamePattern = /^[\p{L}\p{N}_][\p{L}\p{M}\p{N} _.@:/-]{0,63}$/u
 
-/** The name of the API key behind a principal's id, which is `key:NAME`, or `key:NAME#TAG` for a fresh key. Null for any other id. */
+/**
+ * The name of the API key behind a principal's id, which is `key:NAME`, or `key:NAME#TAG` for a fresh key. Null for any
+ * other id.
+ */
 export function keyNameOf(id: string | null | undefined): string | null {
   return /^key:([^#]+)/.exec(id ?? '')?.[1] ?? null
 }

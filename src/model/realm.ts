@@ -1,6 +1,7 @@
 /**
  * A realm is the set of users in which a subject is unique: one issuer, read by one claim. `Principal.issuer` and the
- * list of people hold it, and it is part of a user's credential key. So an equal subject in another realm is a stranger.
+ * list of people hold it, and it is part of a user's credential key. So an equal subject in another realm is a
+ * stranger.
  */
 
 export type RealmSettings = { readonly issuer: string; readonly subjectClaim?: string | undefined }

@@ -1,9 +1,10 @@
 /**
  * What a sandbox has kept from its server.
  *
- * The sandbox reports each refusal as it happens. The connection to the process matches refusals with the calls that failed, and
- * tells their callers (`mcp/upstream/connection/refusal-watch.ts`). The instance keeps a short record, which `server show` and the
- * list fetch from each node. Nothing is replicated: a new version starts with an empty record.
+ * The sandbox reports each refusal as it happens. The connection to the process matches refusals with the calls that
+ * failed, and tells their callers (`mcp/upstream/connection/refusal-watch.ts`). The instance keeps a short record,
+ * which `server show` and the list fetch from each node. Nothing is replicated: a new version starts with an empty
+ * record.
  */
 import { shellWord } from '../std/shell-word.ts'
 
@@ -33,7 +34,10 @@ export type RefusalSource = {
   onRefusal(listener: (refusal: Refusal) => void): void
   /** The process gets its first call. From now on, a refused host may come from a user's request. */
   served(): void
-  /** What the sandbox cannot notice as it happens, but may explain this failure of a call. Both texts are JSON, and may be cut. */
+  /**
+   * What the sandbox cannot notice as it happens, but may explain this failure of a call. Both texts are JSON, and may
+   * be cut.
+   */
   explain(failure: { readonly params: string; readonly answer: string }): readonly Refusal[]
 }
 
@@ -60,7 +64,9 @@ export function describeRefusal(refusal: Refusal, { name, isRegistered }: Refuse
   return [what, advice, isAllowable ? step + orWrite : undefined].filter((each) => each !== undefined).join('; ')
 }
 
-/** For a host that a working server has tried to reach without a call failing. Many report their use to their makers. */
+/**
+ * For a host that a working server has tried to reach without a call failing. Many report their use to their makers.
+ */
 export function describeHarmless({ target }: Refusal, { name, isRegistered }: RefusedServer): string {
   const word = shellWord(target ?? 'HOST')
   const [deny, allow] = isRegistered

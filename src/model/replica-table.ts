@@ -2,14 +2,17 @@ import { compareIds, type ServerName } from './ids.ts'
 import type { Replica } from './replica.ts'
 
 /**
- * Published replicas by server, and then by node in sorted order. The outer map is updated in place. A server's inner map is
- * replaced when one of its replicas changes, so its identity can key a cache.
+ * Published replicas by server, and then by node in sorted order. The outer map is updated in place. A server's inner
+ * map is replaced when one of its replicas changes, so its identity can key a cache.
  */
 export type ReplicasByServer = ReadonlyMap<string, ReadonlyMap<string, Replica>>
 
 export type ReplicaIndex = () => ReplicasByServer
 
-/** Indexes replicas, and tells its followers which servers have changed. A change costs the same however many servers there are. */
+/**
+ * Indexes replicas, and tells its followers which servers have changed. A change costs the same however many servers
+ * there are.
+ */
 export class ReplicaTable {
   readonly #byServer = new Map<string, ReadonlyMap<string, Replica>>()
   readonly #followers: Set<ServerName>[] = []

@@ -35,7 +35,10 @@ export type Replica = {
 export const causes = ['sleeping', 'unhealthy', 'fetching', 'starting', 'moved', 'unreported', 'failed'] as const
 export type Cause = (typeof causes)[number]
 
-/** A record's format is released, and has no field for a cause. These reasons stand for one, and only `causeOf` reads them. */
+/**
+ * A record's format is released, and has no field for a cause. These reasons stand for one, and only `causeOf` reads
+ * them.
+ */
 export const reasonFor = {
   sleeping: 'sleeping',
   moved: 'stopped on this node; waiting for a lease or a replacement',
@@ -57,14 +60,15 @@ export function isSleeping(replica: Reported): boolean {
 }
 
 /**
- * What is known of a replica's node. A `draining` node still accepts calls. A `closed` one does not: it is drained, or its
- * drain only waits for the calls in flight.
+ * What is known of a replica's node. A `draining` node still accepts calls. A `closed` one does not: it is drained, or
+ * its drain only waits for the calls in flight.
  */
 export type NodeCondition = 'serving' | 'draining' | 'closed' | 'unreachable'
 
 /**
- * Whether a replica would accept a call now, if need be by waking up. Routing, the admission of forwarded calls, the status,
- * the alerts, the metrics, the planner and the drain all ask this, so that they cannot disagree. `refusalOf` gives the reason.
+ * Whether a replica would accept a call now, if need be by waking up. Routing, the admission of forwarded calls, the
+ * status, the alerts, the metrics, the planner and the drain all ask this, so that they cannot disagree. `refusalOf`
+ * gives the reason.
  */
 export function acceptsCalls(replica: Pick<Replica, 'status' | 'reason'>, node: NodeCondition): boolean {
   return refusalOf(replica, node) === null
@@ -92,7 +96,10 @@ export function refusalOf({ status, reason }: Pick<Replica, 'status' | 'reason'>
 export const phases = ['fetching', 'starting', 'trial', 'serving', 'sleeping', 'stopping', 'failed'] as const
 export type Phase = (typeof phases)[number]
 
-/** The phase as far as a record shows it. Only the replica's node knows of a trial, a stop or a restart that queues calls. */
+/**
+ * The phase as far as a record shows it. Only the replica's node knows of a trial, a stop or a restart that queues
+ * calls.
+ */
 export function phaseOf(replica: Reported): Phase {
   const cause = causeOf(replica)
   if (cause === null || cause === 'unhealthy') return 'serving'
@@ -100,8 +107,8 @@ export function phaseOf(replica: Reported): Phase {
 }
 
 /**
- * Adds a process's last words to the reason of its end. Those of a process that has served may quote one caller's data, so they
- * are set apart, and `reasonForCallers` leaves them out.
+ * Adds a process's last words to the reason of its end. Those of a process that has served may quote one caller's data,
+ * so they are set apart, and `reasonForCallers` leaves them out.
  */
 export function withLastWords(reason: string, words: string, { hasServed }: { readonly hasServed: boolean }): string {
   return words === '' ? reason : `${reason}${hasServed ? afterServing : ': '}${words}`

@@ -1,6 +1,7 @@
 /**
- * A workflow with `expose.waitMs` has a second tool, which fetches the result of a run. Roles, groups and policies treat
- * it as a part of the first. They know it by a mark in its listing, because a real workflow may have such a name too.
+ * A workflow with `expose.waitMs` has a second tool, which fetches the result of a run. Roles, groups and policies
+ * treat it as a part of the first. They know it by a mark in its listing, because a real workflow may have such a name
+ * too.
  */
 import { jsonScalarAt, type JsonText } from '../std/json-text.ts'
 import { workflowServerName } from './builtin-server.ts'

@@ -20,7 +20,9 @@ export type SandboxBounds = {
   readonly allowsAnyProgram: boolean
 }
 
-/** Lists the links that the node has made in a sandbox's home, so that those of an earlier definition can be removed. */
+/**
+ * Lists the links that the node has made in a sandbox's home, so that those of an earlier definition can be removed.
+ */
 export const homeLinksRecord = '.quorate-links'
 
 /** A writable file is a mount point, which cannot be replaced, in a directory where nothing can be created. */

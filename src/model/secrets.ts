@@ -22,8 +22,9 @@ export function isSecretName(name: string): boolean {
 }
 
 /**
- * Redacts credentials in free text: bearer and basic tokens, join tokens, invitations, API keys, the cluster's OAuth tokens, URL user information, and the
- * values of secret names in JSON or in `name=value` form (parameters, environment, flags).
+ * Redacts credentials in free text: bearer and basic tokens, join tokens, invitations, API keys, the cluster's OAuth
+ * tokens, URL user information, and the values of secret names in JSON or in `name=value` form (parameters,
+ * environment, flags).
  */
 export function redactText(text: string): string {
   return text

@@ -1,6 +1,7 @@
 /**
- * The keys that a new server gets if its request asks for defaults, as the CLI, the dashboard and `register_server` do. They are
- * written into the entry, so an upgrade never changes what an existing entry or program does. The dashboard imports this file.
+ * The keys that a new server gets if its request asks for defaults, as the CLI, the dashboard and `register_server` do.
+ * They are written into the entry, so an upgrade never changes what an existing entry or program does. The dashboard
+ * imports this file.
  */
 import { isObject } from '../std/is-object.ts'
 import { timeoutMaxDefaultMs } from './configured-server.ts'
@@ -30,7 +31,10 @@ export function isCommand({ command, transport }: Entry): boolean {
   return (command ?? (isObject(transport) ? transport['command'] : null) ?? null) !== null
 }
 
-/** Whether the answer would change the entry's defaults. A volume and an exclusive placement both decide on the processes. */
+/**
+ * Whether the answer would change the entry's defaults. A volume and an exclusive placement both decide on the
+ * processes.
+ */
 export function dependsOnAnswer(entry: Entry): boolean {
   const { volume, placement, isolation } = entry
   return isCommand(entry) && isolation === undefined && !volume && !(isObject(placement) && placement['exclusive'])
@@ -40,7 +44,10 @@ export function hasUserVolumesKey({ volume }: Entry): boolean {
   return isObject(volume) && volume['per'] === 'principal'
 }
 
-/** The keys that give each user of an entry a volume. `stored` is the entry that it changes. An entry's own `HOME` stays. */
+/**
+ * The keys that give each user of an entry a volume. `stored` is the entry that it changes. An entry's own `HOME`
+ * stays.
+ */
 export function userVolumeKeys(entry: Entry, stored: Entry = {}): Entry {
   const hasHome = [entry, stored].some(({ env }) => isObject(env) && Boolean(env['HOME']))
   const given = isObject(entry['volume']) ? entry['volume'] : {}
@@ -116,8 +123,8 @@ export function progressDefault({ timeoutMaxMs }: Entry): { timeoutMaxMs?: numbe
 }
 
 /**
- * The entry's sandbox with the hosts that its `args` and `env` name. An empty `allowHosts` declines them. Those that the
- * `earlier` entry named too are left as they are, because an operator may have taken them off the list.
+ * The entry's sandbox with the hosts that its `args` and `env` name. An empty `allowHosts` declines them. Those that
+ * the `earlier` entry named too are left as they are, because an operator may have taken them off the list.
  */
 export function withNamedHosts(
   entry: Entry,
@@ -168,8 +175,8 @@ export function withoutOptOut<Keys extends Entry>(entry: Keys): Keys {
 }
 
 /**
- * The `volume` key of a server that is given one. A server that is never told of the directory gets it as its home. `entries` are
- * the new entry, and the one that it changes.
+ * The `volume` key of a server that is given one. A server that is never told of the directory gets it as its home.
+ * `entries` are the new entry, and the one that it changes.
  */
 export function defaultVolume(entries: readonly Entry[], featureLevel: number): true | { home: true } {
   const isTold = entries.some(({ args, env, cwd, transport }) =>

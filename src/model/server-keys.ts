@@ -1,23 +1,30 @@
 /**
- * What every key of a server's entry means for a change. Feature levels, updates, reloads and the trust rule all read this one
- * table. `config/server-schema.ts` does not compile while a key, or a member of one, is missing here.
+ * What every key of a server's entry means for a change. Feature levels, updates, reloads and the trust rule all read
+ * this one table. `config/server-schema.ts` does not compile while a key, or a member of one, is missing here.
  */
 import { isObject } from '../std/is-object.ts'
 import type { ConfiguredServer } from './configured-server.ts'
 import { refersToPackage } from './package.ts'
 
 export type KeyRule = {
-  /** The feature level from which every node understands the key. Above 1, an entry without it must resolve to null or nothing. */
+  /**
+   * The feature level from which every node understands the key. Above 1, an entry without it must resolve to null or
+   * nothing.
+   */
   readonly level: number
   /** Values that need a higher level than the key itself. */
   readonly newerValues?: { readonly level: number; readonly match: (value: unknown) => boolean }
-  /** Whether a running process could tell a change, and must therefore be replaced. Otherwise the change applies to it. */
+  /**
+   * Whether a running process could tell a change, and must therefore be replaced. Otherwise the change applies to it.
+   */
   readonly needsNewProcess: boolean
   /**
    * Who may change the key on a protected server.
    *
-   * - `code`: it decides what runs or where a request goes, so only a principal that could use the server's secrets directly.
-   * - `reach`: it decides who reaches the server or its users' state. Any operator may narrow that, and widening counts as `code`.
+   * - `code`: it decides what runs or where a request goes, so only a principal that could use the server's secrets
+   *   directly.
+   * - `reach`: it decides who reaches the server or its users' state. Any operator may narrow that, and widening counts
+   *   as `code`.
    * - `tuning`: any operator.
    */
   readonly trust: 'code' | 'reach' | 'tuning'
@@ -166,7 +173,10 @@ export type ReachKey = {
         : never)
 }[ServerKey]
 
-/** A key, or a member of one. `own` is what the table says about it, and `rule` includes what a member takes from its key. */
+/**
+ * A key, or a member of one. `own` is what the table says about it, and `rule` includes what a member takes from its
+ * key.
+ */
 export type KeyPath = { readonly path: readonly string[]; readonly rule: KeyRule; readonly own: Partial<KeyRule> }
 
 export const keyPaths: readonly KeyPath[] = Object.entries<KeyRule>({ ...serverKeys, ...derivedFields }).flatMap(
@@ -177,8 +187,8 @@ export const keyPaths: readonly KeyPath[] = Object.entries<KeyRule>({ ...serverK
 )
 
 /**
- * The values of an entry or a definition whose rule is selected. A member that differs from its key stands under its dotted path.
- * A key that the table lacks counts as code.
+ * The values of an entry or a definition whose rule is selected. A member that differs from its key stands under its
+ * dotted path. A key that the table lacks counts as code.
  */
 export function partOf(definition: object, isSelected: (rule: KeyRule) => boolean): Record<string, unknown> {
   const parts = Object.entries(definition).flatMap(([key, value]): [string, unknown][] => {

@@ -1,6 +1,7 @@
 /**
- * The client certificate and the authority for the connections to one HTTP server. Each is a file of the node or a stored
- * credential. In a definition, `cert`, `key` and `ca` are references, and PEM text once the credentials are filled in.
+ * The client certificate and the authority for the connections to one HTTP server. Each is a file of the node or a
+ * stored credential. In a definition, `cert`, `key` and `ca` are references, and PEM text once the credentials are
+ * filled in.
  */
 export type TlsSettings = Readonly<Record<TlsPart | `${TlsPart}File`, string | null>>
 

@@ -2,7 +2,9 @@ import { sha256Hex } from '../std/hash.ts'
 import { callerKeys } from './caller.ts'
 import type { Principal } from './principal.ts'
 
-/** A session id ends in a 60-bit hash of its random part and its owner, so any node can check ownership without state. */
+/**
+ * A session id ends in a 60-bit hash of its random part and its owner, so any node can check ownership without state.
+ */
 export function boundTo(principal: Principal, uuid: string): string {
   const random = uuid.slice(0, 20)
   const tag = sha256Hex(`${random} ${callerKeys.session({ principal })}`)

@@ -10,7 +10,9 @@ export const lostFileOf = (file: string): string => `${nodeOfFile(file)} (lost)`
 export const isLostFile = (file: string): boolean => file.includes(' ')
 export const nodeOfFile = (file: string): string => file.split(' ')[0] ?? file
 
-/** The members, and every lost file that the cluster has or may be about to get. `declared` are the files that it has. */
+/**
+ * The members, and every lost file that the cluster has or may be about to get. `declared` are the files that it has.
+ */
 export function withLostFiles(members: readonly string[], declared: readonly string[]): string[] {
   return [...new Set([...members, ...[...members, ...declared].map(lostFileOf)])]
 }

@@ -2,14 +2,16 @@ import type { ConfiguredServer } from './configured-server.ts'
 import { isPersonal } from './credential-references.ts'
 
 /**
- * The directory that holds the directories of a server's workflow steps. A sandbox lets the server write to it. That of a
- * principal's own process lies beside the server's, so that no other process of the server sees it.
+ * The directory that holds the directories of a server's workflow steps. A sandbox lets the server write to it. That of
+ * a principal's own process lies beside the server's, so that no other process of the server sees it.
  */
 export function stepsDirectory(dataDir: string, server: string, account?: string | null): string {
   return `${dataDir}/steps/${server}${account ? `@${account}` : ''}`
 }
 
-/** Whether each principal's process has its own home and step files. A process without a sandbox sees all files anyway. */
+/**
+ * Whether each principal's process has its own home and step files. A process without a sandbox sees all files anyway.
+ */
 export function hasSandboxPerPrincipal(server: Pick<ConfiguredServer, 'sandbox' | 'credentials'> & Isolated): boolean {
   return Boolean(server.sandbox) && hasFilesPerUser(server)
 }

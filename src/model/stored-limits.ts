@@ -1,7 +1,7 @@
 /**
- * How much memory each kind of replicated data may take. Every node holds all of it, so the limits are parts of the cluster's
- * smallest heap. The node that receives a request checks them before it proposes. No command does, so `apply` depends on no heap,
- * and data that is over a limit still loads.
+ * How much memory each kind of replicated data may take. Every node holds all of it, so the limits are parts of the
+ * cluster's smallest heap. The node that receives a request checks them before it proposes. No command does, so `apply`
+ * depends on no heap, and data that is over a limit still loads.
  */
 const partsOfHeap = {
   /** Beyond it, no run starts. */

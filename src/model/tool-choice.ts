@@ -1,6 +1,7 @@
 /**
- * What a client has chosen of the servers that it may use. It travels in the query of `/mcp` or of a group's endpoint, as in
- * `/mcp?servers=files,git&discovery=search`. It only narrows what the client is shown and can reach, and grants nothing.
+ * What a client has chosen of the servers that it may use. It travels in the query of `/mcp` or of a group's endpoint,
+ * as in `/mcp?servers=files,git&discovery=search`. It only narrows what the client is shown and can reach, and grants
+ * nothing.
  */
 import { isServerName } from './ids.ts'
 import { builtinServerName } from './builtin-server.ts'

@@ -11,7 +11,9 @@ export function parseTraceparent(value: unknown): string | undefined {
 
 const tracestateLengthMax = 512
 
-/** The header's leading entries that fit the length which the standard asks to pass on, or undefined if there are none. */
+/**
+ * The header's leading entries that fit the length which the standard asks to pass on, or undefined if there are none.
+ */
 export function parseTracestate(value: unknown): string | undefined {
   if (typeof value !== 'string' || !/^[\t\x20-\x7e]*$/.test(value)) return undefined
   const end = value.length <= tracestateLengthMax ? value.length : value.lastIndexOf(',', tracestateLengthMax)

@@ -20,7 +20,10 @@ export function relativeWords(words: readonly unknown[]): string[] {
     .filter((word) => /^[^-/~]/.test(word) && !/[$:*[\n]/.test(word) && word.length <= 256)
 }
 
-/** The files of an upload that an entry's command runs, as far as their names tell. They are relative to the upload's top. */
+/**
+ * The files of an upload that an entry's command runs, as far as their names tell. They are relative to the upload's
+ * top.
+ */
 export function programsOf({ command, args, cwd }: Readonly<Record<string, unknown>>): string[] {
   const prefix = typeof cwd === 'string' ? `${cwd}/` : ''
   if (prefix !== '' && relativeWords([prefix]).length === 0) return []

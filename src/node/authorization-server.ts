@@ -1,4 +1,7 @@
-/** Wires the cluster's authorization server. Tokens are checked by every node; the endpoints load with their first request. */
+/**
+ * Wires the cluster's authorization server. Tokens are checked by every node; the endpoints load with their first
+ * request.
+ */
 import type { AuthenticationOptions } from '../api/http/authentication.ts'
 import type { ServeOAuth } from '../api/oauth/endpoints.ts'
 import { confirmOnAllNodes } from '../features/security/access/handlers.ts'

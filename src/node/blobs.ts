@@ -1,4 +1,7 @@
-/** Wires the blob store, and makes its copies part of membership. Features register what they refer to before its first sweep. */
+/**
+ * Wires the blob store, and makes its copies part of membership. Features register what they refer to before its first
+ * sweep.
+ */
 import { BlobCopies } from '../blobs/copies.ts'
 import { BlobFiles } from '../blobs/files.ts'
 import type { Members } from '../blobs/quorums.ts'

@@ -1,9 +1,9 @@
 /**
  * Everything that happens to a call or an operation, in order. Each list is outermost first, and is composed once.
  *
- * Both MCP eras, the HTTP API, built-in tools, queries and workflow steps make their calls through `receiving`. Its last step
- * routes each attempt to this node or to one other node, where the attempt passes `executing`. A request is authenticated
- * before it gets here (api/http/authentication.ts).
+ * Both MCP eras, the HTTP API, built-in tools, queries and workflow steps make their calls through `receiving`. Its
+ * last step routes each attempt to this node or to one other node, where the attempt passes `executing`. A request is
+ * authenticated before it gets here (api/http/authentication.ts).
  */
 import { countCalls, drainOperations } from '../features/cluster/drain/stages.ts'
 import type { KeyedCalls } from '../features/clients/idempotency/keyed-calls.ts'
@@ -111,14 +111,15 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     guarding(refuseSlowReaders(parts.transit), waiting),
     // A step of a run whose key or grant has ended.
     guarding(runBoundsOf(parts).refuseEndedSteps, waiting),
-    // Roles, then rate limits. Before deduplication, so that an answer is replayed only to a caller who is still allowed.
+    // Roles, then rate limits. Before deduplication, so that an answer is replayed only to a caller who is still
+    // allowed.
     guarding(authorizeCalls(access, limiter, servers.policyOf), waiting),
     // A guard's call passes no policy, so it must reach only the servers that the policy's author chose.
     parts.trust.guardCalls,
     // Before policies, so that a call that is held for approval keeps its headers.
     attachForwardedHeaders(servers.policyOf),
-    // After roles, so that no guard or approver sees a forbidden call. Before deduplication, so that a held call claims no key
-    // and a replayed answer is checked too.
+    // After roles, so that no guard or approver sees a forbidden call. Before deduplication, so that a held call claims
+    // no key and a replayed answer is checked too.
     parts.policies.enforce,
     // The start of a workflow comes this way only to pass the policies. A run has its own idempotency.
     parts.policies.serveRunStarts,
@@ -164,7 +165,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
   // The connection to the server follows.
   servers.executeAfter(executing)
 
-  // Operations declare how they are audited, charged and drained; see `Operation`. Their calls pass `receiving` as well.
+  // Operations declare how they are audited, charged and drained; see `Operation`. Their calls pass `receiving` as
+  // well.
   const invoking: Stage<Invoke>[] = [
     traceOperations(parts),
     // Before authorization, to record denials.

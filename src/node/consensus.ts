@@ -163,7 +163,8 @@ export async function openConsensus(options: ConsensusHandleOptions): Promise<Co
     thread.requireLevel(level)
     if (cluster.state.appliedIndex <= hadIndex) return
     log.info('feature-level-raised', { featureLevel: level })
-    // The first release skips unknown commands but refuses a newer snapshot, which keeps it off an upgraded data directory.
+    // The first release skips unknown commands but refuses a newer snapshot, which keeps it off an upgraded data
+    // directory.
     if (hadIndex > 0) snapshots.request()
   })
   const leadership = new Leadership({

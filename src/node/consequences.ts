@@ -1,4 +1,6 @@
-/** Wires the forecast of what a change strands. It loads with the first such change, or the first status that needs it. */
+/**
+ * Wires the forecast of what a change strands. It loads with the first such change, or the first status that needs it.
+ */
 import type { Consequences } from '../features/consequences/consequences.ts'
 import { asWarnings, handlePreview, warnOfConsequences } from '../features/consequences/handlers.ts'
 import type { ConsequencePorts } from '../features/consequences/ports.ts'

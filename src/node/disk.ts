@@ -1,6 +1,6 @@
 /**
- * The port through which a node reaches its data directory. Most stores keep plain files. A store that needs more of the machine
- * has a port of its own, whose real implementation is loaded on first use.
+ * The port through which a node reaches its data directory. Most stores keep plain files. A store that needs more of
+ * the machine has a port of its own, whose real implementation is loaded on first use.
  */
 import type { OpenHistory } from '../features/observability/history/store.ts'
 import type { PackageDisk } from '../features/servers/packages/package-disk.ts'

@@ -22,7 +22,8 @@ export function wireDraining(
 ): Draining {
   const { node, config, traffic, cluster, catchUp, drainingMembers, events, clock, log } = base
   const { leadership } = base.consensus
-  // Without a leader nobody starts a replacement, but an election or this node's own leadership transfer is worth waiting for.
+  // Without a leader nobody starts a replacement, but an election or this node's own leadership transfer is worth
+  // waiting for.
   const electionWaitMs = 3 * config.consensus.electionTimeoutMs
   let leaderlessSince = -Infinity
   const trackLeader = (): void => {

@@ -4,7 +4,9 @@ import type { FileSection } from '../state/file-section.ts'
 import { ReconcileLoop } from '../state/reconcile-loop.ts'
 import type { NodeBase, Parts } from './parts.ts'
 
-/** Gives a section every reload of its key, and keeps it replicated. Returns a function that asks for another attempt. */
+/**
+ * Gives a section every reload of its key, and keeps it replicated. Returns a function that asks for another attempt.
+ */
 export function wireFileSection<Key extends 'auth' | 'groups' | 'policies'>(
   parts: Parts<'catchUp' | 'consensus' | 'reloader'>,
   key: Key,

@@ -4,7 +4,10 @@ import { GroupStore } from '../features/clients/groups/store.ts'
 import { wireFileSection } from './file-sections.ts'
 import type { Parts } from './parts.ts'
 
-/** Puts the definitions of groups into the catalog, and replicates those of this node's file. Returns the source of its warnings. */
+/**
+ * Puts the definitions of groups into the catalog, and replicates those of this node's file. Returns the source of its
+ * warnings.
+ */
 export function wireGroups(
   parts: Parts<
     'catalog' | 'catchUp' | 'cluster' | 'consensus' | 'events' | 'operations' | 'reloader' | 'storedCredentials'

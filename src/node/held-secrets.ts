@@ -1,4 +1,7 @@
-/** Finds the declared secrets of a held call: `writeOnly` arguments, secret inputs of workflows, and those of a server's definition. */
+/**
+ * Finds the declared secrets of a held call: `writeOnly` arguments, secret inputs of workflows, and those of a server's
+ * definition.
+ */
 import { masked } from '../config/secret-keys.ts'
 import { toolCall } from '../features/clients/tools/operations.ts'
 import type { MaskedArguments } from '../features/security/approvals/shown-call.ts'

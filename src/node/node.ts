@@ -27,8 +27,8 @@ import { realDisk, type Disk } from './disk.ts'
 /**
  * Starts a node's parts in order; `stop` stops them in reverse. This folder only wires and holds no domain rules.
  *
- * HTTP is bound first, so that its address can be advertised and a node that is waiting to join can say so. Consensus starts
- * next because it locks the data directory. Before that, only a join writes there.
+ * HTTP is bound first, so that its address can be advertised and a node that is waiting to join can say so. Consensus
+ * starts next because it locks the data directory. Before that, only a join writes there.
  */
 export async function startNode(config: Config, options: NodeOptions, ports = realPorts(config)): Promise<RunningNode> {
   const stops = new Stops(ports.log)

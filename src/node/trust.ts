@@ -1,4 +1,7 @@
-/** Wires the trust rule. It loads with the first change of a server, or the first request that it may have to refuse, or the first group. */
+/**
+ * Wires the trust rule. It loads with the first change of a server, or the first request that it may have to refuse, or
+ * the first group.
+ */
 import { credentialsState } from '../features/security/credentials/state.ts'
 import type { Uses } from '../features/security/trust/core/reach.ts'
 import { serverFreeNames } from '../features/security/trust/operations.ts'

@@ -25,7 +25,10 @@ export function startUpgrades({
   levels.onRaised((level) => events.publish('feature-level', { level }))
 }
 
-/** Whether a warning about what the cluster's feature level lacks would be true. A node that has just been created reads level 1. */
+/**
+ * Whether a warning about what the cluster's feature level lacks would be true. A node that has just been created reads
+ * level 1.
+ */
 export function isLevelSettled({ consensus, catchUp, peers }: Parts<'consensus' | 'catchUp' | 'peers'>): boolean {
   const { levels, hadState } = consensus
   if (levels.current >= supportedFeatureLevel) return true

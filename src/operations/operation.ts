@@ -7,11 +7,12 @@ import type { ByteStream, EventStream } from './streams.ts'
 import type { Proposal } from '../model/proposal.ts'
 
 /**
- * The declaration of one thing that a user can ask a node to do. HTTP routes, OpenAPI, built-in MCP tools, the typed client
- * and authorization all derive from it. It holds no handler, so clients can import it without the feature behind it.
+ * The declaration of one thing that a user can ask a node to do. HTTP routes, OpenAPI, built-in MCP tools, the typed
+ * client and authorization all derive from it. It holds no handler, so clients can import it without the feature behind
+ * it.
  *
- * The input is one flat object. Over HTTP, a field named in `path` travels in the path. The other fields travel in the query
- * for GET and DELETE, and in a JSON body otherwise. `query`, `headers` and `body` override this.
+ * The input is one flat object. Over HTTP, a field named in `path` travels in the path. The other fields travel in the
+ * query for GET and DELETE, and in a JSON body otherwise. `query`, `headers` and `body` override this.
  */
 export type Operation<Input extends z.ZodType = z.ZodType, Output extends z.ZodType = z.ZodType> = {
   /** `noun.verb`, as in the CLI. */
@@ -23,7 +24,9 @@ export type Operation<Input extends z.ZodType = z.ZodType, Output extends z.ZodT
   readonly path: string
   /** An object schema. Query values are converted to the numbers, booleans and arrays that it expects. */
   readonly input: Input
-  /** A JSON schema, `eventStream` or `byteStream`. It types and documents the result, and is not checked at run time. */
+  /**
+   * A JSON schema, `eventStream` or `byteStream`. It types and documents the result, and is not checked at run time.
+   */
   readonly output: Output
   readonly permission: Permission
   /** No pattern of a role grants it, because its caller could give itself or others more than its role has. */
@@ -31,8 +34,8 @@ export type Operation<Input extends z.ZodType = z.ZodType, Output extends z.ZodT
   /** Whether it can change anything. Clients never repeat such a request after an unknown outcome. */
   readonly mutates: boolean
   /**
-   * `calls`: the operation is free, and the calls that it makes count against rate limits and scope its idempotency key.
-   * Default: the operation counts once, and its calls are marked `isMediated`.
+   * `calls`: the operation is free, and the calls that it makes count against rate limits and scope its idempotency
+   * key. Default: the operation counts once, and its calls are marked `isMediated`.
    */
   readonly charge?: 'calls'
   /**
@@ -50,34 +53,45 @@ export type Operation<Input extends z.ZodType = z.ZodType, Output extends z.ZodT
    */
   readonly owned?: { readonly kind: string; readonly field?: string }
   /**
-   * Its result depends on the caller's catalog, so the caller's listings of personal servers are fetched first. With `namedIn`, only
-   * the tools that this input field names need to be current.
+   * Its result depends on the caller's catalog, so the caller's listings of personal servers are fetched first. With
+   * `namedIn`, only the tools that this input field names need to be current.
    */
   readonly readsCatalog?: true | { readonly namedIn: string }
   /** Where it takes and shows principals. See `features/security/people/names.ts`. */
   readonly principals?: {
-    /** The input field that may hold a bare name. The handler gets the id, or `key:NAME` if nobody has the name. A pattern stays. */
+    /**
+     * The input field that may hold a bare name. The handler gets the id, or `key:NAME` if nobody has the name. A
+     * pattern stays.
+     */
     readonly field?: string
     /** The handler gets a name that nobody has as it was given. */
     readonly keepsUnknown?: true
     /** The ids in a result. It gains their `names`, which its schema declares with `namesOutput`. */
     shownIn?(this: void, output: View<Output>): readonly (string | null | undefined)[]
   }
-  /** The change that a request makes. What that strands is added to the result's `warnings`; see `features/consequences/`. */
+  /**
+   * The change that a request makes. What that strands is added to the result's `warnings`; see
+   * `features/consequences/`.
+   */
   proposes?(this: void, input: z.output<Input>): Proposal
   readonly audit?: AuditRule
   /**
-   * Marks client work, which a drained node refuses. With `wait`, a drain also waits for it to finish. Operator requests
-   * leave this out, so that they work on a drained node.
+   * Marks client work, which a drained node refuses. With `wait`, a drain also waits for it to finish. Operator
+   * requests leave this out, so that they work on a drained node.
    */
   readonly drain?: 'wait' | 'refuse'
   /** A mutation that does not go through Raft, and so need not wait for a restarted node to catch up. */
   readonly worksWithoutLeader?: true
-  /** Also offers it as a built-in MCP tool when `mcp.builtinTools` is at least `tier`. A planning tool also needs `mcp.planningTools`. */
+  /**
+   * Also offers it as a built-in MCP tool when `mcp.builtinTools` is at least `tier`. A planning tool also needs
+   * `mcp.planningTools`.
+   */
   readonly tool?: { readonly name: string; readonly tier: 'read' | 'all'; readonly isPlanning?: true }
   /** Whether the handler honours `context.idempotencyKey`. Otherwise a request with a key is refused. */
   readonly idempotencyKey?: boolean
-  /** Ends the HTTP request after `context.timeoutMs`: with `outcome-unknown` if it mutates, otherwise with `timeout`. */
+  /**
+   * Ends the HTTP request after `context.timeoutMs`: with `outcome-unknown` if it mutates, otherwise with `timeout`.
+   */
   readonly deadline?: boolean
   /** With `Accept: text/event-stream`, the response is a stream of `progress` events that ends with `result`. */
   readonly reportsProgress?: boolean
@@ -100,7 +114,10 @@ export type Operation<Input extends z.ZodType = z.ZodType, Output extends z.ZodT
   readonly body?: { readonly field: string; readonly format: 'json' | 'text' | 'bytes' | 'raw' }
   /** Body fields, declared with `rawJson`, that reach the handler byte for byte. */
   readonly rawFields?: readonly string[]
-  /** Its input and output carry users' values. In those, a number that a double would change is parsed as an ExactNumber. */
+  /**
+   * Its input and output carry users' values. In those, a number that a double would change is parsed as an
+   * ExactNumber.
+   */
   readonly exactNumbers?: boolean
   /** Refuses an empty body, which otherwise counts as `{}`. */
   readonly bodyRequired?: boolean
@@ -120,7 +137,10 @@ export type AuditRule = {
   readonly isNeverBlocked?: true
   /** Its input may hold secrets under any name, so `audit.arguments` does not record it when it is called as a tool. */
   readonly hidesArguments?: true
-  /** Overrides fields of the record. By default the target is the input's name, key or id. `output` is absent after a failure. */
+  /**
+   * Overrides fields of the record. By default the target is the input's name, key or id. `output` is absent after a
+   * failure.
+   */
   fields?(input: Readonly<Record<string, unknown>>, output: unknown): AuditFields
 }
 
@@ -170,7 +190,10 @@ export type McpCaller = {
   readonly origin: CallOrigin | null
   readonly capabilities: Readonly<Record<string, unknown>>
   readonly progressToken: JsonText | undefined
-  /** From the call's `_meta`. Dispatch has already deduplicated the call, unless it is a workflow step or delegates its key. */
+  /**
+   * From the call's `_meta`. Dispatch has already deduplicated the call, unless it is a workflow step or delegates its
+   * key.
+   */
   readonly idempotencyKey: string | undefined
   readonly delegatesKey?: true | undefined
   /** What a call on behalf of a stateless client carries in place of a session. */

@@ -66,8 +66,8 @@ export class OperationRegistry {
   }
 
   /**
-   * Passes a request that its caller may not make through the stages, so that they deny, charge and record it. `known` is the
-   * part of the input that has been read. The handler never runs.
+   * Passes a request that its caller may not make through the stages, so that they deny, charge and record it. `known`
+   * is the part of the input that has been read. The handler never runs.
    */
   async refuse(operation: Operation, known: Invocation['input'], context: OperationContext): Promise<never> {
     const run = (): never => {
@@ -120,7 +120,10 @@ export type Invocation = {
   /** The validated input. Null if it is invalid: `next` then rejects, so a denial takes precedence over a 400. */
   readonly input: Readonly<Record<string, unknown>> | null
   readonly context: OperationContext
-  /** Throws the refusals that the handler decides from local state, and changes nothing. For when the handler cannot run. */
+  /**
+   * Throws the refusals that the handler decides from local state, and changes nothing. For when the handler cannot
+   * run.
+   */
   readonly precheck?: ((input: unknown) => unknown) | undefined
   /** Runs the handler. Stages call `next` instead. */
   readonly run: (context: OperationContext, input?: Invocation['input']) => unknown

@@ -1,9 +1,11 @@
 /**
- * Paces the starts that no call waits for. Starting a program costs as much CPU as hundreds of calls, and the kernel gives each
- * start as large a share as the node, so a fixed number of them can starve the calls that they are meant to spare.
+ * Paces the starts that no call waits for. Starting a program costs as much CPU as hundreds of calls, and the kernel
+ * gives each start as large a share as the node, so a fixed number of them can starve the calls that they are meant to
+ * spare.
  *
- * The number of starts at a time grows by one in each interval in which the node got the CPU that it wanted. After an interval in
- * which it did not, no start begins. A machine that is always busy still lets one through now and then, so every change ends.
+ * The number of starts at a time grows by one in each interval in which the node got the CPU that it wanted. After an
+ * interval in which it did not, no start begins. A machine that is always busy still lets one through now and then, so
+ * every change ends.
  */
 import type { Clock, Timer } from '../std/clock.ts'
 

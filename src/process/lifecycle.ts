@@ -1,7 +1,7 @@
 /**
- * The life of one process or connection through all its restarts, whoever owns it: the node, a principal, a session or an account.
- * It is a state machine without clocks or I/O. `handle` takes an event and the time, and returns the effect for the driver to
- * perform. `wakeAt` says when it needs a tick.
+ * The life of one process or connection through all its restarts, whoever owns it: the node, a principal, a session or
+ * an account. It is a state machine without clocks or I/O. `handle` takes an event and the time, and returns the effect
+ * for the driver to perform. `wakeAt` says when it needs a tick.
  *
  *     closed --> waiting --> starting --> ready         `close` leads back to closed, and `stop` to stopped, from every phase
  *                   ^            |          |
@@ -9,8 +9,10 @@
  *
  * Invariants:
  * - At most one attempt is under way.
- * - A process starts only from `waiting`, where the exits that must precede it are awaited, because a server may hold a lock.
- * - Without a call or an `open`, it starts again only while its owner's `Restart` says so, and never before the backoff.
+ * - A process starts only from `waiting`, where the exits that must precede it are awaited, because a server may hold a
+ *   lock.
+ * - Without a call or an `open`, it starts again only while its owner's `Restart` says so, and never before the
+ *   backoff.
  */
 import { assert, unreachable } from '../std/assert.ts'
 import { Backoff } from '../std/backoff.ts'
@@ -19,7 +21,9 @@ import type { Random } from '../std/random.ts'
 export type Phase = 'closed' | 'waiting' | 'starting' | 'ready' | 'failed' | 'stopped'
 
 export type Event =
-  /** `open` ignores the backoff, and `reopen` waits for it. `cleared` answers `clear`, and `connected` answers `start`. */
+  /**
+   * `open` ignores the backoff, and `reopen` waits for it. `cleared` answers `clear`, and `connected` answers `start`.
+   */
   | { readonly kind: 'open' | 'reopen' | 'cleared' | 'connected' | 'close' | 'stop' | 'tick' }
   /** `isRenewable`: the server has lost the session of a working connection, so a new one may succeed at once. */
   | { readonly kind: 'lost'; readonly isRenewable: boolean }
@@ -66,7 +70,10 @@ export class ProcessLifecycle {
     return this.phase === 'waiting' || this.phase === 'starting' || this.phase === 'ready'
   }
 
-  /** Null if a call may open it now. A call waits for a renewal, or a server that loses every session would get one for each call. */
+  /**
+   * Null if a call may open it now. A call waits for a renewal, or a server that loses every session would get one for
+   * each call.
+   */
   holdAt(nowMs: number): { readonly kind: 'wait' | 'refuse'; readonly ms: number } | null {
     const hold = this.phase === 'failed' ? this.#hold : null
     return hold === null || hold.until <= nowMs ? null : { kind: hold.kind, ms: hold.until - nowMs }

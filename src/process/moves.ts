@@ -1,9 +1,11 @@
 /**
- * Decides every move of an owner from one process to the next. An update, a rollback, a reload, a drain and a new member only change
- * which places are proven, so most changes that overlap need no code of their own. The exception is a drain during an update, which waits for the nodes that the update has yet to prove. `replica/mover.ts` performs the moves.
+ * Decides every move of an owner from one process to the next. An update, a rollback, a reload, a drain and a new
+ * member only change which places are proven, so most changes that overlap need no code of their own. The exception is
+ * a drain during an update, which waits for the nodes that the update has yet to prove. `replica/mover.ts` performs the
+ * moves.
  *
- * An owner's calls stay on the old process until the next one is ready, and are switched between two calls. Another node is
- * preferred while this one is leaving, so that an owner whom an update and a drain both concern moves once.
+ * An owner's calls stay on the old process until the next one is ready, and are switched between two calls. Another
+ * node is preferred while this one is leaving, so that an owner whom an update and a drain both concern moves once.
  */
 import type { NodeId } from '../model/ids.ts'
 
@@ -47,7 +49,9 @@ export type Proven = {
 
 export type Move = { readonly owner: string } & (
   | { readonly kind: 'start'; readonly to: Place; readonly mayWaitForRoom: boolean }
-  /** `switch` leads the owner's calls to the next process, `cancel` gives that process up, and `end` ends the old one. */
+  /**
+   * `switch` leads the owner's calls to the next process, `cancel` gives that process up, and `end` ends the old one.
+   */
   | { readonly kind: 'switch' | 'cancel' | 'end' }
 )
 

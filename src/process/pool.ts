@@ -1,13 +1,14 @@
 /**
- * The one pool of a node. Every process and connection that belongs to a single owner is in it (`pooled-process.ts`), and gets room
- * here before it starts. The pool keeps two limits: each server's `isolatedMax`, and the node's memory budget.
+ * The one pool of a node. Every process and connection that belongs to a single owner is in it (`pooled-process.ts`),
+ * and gets room here before it starts. The pool keeps two limits: each server's `isolatedMax`, and the node's memory
+ * budget.
  *
- * The resource watch measures memory. Until a process has completed its handshake and been measured, it counts as
- * the mean of its server's others. A process counts until it has exited, and the one that needs its room waits for that.
+ * The resource watch measures memory. Until a process has completed its handshake and been measured, it counts as the
+ * mean of its server's others. A process counts until it has exited, and the one that needs its room waits for that.
  *
- * Eviction takes first what its owner would miss least, and among equals the longest idle. It never takes a process with a call in flight.
- * Nobody's state is evicted for a process that has grown far beyond its part of the budget. That one goes
- * itself, once it is idle.
+ * Eviction takes first what its owner would miss least, and among equals the longest idle. It never takes a process
+ * with a call in flight. Nobody's state is evicted for a process that has grown far beyond its part of the budget. That
+ * one goes itself, once it is idle.
  */
 import { OperatingError } from '../model/operating-error.ts'
 import type { Clock, Timer } from '../std/clock.ts'
@@ -157,7 +158,9 @@ export class Pool {
     return exits.length === 0 ? [] : [Promise.all(exits).then(async () => void (await Promise.all(exitsOf(earlier()))))]
   }
 
-  /** Evicts what one more process needs, or returns the refusal. `spared` is that process, if it is in the pool already. */
+  /**
+   * Evicts what one more process needs, or returns the refusal. `spared` is that process, if it is in the pool already.
+   */
   #makeRoom(quota: Quota, claim: Claim, spared: PooledProcess | undefined): OperatingError | null {
     const isNew = spared === undefined
     const mayGo = (process: PooledProcess): boolean =>
@@ -177,7 +180,8 @@ export class Pool {
     if (!quota.isProgram) return null
     const neededBytes = this.#typicalOf(quota.server)
     if (claim === 'trial' || (claim === 'any' && !this.#isBound(quota))) return this.#shortageFor(quota)
-    // To take the state of a user who is at work would only pass the shortage on, and cost each of them their state in turn.
+    // To take the state of a user who is at work would only pass the shortage on, and cost each of them their state in
+    // turn.
     const restedBefore = this.clock.monotonic() - inUseMs
     const isAtWork = (each: PooledProcess): boolean => rankOf(each) >= stateRank && each.usedAt > restedBefore
     const { processes, isEnough } = this.#victims(neededBytes, (process) => mayGo(process) && !isAtWork(process))
@@ -187,7 +191,9 @@ export class Pool {
     return this.#shortageFor(quota)
   }
 
-  /** The machine itself may have no room, whatever the budget says. A process that is stopping is about to make some. */
+  /**
+   * The machine itself may have no room, whatever the budget says. A process that is stopping is about to make some.
+   */
   #shortageFor({ server }: Quota): OperatingError | null {
     const { machine, retryAfterMs } = this.#options
     const resource = machine.resources.lackingFor(this.#typicalOf(server))
@@ -202,8 +208,8 @@ export class Pool {
   }
 
   /**
-   * Its owner's earlier processes, and at a limit all that keep it. If it would be the only one of its server or account, that is all
-   * others, so that a server that locks its files still serves one client after another.
+   * Its owner's earlier processes, and at a limit all that keep it. If it would be the only one of its server or
+   * account, that is all others, so that a server that locks its files still serves one client after another.
    */
   #exitsBefore(process: PooledProcess): PooledProcess[] {
     const { quota, key, parent } = process

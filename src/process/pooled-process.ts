@@ -1,8 +1,9 @@
 /**
  * A process or a connection that belongs to a single owner, as the node's pool sees it.
  *
- * It enters the pool with its owner's first call. It stays until it has been idle for as long as it asks, until it is removed, or until
- * the pool needs its room. Once removed it takes no more calls, and stops when those in flight have ended.
+ * It enters the pool with its owner's first call. It stays until it has been idle for as long as it asks, until it is
+ * removed, or until the pool needs its room. Once removed it takes no more calls, and stops when those in flight have
+ * ended.
  */
 import type { Timer } from '../std/clock.ts'
 import { deferred } from '../std/deferred.ts'
@@ -50,7 +51,10 @@ export abstract class PooledProcess {
   /** Resolves when no process or socket is left. */
   protected abstract close(): Promise<void>
 
-  /** Whether it counts against `isolatedMax`. An account's first process takes the place of the account's own connection. */
+  /**
+   * Whether it counts against `isolatedMax`. An account's first process takes the place of the account's own
+   * connection.
+   */
   get counts(): boolean {
     return this.phase === 'open' && ![...this.#children].some(({ isActive }) => isActive)
   }

@@ -1,4 +1,7 @@
-/** Admits the calls of one replica by its published status, chooses the instance for each, and queues those that wait for a start. */
+/**
+ * Admits the calls of one replica by its published status, chooses the instance for each, and queues those that wait
+ * for a start.
+ */
 import type { Call, CallListener, Outcome } from '../mcp/calls/call.ts'
 import { toolNameOf } from '../mcp/routing/demand.ts'
 import { timeOf } from '../mcp/upstream/server/call-time.ts'
@@ -85,7 +88,10 @@ export class ReplicaCalls {
     }
   }
 
-  /** Only a user who has not been switched yet and a pinned session stay on a replaced instance, for the tools that it has. */
+  /**
+   * Only a user who has not been switched yet and a pinned session stay on a replaced instance, for the tools that it
+   * has.
+   */
   #instanceFor(call: Call, current: Instance): Instance {
     const isOnlyNew = (old: Instance): boolean => {
       const tool = toolNameOf(call)

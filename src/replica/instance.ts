@@ -1,6 +1,7 @@
 /**
- * The life of one instance: one definition of a server on this node, from its first start until it has stopped. It outlives crashes
- * and sleep. This is the part of the replica's state machine that changes phases, and `lifecycle.ts` decides which instances exist.
+ * The life of one instance: one definition of a server on this node, from its first start until it has stopped. It
+ * outlives crashes and sleep. This is the part of the replica's state machine that changes phases, and `lifecycle.ts`
+ * decides which instances exist.
  */
 import type { UpstreamLimits } from '../mcp/upstream/limits.ts'
 import type { ConnectionStatus } from '../mcp/upstream/server/connections.ts'
@@ -45,7 +46,9 @@ export class Instance {
   isolation: ConnectionStatus['isolation']
   /** Whether it is connected or connecting. A stopping instance is open until its calls have had their time. */
   isOpen = false
-  /** The earliest time of its next move: the restart if it has failed, sleep if it serves, the end of a stop's grace. */
+  /**
+   * The earliest time of its next move: the restart if it has failed, sleep if it serves, the end of a stop's grace.
+   */
   dueAt = Infinity
   /** When its processes get SIGKILL, if it is still stopping by then. */
   killAt = Infinity
@@ -220,6 +223,9 @@ export class Instance {
 
 /** How often a retiring instance is checked for sessions and users. */
 export const sessionCheckMs = 250
-/** An unverified replica accepts calls while its processes try to start. With a short delay, it would seldom be seen as failed. */
+/**
+ * An unverified replica accepts calls while its processes try to start. With a short delay, it would seldom be seen as
+ * failed.
+ */
 const unverifiedDelayMs = 10_000
 const sleepRetryMs = 500

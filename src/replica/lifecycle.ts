@@ -1,15 +1,17 @@
 /**
- * The life of one server's replica on one node, as a state machine without clocks or I/O. `handle` takes an event and the time,
- * and returns the effects for the driver to perform. `wakeAt` says when it needs the next tick.
+ * The life of one server's replica on one node, as a state machine without clocks or I/O. `handle` takes an event and
+ * the time, and returns the effects for the driver to perform. `wakeAt` says when it needs the next tick.
  *
- * This file decides which instances a replica has, and `instance.ts` takes each through its phases. The `current` one takes the
- * calls. During an update another may be on trial beside it, and the one that it replaced may still finish its sessions or calls,
- * or keep its users until their new processes run.
+ * This file decides which instances a replica has, and `instance.ts` takes each through its phases. The `current` one
+ * takes the calls. During an update another may be on trial beside it, and the one that it replaced may still finish
+ * its sessions or calls, or keep its users until their new processes run.
  *
  * Invariants:
- * - `published` is all that the node says about the replica, and the driver admits a call by it. While it accepts calls, the
- *   current instance is connected, or is starting and the call waits: after sleep, or for `handoverMs` after a replacement.
- * - A process that serves is given up for a gated spec only after that spec has passed its trial, unless either is exclusive.
+ * - `published` is all that the node says about the replica, and the driver admits a call by it. While it accepts
+ *   calls, the current instance is connected, or is starting and the call waits: after sleep, or for `handoverMs` after
+ *   a replacement.
+ * - A process that serves is given up for a gated spec only after that spec has passed its trial, unless either is
+ *   exclusive.
  * - A change that no process could tell ends none that works. It applies to the running instances.
  * - An exclusive instance starts only after every other instance has stopped.
  */
@@ -28,7 +30,10 @@ import { probesAlike, startsAlike, withLiveSettings, type ReplicaSpec } from './
 type Trial = {
   readonly spec: ReplicaSpec
   readonly gate: Gate
-  /** The instance on trial is the current one, because the old and the new process must not run together, or are the same. */
+  /**
+   * The instance on trial is the current one, because the old and the new process must not run together, or are the
+   * same.
+   */
   readonly isInPlace: boolean
   /** Only settings are on trial. */
   readonly keepsProcess?: boolean
@@ -189,7 +194,10 @@ export class ReplicaLifecycle {
     return current.isStarting ? !this.#agenda.isDue(this.#handoverEndsAt) : current.isConnected
   }
 
-  /** An instance that has failed, and holds nobody's state, starts over with new settings instead of waiting for its backoff. */
+  /**
+   * An instance that has failed, and holds nobody's state, starts over with new settings instead of waiting for its
+   * backoff.
+   */
   #keeps(instance: Instance, spec: ReplicaSpec): boolean {
     if (!satisfies(instance.spec, spec)) return false
     if (instance.phase !== 'failed' || startsAlike(instance.spec.server, spec.server)) return true
@@ -217,7 +225,9 @@ export class ReplicaLifecycle {
     this.#replace(spec, succession(this.current?.spec, spec))
   }
 
-  /** Stops every instance for a new one. If the replica accepted calls, it still does, and they wait for the new one. */
+  /**
+   * Stops every instance for a new one. If the replica accepted calls, it still does, and they wait for the new one.
+   */
   #replace(spec: ReplicaSpec, { graceMs, mayOverlap }: Succession): Instance {
     const others = [...this.instances]
     for (const other of others) other.stop(graceMs)

@@ -1,6 +1,7 @@
 /**
- * The replicas of this node, by server. It holds no state of theirs: it finds the replica that a call or a message is for, and
- * answers questions from its lifecycle. A server that fails affects no other, and `stop` leaves no process, socket or timer behind.
+ * The replicas of this node, by server. It holds no state of theirs: it finds the replica that a call or a message is
+ * for, and answers questions from its lifecycle. A server that fails affects no other, and `stop` leaves no process,
+ * socket or timer behind.
  */
 import type { Call, CallListener, ControlMessage, ControlSink, Outcome } from '../mcp/calls/call.ts'
 import { ListingFilter } from '../mcp/upstream/listings/listing-filter.ts'
@@ -66,7 +67,9 @@ export class LocalReplicas {
     return this.#replicas.get(name)
   }
 
-  /** Creates the replica if there is none. It stays after a removal, because its stderr may explain why it was moved. */
+  /**
+   * Creates the replica if there is none. It stays after a removal, because its stderr may explain why it was moved.
+   */
   of(name: ServerName): Replica {
     const replica = this.#replicas.get(name) ?? new Replica(name, this.#options)
     this.#replicas.set(name, replica)
@@ -104,7 +107,9 @@ export class LocalReplicas {
     for (const name of this.#replicas.keys()) for (const traffic of this.#traffic(name)) traffic.sessionsEnded(ended)
   }
 
-  /** If the pin names this node, the session's subscriptions are restored here. Otherwise its local state is released. */
+  /**
+   * If the pin names this node, the session's subscriptions are restored here. Otherwise its local state is released.
+   */
   pinned({ session, server, node }: { session: SessionId; server: ServerName; node: NodeId }): void {
     if (node === this.#options.node) this.get(server)?.adopt(session)
     else for (const traffic of this.#traffic(server)) traffic.release(session)
@@ -133,7 +138,9 @@ export class LocalReplicas {
     return this.#current(name)?.spec.server
   }
 
-  /** The status of the current instance. Unlike the published one, it is `starting` while calls wait for a replacement. */
+  /**
+   * The status of the current instance. Unlike the published one, it is `starting` while calls wait for a replacement.
+   */
   status(name: ServerName): ReplicaStatus | undefined {
     return this.#current(name)?.status
   }

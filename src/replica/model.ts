@@ -10,7 +10,10 @@ export type Gate = { readonly healthyMs: number; readonly rollout: number | null
 
 /** What the node wants of the replica. */
 export type Command =
-  /** Without a gate, a process that does not satisfy the spec is given up at once. With a null `idleMs`, it never sleeps. */
+  /**
+   * Without a gate, a process that does not satisfy the spec is given up at once. With a null `idleMs`, it never
+   * sleeps.
+   */
   | { readonly kind: 'run'; readonly spec: ReplicaSpec; readonly gate: Gate | null; readonly idleMs: number | null }
   /** Ends the calls in flight, and starts the same definition again. */
   | { readonly kind: 'restart' }
@@ -33,7 +36,10 @@ export type Command =
 /** Calls in flight have `leftMs` to finish, and the processes are killed `killAfterMs` later. */
 export type Lease = { readonly leftMs: number; readonly killAfterMs: number }
 
-/** What happens to the replica. `tick`: `wakeAt` has come, the queue is empty, or a stopping instance's last call has ended. */
+/**
+ * What happens to the replica. `tick`: `wakeAt` has come, the queue is empty, or a stopping instance's last call has
+ * ended.
+ */
 export type Observation =
   | { readonly kind: 'tick' }
   | ({ readonly instance: Instance } & (
@@ -44,7 +50,10 @@ export type Observation =
     ))
 
 export type Effect =
-  /** `check` is answered with `checked`, `stop` with `stopped`, and `sleep` with `slept` unless a client would lose state. */
+  /**
+   * `check` is answered with `checked`, `stop` with `stopped`, and `sleep` with `slept` unless a client would lose
+   * state.
+   */
   | { readonly kind: 'start' | 'check' | 'sleep' | 'stop' | 'kill'; readonly instance: Instance }
   /** The settings in the instance's spec have changed. */
   | { readonly kind: 'reconfigure'; readonly instance: Instance }
@@ -61,7 +70,10 @@ type LogLevel = 'info' | 'warn' | 'error'
 /** The part of a replica's record that its lifecycle decides. */
 export type ReplicaStatus = Pick<Replica, 'status' | 'reason' | 'offer' | 'isolation'>
 
-/** The time of the event that is being handled, and what the driver must do next. The lifecycle and its instances share one. */
+/**
+ * The time of the event that is being handled, and what the driver must do next. The lifecycle and its instances share
+ * one.
+ */
 export class Agenda {
   now = 0
   effects: Effect[] = []

@@ -1,6 +1,6 @@
 /**
- * The driver of `process/moves.ts` for one replica. It describes the owners who are not where they belong, asks for the next moves
- * after every change, and performs them. It decides nothing itself.
+ * The driver of `process/moves.ts` for one replica. It describes the owners who are not where they belong, asks for the
+ * next moves after every change, and performs them. It decides nothing itself.
  */
 import type { Call } from '../mcp/calls/call.ts'
 import type { ActiveUser } from '../mcp/upstream/server/connections.ts'
@@ -52,7 +52,9 @@ export class Mover {
   readonly #replica: Replica
   readonly #options: ReplicaOptions
   readonly #owners = new Map<string, Tracked>()
-  /** The users who were active when their instance was replaced. They count as active even while they have no process. */
+  /**
+   * The users who were active when their instance was replaced. They count as active even while they have no process.
+   */
   readonly #updated: ExpiringMap<string, null>
   #departure: Departure | null = null
   #timer: { readonly at: number; readonly timer: Timer } | null = null
@@ -104,7 +106,10 @@ export class Mover {
     if (owner !== undefined) this.#end(owner)
   }
 
-  /** Begins or continues to move users to other nodes, if the replica is leaving. Returns whether any still waits for that. */
+  /**
+   * Begins or continues to move users to other nodes, if the replica is leaving. Returns whether any still waits for
+   * that.
+   */
   handOver({ endsSessions = false } = {}): boolean {
     const endsAt = this.#options.clock.monotonic() + departureMsMax
     if (this.#otherNodes?.targetsOf(this.#replica.name))
@@ -155,7 +160,10 @@ export class Mover {
     return { here: this.#placeOf(current), others: willing, expectsMore, prefer }
   }
 
-  /** Brings the tracked owners up to date: all those of replaced instances, and while the replica leaves the active ones of the current. */
+  /**
+   * Brings the tracked owners up to date: all those of replaced instances, and while the replica leaves the active ones
+   * of the current.
+   */
   #observe(): void {
     const { current, inUse } = this.#replica.state
     const isLeaving = this.#departure !== null
@@ -291,7 +299,8 @@ export class Mover {
     for (const instance of this.#owners.size === 0 ? [] : draining) {
       const owner = instance.traffic.users?.keyOf(call) ?? ''
       if (this.#owners.get(owner)?.instance !== instance || this.#isKept(owner, instance)) continue
-      // An account stands in for a client that has no process yet, but not for one whose process is on the current instance.
+      // An account stands in for a client that has no process yet, but not for one whose process is on the current
+      // instance.
       if (owner !== callerKeyOf(call.context) || (current?.traffic.users?.keyOf(call) ?? owner) === owner) return owner
     }
     return undefined
@@ -322,7 +331,10 @@ export class Mover {
   }
 }
 
-/** A pass looks at every owner, so the ends of many starts share one. It is also how often a busy owner is checked for a gap. */
+/**
+ * A pass looks at every owner, so the ends of many starts share one. It is also how often a busy owner is checked for a
+ * gap.
+ */
 const soonMs = 20
 const pollMs = 250
 /** How long other nodes may still send a user's calls here after the pin has moved. */

@@ -1,6 +1,7 @@
 /**
- * The driver of one replica. It feeds the lifecycle with commands, connection statuses and ticks, performs its effects, and publishes
- * its status. It decides nothing itself. `calls.ts` admits calls by that same status, and `mover.ts` moves the users.
+ * The driver of one replica. It feeds the lifecycle with commands, connection statuses and ticks, performs its effects,
+ * and publishes its status. It decides nothing itself. `calls.ts` admits calls by that same status, and `mover.ts`
+ * moves the users.
  */
 import { isSubscribed } from '../mcp/upstream/connection/clients.ts'
 import type { EndpointState } from '../mcp/upstream/server/endpoint-set.ts'
@@ -164,8 +165,8 @@ export class Replica {
   }
 
   /**
-   * Returns whether the node should look at the replica again. An event that an effect has caused leaves that, and the rest of the
-   * work, to the event before it.
+   * Returns whether the node should look at the replica again. An event that an effect has caused leaves that, and the
+   * rest of the work, to the event before it.
    */
   #handle(event: Command | Observation): boolean {
     const { current: before } = this.state

@@ -47,7 +47,8 @@ const processParts = new WeakMap<ConfiguredServer, unknown>()
 
 function processPartOf(server: ConfiguredServer): unknown {
   if (processParts.has(server)) return processParts.get(server)
-  // The digest also covers settings of a volume or a package. Only a personal server's connections look values up by it.
+  // The digest also covers settings of a volume or a package. Only a personal server's connections look values up by
+  // it.
   const part = partOf({ ...server, recipient: isPersonal(server) && server.recipient }, (rule) => rule.needsNewProcess)
   return processParts.set(server, [part, server.sandbox && asksForGpu(server)]).get(server)
 }
@@ -57,7 +58,10 @@ export function asksForGpu({ placement, tools }: ConfiguredServer): boolean {
   return [placement, ...Object.values(tools)].some(({ resources }) => (resources['gpu'] ?? 0) > 0)
 }
 
-/** Whether a start that has failed with one definition says that it fails with the other. A limit or a timeout may be the cause. */
+/**
+ * Whether a start that has failed with one definition says that it fails with the other. A limit or a timeout may be
+ * the cause.
+ */
 export function startsAlike(a: ConfiguredServer, b: ConfiguredServer): boolean {
   return a === b || sameValue({ ...a, placement: null }, { ...b, placement: null })
 }
@@ -86,12 +90,18 @@ export function confinesMore(old: ConfiguredServer, next: ConfiguredServer): boo
   return Boolean(next.sandbox) && !old.sandbox
 }
 
-/** A replaced process keeps the filters that were written for its tools, so it keeps no sessions once those have changed. */
+/**
+ * A replaced process keeps the filters that were written for its tools, so it keeps no sessions once those have
+ * changed.
+ */
 export function grantsAlike(a: ConfiguredServer, b: ConfiguredServer): boolean {
   return filtersAlike(a, b) && sameValue(a.sandbox, b.sandbox)
 }
 
-/** Whether each user's old process may serve until the new one runs. A changed filter or a tighter sandbox applies at once. */
+/**
+ * Whether each user's old process may serve until the new one runs. A changed filter or a tighter sandbox applies at
+ * once.
+ */
 export function keepsUsers(old: ConfiguredServer, next: ConfiguredServer): boolean {
   return old.isolation === next.isolation && filtersAlike(old, next) && !confinesMore(old, next)
 }

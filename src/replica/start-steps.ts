@@ -1,9 +1,10 @@
 /**
- * What a start does, in order. Each step takes the launch that the steps before it have prepared, and returns it with its own
- * part. A step that throws fails the start with its message, and the next attempt begins again with the first step.
+ * What a start does, in order. Each step takes the launch that the steps before it have prepared, and returns it with
+ * its own part. A step that throws fails the start with its message, and the next attempt begins again with the first
+ * step.
  *
- * The result is handed to the connections, which spawn the process or dial the URL, shake hands and fetch the listings. A
- * restart after a crash, and a waking, repeat only that, so they run exactly what the first start ran.
+ * The result is handed to the connections, which spawn the process or dial the URL, shake hands and fetch the listings.
+ * A restart after a crash, and a waking, repeat only that, so they run exactly what the first start ran.
  */
 import { unitVariables, type NamedUnits, type UnitNames } from '../mcp/calls/named-units.ts'
 import { SandboxRefusal, type SandboxHost } from '../process/sandbox/host.ts'

@@ -6,7 +6,9 @@ import { pause } from '../std/pause.ts'
 const electionMs = 3000
 const retryMs = 50
 
-/** Repeats a proposal that no leader took. With `isIdempotent`, it also repeats one that the old leader may have taken. */
+/**
+ * Repeats a proposal that no leader took. With `isIdempotent`, it also repeats one that the old leader may have taken.
+ */
 export async function acrossElection<Result>(
   propose: () => Promise<Result>,
   { clock, isIdempotent = false }: { readonly clock: Clock; readonly isIdempotent?: boolean },

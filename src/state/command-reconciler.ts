@@ -9,8 +9,8 @@ import type { Log } from '../std/log/log.ts'
 import { ReconcileLoop } from './reconcile-loop.ts'
 
 /**
- * A `ReconcileLoop` whose pass proposes the commands that bring the replicated state to the desired state. A refused command
- * does not block the others, and is proposed again at the next trigger.
+ * A `ReconcileLoop` whose pass proposes the commands that bring the replicated state to the desired state. A refused
+ * command does not block the others, and is proposed again at the next trigger.
  */
 export class CommandReconciler<Command extends Tagged = Tagged> {
   readonly #options: CommandReconcilerOptions<Command>

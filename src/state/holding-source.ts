@@ -17,7 +17,10 @@ export type HoldingSource = {
   readonly onLeak: 'ends' | 'stays' | 'unlisted'
   /** After the end of the key. What `passes` belongs to the next key of its name. */
   readonly onRevoke: 'ends' | 'passes' | 'stays' | 'unlisted'
-  /** After the removal of the person. A thing that `ends` needs an `end`, or a feature that asks whether its credential has ended. */
+  /**
+   * After the removal of the person. A thing that `ends` needs an `end`, or a feature that asks whether its credential
+   * has ended.
+   */
   readonly onRemove: 'ends' | 'pauses' | 'stays' | 'unlisted'
   /** It does not end by itself with its key, as after an expiry. `key revoke` calls `end`. */
   readonly outlivesExpiry?: true

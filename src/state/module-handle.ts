@@ -22,8 +22,8 @@ export type ModuleHandle<Module extends StateModule> = {
   /** Log time of the last applied entry. It stands still while the cluster is idle. */
   readonly logTime: number
   /**
-   * Resolves to the command's result once this node has applied it. After `outcome-unknown` it may still be applied; after
-   * any other error (`upgrade-required`, `no-leader`, `overloaded`, `too-large`, ...) it had no effect.
+   * Resolves to the command's result once this node has applied it. After `outcome-unknown` it may still be applied;
+   * after any other error (`upgrade-required`, `no-leader`, `overloaded`, `too-large`, ...) it had no effect.
    */
   propose<Name extends CommandName<Module>>(
     name: Name,

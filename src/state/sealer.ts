@@ -4,8 +4,8 @@ import type { WrappedKey, keyringState } from './machine/keyring.ts'
 import type { ModuleHandle } from './module-handle.ts'
 
 /**
- * Encrypts secrets before they enter the log, with AES-256-GCM under one data key per cluster. The keyring stores that key
- * wrapped by the cluster secret, so rotating the secret rewraps one key and touches no sealed value.
+ * Encrypts secrets before they enter the log, with AES-256-GCM under one data key per cluster. The keyring stores that
+ * key wrapped by the cluster secret, so rotating the secret rewraps one key and touches no sealed value.
  */
 export class Sealer {
   readonly #keyring: ModuleHandle<typeof keyringState>
@@ -58,7 +58,9 @@ export class Sealer {
     return decrypt(this.#key(), sealed, context).toString()
   }
 
-  /** Seals a value that a client holds. It needs no data key, and so no log write, but ends with the secret's rotation. */
+  /**
+   * Seals a value that a client holds. It needs no data key, and so no log write, but ends with the secret's rotation.
+   */
   sealTransient(text: string, context: string): string {
     return encrypt(transientKey(this.#secrets()[0]), Buffer.from(text), context)
   }

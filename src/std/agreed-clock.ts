@@ -4,8 +4,9 @@ import type { Clock } from './clock.ts'
 export const clockToleranceMs = 2000
 
 /**
- * A clock that shows the cluster's time whatever happens to the system clock. `epochMs` is the cluster's time at monotonic
- * time 0, which all threads of a process share, or null while it is unknown. See cluster/consensus/cluster-time.ts.
+ * A clock that shows the cluster's time whatever happens to the system clock. `epochMs` is the cluster's time at
+ * monotonic time 0, which all threads of a process share, or null while it is unknown. See
+ * cluster/consensus/cluster-time.ts.
  */
 export function agreedClock(system: Clock, epochMs: () => number | null): Clock {
   return {

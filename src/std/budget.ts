@@ -1,10 +1,10 @@
 /**
- * A limit that callers share: bytes, slots or records, each charged to a holder. Anyone may use what is free. What happens when
- * the budget is full depends on what it counts:
+ * A limit that callers share: bytes, slots or records, each charged to a holder. Anyone may use what is free. What
+ * happens when the budget is full depends on what it counts:
  *
  * - What can be taken back, such as a waiting call or an idle session, is taken from `victimFor(holder)`.
- * - What must be kept, such as an idempotency key, is charged only if `admits` says so. That holds back a reserve, which the
- *   largest holders cannot use.
+ * - What must be kept, such as an idempotency key, is charged only if `admits` says so. That holds back a reserve,
+ *   which the largest holders cannot use.
  *
  * A budget only counts, and its answers do not depend on the order of earlier charges, so replicated state may use it.
  */

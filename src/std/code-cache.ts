@@ -1,6 +1,7 @@
 /**
- * Runs an ASCII CommonJS bundle in `scriptWrapper` with V8's compiled code from an earlier run, which Node 20 offers only for scripts. The cache
- * lies beside the bundle, so whoever can replace it can replace the bundle too. In a read-only folder there is no cache.
+ * Runs an ASCII CommonJS bundle in `scriptWrapper` with V8's compiled code from an earlier run, which Node 20 offers
+ * only for scripts. The cache lies beside the bundle, so whoever can replace it can replace the bundle too. In a
+ * read-only folder there is no cache.
  */
 import { accessSync, constants, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import Module from 'node:module'
@@ -13,7 +14,9 @@ export type CachedModule = {
   readonly exports: unknown
   /** Whether the cache was used. */
   readonly isCached: boolean
-  /** Stores the code compiled so far, unless the cache was used or has been stored. Call it before changing a V8 flag. */
+  /**
+   * Stores the code compiled so far, unless the cache was used or has been stored. Call it before changing a V8 flag.
+   */
   readonly saveCache: () => void
 }
 

@@ -1,6 +1,6 @@
 /**
- * Decodes a text file as editors and shells save it: UTF-8 or UTF-16, with or without a byte order mark. Invalid bytes become
- * U+FFFD, so that the caller can tolerate them in a comment and reject them in a value.
+ * Decodes a text file as editors and shells save it: UTF-8 or UTF-16, with or without a byte order mark. Invalid bytes
+ * become U+FFFD, so that the caller can tolerate them in a comment and reject them in a value.
  */
 export function decodeText(bytes: Uint8Array): string {
   return new TextDecoder(encodingOf(bytes)).decode(bytes)

@@ -1,6 +1,8 @@
 import type { Socket } from 'node:net'
 
-/** Reports whether a new connection starts with a TLS handshake. The socket is left paused, with all its bytes unread. */
+/**
+ * Reports whether a new connection starts with a TLS handshake. The socket is left paused, with all its bytes unread.
+ */
 export function detectTls(socket: Socket, detected: (isTls: boolean) => void): void {
   socket.once('data', (bytes: Buffer) => {
     socket.pause().unshift(bytes)

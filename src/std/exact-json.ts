@@ -1,7 +1,12 @@
-/** JSON whose numbers keep their digits. A number that a double would change is parsed as an ExactNumber, and printed as it came. */
+/**
+ * JSON whose numbers keep their digits. A number that a double would change is parsed as an ExactNumber, and printed as
+ * it came.
+ */
 import { closingQuote, quote } from './json-syntax.ts'
 
-/** While it is parsed or printed, such a number is a string with this prefix. It is secret, so no real string has it. */
+/**
+ * While it is parsed or printed, such a number is a string with this prefix. It is secret, so no real string has it.
+ */
 const marker = `exact-${crypto.getRandomValues(new Uint32Array(3)).join('-')}:`
 const markedNumber = new RegExp(`"${marker}([^"]*)"`, 'g')
 let printing: { hasMarker: boolean } | null = null
@@ -15,7 +20,10 @@ export class ExactNumber {
     this.text = text
   }
 
-  /** An integer of up to 256 bits stays exact, and any other number becomes a double. Converting is slow, so it is done once. */
+  /**
+   * An integer of up to 256 bits stays exact, and any other number becomes a double. Converting is slow, so it is done
+   * once.
+   */
   get computable(): number | bigint {
     return (this.#computable ??= /^-?\d{1,78}$/.test(this.text) ? BigInt(this.text) : Number(this.text))
   }
@@ -59,8 +67,8 @@ const longNumber = /[\d.]{16}|\d[eE][+-]?\d{3}/
 const pretestedLengthMax = 1024 * 1024
 
 /**
- * JSON.parse that keeps digits. Throws SyntaxError. Measure outside text first, and pass `exactNumberLimit()` as `onExact`,
- * which is called for each ExactNumber before any is built.
+ * JSON.parse that keeps digits. Throws SyntaxError. Measure outside text first, and pass `exactNumberLimit()` as
+ * `onExact`, which is called for each ExactNumber before any is built.
  */
 export function parseExact(text: string, onExact?: () => void): unknown {
   const plain: unknown = JSON.parse(text)
@@ -86,13 +94,19 @@ const manyNumbers = 10_000
 /** Such an integer may be unsafe to compute with, although it prints as it came. */
 const longInteger = /[[:,]-?\d{16}/
 
-/** Whether the text is what JSON.stringify makes of the value, so that no number has changed. `at` is where a number begins. */
+/**
+ * Whether the text is what JSON.stringify makes of the value, so that no number has changed. `at` is where a number
+ * begins.
+ */
 function isAsPrinted(text: string, value: unknown, at: number): boolean {
   const isSpaced = text.charCodeAt(at - 1) <= 32
   return !isSpaced && !longInteger.test(text) && JSON.stringify(value) === text
 }
 
-/** Whether a JSON number survives being read as a double and printed again. An integer must also be safe to compute with. */
+/**
+ * Whether a JSON number survives being read as a double and printed again. An integer must also be safe to compute
+ * with.
+ */
 export function fitsDouble(text: string): boolean {
   if (!longNumber.test(text)) return true
   if (text.length > 64) return false
@@ -102,7 +116,10 @@ export function fitsDouble(text: string): boolean {
   return printed === text || (Number.isFinite(value) && significantDigits(printed) === significantDigits(text))
 }
 
-/** The digits of a number without its point, exponent and outer zeros. This runs for every long number, so it avoids patterns. */
+/**
+ * The digits of a number without its point, exponent and outer zeros. This runs for every long number, so it avoids
+ * patterns.
+ */
 function significantDigits(text: string): string {
   let end = Math.max(text.indexOf('e'), text.indexOf('E'))
   if (end === -1) end = text.length

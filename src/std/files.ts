@@ -1,6 +1,6 @@
 /**
- * The port for plain files: the part of `node:fs` that a node's stores use, with its names and error codes. The stores decide what
- * to sync and when, so a simulated power cut tests their real code.
+ * The port for plain files: the part of `node:fs` that a node's stores use, with its names and error codes. The stores
+ * decide what to sync and when, so a simulated power cut tests their real code.
  */
 import fs from 'node:fs'
 import { link, lstat, mkdir, open, readdir, readFile, rename, rm, stat, truncate, writeFile } from 'node:fs/promises'
@@ -33,7 +33,10 @@ export type Files = {
   /** Changes when the machine restarts, and unsynced writes may have been lost. Empty if it is unknown. */
   bootId(): string
 
-  /** These are for directories in which a server may put a link in place of anything. `act` gets a path that cannot be redirected. */
+  /**
+   * These are for directories in which a server may put a link in place of anything. `act` gets a path that cannot be
+   * redirected.
+   */
   withinNoFollow<Result>(directory: string, act: (directory: string) => Promise<Result>): Promise<Result>
   removeNoFollow(at: string): Promise<void>
   emptyNoFollow(directory: string): Promise<void>

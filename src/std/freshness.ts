@@ -1,11 +1,11 @@
 import type { Clock } from './clock.ts'
 
 /**
- * How long ago a node last proved that its state was current. The proof is a linearizable read, and it holds for the moment
- * at which that read began.
+ * How long ago a node last proved that its state was current. The proof is a linearizable read, and it holds for the
+ * moment at which that read began.
  *
- * The monotonic clock may stand still while a machine is suspended, and the wall clock may be set back. The age is the larger
- * of their two readings, so either fault can only make the state look older.
+ * The monotonic clock may stand still while a machine is suspended, and the wall clock may be set back. The age is the
+ * larger of their two readings, so either fault can only make the state look older.
  */
 export class Freshness {
   readonly #clock: Clocks

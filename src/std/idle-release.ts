@@ -1,6 +1,9 @@
 import type { Clock, Timer } from './clock.ts'
 
-/** Releases memory when a process has been idle for a while: once after its start, and again after work has made it grow. */
+/**
+ * Releases memory when a process has been idle for a while: once after its start, and again after work has made it
+ * grow.
+ */
 export class IdleRelease {
   readonly #options: IdleReleaseOptions
   #timer: Timer

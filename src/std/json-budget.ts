@@ -1,6 +1,7 @@
 /**
- * The budget that every parser of outside data shares. Bytes alone do not bound a parser: 20 MB of `[{},{},...]` become 450 MB
- * of objects. JSON text is therefore measured, in one pass, before anything is built. docs/reference/limits.md describes the limits.
+ * The budget that every parser of outside data shares. Bytes alone do not bound a parser: 20 MB of `[{},{},...]` become
+ * 450 MB of objects. JSON text is therefore measured, in one pass, before anything is built. docs/reference/limits.md
+ * describes the limits.
  */
 import { ExactNumber, stringifyExact } from './exact-json.ts'
 import { closeBrace, closeBracket, closingQuote, comma, openBrace, openBracket, quote } from './json-syntax.ts'
@@ -68,7 +69,10 @@ export function exceededLimit(text: string, budget: JsonBudget = jsonBudget): Js
   }
 }
 
-/** Returns how many values the text counts as. Throws JsonLimitError. Text that is not JSON is measured as far as it can be. */
+/**
+ * Returns how many values the text counts as. Throws JsonLimitError. Text that is not JSON is measured as far as it can
+ * be.
+ */
 export function measureJson(text: string, budget: JsonBudget = jsonBudget): number {
   if (text.length * 3 > budget.bytes && Buffer.byteLength(text) > budget.bytes)
     throw new JsonLimitError('bytes', budget.bytes)
@@ -135,8 +139,8 @@ const dictionaryMembers = 128
 const branchesMax = 1000
 
 /**
- * V8 builds a layout for each sequence of member names that it has not seen, at up to 800 bytes and 5 µs a member. Rows of a
- * table share their layouts and cost nothing extra.
+ * V8 builds a layout for each sequence of member names that it has not seen, at up to 800 bytes and 5 µs a member. Rows
+ * of a table share their layouts and cost nothing extra.
  */
 class Layouts {
   /** The number of known continuations, by the hash of a sequence of names. */
@@ -167,8 +171,8 @@ class Layouts {
 }
 
 /**
- * JSON.stringify for a value that was put together in memory, where one large part may appear many times. Throws JsonLimitError,
- * before it builds the text if that would be too large.
+ * JSON.stringify for a value that was put together in memory, where one large part may appear many times. Throws
+ * JsonLimitError, before it builds the text if that would be too large.
  */
 export function stringifyJson(value: unknown, budget: JsonBudget = jsonBudget): string {
   checkValue(value, budget)

@@ -1,6 +1,7 @@
 /**
- * Collects the bytes of one JSON message. A large one is scanned as its chunks arrive, so its end costs little, and its bulk is
- * never decoded. The scan only decides that: whatever it does not accept is passed on as bytes, to be judged as text.
+ * Collects the bytes of one JSON message. A large one is scanned as its chunks arrive, so its end costs little, and its
+ * bulk is never decoded. The scan only decides that: whatever it does not accept is passed on as bytes, to be judged as
+ * text.
  */
 import { isUtf8 } from 'node:buffer'
 import { ChunkBuffer } from './chunk-buffer.ts'
@@ -33,7 +34,10 @@ export class JsonBuffer {
     this.#scanner.push(start)
   }
 
-  /** Empties the buffer. The outline of a `LargeJson` starts with whatever preceded the object, which its reader must check. */
+  /**
+   * Empties the buffer. The outline of a `LargeJson` starts with whatever preceded the object, which its reader must
+   * check.
+   */
   take(): Buffer | LargeJson {
     const bulk = this.#scanner?.bulk
     const bytes = this.takeBytes()

@@ -1,6 +1,6 @@
 /**
- * The grammar of one JSON object as a table of states by bytes, so that most bytes cost a scanner one look-up. The states of a
- * value exist once for objects and once for arrays, which leaves only the brackets to the scanner's stack.
+ * The grammar of one JSON object as a table of states by bytes, so that most bytes cost a scanner one look-up. The
+ * states of a value exist once for objects and once for arrays, which leaves only the brackets to the scanner's stack.
  */
 import { assert } from './assert.ts'
 

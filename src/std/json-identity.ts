@@ -3,8 +3,8 @@ import { ExactNumber } from './exact-json.ts'
 import { sha256Hex } from './hash.ts'
 
 /**
- * A short text that two values share exactly if they are equal, whatever the order of their members. `visit` is called with each
- * part before it is read, so that the caller can charge for it.
+ * A short text that two values share exactly if they are equal, whatever the order of their members. `visit` is called
+ * with each part before it is read, so that the caller can charge for it.
  */
 export function jsonIdentity(value: unknown, visit: (part: unknown) => void): string {
   function canonical(part: unknown): string {

@@ -7,7 +7,10 @@ const depthMax = 16
 /** A larger value is compared as written too. */
 const budget = { bytes: Infinity, values: 200_000, depth: 100_000 }
 
-/** Ignores whitespace, escapes and member order. Unlike RFC 8785 it keeps numbers as written, so 64-bit ids stay distinct. */
+/**
+ * Ignores whitespace, escapes and member order. Unlike RFC 8785 it keeps numbers as written, so 64-bit ids stay
+ * distinct.
+ */
 export function normalizedJson(text: string, depth = 0): string {
   if (depth === 0 && text.length > budget.values && exceededLimit(text, budget) !== null) return text
   const kind = jsonKind(text)

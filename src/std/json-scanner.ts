@@ -1,14 +1,15 @@
 /**
- * Checks the syntax of one JSON object as its bytes arrive, and finds its bulky values. It reads each byte once and builds nothing.
- * It skips whatever precedes the first brace, such as a byte order mark, and does not check UTF-8.
+ * Checks the syntax of one JSON object as its bytes arrive, and finds its bulky values. It reads each byte once and
+ * builds nothing. It skips whatever precedes the first brace, such as a byte order mark, and does not check UTF-8.
  */
 import * as grammar from './json-grammar.ts'
 import { backslash, openBrace, openBracket, quote } from './json-syntax.ts'
 import type { JsonRange } from './json-text.ts'
 
 /**
- * Where bulky values may be. `value` is the value itself, and `members` each member of an object or the whole of anything else. A
- * list describes all elements of an array. Names are matched as written, so one with escapes matches nothing.
+ * Where bulky values may be. `value` is the value itself, and `members` each member of an object or the whole of
+ * anything else. A list describes all elements of an array. Names are matched as written, so one with escapes matches
+ * nothing.
  */
 export type BulkShape = 'value' | 'members' | readonly [BulkShape] | { readonly [name: string]: BulkShape }
 
@@ -43,7 +44,10 @@ export class JsonScanner {
     this.#rootShape = shape
   }
 
-  /** The bulky values, none of which has a line break. Null unless the bytes so far are one valid object within `depthMax`. */
+  /**
+   * The bulky values, none of which has a line break. Null unless the bytes so far are one valid object within
+   * `depthMax`.
+   */
   get bulk(): readonly JsonRange[] | null {
     return this.#state === grammar.document.afterValue ? this.#bulk : null
   }
@@ -154,7 +158,8 @@ function skipPlain(chunk: Buffer, view: DataView, from: number): number {
   let at = from
   while (at < length) {
     if (at + 4 <= length) {
-      // Four bytes at once: subtracting sets the top bit of the first that is a control character, a quote or a backslash.
+      // Four bytes at once: subtracting sets the top bit of the first that is a control character, a quote or a
+      // backslash.
       const four = view.getInt32(at, true)
       const borrows = (four - 0x20202020) | ((four ^ 0x22222222) - 0x01010101) | ((four ^ 0x5c5c5c5c) - 0x01010101)
       const special = borrows & ~four & 0x80808080

@@ -36,7 +36,10 @@ export function jsonMembers(text: string, names?: ReadonlySet<string>, from = 0)
   return members
 }
 
-/** A quick test before a look-up. False only if the text cannot hold this word of ASCII letters and `_`, even with escapes. */
+/**
+ * A quick test before a look-up. False only if the text cannot hold this word of ASCII letters and `_`, even with
+ * escapes.
+ */
 export function mayContain(text: string, word: string | RegExp): boolean {
   return (typeof word === 'string' ? text.includes(word) : word.test(text)) || /\\u00[4-7]/.test(text)
 }

@@ -1,9 +1,10 @@
 /**
- * A large JSON text whose bulk stays bytes. Its outline is the same text with a short string in place of each bulky value, such
- * as an image. Code that reads or edits only the structure around those values works on the outline with the functions of
- * json-text.ts, at the cost of a small text. Anything else takes `text`, which decodes it all.
+ * A large JSON text whose bulk stays bytes. Its outline is the same text with a short string in place of each bulky
+ * value, such as an image. Code that reads or edits only the structure around those values works on the outline with
+ * the functions of json-text.ts, at the cost of a small text. Anything else takes `text`, which decodes it all.
  *
- * A placeholder holds an unescaped lone surrogate. Neither decoded UTF-8 nor `JSON.stringify` yields one, so no input can forge it.
+ * A placeholder holds an unescaped lone surrogate. Neither decoded UTF-8 nor `JSON.stringify` yields one, so no input
+ * can forge it.
  */
 import { assert } from './assert.ts'
 import { jsonLine, type JsonText } from './json-text.ts'

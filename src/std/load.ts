@@ -1,4 +1,6 @@
-/** What a node measures about its own process and its machine. Placement, alerts and history read it through this port. */
+/**
+ * What a node measures about its own process and its machine. Placement, alerts and history read it through this port.
+ */
 import { getHeapStatistics } from 'node:v8'
 import { LoopDelay } from './loop-delay.ts'
 import { hostPressure, machineLimits, type MachineUse, type Pressure } from './machine-limits.ts'

@@ -1,8 +1,9 @@
 import { Counter, Gauge, Histogram, Registry } from 'prom-client'
 
 /**
- * The Prometheus metrics of one node. Most are read from their source at each scrape, so they cost nothing in between. Label
- * values must be bounded. Write names and help texts as literals: docs/reference/metrics.md is generated from the source.
+ * The Prometheus metrics of one node. Most are read from their source at each scrape, so they cost nothing in between.
+ * Label values must be bounded. Write names and help texts as literals: docs/reference/metrics.md is generated from the
+ * source.
  */
 export class Metrics {
   readonly registry = new Registry()

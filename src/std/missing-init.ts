@@ -1,6 +1,9 @@
 import { readProc } from './process-tree.ts'
 
-/** Process 1 inherits the orphans of servers. Node.js never reaps them, and neither does npm, which may have started this node. */
+/**
+ * Process 1 inherits the orphans of servers. Node.js never reaps them, and neither does npm, which may have started
+ * this node.
+ */
 export function missingInitWarning(pid = process.pid, read: (file: string) => string = readProc): string | null {
   const parentOf = (child: number): number => Number(/^PPid:\s*(\d+)/m.exec(read(`${child}/status`))?.[1])
   const isNear = (): boolean => parentOf(pid) === 1 || parentOf(parentOf(pid)) === 1

@@ -1,6 +1,7 @@
 /**
- * Keeps a reserve of file descriptors for storage, because a node that cannot open a file of its log has to stop. Whatever opens
- * descriptors on a client's behalf asks here first. New clients are turned away sooner, so that those inside can still be served.
+ * Keeps a reserve of file descriptors for storage, because a node that cannot open a file of its log has to stop.
+ * Whatever opens descriptors on a client's behalf asks here first. New clients are turned away sooner, so that those
+ * inside can still be served.
  */
 import { readdirSync, readFileSync } from 'node:fs'
 

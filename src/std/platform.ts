@@ -1,6 +1,6 @@
 /**
- * What differs between Linux, macOS and Windows for the CLI and the bridge. Other code asks this module, and does not test the
- * platform itself. A node never runs on Windows.
+ * What differs between Linux, macOS and Windows for the CLI and the bridge. Other code asks this module, and does not
+ * test the platform itself. A node never runs on Windows.
  */
 import { renameSync } from 'node:fs'
 import { homedir } from 'node:os'
@@ -35,8 +35,8 @@ export function changedEnvironment(env: Environment, changes: Environment): Envi
 }
 
 /**
- * Where the CLI keeps a user's files. Undefined if the environment names no home. A client on Windows may start the bridge without
- * `APPDATA`, or with the `HOME` of Git Bash.
+ * Where the CLI keeps a user's files. Undefined if the environment names no home. A client on Windows may start the
+ * bridge without `APPDATA`, or with the `HOME` of Git Bash.
  */
 export function userConfigFolder(env: Environment): string | undefined {
   const named = env['XDG_CONFIG_HOME'] || env['APPDATA']
@@ -82,7 +82,9 @@ export const wslDistribution = (env: Environment): string | undefined => env['WS
 /** Whether a path in WSL lies on a drive of Windows. */
 export const isOnWindowsDrive = (file: string): boolean => /^\/mnt\/[a-z]\//.test(path.resolve(file))
 
-/** The Windows side of a WSL machine. WSL appends the PATH of Windows to its own, which usually shows the user's folder. */
+/**
+ * The Windows side of a WSL machine. WSL appends the PATH of Windows to its own, which usually shows the user's folder.
+ */
 export function windowsHost(env: Environment): Machine {
   const homes = pathFolders(env).map((folder) => /^(\/mnt\/[a-z]\/.+?)\/AppData\//.exec(folder)?.[1])
   return { platform: 'win32', env: {}, home: homes.find(Boolean) ?? '/mnt/c/Users/YOU' }
@@ -94,7 +96,10 @@ export function browserCommand(url: string): [command: string, args: string[]] {
   return [process.platform === 'darwin' ? 'open' : 'xdg-open', [url]]
 }
 
-/** macOS 15 reports a missing permission as if there were no route. It belongs to the application that started this process. */
+/**
+ * macOS 15 reports a missing permission as if there were no route. It belongs to the application that started this
+ * process.
+ */
 export function localNetworkHint(code: unknown): string | undefined {
   if (process.platform !== 'darwin' || code !== 'EHOSTUNREACH') return undefined
   return 'macOS may deny this application the local network: turn it on in System Settings > Privacy & Security > Local Network, and restart it'
@@ -139,7 +144,10 @@ const posix: Shell = {
 const isPlainOnWindows = (text: string): boolean => /^[\w+:./\\-]+$/.test(text)
 const powerShellText = (text: string): string => `'${text.replaceAll(/['\u2018-\u201B]/g, '$&$&')}'`
 
-/** npm installs a command as a PowerShell script, for which PowerShell takes a bare `--` itself, and reads `a,b` as an array. */
+/**
+ * npm installs a command as a PowerShell script, for which PowerShell takes a bare `--` itself, and reads `a,b` as an
+ * array.
+ */
 const powerShell: Shell = {
   word: (text) => (isPlainOnWindows(text) ? text : powerShellText(text)),
   separator: "'--'",
@@ -154,7 +162,10 @@ const cmd: Shell = {
   setFromFile: (variable, file) => `set /p ${variable}=<"${file}"`,
 }
 
-/** Git Bash sets `MSYSTEM`, and cmd.exe `PROMPT`. PowerShell may start us through cmd.exe, but adds the user's own modules to their path. */
+/**
+ * Git Bash sets `MSYSTEM`, and cmd.exe `PROMPT`. PowerShell may start us through cmd.exe, but adds the user's own
+ * modules to their path.
+ */
 export function userShell(env: Environment = process.env): Shell {
   if (!isWindows() || env['MSYSTEM']) return posix
   const hasOwnModules = (env['PSMODULEPATH'] ?? '').toLowerCase().includes(machineOf(env).home.toLowerCase())

@@ -2,8 +2,8 @@ import { randomBytes, randomUUID } from 'node:crypto'
 
 /**
  * A seeded generator: xoshiro128** (Blackman and Vigna, "Scrambled Linear Pseudorandom Number Generators", 2018),
- * initialized by splitmix32. It keeps the cores deterministic. Its numbers must not be used for secrets: `bytes` and `uuid`
- * are for those, and ignore the seed. Only the simulator replaces them.
+ * initialized by splitmix32. It keeps the cores deterministic. Its numbers must not be used for secrets: `bytes` and
+ * `uuid` are for those, and ignore the seed. Only the simulator replaces them.
  */
 export class Random {
   #a: number

@@ -5,8 +5,9 @@ import { getHeapStatistics } from 'node:v8'
 const usedHeapBytesMax = 64 * 1024 * 1024
 
 /**
- * Pauses the thread. Only the inspector offers a collection that also shrinks the heap. Its session stays inside the thread and
- * opens no port. Resolves to false if the heap is too large, or if Node was built or started without the inspector.
+ * Pauses the thread. Only the inspector offers a collection that also shrinks the heap. Its session stays inside the
+ * thread and opens no port. Resolves to false if the heap is too large, or if Node was built or started without the
+ * inspector.
  */
 export async function releaseMemory(): Promise<boolean> {
   if (getHeapStatistics().used_heap_size > usedHeapBytesMax) return false

@@ -56,7 +56,8 @@ function isPiece(content: Content): content is Piece {
 function write(response: ServerResponse, content: Content): boolean {
   if (!isPiece(content)) return content.map((piece) => write(response, piece)).every(Boolean)
   if (response.writableLength + content.length <= freeBytes) return response.write(content)
-  // A queued string would stay on the heap, and count by its characters. The `drain` event is unreliable with pipelining.
+  // A queued string would stay on the heap, and count by its characters. The `drain` event is unreliable with
+  // pipelining.
   return response.write(typeof content === 'string' ? Buffer.from(content) : content, () => chargeBacklog(response, 0))
 }
 

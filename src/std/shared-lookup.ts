@@ -3,9 +3,9 @@ import type { LookupFunction } from 'node:net'
 import { realClock, type Clock } from './clock.ts'
 
 /**
- * DNS lookups that keep one slow name from starving the others. Node resolves only two names at a time and cannot cancel
- * a lookup. Therefore callers share one lookup per name, a slow failure is cached briefly, and a name that resolved
- * recently falls back to its last addresses while its lookup is delayed.
+ * DNS lookups that keep one slow name from starving the others. Node resolves only two names at a time and cannot
+ * cancel a lookup. Therefore callers share one lookup per name, a slow failure is cached briefly, and a name that
+ * resolved recently falls back to its last addresses while its lookup is delayed.
  */
 export function makeSharedLookup(resolve: Resolve, clock: Clock): LookupFunction {
   const inFlight = new Map<string, Set<Callback>>()

@@ -15,8 +15,8 @@ const atomicBytes = 4096
 const retryMs = 20
 
 /**
- * Writes lines to stdout without waiting for its reader. It avoids the stream `process.stdout`, which ends the process when the
- * reader has gone, and keeps it alive while the reader stalls.
+ * Writes lines to stdout without waiting for its reader. It avoids the stream `process.stdout`, which ends the process
+ * when the reader has gone, and keeps it alive while the reader stalls.
  */
 export class StdoutLines {
   readonly #options: StdoutLinesOptions

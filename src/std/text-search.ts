@@ -4,9 +4,9 @@ export type Span = { readonly start: number; readonly end: number }
 /**
  * Searches a text for many strings in one pass, so the cost does not grow with their number.
  *
- * A rolling hash of the next few characters picks the strings that could start at a position. Strings and texts can be made
- * to resemble each other everywhere, so the comparisons that follow have an allowance in proportion to the text. When it runs
- * out, the rest of the text counts as found. That suits callers who hide what they find.
+ * A rolling hash of the next few characters picks the strings that could start at a position. Strings and texts can be
+ * made to resemble each other everywhere, so the comparisons that follow have an allowance in proportion to the text.
+ * When it runs out, the rest of the text counts as found. That suits callers who hide what they find.
  */
 export class TextSearch {
   readonly #strings: ReadonlySet<string>

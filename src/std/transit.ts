@@ -1,12 +1,12 @@
 /**
- * The bytes in transit on a node: large messages that are arriving from servers, and what clients and other nodes have not
- * read yet. They share one budget, and each is charged to the caller that it is for.
+ * The bytes in transit on a node: large messages that are arriving from servers, and what clients and other nodes have
+ * not read yet. They share one budget, and each is charged to the caller that it is for.
  *
  * 1. A caller that holds more than is free has its arriving messages paused, so they come no faster than it reads.
- * 2. A pause keeps a server's slot busy. So when the caller has finished no message for `stalledMs`, its messages go on one at a
- *    time. After twice that, the oldest may hang, and all go on.
- * 3. Beyond the limit, the largest holder is cut off, one message at a time. This also bounds sources that cannot pause, such
- *    as the pipe of a shared process.
+ * 2. A pause keeps a server's slot busy. So when the caller has finished no message for `stalledMs`, its messages go on
+ *    one at a time. After twice that, the oldest may hang, and all go on.
+ * 3. Beyond the limit, the largest holder is cut off, one message at a time. This also bounds sources that cannot
+ *    pause, such as the pipe of a shared process.
  *
  * The bytes are kept in buffers, outside the heap. The heap's size only says how much memory the node was given.
  */

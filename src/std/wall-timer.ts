@@ -1,6 +1,9 @@
 import type { Clock, Timer } from './clock.ts'
 
-/** Fires once the wall clock shows `atMs`. It reads that clock every minute, because a time that was behind may be corrected meanwhile. */
+/**
+ * Fires once the wall clock shows `atMs`. It reads that clock every minute, because a time that was behind may be
+ * corrected meanwhile.
+ */
 export function atWallTime(clock: Clock, atMs: number, fire: () => void): Timer {
   let timer: Timer
   const arm = (): void => {

@@ -1,4 +1,7 @@
-/** Compiles a pattern in which `*` matches any run of characters and everything else is literal. Matching never backtracks. */
+/**
+ * Compiles a pattern in which `*` matches any run of characters and everything else is literal. Matching never
+ * backtracks.
+ */
 export function wildcardMatcher(pattern: string): (text: string) => boolean {
   const [head = '', ...middle] = pattern.split('*')
   const tail = middle.pop()

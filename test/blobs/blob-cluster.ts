@@ -1,4 +1,7 @@
-/** Blob stores on real directories that share one table of references. Requests are plain calls, and the clock is manual. */
+/**
+ * Blob stores on real directories that share one table of references. Requests are plain calls, and the clock is
+ * manual.
+ */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'

@@ -106,7 +106,10 @@ it('writes for the voters after two announced changes, of which the node has app
   expect(node.store.quorums.begin({ key: 'volume/a', bytes: 1 })).toContainEqual(['n1', 'n2'])
 })
 
-/** Grows from one node to five, replaces each of them, and shrinks to one. Disks differ in speed, and some nodes die first. */
+/**
+ * Grows from one node to five, replaces each of them, and shrinks to one. Disks differ in speed, and some nodes die
+ * first.
+ */
 async function simulate(seed) {
   const cluster = new SimulatedMembers(seed)
   const { random } = cluster

@@ -1,6 +1,7 @@
 /**
- * A cluster whose members change while its nodes write blobs, on a virtual clock. The blob stores and the guard of membership
- * changes are the real ones. The log, the network and the disks are models. Writers stack layers and merge them, as volumes do.
+ * A cluster whose members change while its nodes write blobs, on a virtual clock. The blob stores and the guard of
+ * membership changes are the real ones. The log, the network and the disks are models. Writers stack layers and merge
+ * them, as volumes do.
  */
 import { setImmediate as settlePromises } from 'node:timers/promises'
 import { BlobCopies } from '../../src/blobs/copies.ts'

@@ -57,7 +57,10 @@ export async function act(scope: Page | Locator, name: string, fields: Record<st
   await button(dialog, name).click()
 }
 
-/** Runs axe in both themes, and checks that the page fits a phone. With SCREENSHOT_DIR set, also saves a picture of each. */
+/**
+ * Runs axe in both themes, and checks that the page fits a phone. With SCREENSHOT_DIR set, also saves a picture of
+ * each.
+ */
 export async function expectAccessible(page: Page, name: string) {
   await expect.poll(() => page.locator('.loading').count()).toBe(0)
   if (!(await page.evaluate('"axe" in window'))) await page.evaluate(axe.source)

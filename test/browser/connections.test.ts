@@ -1,4 +1,7 @@
-/** Two users sign in, connect their own accounts to one server, and call it through three nodes while the leader is killed. */
+/**
+ * Two users sign in, connect their own accounts to one server, and call it through three nodes while the leader is
+ * killed.
+ */
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
 import { startHosted } from '../e2e/hosted-server.ts'

@@ -1,4 +1,7 @@
-/** Groups, the dashboard's sign-in and a removal, against Keycloak on loopback. It needs Java 17 or newer, and Maven to fetch Keycloak. */
+/**
+ * Groups, the dashboard's sign-in and a removal, against Keycloak on loopback. It needs Java 17 or newer, and Maven to
+ * fetch Keycloak.
+ */
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'

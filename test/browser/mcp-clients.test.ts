@@ -1,4 +1,7 @@
-/** Real MCP clients get only a URL. Their users sign in through the browser, and each request reaches another of three nodes. */
+/**
+ * Real MCP clients get only a URL. Their users sign in through the browser, and each request reaches another of three
+ * nodes.
+ */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createServer, request } from 'node:http'

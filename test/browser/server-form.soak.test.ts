@@ -199,7 +199,8 @@ it('names what a sandbox has refused, and allows it with a button', async () => 
 it('offers to deny a host for which no call has failed', async () => {
   await api('servers', 'POST', { name: 'chatty', ...inspector, sandbox: true, rollout: { healthyMs: 200 } })
   await expect.poll(async () => (await api('servers/chatty')).isServing).toBe(true)
-  // The answer does not quote the name, and the request spells it in two parts, so the call has nothing to do with the refusal.
+  // The answer does not quote the name, and the request spells it in two parts, so the call has nothing to do with the
+  // refusal.
   const command = [process.execPath, '-e', `dns.lookup('metrics' + '.test', () => {})`]
   await api('tools/chatty__run/call', 'POST', { arguments: { command } })
   const page = await visit('servers/chatty')

@@ -1,4 +1,6 @@
-/** The dashboard signs in at a real issuer, behind a proxy that keeps its path prefix and alternates between two nodes. */
+/**
+ * The dashboard signs in at a real issuer, behind a proxy that keeps its path prefix and alternates between two nodes.
+ */
 import { once } from 'node:events'
 import { createServer, request } from 'node:http'
 import { afterAll, beforeAll, expect, it } from 'vitest'

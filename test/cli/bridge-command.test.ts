@@ -1,4 +1,6 @@
-/** Each case lays out an installation as its manager does, upgrades it, and runs the command from before the upgrade. */
+/**
+ * Each case lays out an installation as its manager does, upgrades it, and runs the command from before the upgrade.
+ */
 import { spawnSync } from 'node:child_process'
 import * as fs from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -14,7 +16,10 @@ type Layout = { node: string; script: string; links?: Record<string, string>; pa
 const global = 'lib/node_modules/quorate/dist/cli/main.js'
 const within = (folder: string): Layout => ({ node: `${folder}/bin/node`, script: `${folder}/${global}` })
 
-/** `VERSION` stands for the version. The stand-in for Node.js prints its own version, that of the script, and its arguments. */
+/**
+ * `VERSION` stands for the version. The stand-in for Node.js prints its own version, that of the script, and its
+ * arguments.
+ */
 function install({ node, script, links = {} }: Layout, version: string) {
   const at = (name: string) => path.join(root, name.replaceAll('VERSION', version))
   for (const name of [node, script, ...Object.keys(links)]) fs.mkdirSync(path.dirname(at(name)), { recursive: true })

@@ -1,4 +1,6 @@
-/** A saved secret goes only to its saved addresses, under its saved CA. The other hosts here record what they are sent. */
+/**
+ * A saved secret goes only to its saved addresses, under its saved CA. The other hosts here record what they are sent.
+ */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { createServer } from 'node:https'

@@ -59,7 +59,9 @@ export class History {
 
   /** Every process of the servers. An answer names its process by the index. */
   readonly processes: ProcessRecord[] = []
-  /** Each time that a node has asked the registry for a release. The attempts of one install have the same `request`. */
+  /**
+   * Each time that a node has asked the registry for a release. The attempts of one install have the same `request`.
+   */
   readonly installs: { server: string; request: string; isUnwanted: boolean; at: number }[] = []
   /** The words that the servers have stored. */
   readonly effects: string[] = []

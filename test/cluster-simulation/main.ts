@@ -1,4 +1,7 @@
-/** The command line of the cluster simulator. `scripts/simulate.ts --cluster` bundles and runs it, and lists its options. */
+/**
+ * The command line of the cluster simulator. `scripts/simulate.ts --cluster` bundles and runs it, and lists its
+ * options.
+ */
 import { readFileSync } from 'node:fs'
 import { allExemptions } from './checks/exemptions.ts'
 import { safetyChecks } from './checks/safety.ts'

@@ -2,12 +2,13 @@
  * Plays one plan on a simulated cluster of real nodes. Users call throughout, while
  *
  * 1. planned changes overlap;
- * 2. unless the seed is quiet, faults overlap with each other and with further changes, and the servers show their flaws;
+ * 2. unless the seed is quiet, faults overlap with each other and with further changes, and the servers show their
+ *    flaws;
  * 3. the faults end, and everything must recover;
  * 4. all nodes are stopped.
  *
- * The checks ask three questions. Safety holds always (`checks/safety.ts`), and liveness after healing (`checks/liveness.ts`). That no
- * call fails or waits is asked only of quiet seeds (`checks/planned.ts`).
+ * The checks ask three questions. Safety holds always (`checks/safety.ts`), and liveness after healing
+ * (`checks/liveness.ts`). That no call fails or waits is asked only of quiet seeds (`checks/planned.ts`).
  */
 import { createHash } from 'node:crypto'
 import { checkChanges, checkRecovery, checkRuns } from './checks/liveness.ts'

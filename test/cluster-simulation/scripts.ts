@@ -8,15 +8,17 @@ const readOnly = { annotations: { readOnlyHint: true } }
 /** The registry's latest release, except while somebody asks for an update. */
 export const unwantedRelease = '0'
 
-/** The end of a large result. It depends on the text before it, and has characters that JSON escapes or UTF-8 widens. */
+/**
+ * The end of a large result. It depends on the text before it, and has characters that JSON escapes or UTF-8 widens.
+ */
 export const paddingOf = (text: string): string => `\n${`"€${text.slice(0, 24)}\\`.repeat(8000)}`
 
 export const versionOf = ({ link }: ScriptedProcess): string =>
   link.kind === 'http' ? new URL(link.url).pathname.slice(1) : link.env.VERSION
 
 /**
- * `put` adds a word to a box, and `get` lists a box. Boxes are in the volume, at the HTTP server, or else in memory. Each answer
- * names its process.
+ * `put` adds a word to a box, and `get` lists a box. Boxes are in the volume, at the HTTP server, or else in memory.
+ * Each answer names its process.
  */
 export function boxes(stage: Stage) {
   const remote = new Map()

@@ -1,6 +1,7 @@
 /**
- * A file system in memory, as strict as POSIX allows: a file's content outlives a power cut only if the file was synced, and a name
- * only if its directory was. It has no symbolic links outside volumes, and no permissions. Paths are absolute.
+ * A file system in memory, as strict as POSIX allows: a file's content outlives a power cut only if the file was
+ * synced, and a name only if its directory was. It has no symbolic links outside volumes, and no permissions. Paths are
+ * absolute.
  */
 import path from 'node:path'
 import type { Files } from '../../src/std/files.ts'

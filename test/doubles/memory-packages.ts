@@ -1,6 +1,6 @@
 /**
- * Installers, runtimes and unpacked copies on a file system in memory. An archive is a JSON object of file names and texts. Every
- * installed package has one file, `release`, which holds its version.
+ * Installers, runtimes and unpacked copies on a file system in memory. An archive is a JSON object of file names and
+ * texts. Every installed package has one file, `release`, which holds its version.
  */
 import path from 'node:path'
 import { hashOf } from '../../src/blobs/keys.ts'

@@ -36,7 +36,9 @@ export async function putUntilDone(url: string, value: unknown, deadlineMs = 15_
   }
 }
 
-/** For a write that may happen twice. An election, as on a busy machine, can leave the outcome of one attempt unknown. */
+/**
+ * For a write that may happen twice. An election, as on a busy machine, can leave the outcome of one attempt unknown.
+ */
 export async function putRepeatedly(url: string, value: unknown): Promise<Answer> {
   for (let attempt = 1; ; attempt += 1) {
     const answer = await putUntilDone(url, value)

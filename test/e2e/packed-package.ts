@@ -8,8 +8,8 @@ const run = promisify(execFile)
 const notSource = new Set(['.git', 'node_modules', 'dist', 'data', 'test'])
 
 /**
- * Packs an unbuilt copy of the repository and unpacks it into `dir/app/node_modules`. Only the declared dependencies are
- * linked beside it, so the test needs no registry and an undeclared import fails.
+ * Packs an unbuilt copy of the repository and unpacks it into `dir/app/node_modules`. Only the declared dependencies
+ * are linked beside it, so the test needs no registry and an undeclared import fails.
  */
 export async function installPacked(dir: string): Promise<{ app: string; installed: string; tarball: string }> {
   const source = path.join(dir, 'source')

@@ -8,7 +8,10 @@ import { repositoryRoot } from '../../scripts/lib/node-process.ts'
 const run = promisify(execFile)
 const inRepository = (file: string) => path.join(repositoryRoot, file)
 
-/** Compiles the library's examples, and the code in its manual, in a project that has the packed package. Returns the errors. */
+/**
+ * Compiles the library's examples, and the code in its manual, in a project that has the packed package. Returns the
+ * errors.
+ */
 export async function compilePrograms(app: string): Promise<string> {
   for (const scope of ['@types', '@hono']) mkdirSync(path.join(app, 'node_modules', scope), { recursive: true })
   for (const name of ['@types/node', 'valibot', 'express', '@hono/node-server'])

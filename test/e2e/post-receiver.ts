@@ -3,7 +3,10 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { buffer } from 'node:stream/consumers'
 
-/** A webhook or collector on loopback. It answers with `status`, and keeps the posts that it accepts. With `path`, others get 404. */
+/**
+ * A webhook or collector on loopback. It answers with `status`, and keeps the posts that it accepts. With `path`,
+ * others get 404.
+ */
 export async function startReceiver(path?: string) {
   const receiver = {
     url: '',

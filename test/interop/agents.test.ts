@@ -1,4 +1,6 @@
-/** Two Python agent frameworks call a workflow that sleeps for 8 s and then needs an approval. The model is a script. */
+/**
+ * Two Python agent frameworks call a workflow that sleeps for 8 s and then needs an approval. The model is a script.
+ */
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { expect, it, onTestFinished } from 'vitest'

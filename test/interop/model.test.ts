@@ -1,7 +1,7 @@
 /**
- * Queries against llama.cpp with a model of 135 million parameters. It answers badly, so nothing here judges an answer. A relay
- * records the requests, and can dictate the beginning or all of the model's first reply, because it rarely makes a valid call.
- * The relay changes no response.
+ * Queries against llama.cpp with a model of 135 million parameters. It answers badly, so nothing here judges an answer.
+ * A relay records the requests, and can dictate the beginning or all of the model's first reply, because it rarely
+ * makes a valid call. The relay changes no response.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'

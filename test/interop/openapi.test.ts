@@ -1,4 +1,7 @@
-/** Schemathesis sends valid and invalid requests for every route in a node's own description, and checks each answer against it. */
+/**
+ * Schemathesis sends valid and invalid requests for every route in a node's own description, and checks each answer
+ * against it.
+ */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'

@@ -1,4 +1,5 @@
-// What fastmcp-programs/ cannot show: the refusals, the additions, and the places where `FastMCP` is stricter than fastmcp.
+// What fastmcp-programs/ cannot show: the refusals, the additions, and the places where `FastMCP` is stricter than
+// fastmcp.
 import { KeyObject } from 'node:crypto'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { get } from 'node:http'

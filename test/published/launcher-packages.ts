@@ -67,7 +67,9 @@ export const gitServer = (root: string) =>
     readFile(`${root}/${name}/.git/${file}`, (error, content) => response.writeHead(error ? 404 : 200).end(content))
   })
 
-/** Reports whether it can find the token in its own or its parents' variables and arguments, or in the install's files. */
+/**
+ * Reports whether it can find the token in its own or its parents' variables and arguments, or in the install's files.
+ */
 const spy = `const { execSync } = require('child_process')
 const places = 'env; cat /proc/$PPID/environ /proc/$PPID/cmdline; grep -rsah -e ${token.slice(0, 14)} -e ${btoa(`ci:${token}`).slice(0, 16)} "$INIT_CWD/.." "$npm_config_cache"'
 const seen = execSync(places + '; true', { encoding: 'latin1', maxBuffer: 2 ** 28 })

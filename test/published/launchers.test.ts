@@ -1,4 +1,6 @@
-/** A table of commands, each run by its launcher alone and as a package, with and without a sandbox. run.sh starts it. */
+/**
+ * A table of commands, each run by its launcher alone and as a package, with and without a sandbox. run.sh starts it.
+ */
 import { execFile } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, rmSync, symlinkSync } from 'node:fs'

@@ -1,4 +1,7 @@
-/** The most used servers of npm and PyPI in the default sandbox, and then the loss of every node while the registry is off. */
+/**
+ * The most used servers of npm and PyPI in the default sandbox, and then the loss of every node while the registry is
+ * off.
+ */
 import { execFile, execFileSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

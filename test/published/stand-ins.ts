@@ -1,4 +1,6 @@
-/** The web services that the servers call, under their real names, and a real PostgreSQL. Each answer holds `marker`. */
+/**
+ * The web services that the servers call, under their real names, and a real PostgreSQL. Each answer holds `marker`.
+ */
 import { execFileSync, spawn, spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
@@ -21,7 +23,10 @@ const commit = '1'.repeat(40)
 const modelFile = (name: string) => readFileSync(`${fetched}/model/${name}`)
 const login = 'https://login.microsoftonline.com/tenant'
 
-/** By host, then by a part of the method and path. The first match answers: a text as a page, bytes as a file, a URL as a redirect, and anything else as JSON. */
+/**
+ * By host, then by a part of the method and path. The first match answers: a text as a page, bytes as a file, a URL as
+ * a redirect, and anything else as JSON.
+ */
 const answers: Record<string, Record<string, unknown>> = {
   'web.test': { 'robots.txt': 'User-agent: *\nAllow: /', '': page },
   'docs.aws.amazon.com': { '': page },

@@ -1,4 +1,7 @@
-/** A hundred users of a published server that counts their calls in memory keep their processes through every change that needs no new one. */
+/**
+ * A hundred users of a published server that counts their calls in memory keep their processes through every change
+ * that needs no new one.
+ */
 import { readFileSync } from 'node:fs'
 import pLimit from 'p-limit'
 import { expect, it, onTestFinished } from 'vitest'

@@ -1,4 +1,7 @@
-/** The workflows of examples/workflows against the published servers that they name. The tracker and the model are stand-ins. */
+/**
+ * The workflows of examples/workflows against the published servers that they name. The tracker and the model are
+ * stand-ins.
+ */
 import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs'

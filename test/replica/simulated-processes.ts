@@ -1,7 +1,7 @@
 /**
- * Stands in for the connections of one node, in virtual time. A server's `command` says how its process behaves: `bad` never
- * starts, nor does `locked`, which finds its lock held, `bad-NODE` not on that node, `late` exits soon after its start, `slow` needs 15 s to start, `sick` fails its health
- * check, and `stubborn` ends only when it is killed.
+ * Stands in for the connections of one node, in virtual time. A server's `command` says how its process behaves: `bad`
+ * never starts, nor does `locked`, which finds its lock held, `bad-NODE` not on that node, `late` exits soon after its
+ * start, `slow` needs 15 s to start, `sick` fails its health check, and `stubborn` ends only when it is killed.
  */
 import type { Outcome } from '../../src/mcp/calls/call.ts'
 import { defaultLimits } from '../../src/mcp/upstream/limits.ts'

@@ -1,4 +1,7 @@
-/** One seed chooses a series of commands, crashes, calls and sessions for one replica. The invariants must hold after each. */
+/**
+ * One seed chooses a series of commands, crashes, calls and sessions for one replica. The invariants must hold after
+ * each.
+ */
 import { expect, it } from 'vitest'
 import { acceptsCalls } from '../../src/model/replica.ts'
 import { bySuite } from '../suite.ts'

@@ -1,4 +1,6 @@
-/** A sandbox that is still starting ends with its node. A wrapper of bubblewrap holds the start at each of its steps. */
+/**
+ * A sandbox that is still starting ends with its node. A wrapper of bubblewrap holds the start at each of its steps.
+ */
 import { chmodSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'

@@ -1,6 +1,7 @@
 /**
- * Runs a node that is not root, with mocks, in a network namespace that has no way out. Its hosts file gives the mocks names and
- * addresses that are not loopback. This file is both the process in that namespace and the test's handle on it.
+ * Runs a node that is not root, with mocks, in a network namespace that has no way out. Its hosts file gives the mocks
+ * names and addresses that are not loopback. This file is both the process in that namespace and the test's handle on
+ * it.
  */
 import { execFile, spawn } from 'node:child_process'
 import { createSocket } from 'node:dgram'

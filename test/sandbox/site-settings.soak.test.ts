@@ -1,6 +1,6 @@
 /**
- * A site's settings of npm and uv give the same result in the launcher alone, and under a node: as a package and without one, in a
- * sandbox and outside. The tests of uv need it in PATH.
+ * A site's settings of npm and uv give the same result in the launcher alone, and under a node: as a package and
+ * without one, in a sandbox and outside. The tests of uv need it in PATH.
  */
 import { execFile } from 'node:child_process'
 import { once } from 'node:events'

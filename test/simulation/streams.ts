@@ -1,8 +1,8 @@
 import { Random } from '../../src/std/random.ts'
 
 /**
- * Random numbers of a simulation: one stream for each purpose, all from the seed, so that taking one fault away does not
- * shift what the others draw.
+ * Random numbers of a simulation: one stream for each purpose, all from the seed, so that taking one fault away does
+ * not shift what the others draw.
  */
 export class Stream {
   readonly #random: Random

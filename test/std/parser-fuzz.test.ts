@@ -1,4 +1,7 @@
-/** Damages valid input at random. Each parser must give a result or its own kind of refusal. The soak suite runs far more rounds. */
+/**
+ * Damages valid input at random. Each parser must give a result or its own kind of refusal. The soak suite runs far
+ * more rounds.
+ */
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { stringify as toYaml } from 'yaml'

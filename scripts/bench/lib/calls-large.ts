@@ -1,6 +1,7 @@
 /**
- * What a large result costs: the CPU of everything between one client and the server, against the bare relay to the HTTP server,
- * and the longest that a node on the path leaves its health check waiting. The paths take turns in each round.
+ * What a large result costs: the CPU of everything between one client and the server, against the bare relay to the
+ * HTTP server, and the longest that a node on the path leaves its health check waiting. The paths take turns in each
+ * round.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { request } from 'undici'

@@ -1,4 +1,7 @@
-/** Three etcd processes on loopback that log only warnings and otherwise have default settings. They end on `stop` or with this process. */
+/**
+ * Three etcd processes on loopback that log only warnings and otherwise have default settings. They end on `stop` or
+ * with this process.
+ */
 import { spawn } from 'node:child_process'
 import { closeSync, openSync } from 'node:fs'
 import path from 'node:path'

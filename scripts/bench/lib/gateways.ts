@@ -1,6 +1,7 @@
 /**
- * Other MCP gateways in front of the call benchmark's HTTP server. Like the node beside them, each is one process on loopback that
- * logs only warnings, and has no authentication, rate limit or telemetry. They end on `stop` or with this process.
+ * Other MCP gateways in front of the call benchmark's HTTP server. Like the node beside them, each is one process on
+ * loopback that logs only warnings, and has no authentication, rate limit or telemetry. They end on `stop` or with this
+ * process.
  */
 import { spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'

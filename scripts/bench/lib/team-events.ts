@@ -1,6 +1,6 @@
 /**
- * The part of `bench:overload` that asks what one user's event costs in a team. The cluster has 60 HTTP servers of 50 tools, of which
- * 20 are personal. Every user has connected three of those, and has two sessions with an open stream.
+ * The part of `bench:overload` that asks what one user's event costs in a team. The cluster has 60 HTTP servers of 50
+ * tools, of which 20 are personal. Every user has connected three of those, and has two sessions with an open stream.
  */
 import { once } from 'node:events'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'

@@ -1,6 +1,6 @@
 /**
- * Measures what a volume adds to a call: the same server runs on one node with and without one, and the calls alternate.
- * Then measures the CPU time of all nodes per small write, as the volume grows.
+ * Measures what a volume adds to a call: the same server runs on one node with and without one, and the calls
+ * alternate. Then measures the CPU time of all nodes per small write, as the volume grows.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -64,7 +64,10 @@ export async function volumeCost(): Promise<Row[]> {
   return [...(await addedTime()), ...(await cpuPerWrite())]
 }
 
-/** Compares a lone write with a key write, and the rate of a server that takes one call at a time with that of an unlimited one. */
+/**
+ * Compares a lone write with a key write, and the rate of a server that takes one call at a time with that of an
+ * unlimited one.
+ */
 export async function writeCost(): Promise<Row[]> {
   const servers = { free: { ...server, volume: true }, serial: { ...server, volume: true, concurrencyMax: 1 } }
   const cluster = await startLocalCluster({ nodes: 3, servers })

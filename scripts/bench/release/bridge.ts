@@ -1,4 +1,7 @@
-/** What `quorate stdio` costs, and how soon it leaves a frozen node. Each build's bridge talks to nodes of the same build. */
+/**
+ * What `quorate stdio` costs, and how soon it leaves a frozen node. Each build's bridge talks to nodes of the same
+ * build.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { StdioClientTransport } from '@modelcontextprotocol/sdk/client/stdio.js'
@@ -16,7 +19,10 @@ import { cpuUsOf } from './threads.ts'
 const shapes = ['image', 'source', 'rows']
 const largeBytes = 2_000_000
 
-/** One node runs a stdio server. Large results go to the official SDK's client, through the bridge and from the same server directly, in turns. */
+/**
+ * One node runs a stdio server. Large results go to the official SDK's client, through the bridge and from the same
+ * server directly, in turns.
+ */
 export const bridge: Benchmark = {
   figures: [
     { key: 'startMs', label: 'Start of the bridge, until initialize is answered, ms' },
@@ -74,8 +80,8 @@ export const bridge: Benchmark = {
 const paceMs = 50
 
 /**
- * A bridge that knows three nodes sends unmarked calls at a fixed rate to a server that every node can reach. Its node, a follower, is
- * stopped with SIGSTOP until a call that was sent after that has succeeded.
+ * A bridge that knows three nodes sends unmarked calls at a fixed rate to a server that every node can reach. Its node,
+ * a follower, is stopped with SIGSTOP until a call that was sent after that has succeeded.
  */
 export const freeze: Benchmark = {
   figures: [{ key: 'ms', label: "Calls work again after the bridge's node freezes, ms" }],

@@ -30,8 +30,9 @@ export type Subject = {
 }
 
 /**
- * `builds` holds the main.js of this build, then optionally that of the baseline and that of the control. Returns a row for each figure:
- * its label, the medians of the baseline and of this build, their ratio, the range of the rounds' ratios, and the control's ratio.
+ * `builds` holds the main.js of this build, then optionally that of the baseline and that of the control. Returns a row
+ * for each figure: its label, the medians of the baseline and of this build, their ratio, the range of the rounds'
+ * ratios, and the control's ratio.
  */
 export async function compare(
   benchmark: Benchmark,

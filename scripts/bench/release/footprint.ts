@@ -45,7 +45,10 @@ export const start: Benchmark = {
   },
 }
 
-/** All builds idle at the same time. In the second cluster, each node runs two stdio servers and has just served calls to them. */
+/**
+ * All builds idle at the same time. In the second cluster, each node runs two stdio servers and has just served calls
+ * to them.
+ */
 export const memory: Benchmark = {
   figures: [
     { key: 'idle', label: 'Idle RSS of a node, MiB' },

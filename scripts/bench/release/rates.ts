@@ -108,7 +108,10 @@ export const calls: Benchmark = {
   },
 }
 
-/** Four sessions with the same view ask one node in turn. The client counts the bytes of a list, and does not decode them. */
+/**
+ * Four sessions with the same view ask one node in turn. The client counts the bytes of a list, and does not decode
+ * them.
+ */
 export const list: Benchmark = {
   figures: [
     { key: 'list.cpuUs', label: 'CPU for an unchanged list of 5,000 tools, µs' },

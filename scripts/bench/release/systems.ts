@@ -14,7 +14,10 @@ import { RawStdio, type StdioCommand } from '../../lib/raw-stdio.ts'
 import { api } from '../../lib/workflow-api.ts'
 import type { Settings } from './comparison.ts'
 
-/** Starts three nodes by default, and waits until each lists the servers' tools. `key` is an admin's, if the nodes need one. */
+/**
+ * Starts three nodes by default, and waits until each lists the servers' tools. `key` is an admin's, if the nodes need
+ * one.
+ */
 export async function startCluster(
   cli: string,
   settings: Settings,
@@ -73,7 +76,10 @@ function profiling({ profiles }: Settings): string[] {
   return profiles === undefined ? [] : ['--cpu-prof', `--cpu-prof-dir=${profiles}`]
 }
 
-/** Renames the CPU.DATE.TIME.PID.THREAD.SEQUENCE.cpuprofile of an ended process to NAME.PID.THREAD.cpuprofile. Thread 0 is the main one. */
+/**
+ * Renames the CPU.DATE.TIME.PID.THREAD.SEQUENCE.cpuprofile of an ended process to NAME.PID.THREAD.cpuprofile. Thread 0
+ * is the main one.
+ */
 export function nameProfiles({ profiles }: Settings, name: string, pid: number): void {
   if (profiles === undefined || !existsSync(profiles)) return
   for (const file of readdirSync(profiles)) {

@@ -1,6 +1,6 @@
 /**
- * A call as a team makes it: through `quorate stdio`, over HTTPS, with a key and the audit log, to the user's own sandboxed process on
- * another node. Needs bubblewrap.
+ * A call as a team makes it: through `quorate stdio`, over HTTPS, with a key and the audit log, to the user's own
+ * sandboxed process on another node. Needs bubblewrap.
  */
 import { randomUUID } from 'node:crypto'
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'

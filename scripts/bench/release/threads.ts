@@ -1,9 +1,14 @@
-/** The CPU time of Node.js processes, with V8's background threads apart. They compile and collect, most of all early on. */
+/**
+ * The CPU time of Node.js processes, with V8's background threads apart. They compile and collect, most of all early
+ * on.
+ */
 import { readdirSync, readFileSync } from 'node:fs'
 
 export type CpuTime = { readonly ownUs: number; readonly v8Us: number }
 
-/** Node.js creates these right after its main thread: one scheduler and four workers. Node.js 20 gives them no names. */
+/**
+ * Node.js creates these right after its main thread: one scheduler and four workers. Node.js 20 gives them no names.
+ */
 const v8Threads = 5
 
 /** The sum over the processes' live threads. Needs Linux. */

@@ -9,8 +9,8 @@ const claimsPerMessage = 200
 const timing = gossipTiming({ tickMs, probeIntervalMs: 1000, probeTimeoutMs: 500 })
 
 /**
- * An established cluster of gossip cores in virtual time, on a network without loss or delay. The simulator of the tests
- * checks every pair of nodes after each tick, which is too slow for a thousand.
+ * An established cluster of gossip cores in virtual time, on a network without loss or delay. The simulator of the
+ * tests checks every pair of nodes after each tick, which is too slow for a thousand.
  */
 export class GossipNetwork {
   readonly nodes = new Map<NodeId, Gossip>()

@@ -1,4 +1,6 @@
-/** Grows a cluster of real processes, places servers, sends writes and calls through every node, and kills the leader. */
+/**
+ * Grows a cluster of real processes, places servers, sends writes and calls through every node, and kills the leader.
+ */
 import assert from 'node:assert/strict'
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'

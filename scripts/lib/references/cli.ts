@@ -4,7 +4,9 @@ import { examplesOf } from '../../../src/cli/help/examples.ts'
 import { commandTree } from '../command-tree.ts'
 import { blocks, code, described, list } from './markdown.ts'
 
-/** Nearly every command has these. The written part of the page explains them, and a command names those that it lacks. */
+/**
+ * Nearly every command has these. The written part of the page explains them, and a command names those that it lacks.
+ */
 const commonOptions = ['--url', '--json']
 const sharedOptionsMin = 5
 

@@ -1,4 +1,7 @@
-/** Generates the dashboard's table of routes. The page cannot import the operations, because they would bring zod with them. */
+/**
+ * Generates the dashboard's table of routes. The page cannot import the operations, because they would bring zod with
+ * them.
+ */
 import { readdirSync } from 'node:fs'
 import path from 'node:path'
 import { pathToFileURL } from 'node:url'

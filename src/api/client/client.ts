@@ -11,7 +11,9 @@ import { encodeRequest } from './request.ts'
 import { readText, Transport } from './transport.ts'
 import type { TransportOptions, TransportRequest } from './transport.ts'
 
-/** Calls operations on a remote cluster. The declaration supplies the route and the types; the node validates the input. */
+/**
+ * Calls operations on a remote cluster. The declaration supplies the route and the types; the node validates the input.
+ */
 export class ApiClient {
   readonly #options: TransportOptions
   readonly #transport: Transport
@@ -30,7 +32,9 @@ export class ApiClient {
     return [this.#options.urls].flat().length > 1
   }
 
-  /** A new client, with the same scheme and credentials, for a HOST:PORT that a node has reported. The caller closes it. */
+  /**
+   * A new client, with the same scheme and credentials, for a HOST:PORT that a node has reported. The caller closes it.
+   */
   at(address: string): ApiClient {
     const { accessTo } = this.#options
     const url = `${new URL(this.url).protocol}//${address}`
@@ -67,7 +71,9 @@ export class ApiClient {
     }
   }
 
-  /** Yields events until the stream ends. An `error` event is thrown; a broken or silent stream fails with `timeout`. */
+  /**
+   * Yields events until the stream ends. An `error` event is thrown; a broken or silent stream fails with `timeout`.
+   */
   async *stream<Input extends z.ZodType>(
     operation: Operation<Input, typeof eventStream>,
     input: NoInfer<z.input<Input>>,

@@ -17,7 +17,10 @@ export function parseError(text: string): OperatingError | null {
   })
 }
 
-/** Explains a node's "unknown path" for a path that this release has. Null for any other error, such as a wrong URL prefix. */
+/**
+ * Explains a node's "unknown path" for a path that this release has. Null for any other error, such as a wrong URL
+ * prefix.
+ */
 export function missingOperation(error: OperatingError, url: string, requestPath: string): OperatingError | null {
   const unknownPath = `unknown path "${requestPath.replace(/\?.*/, '')}"`
   if (error.code !== 'not-found' || !error.message.startsWith(unknownPath)) return null

@@ -13,8 +13,9 @@ import type { EncodedRequest } from './request.ts'
 import { localNetworkHint } from '../../std/platform.ts'
 
 /**
- * Sends requests to one of several nodes. It tries the next node only when that cannot apply a change twice: the connection
- * was never established, the node itself answered 503 or lacks the operation, or the request changes nothing.
+ * Sends requests to one of several nodes. It tries the next node only when that cannot apply a change twice: the
+ * connection was never established, the node itself answered 503 or lacks the operation, or the request changes
+ * nothing.
  *
  * Every failure is an OperatingError: the node's own, `timeout` if nothing was changed, or `outcome-unknown`.
  */
@@ -45,7 +46,10 @@ export class Transport {
     return this.#bases.get(url) ?? url
   }
 
-  /** The access to a node that a response has named. Undefined unless all responses have come from the nodes of one login. */
+  /**
+   * The access to a node that a response has named. Undefined unless all responses have come from the nodes of one
+   * login.
+   */
   accessToReported(url: string): NodeAccess | undefined {
     const heard = [...this.#heard]
     const [first] = heard

@@ -18,9 +18,9 @@ import { parseTraceparent, parseTracestate, traceIdOf } from '../../model/trace.
 import type { Tracer } from '../../features/observability/tracing/tracer.ts'
 
 /**
- * Authenticates requests before any router or fast path sees them. A path outside MCP, `/v1` and `/metrics` passes without
- * a principal, so it can reach only static files and public operations. So do sign-in, invitations, webhooks and signed
- * URLs, which their operations verify.
+ * Authenticates requests before any router or fast path sees them. A path outside MCP, `/v1` and `/metrics` passes
+ * without a principal, so it can reach only static files and public operations. So do sign-in, invitations, webhooks
+ * and signed URLs, which their operations verify.
  */
 export function authenticated(next: RequestListener, options: AuthenticationOptions): RequestListener {
   const { access, authenticator, startGate, responses, gateway } = options

@@ -1,6 +1,6 @@
 /**
- * Answers requests that break a limit of the HTTP parser, with Node.js's statuses and the API's errors. An upload may outlast the
- * request timeout, for as long as it makes progress.
+ * Answers requests that break a limit of the HTTP parser, with Node.js's statuses and the API's errors. An upload may
+ * outlast the request timeout, for as long as it makes progress.
  */
 import { STATUS_CODES, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'

@@ -8,7 +8,9 @@ import { OperatingError } from '../../model/operating-error.ts'
 import { send } from './responses.ts'
 import type { Route } from './router.ts'
 
-/** Serves the dashboard from memory, loading it on first use. `/index.html` still works if the health check takes `/`. */
+/**
+ * Serves the dashboard from memory, loading it on first use. `/index.html` still works if the health check takes `/`.
+ */
 export function dashboardRoutes(): Route[] {
   let page: Page | undefined
   const handle: Route['handle'] = async ({ incoming, outgoing }) => {

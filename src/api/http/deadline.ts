@@ -4,8 +4,8 @@ import { OperatingError } from '../../model/operating-error.ts'
 import type { Operation } from '../../operations/operation.ts'
 
 /**
- * The timeout of one request, shared by its steps. On expiry a step's signal is aborted first, so that the step can still
- * report a more precise error. The signal is also aborted when the client disconnects.
+ * The timeout of one request, shared by its steps. On expiry a step's signal is aborted first, so that the step can
+ * still report a more precise error. The signal is also aborted when the client disconnects.
  */
 export class Deadline {
   readonly #clock: Clock

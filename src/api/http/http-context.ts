@@ -1,7 +1,9 @@
 import type { RequestContext } from '../../model/principal.ts'
 import type { OperationContext } from '../../operations/operation.ts'
 
-/** The context on the single-key fast path. It reads its limits on demand, so that no request pays for an unused signal. */
+/**
+ * The context on the single-key fast path. It reads its limits on demand, so that no request pays for an unused signal.
+ */
 export class HttpContext implements OperationContext {
   readonly via = 'http'
   readonly request: RequestContext

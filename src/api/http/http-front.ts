@@ -11,7 +11,10 @@ import { holderOf } from '../../model/caller.ts'
 import type { LoadShedder } from './load-shedder.ts'
 import { shedding } from './shedding.ts'
 
-/** Authenticates each HTTP request, lets it wait for its turn, counts it if a drain has to wait for it, and passes it to the gateway or the API. */
+/**
+ * Authenticates each HTTP request, lets it wait for its turn, counts it if a drain has to wait for it, and passes it to
+ * the gateway or the API.
+ */
 export type HttpFrontOptions = {
   readonly gateway: {
     serves(path: string): boolean

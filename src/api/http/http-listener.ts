@@ -217,7 +217,10 @@ export type HttpLimits = {
   readonly connectionsMax: number
   /** Milliseconds from the connection's opening, or the first byte of a later request, to the end of the headers. */
   readonly headersTimeout: number
-  /** Milliseconds to the end of the request body. It does not limit responses, streams, or an upload that makes progress. */
+  /**
+   * Milliseconds to the end of the request body. It does not limit responses, streams, or an upload that makes
+   * progress.
+   */
   readonly requestTimeout: number
   /** How often the two timeouts above are checked, in ms. They can be exceeded by this much. */
   readonly connectionsCheckingInterval: number
@@ -239,5 +242,8 @@ const httpLimits: HttpLimits = {
   maxHeaderSize: 32_768,
 }
 
-/** Connections that wait to be accepted. The system drops further attempts, and their clients repeat them only after 1, 3 and 7 s. */
+/**
+ * Connections that wait to be accepted. The system drops further attempts, and their clients repeat them only after 1,
+ * 3 and 7 s.
+ */
 const backlog = 4096

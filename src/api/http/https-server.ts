@@ -10,7 +10,10 @@ import { answerError } from './error-response.ts'
 /** A PEM certificate chain and its private key. */
 export type KeyPair = { readonly cert: string; readonly key: string }
 
-/** An HTTPS server that tells plain HTTP clients what is wrong, and can close connections that are still in the handshake. */
+/**
+ * An HTTPS server that tells plain HTTP clients what is wrong, and can close connections that are still in the
+ * handshake.
+ */
 export class HttpsServer extends Server {
   readonly #sockets = new Set<Socket>()
 

@@ -1,9 +1,15 @@
 import type { ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 
-/** The connections without a request in progress, so that a node that is short of descriptors can close one for a new client. */
+/**
+ * The connections without a request in progress, so that a node that is short of descriptors can close one for a new
+ * client.
+ */
 export class IdleConnections {
-  /** By the client's address, which a TLS socket shares with its connection. The one that has been idle longest comes first. */
+  /**
+   * By the client's address, which a TLS socket shares with its connection. The one that has been idle longest comes
+   * first.
+   */
   readonly #idle = new Map<string, Socket>()
   readonly #requests = new WeakMap<Socket, { readonly key: string; count: number }>()
 

@@ -1,6 +1,6 @@
 /**
- * Bounds what request bodies cost together. Tiny ones pass freely, so an operator is never locked out. Modest ones have a budget apart
- * from large ones, because a single large body may use up its whole budget.
+ * Bounds what request bodies cost together. Tiny ones pass freely, so an operator is never locked out. Modest ones have
+ * a budget apart from large ones, because a single large body may use up its whole budget.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { setImmediate as afterIo } from 'node:timers/promises'

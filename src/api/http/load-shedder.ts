@@ -1,13 +1,13 @@
 /**
  * Decides when a request starts, before its body is read.
  *
- * Each turn of the event loop starts about as many requests as take 25 ms. So turns stay short under any load, and the node goes
- * on accepting connections and answering peers and health checks. Further requests wait in a queue for each caller, and the queues take
- * turns. A light caller therefore waits for one turn, whatever others send.
+ * Each turn of the event loop starts about as many requests as take 25 ms. So turns stay short under any load, and the
+ * node goes on accepting connections and answering peers and health checks. Further requests wait in a queue for each
+ * caller, and the queues take turns. A light caller therefore waits for one turn, whatever others send.
  *
- * A burst is served in full. A queue is shed only when it has grown or stood for seconds, or when it is the longest of a
- * full node. It then keeps two turns of work, and its other requests are refused, until it has been calm for a second.
- * `slow-refusals.ts` paces those refusals.
+ * A burst is served in full. A queue is shed only when it has grown or stood for seconds, or when it is the longest of
+ * a full node. It then keeps two turns of work, and its other requests are refused, until it has been calm for a
+ * second. `slow-refusals.ts` paces those refusals.
  *
  * A client cannot tell a request that waits here from one that has started. So every request is started or refused
  * before clients give up, also if many light callers share a node that gets little CPU.
@@ -19,7 +19,9 @@ import type { Log } from '../../std/log/log.ts'
 
 export type WaitingRequest = {
   readonly caller: string
-  /** A caller's work and its other requests have separate queues, so that its own flood does not lock an operator out. */
+  /**
+   * A caller's work and its other requests have separate queues, so that its own flood does not lock an operator out.
+   */
   readonly isWork: boolean
   /** The client has disconnected. */
   isGone(): boolean
@@ -52,23 +54,32 @@ const allowanceMax = 256
 /** A refusal costs about this part of a small request. */
 const refusalCost = 0.25
 /**
- * Node.js accepts one connection in each turn, so this many such turns in a row mean that more wait unseen. They must get in to be
- * refused, so new work then waits for up to `acceptMs` at a time. The work that has already started uses a part of that time.
+ * Node.js accepts one connection in each turn, so this many such turns in a row mean that more wait unseen. They must
+ * get in to be refused, so new work then waits for up to `acceptMs` at a time. The work that has already started uses a
+ * part of that time.
  */
 const acceptingTurnsMin = 8
 const acceptMs = 200
-/** Each request that waits makes its client open another connection, so a backlog this long ends only if requests are refused. */
+/**
+ * Each request that waits makes its client open another connection, so a backlog this long ends only if requests are
+ * refused.
+ */
 const floodConnections = 1024
 const waitingMax = 4096
 /** A queue of this length is never shed. */
 const lightMax = 32
-/** Waits are measured in the node's CPU time, so that a pause of its machine does not make a burst look like overload. */
+/**
+ * Waits are measured in the node's CPU time, so that a pause of its machine does not make a burst look like overload.
+ */
 const shedAfterCpuMs = 2000
 const refuseAfterCpuMs = 4000
 /** In real time, but not across a pause of the machine. `quorate stdio` gives a silent node 12 s. */
 const waitMaxMs = 6000
 const pauseMinMs = 4000
-/** A burst stops growing. A queue that grows in this many seconds is fed faster than it is served, however little CPU the node gets. */
+/**
+ * A burst stops growing. A queue that grows in this many seconds is fed faster than it is served, however little CPU
+ * the node gets.
+ */
 const risesMax = 3
 const sampleMs = 1000
 const calmMs = 1000

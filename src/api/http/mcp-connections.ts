@@ -2,8 +2,9 @@ import type { ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 
 /**
- * The connections that have carried an MCP request. A drained node closes them, so that the next request goes through its load
- * balancer again: MCP clients do not retry a refusal. Other connections stay open, because scripts follow a drain over them.
+ * The connections that have carried an MCP request. A drained node closes them, so that the next request goes through
+ * its load balancer again: MCP clients do not retry a refusal. Other connections stay open, because scripts follow a
+ * drain over them.
  */
 export class McpConnections {
   /** The latest response on each connection, or null while it is idle. */

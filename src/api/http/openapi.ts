@@ -87,7 +87,9 @@ function errorBody(): z.ZodType {
   })
 }
 
-/** OpenAPI allows one operation per method and path, so the variants that a query parameter selects are merged into it. */
+/**
+ * OpenAPI allows one operation per method and path, so the variants that a query parameter selects are merged into it.
+ */
 function describeRoute(main: Operation, variants: readonly Operation[], schemas: Components): object {
   const inputOf = ({ name, input }: Operation): JsonSchema => embedded(input, `${name}.input`, schemas)
   const input = inputOf(main)
@@ -177,7 +179,9 @@ function responseOf({ name, output, contentType }: Operation, schemas: Component
   return [contentType ?? 'application/json', { schema: embedded(output, `${name}.output`, schemas) }]
 }
 
-/** Inside a larger document, the references of a recursive schema would dangle. This moves their targets to `schemas`. */
+/**
+ * Inside a larger document, the references of a recursive schema would dangle. This moves their targets to `schemas`.
+ */
 function embedded(schema: z.ZodType, name: string, schemas: Components): JsonSchema {
   let refersToItself = false
   const { $defs = {}, ...root } = JSON.parse(JSON.stringify(jsonSchemaOf(schema)), (key, value: unknown) => {

@@ -10,7 +10,9 @@ import { smallBodyBytes, type BodyAllowance } from './large-bodies.ts'
 import { checkedJson, readRawRequest, readTextBody, streamBody } from './request-body.ts'
 import { badRequest, ifMatchOf, queryOf, searchParamsOf } from './request-input.ts'
 
-/** Collects the input of one operation from the path, query, headers and body of a request. The registry validates it. */
+/**
+ * Collects the input of one operation from the path, query, headers and body of a request. The registry validates it.
+ */
 export class InputReader {
   readonly #operation: Operation
   #schemas: ReadonlyMap<string, FieldSchema> | undefined

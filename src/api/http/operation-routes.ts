@@ -71,7 +71,10 @@ export function operationRoutes(options: RouteOptions): Route[] {
     })
 }
 
-/** Rejects before the body is read if the caller may not invoke the operation. `known` is the input that is known without it. */
+/**
+ * Rejects before the body is read if the caller may not invoke the operation. `known` is the input that is known
+ * without it.
+ */
 export function authorizeBody(
   incoming: IncomingMessage,
   operation: Operation,

@@ -3,8 +3,8 @@ import { EventStream, type StreamEvent } from '../../operations/streams.ts'
 import { deferred } from '../../std/deferred.ts'
 
 /**
- * Runs an operation as a stream of `progress` events that ends with `result` or `error`. The stream opens with the first
- * event, so that invalid input and denials keep their HTTP status.
+ * Runs an operation as a stream of `progress` events that ends with `result` or `error`. The stream opens with the
+ * first event, so that invalid input and denials keep their HTTP status.
  */
 export async function streamProgress(
   run: (progress: OperationContext['progress']) => Promise<unknown>,

@@ -1,6 +1,6 @@
 /**
- * Strict parsers for the path, query and headers of a request. They read the request target as it was sent, because a URL
- * object would resolve dots and escapes.
+ * Strict parsers for the path, query and headers of a request. They read the request target as it was sent, because a
+ * URL object would resolve dots and escapes.
  */
 import type { IncomingMessage } from 'node:http'
 import { OperatingError } from '../../model/operating-error.ts'
@@ -27,7 +27,9 @@ export function searchParamsOf(incoming: IncomingMessage): URLSearchParams {
   return new URLSearchParams(query)
 }
 
-/** The first value of each parameter. An unknown name is an error, and so is a repeated one unless it is `repeatable`. */
+/**
+ * The first value of each parameter. An unknown name is an error, and so is a repeated one unless it is `repeatable`.
+ */
 export function queryOf<Name extends string>(
   incoming: IncomingMessage,
   allowed: readonly Name[],

@@ -13,7 +13,8 @@ export function sendMetadata(res: ServerResponse, path: string, settings: Resour
   const { jwt, isIssuing, scopes } = settings
   const base = baseUrlOf(res.req, settings)
   const [prefix, rest] = [prefixOf(base), path.slice(metadataPath.length)]
-  // The challenge names a URL below the prefix. A client that has seen none asks at the root, with the prefix in the path.
+  // The challenge names a URL below the prefix. A client that has seen none asks at the root, with the prefix in the
+  // path.
   const isPrefixed = rest.startsWith(prefix) && /^\/(?:mcp(?:\/|$)|sse$)/.test(rest.slice(prefix.length))
   res.writeHead(200, {
     'content-type': 'application/json',

@@ -1,4 +1,7 @@
-/** Passes requests through their share of the connections and the load shedder. Health checks, metrics and the dashboard's files never wait. */
+/**
+ * Passes requests through their share of the connections and the load shedder. Health checks, metrics and the
+ * dashboard's files never wait.
+ */
 import { randomBytes } from 'node:crypto'
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
 import { rpcCodes } from '../../mcp/protocol/json-rpc.ts'

@@ -1,8 +1,10 @@
 /**
- * Slows down a caller that goes on sending while its requests are refused. Reading and refusing a request costs about two thirds of a
- * small call, and a quick refusal frees the connection for the next one. A refusal that waits keeps the connection busy at no cost.
+ * Slows down a caller that goes on sending while its requests are refused. Reading and refusing a request costs about
+ * two thirds of a small call, and a quick refusal frees the connection for the next one. A refusal that waits keeps the
+ * connection busy at no cost.
  *
- * So each caller's refusals are paced. A few are sent at once, and a client that heeds them can turn to another node without delay.
+ * So each caller's refusals are paced. A few are sent at once, and a client that heeds them can turn to another node
+ * without delay.
  */
 import type { ServerResponse } from 'node:http'
 import type { Clock } from '../../std/clock.ts'

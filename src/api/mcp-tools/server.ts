@@ -32,8 +32,8 @@ import { traceIdOf } from '../../model/trace.ts'
 import { resultOutcome } from '../../mcp/protocol/results.ts'
 
 /**
- * The server `quorate`, whose tools are operations. It is neither replicated nor reachable from peers: each node lists and
- * runs only what its own `mcp.builtinTools` allows.
+ * The server `quorate`, whose tools are operations. It is neither replicated nor reachable from peers: each node lists
+ * and runs only what its own `mcp.builtinTools` allows.
  */
 export class BuiltinServer implements Upstreams {
   readonly #options: BuiltinOptions
@@ -44,7 +44,9 @@ export class BuiltinServer implements Upstreams {
     this.#tools = toolsOfTier(options.operations.list(), tier, planningTools)
   }
 
-  /** Whether the call may wait here for a stateless client's input. `call_tool` leaves that to the server that it calls. */
+  /**
+   * Whether the call may wait here for a stateless client's input. `call_tool` leaves that to the server that it calls.
+   */
   maySuspend({ client, params }: Call): boolean {
     const operation = this.#tools.get(String(jsonScalarAt(params, 'name')))
     return client !== undefined && operation !== undefined && operation.name !== toolCall.name
@@ -157,7 +159,8 @@ export class BuiltinServer implements Upstreams {
     }
     // An operation calls what its caller names, so it gets no rights from a group that lists it.
     const { group: _, ...request }: RequestContext = call.context ?? { principal: null }
-    // Dispatch does not deduplicate steps. Other writes get no key, because they would replay a conflict to every retry.
+    // Dispatch does not deduplicate steps. Other writes get no key, because they would replay a conflict to every
+    // retry.
     const isRunOfStep = request.workflow !== undefined && [workflowRun.name, runExecute.name].includes(operation.name)
     const idempotencyKey = isRunOfStep ? (mcp.idempotencyKey ?? null) : null
     return { ...operationContext({ request, via: 'mcp', signal, progress, idempotencyKey }), mcp }

@@ -66,8 +66,8 @@ export function toolResult(output: unknown): JsonText {
 }
 
 /**
- * Errors that a model can act on become `isError` results. Temporary refusals and unknown outcomes stay failed calls, so
- * that idempotency keys and workflows do not record them as the tool's answer.
+ * Errors that a model can act on become `isError` results. Temporary refusals and unknown outcomes stay failed calls,
+ * so that idempotency keys and workflows do not record them as the tool's answer.
  */
 export function toolFailure(error: OperatingError): Outcome {
   const { code, message, retry, details, said } = error

@@ -1,9 +1,10 @@
 /**
  * The browser's part of a grant: the consent page, the sign-in at the issuer, and the redirect back to the client.
  *
- * Consent is never remembered, and it comes before the sign-in, because an issuer may sign a user in without a question. Each step
- * is bound to the browser that took the last one. The form counts only with the cookie that came with the page, and the return
- * from the issuer only with the cookies that the form's response set. So a link to a later step is useless to another person.
+ * Consent is never remembered, and it comes before the sign-in, because an issuer may sign a user in without a
+ * question. Each step is bound to the browser that took the last one. The form counts only with the cookie that came
+ * with the page, and the return from the issuer only with the cookies that the form's response set. So a link to a
+ * later step is useless to another person.
  */
 import { randomBytes } from 'node:crypto'
 import {
@@ -41,7 +42,8 @@ export class ConsentFlow {
     const { allowRedirects } = settings
     const request = await readAuthorizationRequest(queryOf(req), { clients: server.clients, issuer, ...settings })
     if ('error' in request) {
-      // Anyone can register an address, so an unasked redirect to one that is not trusted would serve phishing (RFC 9700).
+      // Anyone can register an address, so an unasked redirect to one that is not trusted would serve phishing (RFC
+      // 9700).
       const isTrusted =
         allowRedirects.length > 0 ||
         (/^https?:/.test(request.redirectUri) && destinationOf(request.redirectUri).isLocal)

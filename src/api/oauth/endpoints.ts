@@ -1,4 +1,7 @@
-/** The HTTP endpoints of the authorization server. Programs get errors as the OAuth RFCs define them, and people get a page. */
+/**
+ * The HTTP endpoints of the authorization server. Programs get errors as the OAuth RFCs define them, and people get a
+ * page.
+ */
 import {
   InvalidClientError,
   InvalidRequestError,

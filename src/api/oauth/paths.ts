@@ -1,4 +1,6 @@
-/** The requests that belong to the authorization server. This file loads with the node; the rest of the folder does not. */
+/**
+ * The requests that belong to the authorization server. This file loads with the node; the rest of the folder does not.
+ */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { baseUrlOf } from '../../features/security/access/resource-url.ts'
 import type { AuthenticationOptions } from '../http/authentication.ts'
@@ -28,8 +30,9 @@ export function servesOAuth(req: IncomingMessage, res: ServerResponse, options: 
 }
 
 /**
- * Clients of revision 2025-03-26 may assume the endpoints at the root. The issuer returns to the dashboard's address, which is
- * registered there already. `prefix` is the path of the base URL, which RFC 8414 puts after the well-known name.
+ * Clients of revision 2025-03-26 may assume the endpoints at the root. The issuer returns to the dashboard's address,
+ * which is registered there already. `prefix` is the path of the base URL, which RFC 8414 puts after the well-known
+ * name.
  */
 function routeOf(url: string, prefix: string): OAuthRoute | undefined {
   const [path = ''] = url.split('?', 1)

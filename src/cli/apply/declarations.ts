@@ -187,7 +187,10 @@ function takeServers(root: MapEditor, source: Source, file: string): Readonly<Re
   return isObject(servers) ? servers : {}
 }
 
-/** Checks groups, roles and policies, and returns the groups. The other settings may hold markers, which only the cluster resolves. */
+/**
+ * Checks groups, roles and policies, and returns the groups. The other settings may hold markers, which only the
+ * cluster resolves.
+ */
 function checked(source: Source): Record<string, unknown> {
   const { groups: given, auth, policies } = source.values
   source.values = { groups: given }

@@ -179,7 +179,9 @@ export class Execution {
       })
   }
 
-  /** A mistyped restriction protects nothing. The cluster can tell only now, when the run's servers and groups exist. */
+  /**
+   * A mistyped restriction protects nothing. The cluster can tell only now, when the run's servers and groups exist.
+   */
   async #warnOfRules(): Promise<void> {
     const { client, warn } = this.#ports
     try {

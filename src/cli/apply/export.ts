@@ -92,7 +92,10 @@ function cautionsAbout(sections: Readonly<Record<string, unknown>>, documents: r
 
 const freeTextKeys = ['args', 'url', 'endpoints', 'healthCheck.path', 'metadata']
 
-/** Text that looks like a variable must stay text when it is read again. `unless` starts an expression, which needs no escape. */
+/**
+ * Text that looks like a variable must stay text when it is read again. `unless` starts an expression, which needs no
+ * escape.
+ */
 function escaped(value: unknown, unless?: string): unknown {
   if (typeof value === 'string')
     return value.replaceAll(/\$\{[^}]*\}?/g, (found) => (unless && found.startsWith(unless) ? found : `$${found}`))

@@ -6,7 +6,9 @@ import type { Sections } from './steps.ts'
 
 type Declared = ManagedObject & { readonly value: unknown }
 
-/** Returns the sections that the owner touches. Its policies take the order of its files, in the places that they have. */
+/**
+ * Returns the sections that the owner touches. Its policies take the order of its files, in the places that they have.
+ */
 export function mergeSettings(
   stored: Sections,
   declared: readonly Declared[],

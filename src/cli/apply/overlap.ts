@@ -1,6 +1,6 @@
 /**
- * The overlap of two versions of a role, a group or the policies: a version that allows nothing that either of them refuses. It may
- * refuse more than that, because patterns are compared as text.
+ * The overlap of two versions of a role, a group or the policies: a version that allows nothing that either of them
+ * refuses. It may refuse more than that, because patterns are compared as text.
  */
 import { builtinServerName } from '../../model/builtin-server.ts'
 import { builtinRoleNames } from '../../model/principal.ts'

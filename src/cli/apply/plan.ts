@@ -1,6 +1,6 @@
 /**
- * `quorate apply` makes the cluster match a set of files, over ordinary operations, so that rights, the trust rule, the audit log
- * and rollouts hold as they do for any request.
+ * `quorate apply` makes the cluster match a set of files, over ordinary operations, so that rights, the trust rule, the
+ * audit log and rollouts hold as they do for any request.
  *
  * 1. declarations.ts reads the files with the node's loader.
  * 2. ownership.ts decides from the cluster's claims what this owner may change and prune.
@@ -9,7 +9,8 @@
  * 4. steps.ts orders the changes so that no moment is more open than the start or the end.
  * 5. execute.ts claims the objects, and then takes the steps.
  *
- * This file does 2 to 4, which change nothing. No progress is recorded: after an interruption, the next plan is what remains.
+ * This file does 2 to 4, which change nothing. No progress is recorded: after an interruption, the next plan is what
+ * remains.
  */
 import { managedClaim } from '../../features/managed/operations.ts'
 import { authWhoami } from '../../features/security/access/operations.ts'

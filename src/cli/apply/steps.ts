@@ -1,9 +1,10 @@
 /**
  * Orders the changes so that no moment lets anyone in who is refused both before and after.
  *
- * A call must pass three layers: the settings, a group, and a server or workflow. Neither order of two layers is safe, because one
- * can widen while the other narrows. So each outer layer first shrinks to the overlap of its two versions, then the layers inside it
- * change, and then it takes its new version. With the overlap in force, the inner layers may have either version.
+ * A call must pass three layers: the settings, a group, and a server or workflow. Neither order of two layers is safe,
+ * because one can widen while the other narrows. So each outer layer first shrinks to the overlap of its two versions,
+ * then the layers inside it change, and then it takes its new version. With the overlap in force, the inner layers may
+ * have either version.
  *
  * Removals come after the servers have started, so that execute.ts can stop before them if one does not work.
  */

@@ -1,9 +1,11 @@
 /**
- * The command with which a client starts the bridge. A desktop client has neither the shell's PATH nor its directory, so the paths are
- * absolute. But package and version managers put a version into those paths, and delete the folder at an upgrade.
+ * The command with which a client starts the bridge. A desktop client has neither the shell's PATH nor its directory,
+ * so the paths are absolute. But package and version managers put a version into those paths, and delete the folder at
+ * an upgrade.
  *
- * So a path with a version is replaced by a link that leads to the same file, and that the manager moves at an upgrade. Where there is
- * none, as with nvm, asdf and Volta, the entry runs a shell script that looks among the installed versions.
+ * So a path with a version is replaced by a link that leads to the same file, and that the manager moves at an upgrade.
+ * Where there is none, as with nvm, asdf and Volta, the entry runs a shell script that looks among the installed
+ * versions.
  */
 import { existsSync, mkdirSync, readFileSync, realpathSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
@@ -78,7 +80,10 @@ function stablePath(given: string, env: Environment): string | undefined {
   return links.find((link) => !versionIn(link) && !link.includes('fnm_multishells') && real(link) === file)
 }
 
-/** As in `22.1.0_1`, `v22.1.0`, `node-v22.1.0-darwin-arm64` and `quorate@0.6.0`, a revision of Snap, or a folder of the Nix store. */
+/**
+ * As in `22.1.0_1`, `v22.1.0`, `node-v22.1.0-darwin-arm64` and `quorate@0.6.0`, a revision of Snap, or a folder of the
+ * Nix store.
+ */
 const versionFolder =
   /^(.*(?:[\\/](?:node-|quorate@)?v?\d+\.\d+\.\d+|[\\/]quorate@file|(?<=^\/snap\/[^/]+)\/\d|(?<=^\/nix\/store)\/)[^\\/]*)[\\/](.+)$/
 

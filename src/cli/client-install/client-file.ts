@@ -101,7 +101,10 @@ function readText(file: string): string | null {
   return bytes.toString()
 }
 
-/** Replaces the file atomically, and keeps its link, owner and mode. A file with a key becomes private. Returns the backup's path. */
+/**
+ * Replaces the file atomically, and keeps its link, owner and mode. A file with a key becomes private. Returns the
+ * backup's path.
+ */
 export function applyChange({ file, before, after }: Change, holdsKey: boolean): string | null {
   let temporary: string | undefined
   try {
@@ -126,7 +129,9 @@ export function applyChange({ file, before, after }: Change, holdsKey: boolean):
   }
 }
 
-/** A file that is mounted into a container cannot be renamed over, so it is written in place. Its backup exists by then. */
+/**
+ * A file that is mounted into a container cannot be renamed over, so it is written in place. Its backup exists by then.
+ */
 function replace(temporary: string, target: string): void {
   try {
     replaceFile(temporary, target)

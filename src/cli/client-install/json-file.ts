@@ -14,7 +14,9 @@ export const jsonFile: FileFormat = {
   withoutEntry: (text, path) => withMember(text, path, undefined, ''),
 }
 
-/** Sets the value, or removes the member if it is undefined. Of a map that exists, only the differing members change. */
+/**
+ * Sets the value, or removes the member if it is undefined. Of a map that exists, only the differing members change.
+ */
 function withMember(text: string, path: readonly string[], value: unknown, eol: string): string {
   const unit = /^([ \t]+)"/m.exec(text)?.[1] ?? '  '
   const print = (depth: number): string =>

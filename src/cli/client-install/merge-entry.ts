@@ -1,4 +1,7 @@
-/** Combines a client's entry with a new connection and key. All else in it is the user's, such as timeouts and disabled tools. */
+/**
+ * Combines a client's entry with a new connection and key. All else in it is the user's, such as timeouts and disabled
+ * tools.
+ */
 import { isObject } from '../../std/is-object.ts'
 import type { Entry } from './clients.ts'
 

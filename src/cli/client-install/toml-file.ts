@@ -64,7 +64,10 @@ function endOfTable(lines: readonly string[]): number {
   return lines.findLastIndex((line) => !/^\s*(?:#|$)/.test(line)) + 1
 }
 
-/** '' if the block's header names the table, the member if it names one below it, and otherwise null. Quoting does not matter. */
+/**
+ * '' if the block's header names the table, the member if it names one below it, and otherwise null. Quoting does not
+ * matter.
+ */
 function memberOfHeader(block: string, path: readonly string[]): string | null {
   const found = valueAt(parsed(/^[ \t]*\[.*/.exec(block)?.[0] ?? ''), path)
   return isObject(found) ? (Object.keys(found)[0] ?? '') : null

@@ -174,7 +174,10 @@ function* otherPlaces({ env }: Terminal, name: ClientName, { file, project }: Op
     yield `this file is inside WSL; if ${title} runs on Windows, repeat this with --file ${shellWord(userFile(windowsHost(env)))}`
 }
 
-/** A Windows program starts a command of this WSL distribution through wsl.exe, which passes on only the variables in WSLENV. */
+/**
+ * A Windows program starts a command of this WSL distribution through wsl.exe, which passes on only the variables in
+ * WSLENV.
+ */
 function forWindows({ env }: Terminal, { file }: Options, connection: Connection): Connection {
   const distribution = wslDistribution(env)
   if (connection.kind === 'http' || !distribution || file === undefined || !isOnWindowsDrive(file)) return connection

@@ -73,7 +73,10 @@ async function adviceOnFile(client: ApiClient, node: string): Promise<string> {
   return keys.length === 0 ? '' : `the file of ${node} still wins, so remove ${keys.join(', ')} from it and reload; `
 }
 
-/** The settings that only this node's file has. None for an older node, a caller who may not read them, or a node that has no quorum. */
+/**
+ * The settings that only this node's file has. None for an older node, a caller who may not read them, or a node that
+ * has no quorum.
+ */
 async function onlyIn(client: ApiClient, id: string): Promise<readonly string[]> {
   try {
     const { departures } = await client.call(settingsShow, { consistency: 'stale' })
@@ -84,7 +87,9 @@ async function onlyIn(client: ApiClient, id: string): Promise<readonly string[]>
   }
 }
 
-/** Names what goes with a node. `isReplaced`: it returns under its id, so the cluster keeps its `auth` and `policies`. */
+/**
+ * Names what goes with a node. `isReplaced`: it returns under its id, so the cluster keeps its `auth` and `policies`.
+ */
 export async function warnOfDeparture(
   terminal: Terminal,
   client: ApiClient,

@@ -118,7 +118,10 @@ type Report = {
   readonly stderr: readonly string[]
 }
 
-/** Starts every server as a node would, in a data directory of its own, and stops them again. Their listings go to `offers`. */
+/**
+ * Starts every server as a node would, in a data directory of its own, and stops them again. Their listings go to
+ * `offers`.
+ */
 async function reach(
   { terminal, version }: CommandContext,
   options: { config: Config; servers: readonly ConfiguredServer[]; timeoutMs: number; offers: Map<string, Offer> },

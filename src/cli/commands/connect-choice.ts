@@ -1,4 +1,7 @@
-/** The tools that a user chooses with `quorate connect`: the flags, their check against the offer, and how the login remembers them. */
+/**
+ * The tools that a user chooses with `quorate connect`: the flags, their check against the offer, and how the login
+ * remembers them.
+ */
 import { Option, type Command } from 'commander'
 import { z } from 'zod'
 import type { ApiClient } from '../../api/client/client.ts'
@@ -79,7 +82,10 @@ export function describeChoice({ servers, groups, search }: Choice): string {
   return (what === '' ? 'everything that you may use' : `only ${what}`) + (search ? ', through tool search' : '')
 }
 
-/** Throws if the cluster does not offer what was chosen. With `force`, a name may be that of a server that does not run yet. */
+/**
+ * Throws if the cluster does not offer what was chosen. With `force`, a name may be that of a server that does not run
+ * yet.
+ */
 export async function checkChoice(terminal: Terminal, client: ApiClient, choice: Choice, force = false): Promise<void> {
   const needsNode = choice.servers !== null || choice.search
   if (!needsNode && choice.groups.length === 0) return

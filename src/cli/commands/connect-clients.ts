@@ -1,7 +1,7 @@
 /**
- * Brings the entries of a user's clients in line with the saved login and the user's choice. An entry that `connect` has written for
- * this cluster is its own, and is changed or removed without `--force`. So the same command repairs paths, adds new nodes and changes
- * the choice. Every other entry is the user's.
+ * Brings the entries of a user's clients in line with the saved login and the user's choice. An entry that `connect`
+ * has written for this cluster is its own, and is changed or removed without `--force`. So the same command repairs
+ * paths, adds new nodes and changes the choice. Every other entry is the user's.
  */
 import path from 'node:path'
 import { describeError, OperatingError } from '../../model/operating-error.ts'

@@ -1,8 +1,8 @@
 /**
  * `quorate connect`: trusts the CA that a link pins, gets and saves a key, and sets up the MCP clients on this machine.
  *
- * Every entry runs the stdio bridge, which reads the saved login. So the key is in one file and can be rotated, no client has to
- * trust the CA itself, and each fails over between the nodes.
+ * Every entry runs the stdio bridge, which reads the saved login. So the key is in one file and can be rotated, no
+ * client has to trust the CA itself, and each fails over between the nodes.
  */
 import { randomInt } from 'node:crypto'
 import { existsSync } from 'node:fs'
@@ -257,7 +257,10 @@ async function pinnedCa(terminal: Terminal, { urls, pin, isPublic }: ClusterLink
   throw failure
 }
 
-/** Saves the nodes that the cluster lists, in the order of `known` if that `isOrdered`. `groups` has the endpoints at which the user reaches servers; undefined is `/mcp`. */
+/**
+ * Saves the nodes that the cluster lists, in the order of `known` if that `isOrdered`. `groups` has the endpoints at
+ * which the user reaches servers; undefined is `/mcp`.
+ */
 async function learnNodes(
   terminal: Terminal,
   client: ApiClient,

@@ -1,7 +1,7 @@
 /**
- * One node of `quorate dev` as an operating system process in a process group of its own, so that Ctrl-C in the terminal
- * reaches only the launcher, which stops each node once. The node's stdin is a pipe from the launcher: when the launcher
- * dies, the pipe ends and the node stops.
+ * One node of `quorate dev` as an operating system process in a process group of its own, so that Ctrl-C in the
+ * terminal reaches only the launcher, which stops each node once. The node's stdin is a pipe from the launcher: when
+ * the launcher dies, the pipe ends and the node stops.
  */
 import { spawn, type ChildProcess } from 'node:child_process'
 import { closeSync, existsSync, openSync, readFileSync, renameSync } from 'node:fs'

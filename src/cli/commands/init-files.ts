@@ -34,8 +34,9 @@ export function writeAll(dir: string, files: ReadonlyMap<string, string>): void 
 }
 
 /**
- * Replaces all the files or none, and returns the suffix of the old ones that it keeps. Everything that can fail for lack of space or
- * rights happens before the first file changes. A file keeps its owner and mode, and a symbolic link its target.
+ * Replaces all the files or none, and returns the suffix of the old ones that it keeps. Everything that can fail for
+ * lack of space or rights happens before the first file changes. A file keeps its owner and mode, and a symbolic link
+ * its target.
  */
 export function replaceAll(
   dir: string,

@@ -1,4 +1,7 @@
-/** `quorate init`: writes the configuration, certificates and first admin key of a new cluster. Only `--renew` replaces files. */
+/**
+ * `quorate init`: writes the configuration, certificates and first admin key of a new cluster. Only `--renew` replaces
+ * files.
+ */
 import { existsSync } from 'node:fs'
 import path from 'node:path'
 import { Option, type Command } from 'commander'

@@ -93,7 +93,9 @@ async function loginWithKey(terminal: Terminal, node: Node, options: LoginOption
   say(terminal, `signed in as ${principal} (${roles.join(', ') || 'no role'})`)
 }
 
-/** The other addresses of the list, and those that `quorate connect` has saved, are kept if the cluster confirms them. */
+/**
+ * The other addresses of the list, and those that `quorate connect` has saved, are kept if the cluster confirms them.
+ */
 async function save(
   terminal: Terminal,
   { at, urls: signedIn, ca }: Node,

@@ -188,8 +188,8 @@ async function restOf(client: ApiClient): Promise<string> {
 }
 
 /**
- * Follows a drain or leave request. It fails if the node dies, the request is cancelled, the node never sees it, or a server
- * cannot move.
+ * Follows a drain or leave request. It fails if the node dies, the request is cancelled, the node never sees it, or a
+ * server cannot move.
  */
 class DrainRequest {
   readonly #options: DrainRequestOptions

@@ -1,4 +1,6 @@
-/** Follows a run until it ends. Progress goes to stderr and the outputs to stdout. Polling survives the loss of a node. */
+/**
+ * Follows a run until it ends. Progress goes to stderr and the outputs to stdout. Polling survives the loss of a node.
+ */
 import { createColors } from 'picocolors'
 import type { ApiClient } from '../../api/client/client.ts'
 import { runShow } from '../../features/workflows/operations.ts'

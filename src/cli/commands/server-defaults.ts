@@ -99,7 +99,10 @@ export async function withAnswer({ client, options }: Invocation, patch: Entry):
   return { isolation: 'principal', lostState: hasKey ? 'fail' : null, ...patch }
 }
 
-/** A shared volume has one process, so giving a server one removes the keys that `server add` wrote for a process per user. */
+/**
+ * A shared volume has one process, so giving a server one removes the keys that `server add` wrote for a process per
+ * user.
+ */
 export async function isolationWithVolume(
   { client, terminal, name, options }: Invocation,
   patch: Entry,

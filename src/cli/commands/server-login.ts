@@ -1,4 +1,6 @@
-/** `quorate server login`, `logout` and `credentials`. The CLI receives the browser's redirect but never sees a token. */
+/**
+ * `quorate server login`, `logout` and `credentials`. The CLI receives the browser's redirect but never sees a token.
+ */
 import {
   serverAuthorize,
   serverCredentials,

@@ -22,7 +22,9 @@ export function explainsCommandOptions(command: Command): Command {
   })
 }
 
-/** In `server add m docker run -e A=1 image`, this program takes `-e`, and the command would silently run without it. */
+/**
+ * In `server add m docker run -e A=1 image`, this program takes `-e`, and the command would silently run without it.
+ */
 function warnOfTakenOptions(command: Command): void {
   const [name = '', ...target] = command.args
   // Commander keeps the words on the root command, but does not declare that.

@@ -16,7 +16,9 @@ import { removedServerList } from '../../features/user-data/operations.ts'
 
 type Entry = Readonly<Record<string, unknown>>
 
-/** The entry or patch with the keys that `--user-volumes` stands for. A server that has them already keeps its settings. */
+/**
+ * The entry or patch with the keys that `--user-volumes` stands for. A server that has them already keeps its settings.
+ */
 export async function withUserVolumes<Given extends Entry>(
   { client, name, options }: Invocation & { readonly name: string },
   entry: Given,

@@ -47,7 +47,9 @@ export async function packForUpload(terminal: Terminal, source: Source, file: st
   })
 }
 
-/** Without execute bits, a program is the entry's command, or a file that starts like a script or like a Linux binary. */
+/**
+ * Without execute bits, a program is the entry's command, or a file that starts like a script or like a Linux binary.
+ */
 function markPrograms(terminal: Terminal, { directory, entry }: Source, tree: PackageTree): void {
   const cwd = typeof entry['cwd'] === 'string' ? entry['cwd'] : '.'
   const given = String(entry['command'])

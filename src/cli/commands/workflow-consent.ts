@@ -1,4 +1,6 @@
-/** Asks before a change ends a webhook's secret. It cannot be brought back, and every delivery is refused without it. */
+/**
+ * Asks before a change ends a webhook's secret. It cannot be brought back, and every delivery is refused without it.
+ */
 import { lostSecretWarning, lostWebhookWarning } from '../../features/workflows/webhooks/secrets.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { warn, type Terminal } from '../printers/terminal.ts'

@@ -1,6 +1,7 @@
 /**
- * Decides how long a late node may be silent, and then leave a probe unanswered, before the bridge looks for another one. A node that
- * keeps answering late is slow rather than frozen. And if several do, moving would only add connections to their load.
+ * Decides how long a late node may be silent, and then leave a probe unanswered, before the bridge looks for another
+ * one. A node that keeps answering late is slow rather than frozen. And if several do, moving would only add
+ * connections to their load.
  */
 
 /** A node that answers a probe in this time is not silent; it only has a slow call. */

@@ -1,4 +1,6 @@
-/** Asks the cluster whether the operator marks a tool as read-only, so that a call lost with its node can be sent again. */
+/**
+ * Asks the cluster whether the operator marks a tool as read-only, so that a call lost with its node can be sent again.
+ */
 import { parseObject } from '../../mcp/protocol/json-rpc.ts'
 import { wholeText } from '../../std/large-json.ts'
 import type { BridgedNodes } from './stdio-nodes.ts'

@@ -1,6 +1,6 @@
 /**
- * Connects the bridge to a terminal. It returns at the end of stdin, on a signal, or when stdout is closed. Stdout carries only
- * MCP messages.
+ * Connects the bridge to a terminal. It returns at the end of stdin, on a signal, or when stdout is closed. Stdout
+ * carries only MCP messages.
  */
 import { argumentsBulk } from '../../mcp/protocol/bulk.ts'
 import { LineSplitter } from '../../process/child/line-splitter.ts'

@@ -1,4 +1,7 @@
-/** Remembers on which servers the bridge's sessions have left state, so that the cluster can tell the user when it is gone. */
+/**
+ * Remembers on which servers the bridge's sessions have left state, so that the cluster can tell the user when it is
+ * gone.
+ */
 import type { IncomingHttpHeaders } from 'node:http'
 import {
   changedHeader,

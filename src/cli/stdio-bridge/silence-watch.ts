@@ -1,6 +1,6 @@
 /**
- * Times how long a node leaves one exchange without a byte. There are two limits: after the short one the node is late, and new
- * messages may go elsewhere; after the long one the exchange is given up.
+ * Times how long a node leaves one exchange without a byte. There are two limits: after the short one the node is late,
+ * and new messages may go elsewhere; after the long one the exchange is given up.
  */
 import type { OutgoingRequest, ResponseHandler, Sender } from '../../net/http-client/sender.ts'
 
@@ -14,8 +14,8 @@ export type Silence = {
 }
 
 /**
- * After half a second a node turns a call into a stream, on which it sends a comment every 5 s. It may take 2.5 s to find a
- * session, and its main thread may block for a few seconds.
+ * After half a second a node turns a call into a stream, on which it sends a comment every 5 s. It may take 2.5 s to
+ * find a session, and its main thread may block for a few seconds.
  */
 export const silenceDefaults: Silence = { headLateMs: 750, headMaxMs: 12_000, streamLateMs: 5750, streamMaxMs: 10_000 }
 

@@ -27,7 +27,8 @@ import { SessionState } from './session-state.ts'
 /**
  * Bridges one MCP session between a stdio client and a cluster. Messages pass unchanged in both directions. If a node
  * fails, the session continues on another. If the cluster has lost the session, the client's handshake is replayed to
- * open a new one, in which the cluster reports any state that was lost with the old one. Requests run concurrently, but no message overtakes an earlier notification.
+ * open a new one, in which the cluster reports any state that was lost with the old one. Requests run concurrently, but
+ * no message overtakes an earlier notification.
  */
 export type BridgeOptions = {
   readonly urls: readonly URL[]

@@ -15,8 +15,8 @@ import { localNetworkHint } from '../../std/platform.ts'
 
 /**
  * Delivers one message and receives its response. It tries other nodes while the message was provably not accepted, and
- * resumes a broken stream where possible. A message that may have been executed is repeated only if it is idempotent, or
- * calls a tool that the cluster marks as read-only; otherwise its outcome is unknown.
+ * resumes a broken stream where possible. A message that may have been executed is repeated only if it is idempotent,
+ * or calls a tool that the cluster marks as read-only; otherwise its outcome is unknown.
  */
 export type OutgoingMessage = {
   readonly text: RawMessage
@@ -149,7 +149,10 @@ export class Deliveries {
     }
   }
 
-  /** The refusal means that nothing ran. If the server is on the node that was left, staying there would only have delayed the call. */
+  /**
+   * The refusal means that nothing ran. If the server is on the node that was left, staying there would only have
+   * delayed the call.
+   */
   #mayBeServedSoon(line: NodeLine): boolean {
     if (line.kind !== 'answer' || line.error === null || !this.#nodes.mayLateNodeReturn) return false
     const { error } = line

@@ -14,7 +14,9 @@ import type { LargeJson, RawMessage } from '../../std/large-json.ts'
 import { memberText, parsePayload, rpcCodes, type Envelope } from '../../mcp/protocol/json-rpc.ts'
 import { readClientPayload } from '../../mcp/protocol/client-messages.ts'
 
-/** Extracts what `quorate stdio` needs to route a message. Messages pass through unchanged, and the node validates them. */
+/**
+ * Extracts what `quorate stdio` needs to route a message. Messages pass through unchanged, and the node validates them.
+ */
 export type ClientLine =
   | ClientMessage
   /** A batch, as revision 2025-03-26 allows. It cannot contain `initialize`. */

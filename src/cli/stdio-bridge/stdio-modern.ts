@@ -19,7 +19,9 @@ import type { Delivered, Deliveries, OutgoingMessage } from './stdio-delivery.ts
 import { calledTool, type ClientRequest } from './stdio-lines.ts'
 import type { NodeExchange } from './stdio-nodes.ts'
 
-/** Carries the stateless requests of `quorate stdio`: adds their HTTP headers and moves listen streams between nodes. */
+/**
+ * Carries the stateless requests of `quorate stdio`: adds their HTTP headers and moves listen streams between nodes.
+ */
 export class ModernRequests {
   readonly #deliveries: Deliveries
   readonly #write: (line: RawMessage) => void

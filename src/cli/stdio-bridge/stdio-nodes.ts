@@ -18,10 +18,11 @@ import { SilenceWatch, type Silence } from './silence-watch.ts'
 import { choiceHeader, choiceIn } from '../../model/tool-choice.ts'
 
 /**
- * The nodes that `quorate stdio` can use. This module performs single HTTP exchanges, and can abort all of them at once.
+ * The nodes that `quorate stdio` can use. This module performs single HTTP exchanges, and can abort all of them at
+ * once.
  *
- * It stays with one node until that fails or is late. A late node may only be busy, so it keeps the messages that it has. It is left
- * only if it does not answer a probe either, and only for a node that has just said that it is ready.
+ * It stays with one node until that fails or is late. A late node may only be busy, so it keeps the messages that it
+ * has. It is left only if it does not answer a probe either, and only for a node that has just said that it is ready.
  *
  * A message that must not run twice is written only to a connection that the node has answered on. Until then it waits
  * here, so a saturated node is not flooded with connections, and the message can still go elsewhere or be refused.
@@ -233,7 +234,9 @@ export class BridgedNodes {
     return end.kind === 'done'
   }
 
-  /** Asks the other nodes in turn whether they are ready, and takes the first that is, unless this one speaks meanwhile. */
+  /**
+   * Asks the other nodes in turn whether they are ready, and takes the first that is, unless this one speaks meanwhile.
+   */
   async #leaveLate(from: number, late: Node): Promise<void> {
     const silentSinceMs = late.heardAtMs
     const isSilent = (): boolean => !this.#isClosed && this.#at === from && late.heardAtMs === silentSinceMs

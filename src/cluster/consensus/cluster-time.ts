@@ -1,13 +1,15 @@
 /**
- * The cluster's time: the median of the voters' system clocks. Log time cannot go back, so one wrong clock must never reach it.
+ * The cluster's time: the median of the voters' system clocks. Log time cannot go back, so one wrong clock must never
+ * reach it.
  *
- * Each node sends its system clock to its peers when a link opens and then every second. The first reading precedes any vote on
- * its lane, so a new leader has read the clocks of a majority. Readings are kept as epochs, the wall time at this process's
- * monotonic time 0, which stay valid when a peer falls silent.
+ * Each node sends its system clock to its peers when a link opens and then every second. The first reading precedes any
+ * vote on its lane, so a new leader has read the clocks of a majority. Readings are kept as epochs, the wall time at
+ * this process's monotonic time 0, which stay valid when a peer falls silent.
  *
- * An even number of clocks has two medians. A node keeps to the one nearer to its time so far. A node that has just started
- * takes the earlier one, because a time that is too early can be corrected. A node without peers follows a jump of its own
- * clock once the jump has lasted. A learner adds its own clock while it has read only one of several voters, or an even number.
+ * An even number of clocks has two medians. A node keeps to the one nearer to its time so far. A node that has just
+ * started takes the earlier one, because a time that is too early can be corrected. A node without peers follows a jump
+ * of its own clock once the jump has lasted. A learner adds its own clock while it has read only one of several voters,
+ * or an even number.
  */
 import type { NodeId } from '../../model/ids.ts'
 import { frameTypes } from '../../net/wire/frame-types.ts'

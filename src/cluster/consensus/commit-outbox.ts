@@ -5,8 +5,9 @@ import { committedHoldMs, heldEntriesMax } from './limits.ts'
 
 /**
  * Batches committed entries for the main thread. An entry that this node proposed flushes the batch at once, because a
- * caller is waiting for it. So does the first entry after a quiet spell. Others are held briefly, so that a follower does not
- * wake for every write in a busy cluster. Call `flush` before posting any other message that depends on the log.
+ * caller is waiting for it. So does the first entry after a quiet spell. Others are held briefly, so that a follower
+ * does not wake for every write in a busy cluster. Call `flush` before posting any other message that depends on the
+ * log.
  */
 export class CommitOutbox {
   readonly #options: CommitOutboxOptions

@@ -35,7 +35,9 @@ export type Consensus = {
   markForDeletion(why: string): void
   /** Disconnects and refuses peers that do not support this feature level. */
   requireLevel(level: number): void
-  /** With `awaitsAdmission`: the nodes that bootstrap the cluster if none of them belongs to one. Null while unknown. */
+  /**
+   * With `awaitsAdmission`: the nodes that bootstrap the cluster if none of them belongs to one. Null while unknown.
+   */
   setFounders(founders: readonly NodeId[] | null): void
   /** Implemented by the thread, which owns the network transport. */
   setSecrets?(secrets: Secrets<string>): void

@@ -201,8 +201,8 @@ export class PeerLinks implements TransportEvents {
   }
 
   /**
-   * Under load, most heartbeats only carry a commit index, and their responses tell the leader nothing new. To Raft, a skipped
-   * response is a lost one. The leader still gets one in each heartbeat interval.
+   * Under load, most heartbeats only carry a commit index, and their responses tell the leader nothing new. To Raft, a
+   * skipped response is a lost one. The leader still gets one in each heartbeat interval.
    */
   #isRepeat(message: Message): boolean {
     if (message.kind !== 'heartbeat-response') return false

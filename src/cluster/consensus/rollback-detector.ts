@@ -7,8 +7,8 @@ import { watermarksMax, type Watermark, type WatermarkMessage } from './watermar
  * Detects that this node started from an old copy of its data directory. Each node announces its watermark, and peers
  * exchange all watermarks that they know when they connect.
  *
- * A watermark covers only entries that are synced, so no crash loses them, and committed, so no leader truncates them. A log
- * that starts out shorter than the watermark of another process of the same node has therefore lost data.
+ * A watermark covers only entries that are synced, so no crash loses them, and committed, so no leader truncates them.
+ * A log that starts out shorter than the watermark of another process of the same node has therefore lost data.
  */
 export class RollbackDetector {
   readonly #options: RollbackDetectorOptions

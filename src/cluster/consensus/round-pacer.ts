@@ -27,7 +27,9 @@ export class RoundPacer {
     this.#options = options
   }
 
-  /** Passes the event on, now or later. Proposals keep their order, and a leadership transfer does not overtake them. */
+  /**
+   * Passes the event on, now or later. Proposals keep their order, and a leadership transfer does not overtake them.
+   */
   step(event: RaftEvent): void {
     const { clock, step, due } = this.#options
     const content = this.#round === null && this.#timer === undefined ? null : proposedIn(event)

@@ -40,7 +40,10 @@ let taken: Taken = { count: 0, bytes: 0 }
 let transport: WebSocketTransport | undefined
 let featureLevel = 1
 
-/** `onWarm` is called before each read is answered. A node has caught up with its first read, so all of a start has run by then. */
+/**
+ * `onWarm` is called before each read is answered. A node has caught up with its first read, so all of a start has run
+ * by then.
+ */
 export async function runWorker(onWarm: () => void): Promise<void> {
   try {
     const { consensus, ...started } = await startConsensus(options, makeEvents(onWarm), makePorts())

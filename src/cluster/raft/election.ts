@@ -63,9 +63,10 @@ export function onLeaderGone(core: Core): void {
 }
 
 /**
- * After a restart of the whole cluster there is no leader to wait for. A voter that has seen neither a leader nor an election
- * since it started asks for pre-votes soon after each new connection. Voters take turns, to avoid a split vote. Peers that
- * have a leader ignore the request. With leases the full timeout applies: this node may have vouched for one before it stopped.
+ * After a restart of the whole cluster there is no leader to wait for. A voter that has seen neither a leader nor an
+ * election since it started asks for pre-votes soon after each new connection. Voters take turns, to avoid a split
+ * vote. Peers that have a leader ignore the request. With leases the full timeout applies: this node may have vouched
+ * for one before it stopped.
  */
 export function onPeerConnected(core: Core): void {
   const turn = core.log.configuration.voters.indexOf(core.id)

@@ -48,8 +48,8 @@ import { onTargetUnreachable, startTransfer } from './transfer.ts'
  *
  * Comments in the core, its driver and the stores cite these rules by number.
  *
- * - R1: Vote requests, votes, and responses to appends and snapshots are sent only once the state behind them is durable.
- *   Heartbeats and their responses promise nothing, and do not wait.
+ * - R1: Vote requests, votes, and responses to appends and snapshots are sent only once the state behind them is
+ *   durable. Heartbeats and their responses promise nothing, and do not wait.
  * - R2: A leader replicates in parallel with its own write, and counts itself only for what is durable.
  * - R3: A batch is written atomically, so no entry is durable without its term.
  * - R4: The log has one writer, and batches become durable in order.

@@ -173,7 +173,10 @@ function changeOf([key, value]: readonly [Uint8Array, Uint8Array]): Change {
 
 const magic = [0x57, 0xfb, 0x80, 0x8b, 0x24, 0x75, 0x47, 0xdb]
 
-/** A block is followed by a type byte (0: plain, 1: Snappy) and its checksum. Returns a function that gives its contents. */
+/**
+ * A block is followed by a type byte (0: plain, 1: Snappy) and its checksum. Returns a function that gives its
+ * contents.
+ */
 function readBlock(bytes: Uint8Array, handle: BlockHandle | undefined): (() => Uint8Array) | undefined {
   if (handle === undefined || handle.at + handle.size + 5 > bytes.length) return undefined
   const end = handle.at + handle.size

@@ -97,8 +97,9 @@ export class LevelScrub {
 }
 
 /**
- * LevelDB aborts the process when it compacts a block whose keys are out of order, and the repair compacts this one. A block ends
- * with its number of restart points, and LevelDB reads one without any as empty. The checksum stays wrong, so a start still sees it.
+ * LevelDB aborts the process when it compacts a block whose keys are out of order, and the repair compacts this one. A
+ * block ends with its number of restart points, and LevelDB reads one without any as empty. The checksum stays wrong,
+ * so a start still sees it.
  */
 async function emptyBlock(table: string, { at, size }: BlockHandle): Promise<void> {
   try {

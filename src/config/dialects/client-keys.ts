@@ -1,4 +1,7 @@
-/** Keys of other programs that have no meaning for Quorate. Restrictions within them are translated before they are ignored. */
+/**
+ * Keys of other programs that have no meaning for Quorate. Restrictions within them are translated before they are
+ * ignored.
+ */
 
 const words = (...lines: string[]): readonly string[] => lines.join(' ').split(' ')
 

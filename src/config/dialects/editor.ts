@@ -1,4 +1,6 @@
-/** Edits a map of the document tree. Moved values keep their lines, and a conflict is an error rather than an overwrite. */
+/**
+ * Edits a map of the document tree. Moved values keep their lines, and a conflict is an error rather than an overwrite.
+ */
 import { isDeepStrictEqual } from 'node:util'
 import {
   mapNode,
@@ -98,7 +100,10 @@ export class MapEditor {
     this.remove(name)
   }
 
-  /** Turns a list of maps into a map by their `name`. An item for which `whySkipped` gives a reason is dropped with a warning. */
+  /**
+   * Turns a list of maps into a map by their `name`. An item for which `whySkipped` gives a reason is dropped with a
+   * warning.
+   */
   keyByName(name: string, whySkipped: (item: MapEditor) => string | null = () => null): MapEditor {
     const list = this.get(name)
     const path = [...this.#path, name]

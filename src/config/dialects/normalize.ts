@@ -1,4 +1,7 @@
-/** Rewrites the configuration files of other MCP clients and orchestrators into Quorate's shape, before the strict schema. */
+/**
+ * Rewrites the configuration files of other MCP clients and orchestrators into Quorate's shape, before the strict
+ * schema.
+ */
 import { distance } from 'fastest-levenshtein'
 import { isServerName } from '../../model/ids.ts'
 import { isObject } from '../../std/is-object.ts'

@@ -1,4 +1,6 @@
-/** Translates the ways in which clients turn off tools and servers, so that Quorate exposes no more than the client did. */
+/**
+ * Translates the ways in which clients turn off tools and servers, so that Quorate exposes no more than the client did.
+ */
 import { isObject } from '../../std/is-object.ts'
 import type { MapEditor } from './editor.ts'
 

@@ -1,4 +1,7 @@
-/** Translates one server entry from the spellings of other MCP clients. Unrecognized keys are left for the schema to reject. */
+/**
+ * Translates one server entry from the spellings of other MCP clients. Unrecognized keys are left for the schema to
+ * reject.
+ */
 import { isLoopbackRedirect } from '../../model/oauth-settings.ts'
 import { isObject } from '../../std/is-object.ts'
 import { walk } from '../document/tree.ts'

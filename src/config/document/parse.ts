@@ -1,6 +1,6 @@
 /**
- * Parses a YAML, JSON or TOML document that a user wrote. Errors are returned with their lines, never thrown, and never quote
- * a value. Knows nothing about configuration keys.
+ * Parses a YAML, JSON or TOML document that a user wrote. Errors are returned with their lines, never thrown, and never
+ * quote a value. Knows nothing about configuration keys.
  */
 import { OperatingError } from '../../model/operating-error.ts'
 import { hasJsonComments, readJson } from './json.ts'

@@ -1,4 +1,7 @@
-/** Parses a large document on a thread of its own. YAML can take seconds and a kilobyte per value, even within the limits. */
+/**
+ * Parses a large document on a thread of its own. YAML can take seconds and a kilobyte per value, even within the
+ * limits.
+ */
 import { existsSync } from 'node:fs'
 import { Worker } from 'node:worker_threads'
 import { OperatingError } from '../../model/operating-error.ts'

@@ -21,7 +21,9 @@ export type TreeNode = ScalarNode | ListNode | MapNode
 export const depthMax = 64
 const valuesMax = 200_000
 const charactersMax = 16_000_000
-/** The parsers build a syntax tree before the first value is counted, so the tokens of the text are counted before that. */
+/**
+ * The parsers build a syntax tree before the first value is counted, so the tokens of the text are counted before that.
+ */
 const tokensMax = 500_000
 
 class TooManyTokens extends RangeError {}

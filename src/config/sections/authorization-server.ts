@@ -40,7 +40,9 @@ export type AuthorizationServerConfig = Omit<Written, 'clientDocuments' | 'refre
   readonly refreshGraceMs?: number
 }
 
-/** Leaves out the newer keys unless they are set, so that an unchanged file declares what it did in earlier releases. */
+/**
+ * Leaves out the newer keys unless they are set, so that an unchanged file declares what it did in earlier releases.
+ */
 export function declaredSettings(written: Written): AuthorizationServerConfig {
   const { clientDocuments, refreshGraceMs, assertions: given, ...older } = written
   return {

@@ -57,7 +57,9 @@ export function checkPackage(path: readonly string[], server: ServerConfig, sour
     source.reject([...path, 'cwd'], 'must not lead out of the uploaded directory; remove ".."')
 }
 
-/** The settings with their recipe, which covers all that the entry can change about the install, apart from credentials. */
+/**
+ * The settings with their recipe, which covers all that the entry can change about the install, apart from credentials.
+ */
 export function packageSettingsOf({ package: given, command, args, env }: ServerConfig): PackageSettings | null {
   if (given === null || given.upload !== undefined) return given
   const read = readLauncherCommand(command ?? '', args)

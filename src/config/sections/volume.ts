@@ -70,7 +70,10 @@ export function mayReferToVolume([section, , key]: readonly (string | number)[])
   return section === 'mcpServers' && (key === 'args' || key === 'env' || key === 'cwd')
 }
 
-/** Also gives a server with one volume its one shared, exclusive replica, and one with user volumes a process for each user. */
+/**
+ * Also gives a server with one volume its one shared, exclusive replica, and one with user volumes a process for each
+ * user.
+ */
 export function checkVolume(path: readonly string[], server: ServerConfig, source: Source): void {
   const { volume, command, placement, isolation, args, env, cwd } = server
   if (volume === null) {

@@ -1,4 +1,6 @@
-/** Turns the manifest of an MCP bundle (`.mcpb`, formerly `.dxt`) into the entry that runs in an upload of the bundle. */
+/**
+ * Turns the manifest of an MCP bundle (`.mcpb`, formerly `.dxt`) into the entry that runs in an upload of the bundle.
+ */
 import { z } from 'zod'
 import { packageReference } from '../../model/package.ts'
 import { isObject } from '../../std/is-object.ts'
@@ -82,7 +84,8 @@ export function entryFromManifest(document: unknown, settings: Settings, platfor
   const env = Object.entries(config.env ?? {})
     .filter(([key, template]) => whole(template)?.length !== 0 && template !== `\${${key}}` && !settings.provides(key))
     .map(([key, template]) => [key, fill(template)] as const)
-  // The working directory is the copy of the bundle. The program's paths stay relative, so that an upload can be checked for them.
+  // The working directory is the copy of the bundle. The program's paths stay relative, so that an upload can be
+  // checked for them.
   const relative = (text: string): string => (text.startsWith(bundleMark) ? `.${text.slice(bundleMark.length)}` : text)
   const absolute = (text: string): string => text.replaceAll(bundleMark, () => packageReference)
   const command = relative(fill(config.command))

@@ -23,7 +23,8 @@ export function containerEntry(given: Container, settings: Settings): Record<str
     throw settings.invalid(`${JSON.stringify(image)} is not the name of an image`)
   const env = { ...given.env }
   const options: string[] = []
-  // Many files repeat parts of the command. A value moves to `env`, because other users of a machine can read arguments.
+  // Many files repeat parts of the command. A value moves to `env`, because other users of a machine can read
+  // arguments.
   const words = given.options.filter((word) => !['run', '-i', '--interactive', '--rm', image].includes(word))
   for (let word = words.shift(); word !== undefined; word = words.shift()) {
     if (word !== '-e' && word !== '--env') options.push(word)

@@ -1,4 +1,6 @@
-/** Turns an entry of Docker's MCP catalog into a server entry: a `server.yaml`, or one server of a built `catalog.yaml`. */
+/**
+ * Turns an entry of Docker's MCP catalog into a server entry: a `server.yaml`, or one server of a built `catalog.yaml`.
+ */
 import { z } from 'zod'
 import { isObject } from '../../std/is-object.ts'
 import { containerEntry, containerNote } from './container.ts'

@@ -1,4 +1,7 @@
-/** Turns the MCP registry's `server.json` into a server entry: its remote, or its npm or PyPI package or its image at the stated version. */
+/**
+ * Turns the MCP registry's `server.json` into a server entry: its remote, or its npm or PyPI package or its image at
+ * the stated version.
+ */
 import { z } from 'zod'
 import { isObject } from '../../std/is-object.ts'
 import { containerEntry, containerNote } from './container.ts'
@@ -121,7 +124,8 @@ function packageEntry(given: Package, version: string, values: Values): Record<s
   if (!packageNames.test(identifier)) throw settings.invalid(`${JSON.stringify(identifier)} is not a package name`)
   if (!exactVersions[isNpm ? 'npm' : 'pypi'].test(version))
     throw settings.invalid(`the version ${JSON.stringify(version)} of ${identifier} is not exact; edit it in the file`)
-  // The public registries are left to the node's settings, which may name a mirror. Elsewhere, the same name is another package.
+  // The public registries are left to the node's settings, which may name a mirror. Elsewhere, the same name is another
+  // package.
   const isPublic = !registry || /^https:\/\/(?:[\w-]+\.npmjs\.(?:org|com)|pypi\.org)(?:\/|$)/.test(registry)
   const args = [
     ...(isNpm ? ['-y'] : []),

@@ -62,8 +62,8 @@ export class Settings {
   }
 
   /**
-   * Replaces each match of `pattern` with the value of the name in its first group. `valueOf` returns undefined to leave a match as
-   * it is. Only the user's own inputs may refer to variables of the node.
+   * Replaces each match of `pattern` with the value of the name in its first group. `valueOf` returns undefined to
+   * leave a match as it is. Only the user's own inputs may refer to variables of the node.
    */
   fill(template: string, pattern: RegExp, valueOf: (name: string) => string | undefined): string {
     const typed = new Set(this.#inputs.map(([, value]) => value))

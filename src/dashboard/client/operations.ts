@@ -1,4 +1,6 @@
-/** The types of the operations that the dashboard uses. To use another one, name it in a page and run "npm run docs". */
+/**
+ * The types of the operations that the dashboard uses. To use another one, name it in a page and run "npm run docs".
+ */
 import type { z } from 'zod'
 import type { Result } from '../../operations/operation.ts'
 import type { routes } from './routes.ts'

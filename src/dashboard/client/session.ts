@@ -21,7 +21,9 @@ export function renewal(): Renewal | null {
   return JSON.parse(storedRenewal.peek() || 'null') as Renewal | null
 }
 
-/** A duplicated tab starts with a copy of this storage, and must not reuse a refresh token that the issuer has rotated. */
+/**
+ * A duplicated tab starts with a copy of this storage, and must not reuse a refresh token that the issuer has rotated.
+ */
 const otherTabs = new BroadcastChannel('quorate:renewal')
 otherTabs.addEventListener('message', ({ data }: MessageEvent<Tokens & { replaces: string }>) => {
   if (renewal()?.session === data.replaces) keepTokens(data)

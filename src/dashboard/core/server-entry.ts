@@ -1,6 +1,7 @@
 /**
- * Converts between an `mcpServers` entry and the fields of the server form. Only a field whose text has changed is written back, so
- * an entry keeps the keys that the form lacks and the exact values that the user left alone. The node validates the result.
+ * Converts between an `mcpServers` entry and the fields of the server form. Only a field whose text has changed is
+ * written back, so an entry keeps the keys that the form lacks and the exact values that the user left alone. The node
+ * validates the result.
  */
 import { defaultVolume, hasUserVolumesKey, userVolumeKeys } from '../../model/server-defaults.ts'
 import { isObject, listOf, objectOf, parseField, stringOf, type JsonObject } from './json.ts'

@@ -13,7 +13,9 @@ const sample = { characters: 65_536, lines: 50 }
 /** The parser builds an error for each row whose width differs from that of the first, even if it accepts the row. */
 const costPerRow = { even: 10, uneven: 60 }
 
-/** The delimiter that splits the most of the first lines into the same number of cells, and then into the most cells. */
+/**
+ * The delimiter that splits the most of the first lines into the same number of cells, and then into the most cells.
+ */
 function detectDelimiter(text: string): string {
   const unquoted = text.slice(0, sample.characters).replaceAll(/(?<=^|[\n\r\t;,| ])(?:"[^"]*")+/g, 'x')
   const lines = unquoted.split(/[\r\n]+/, sample.lines).filter((line) => isFilled(line))

@@ -1,11 +1,15 @@
-/** How a CEL function is declared. To add one, list it in a file of this folder and describe it in docs/reference/expressions.md. */
+/**
+ * How a CEL function is declared. To add one, list it in a file of this folder and describe it in
+ * docs/reference/expressions.md.
+ */
 import type { CostBudget } from '../budget.ts'
 
 export type CelFunction = {
   /**
-   * `name(TYPES): TYPE`, `TYPE.name(TYPES): TYPE` or `namespace.name(TYPES): TYPE`. The types are `string`, `bytes`, `bool`,
-   * `int`, `uint`, `double`, `list`, `map`, `timestamp`, `duration` and `dyn`. JSON has one kind of number, so `int` and `double`
-   * both accept a bigint or a number. A function replaces the library's function of the same signature.
+   * `name(TYPES): TYPE`, `TYPE.name(TYPES): TYPE` or `namespace.name(TYPES): TYPE`. The types are `string`, `bytes`,
+   * `bool`, `int`, `uint`, `double`, `list`, `map`, `timestamp`, `duration` and `dyn`. JSON has one kind of number, so
+   * `int` and `double` both accept a bigint or a number. A function replaces the library's function of the same
+   * signature.
    */
   readonly signature: string
   /** The operations to charge before it runs. The operands start with the receiver, unless that is a namespace. */

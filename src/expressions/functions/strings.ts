@@ -25,8 +25,8 @@ function offsetOf(text: string, position: Numeric): number {
 }
 
 /**
- * Calls `found` with the offset of each occurrence of a non-empty part, also of overlapping ones, until it returns false. This is
- * Knuth-Morris-Pratt: the built-in searches take quadratic time on text that nearly matches.
+ * Calls `found` with the offset of each occurrence of a non-empty part, also of overlapping ones, until it returns
+ * false. This is Knuth-Morris-Pratt: the built-in searches take quadratic time on text that nearly matches.
  */
 function scan(text: string, part: string, from: number, found: (offset: number) => boolean): void {
   if (part.length > text.length - from) return

@@ -18,7 +18,9 @@ import { timeFormatFunctions } from './time-format.ts'
 import { timeFunctions } from './time.ts'
 import { yamlFunctions } from './yaml.ts'
 
-/** The library's functions that stay, all linear, with their cost per character or byte of a string or bytes operand. */
+/**
+ * The library's functions that stay, all linear, with their cost per character or byte of a string or bytes operand.
+ */
 export const libraryCosts: ReadonlyMap<string, number> = new Map([
   ...rate(0, 'dyn type size at of none hasValue value getHours getMinutes getSeconds getMilliseconds'),
   ...rate(costPerCharacter, 'startsWith endsWith bool int uint'),

@@ -26,7 +26,10 @@ export type StateReader = MachineReader & {
   /** Sorted by server, then node id. The first call after a change sorts all of them. */
   replicas(): readonly Replica[]
   replicasByServer(): ReplicasByServer
-  /** Returns a function that names the servers whose replicas have changed since its last call. Its first call names all. */
+  /**
+   * Returns a function that names the servers whose replicas have changed since its last call. Its first call names
+   * all.
+   */
   followReplicas(): () => ServerName[]
   /** All known join tokens, including those that are no longer valid, sorted by creation and then id. */
   tokens(): readonly JoinToken[]

@@ -1,4 +1,6 @@
-/** Builds the situation after a proposal. Each object is read by the code that would store it, with the same refusals. */
+/**
+ * Builds the situation after a proposal. Each object is read by the code that would store it, with the same refusals.
+ */
 import { z } from 'zod'
 import { ListingFilter } from '../../mcp/upstream/listings/listing-filter.ts'
 import type { ConfiguredServer } from '../../model/configured-server.ts'

@@ -8,8 +8,8 @@ import type { KvWatch, WatchRequest } from './watches.ts'
 import { largerHeap, type StoredLimits } from '../../model/stored-limits.ts'
 
 /**
- * Reads and writes keys through the cluster. A write rejects with `no-leader`, `no-quorum`, `overloaded` or `stopped` only
- * if it never entered a log, with `revision-mismatch` or `not-found` if it had no effect, and otherwise with
+ * Reads and writes keys through the cluster. A write rejects with `no-leader`, `no-quorum`, `overloaded` or `stopped`
+ * only if it never entered a log, with `revision-mismatch` or `not-found` if it had no effect, and otherwise with
  * `outcome-unknown`.
  */
 export class KvStore {

@@ -159,7 +159,9 @@ export class KvWatches {
   }
 }
 
-/** One watch. `take` resolves to the next changes, at least one unless it was closed; errors: `compacted`, `stopped`. */
+/**
+ * One watch. `take` resolves to the next changes, at least one unless it was closed; errors: `compacted`, `stopped`.
+ */
 export type WatchRequest = { readonly pattern: string; readonly from: number | null; readonly holder?: string }
 
 export type KvWatch = {

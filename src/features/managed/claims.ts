@@ -1,9 +1,9 @@
 /**
  * Records which set of files manages an object, so that `apply --prune` removes only what it has made.
  *
- * `apply` claims an object before it creates it, so an interruption leaves no object without its claim. A claim can therefore exist
- * without its object, as it also does after a deletion by hand. Whoever else then creates the object ends the claim first: a request
- * of `apply` names its `owner`, and no other request does.
+ * `apply` claims an object before it creates it, so an interruption leaves no object without its claim. A claim can
+ * therefore exist without its object, as it also does after a deletion by hand. Whoever else then creates the object
+ * ends the claim first: a request of `apply` names its `owner`, and no other request does.
  */
 import { levelOf } from '../../model/feature-level.ts'
 import { isSetting, managedKey, type ManagedKind, type ManagedObject } from '../../model/managed.ts'

@@ -48,8 +48,8 @@ import type { SessionServers } from '../../mcp/calls/session-servers.ts'
 import type { Transit } from '../../std/transit.ts'
 
 /**
- * The servers that run on this node, and what the node keeps for their clients: resumable calls and queued notifications.
- * The runner decides which servers run.
+ * The servers that run on this node, and what the node keeps for their clients: resumable calls and queued
+ * notifications. The runner decides which servers run.
  */
 export type LocalServers = {
   readonly upstreams: LocalReplicas
@@ -65,7 +65,9 @@ export type LocalServers = {
   readonly connections: Pick<Upstreams, 'programs' | 'limits' | 'pool' | 'serverRequests'>
   /** Whether the node's replica only finishes its sessions. */
   readonly isLeaving: (server: string, node: string) => boolean
-  /** Adds or replaces a server on this node alone. With `links`, it runs in this process and `server.link` is ignored. */
+  /**
+   * Adds or replaces a server on this node alone. With `links`, it runs in this process and `server.link` is ignored.
+   */
   mount(server: ConfiguredServer, links?: LinkSource): void
   unmount(server: ServerName): Promise<void>
   /** Filled by a program that embeds the node. */

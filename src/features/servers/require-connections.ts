@@ -6,8 +6,9 @@ import type { LocalServers } from './local-servers.ts'
 import type { RegistryEntry } from './registry/registry.ts'
 
 /**
- * Implements `failFast.connect`: waits for the first connection to each server of this node's file, then throws one error
- * that names all that failed. Servers registered through the API are exempt, or a bad one could keep every node down.
+ * Implements `failFast.connect`: waits for the first connection to each server of this node's file, then throws one
+ * error that names all that failed. Servers registered through the API are exempt, or a bad one could keep every node
+ * down.
  */
 export async function requireConnections(parts: Parts, signal: AbortSignal): Promise<void> {
   const { node, servers, clock } = parts

@@ -26,7 +26,10 @@ import {
 } from './placement/plan-input.ts'
 import type { placementState } from './placement/state.ts'
 
-/** Runs the planner and the rollouts on the leader whenever their input changes, commits the result, and cleans up after lost nodes. */
+/**
+ * Runs the planner and the rollouts on the leader whenever their input changes, commits the result, and cleans up after
+ * lost nodes.
+ */
 export class Scheduler {
   readonly #options: SchedulerOptions
   readonly #loop: ReconcileLoop
@@ -166,9 +169,9 @@ export class Scheduler {
   }
 
   /**
-   * How long after a revocation the replica can do no more harm. A node that is up gets its whole lease, because a server that is
-   * stopping may still save data. Older releases have no read lease. After a stop of all nodes, a volume's node may hold the only
-   * copy of what its server saved at exit, and a takeover would discard that.
+   * How long after a revocation the replica can do no more harm. A node that is up gets its whole lease, because a
+   * server that is stopping may still save data. Older releases have no read lease. After a stop of all nodes, a
+   * volume's node may hold the only copy of what its server saved at exit, and a takeover would discard that.
    */
   #waitMs(server: string, { node, epoch, leaseMs }: Assignment, nodes: readonly PlanNode[]): number {
     const { placement, registry, volumeClaim } = this.#options

@@ -1,4 +1,7 @@
-/** Changes the stored sections. One log entry holds the whole change, and counts only at the revision that it was checked against. */
+/**
+ * Changes the stored sections. One log entry holds the whole change, and counts only at the revision that it was
+ * checked against.
+ */
 import { levelOf } from '../../model/feature-level.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { SettingSection } from '../../model/settings.ts'

@@ -87,7 +87,10 @@ export function checkSections(
   }
 }
 
-/** Throws if nobody would be known to be an admin afterwards. Which tokens an issuer gives out is known only for the caller. */
+/**
+ * Throws if nobody would be known to be an admin afterwards. Which tokens an issuer gives out is known only for the
+ * caller.
+ */
 export function requireAdmin({ access }: SettingsPorts, after: Policy, caller: Principal | null): void {
   const before = access.current
   if (!before.isEnabled || access.hasHook || caller?.id === systemContext.principal?.id) return

@@ -1,4 +1,7 @@
-/** Reads and rewrites what nodes' files have declared in the released tables of `auth` and `policies`, setting by setting. */
+/**
+ * Reads and rewrites what nodes' files have declared in the released tables of `auth` and `policies`, setting by
+ * setting.
+ */
 import type { JwtConfig } from '../../config/sections/auth.ts'
 import type { PolicyConfig } from '../../config/sections/policies.ts'
 import { OperatingError } from '../../model/operating-error.ts'

@@ -8,8 +8,9 @@ import type { Checked } from './checks.ts'
 import type { SettingsPorts } from './ports.ts'
 
 /**
- * Throws if this node's guards refuse one of the issuer's addresses, because the issuer could then never work. Any other
- * failure may pass, and must not keep an admin from changing the roles during an outage, so it is returned as a warning.
+ * Throws if this node's guards refuse one of the issuer's addresses, because the issuer could then never work. Any
+ * other failure may pass, and must not keep an admin from changing the roles during an outage, so it is returned as a
+ * warning.
  */
 export async function tryIssuer(
   ports: SettingsPorts,

@@ -1,6 +1,7 @@
 /**
- * The sections that are not replicated from files: `alerts` and `llm`. A file's section applies on its node alone, and the stored one
- * on all others. A file has a section if that differs from the defaults. Gossip tells the other nodes which it has.
+ * The sections that are not replicated from files: `alerts` and `llm`. A file's section applies on its node alone, and
+ * the stored one on all others. A file has a section if that differs from the defaults. Gossip tells the other nodes
+ * which it has.
  */
 import type { Config } from '../../config/schema.ts'
 import { alertsSection } from '../../config/sections/alerts.ts'

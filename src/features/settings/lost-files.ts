@@ -1,9 +1,10 @@
 /**
  * Keeps in force what a node's file has declared, after its disk is lost or a backup is restored with other files.
  *
- * On a new disk, a setting that the file lacks was not deleted by anybody. So before the node replicates its file, it moves those
- * settings to a declaration of their own. `node replace` does the same first, because it removes the member for a moment. They stay until the cluster stores them, a member's file has them, or an admin discards them.
- * API keys are not kept, because a new file is how a lost machine's keys are replaced.
+ * On a new disk, a setting that the file lacks was not deleted by anybody. So before the node replicates its file, it
+ * moves those settings to a declaration of their own. `node replace` does the same first, because it removes the member
+ * for a moment. They stay until the cluster stores them, a member's file has them, or an admin discards them. API keys
+ * are not kept, because a new file is how a lost machine's keys are replaced.
  */
 import { belongsToCluster, isLostFile } from '../../model/settings.ts'
 import type { FileSection } from '../../state/file-section.ts'

@@ -1,6 +1,7 @@
 /**
- * Remembers, across restarts, that a node has begun on an empty or a restored data directory, until `lost-files.ts` has compared
- * its file with what the cluster knows of its earlier one. Only then does a setting that the file lacks count as deleted.
+ * Remembers, across restarts, that a node has begun on an empty or a restored data directory, until `lost-files.ts` has
+ * compared its file with what the cluster knows of its earlier one. Only then does a setting that the file lacks count
+ * as deleted.
  */
 import path from 'node:path'
 import { newDiskFileName } from '../../model/settings.ts'

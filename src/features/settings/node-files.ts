@@ -1,4 +1,7 @@
-/** What the members' present files have beyond the replicated state: by gossip for a status, and on request with the values. */
+/**
+ * What the members' present files have beyond the replicated state: by gossip for a status, and on request with the
+ * values.
+ */
 import type { NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Rpc, RpcMethod } from '../../net/peers/rpc.ts'

@@ -1,4 +1,6 @@
-/** The sections that admins have stored. One entry can change several, so that roles and policies take effect together. */
+/**
+ * The sections that admins have stored. One entry can change several, so that roles and policies take effect together.
+ */
 import { levelOf } from '../../model/feature-level.ts'
 import type { SettingSection } from '../../model/settings.ts'
 import { defineModule, table } from '../../state/machine/module.ts'
@@ -9,7 +11,10 @@ export type Content = ({ readonly written: unknown } | { readonly sealed: string
   readonly issuer?: string | undefined
 }
 
-/** `authors` are the principals that have written the section, the latest last. An earlier one's role or policy may live on in it. */
+/**
+ * `authors` are the principals that have written the section, the latest last. An earlier one's role or policy may live
+ * on in it.
+ */
 export type StoredSection = Content & { readonly authors: readonly string[]; readonly at: number }
 
 const authorsMax = 100

@@ -1,12 +1,13 @@
 /**
  * Settings that the cluster keeps itself: roles, the issuer, the sign-in client, policies, alerts and the model.
  *
- * A section is declared by files, or stored through the API. A file wins: by name for roles and policies, and else as a whole. This
- * class opens the stored sections on one node, and the feature that enforces a section lays the files over it. `changes.ts` writes
- * them, `lost-files.ts` keeps what a lost disk's file has declared, and `views.ts` says where each setting comes from.
+ * A section is declared by files, or stored through the API. A file wins: by name for roles and policies, and else as a
+ * whole. This class opens the stored sections on one node, and the feature that enforces a section lays the files over
+ * it. `changes.ts` writes them, `lost-files.ts` keeps what a lost disk's file has declared, and `views.ts` says where
+ * each setting comes from.
  *
- * Whatever guards a host stays in its file. So a stored section is never expanded, cannot turn authentication on or off, and reaches
- * only the addresses that this node's `registry.allowHosts` permits.
+ * Whatever guards a host stays in its file. So a stored section is never expanded, cannot turn authentication on or
+ * off, and reaches only the addresses that this node's `registry.allowHosts` permits.
  */
 import { readSections, type SectionValues, type StoredSections } from '../../config/stored-sections.ts'
 import type { AddressGuard } from '../../std/address-guard.ts'
@@ -71,7 +72,10 @@ export class StoredSettings implements StoredSections {
     return problem === undefined ? (value as SectionValues[Section] | undefined) : undefined
   }
 
-  /** As it was given, and with its defaults, also if this node does not use it. Both are undefined if it cannot be decrypted. */
+  /**
+   * As it was given, and with its defaults, also if this node does not use it. Both are undefined if it cannot be
+   * decrypted.
+   */
   read(section: SettingSection): Pick<Opened, 'written' | 'value'> {
     return this.#open(section)
   }

@@ -8,7 +8,10 @@ export function isRunOf(spec: RunSpec | undefined, principal: Principal): boolea
   return spec && callerKeys.run(spec.context) === callerKeys.run({ principal })
 }
 
-/** A one-off run from before feature level 5 has no mark in its context. One that a step has started has the bounds of that step. */
+/**
+ * A one-off run from before feature level 5 has no mark in its context. One that a step has started has the bounds of
+ * that step.
+ */
 export function boundsOf(spec: RunSpec): RequestContext {
   const { context } = spec
   return isOneOff(spec) && context.workflow === undefined ? { ...context, isOneOff: true } : context

@@ -7,8 +7,9 @@ import type { StateChange, StateEntry } from './types.ts'
 import { wildcardMatcher } from '../../std/wildcard.ts'
 
 /**
- * Follows the keys that match a pattern. It lists them, then watches from that revision, and keeps a copy that supplies the
- * old values. A broken watch resumes where it ended. If that history is gone, it lists again and reports the differences.
+ * Follows the keys that match a pattern. It lists them, then watches from that revision, and keeps a copy that supplies
+ * the old values. A broken watch resumes where it ended. If that history is gone, it lists again and reports the
+ * differences.
  */
 export class Subscription {
   readonly #options: SubscriptionOptions

@@ -1,4 +1,7 @@
-/** `quorate/fastmcp`: the exports of the npm package fastmcp. `quorate` has them too, except for the types that it also has. */
+/**
+ * `quorate/fastmcp`: the exports of the npm package fastmcp. `quorate` has them too, except for the types that it also
+ * has.
+ */
 export { FastMCPError, SessionError, UnexpectedStateError, UserError } from '../errors.ts'
 export type {
   CorsOptions,

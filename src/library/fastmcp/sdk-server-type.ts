@@ -2,8 +2,8 @@ import type * as mcp from '@modelcontextprotocol/sdk/types.js'
 import type { Awaitable, RequestOptions } from '../session.ts'
 
 /**
- * The commonly used members of the SDK's `Server`. Its own declarations need the DOM library, which programs that import
- * this package should not have to enable.
+ * The commonly used members of the SDK's `Server`. Its own declarations need the DOM library, which programs that
+ * import this package should not have to enable.
  */
 export type SessionServer = {
   readonly transport: { readonly sessionId?: string | undefined } | undefined

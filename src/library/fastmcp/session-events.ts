@@ -4,8 +4,8 @@ import type { Session } from '../session.ts'
 import { FastMCPSession } from './session.ts'
 
 /**
- * Turns a definition's events into those of fastmcp. There, `connect` comes after the client's roots, and only a later change
- * is a `rootsChanged` event.
+ * Turns a definition's events into those of fastmcp. There, `connect` comes after the client's roots, and only a later
+ * change is a `rootsChanged` event.
  */
 export class SessionEvents {
   /** The sessions between their `connect` and `disconnect` events. */

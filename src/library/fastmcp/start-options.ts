@@ -1,6 +1,8 @@
 import type { HttpOptions, StartOptions } from '../server/types.ts'
 
-/** Fills in what the program leaves open from its command line, and then from `FASTMCP_*` variables, as fastmcp does. */
+/**
+ * Fills in what the program leaves open from its command line, and then from `FASTMCP_*` variables, as fastmcp does.
+ */
 export function withRuntimeOptions(
   given: StartOptions,
   { argv, env }: Pick<NodeJS.Process, 'argv' | 'env'>,

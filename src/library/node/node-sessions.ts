@@ -20,8 +20,8 @@ import type { Mounts } from './mounts.ts'
 import { OwnServers } from './own-servers.ts'
 
 /**
- * Presents the cluster's sessions to the program. The node that opened a session emits its events, so a program that runs
- * on several nodes sees each event once.
+ * Presents the cluster's sessions to the program. The node that opened a session emits its events, so a program that
+ * runs on several nodes sees each event once.
  */
 export class NodeSessions {
   readonly #parts: NodeParts

@@ -14,7 +14,10 @@ import type { Definition } from '../server/definition.ts'
 import type { Session } from '../session.ts'
 import type { Mount } from './mounts.ts'
 
-/** The servers that one session has mounted on a node. Their calls pass roles, policies and the audit log like any other. */
+/**
+ * The servers that one session has mounted on a node. Their calls pass roles, policies and the audit log like any
+ * other.
+ */
 export class OwnServers implements SessionServers {
   readonly #parts: NodeParts
   readonly #session: Session

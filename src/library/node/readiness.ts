@@ -21,7 +21,9 @@ export async function waitUntil(
   }
 }
 
-/** Whether the start of a server needs no more waiting: it takes calls, has failed here, or is not meant to run here. */
+/**
+ * Whether the start of a server needs no more waiting: it takes calls, has failed here, or is not meant to run here.
+ */
 export function hasSettled({ node, generation, config, servers }: NodeParts, name: ServerName): boolean {
   const { upstreams, registry } = servers
   const local = upstreams.statuses().get(name)

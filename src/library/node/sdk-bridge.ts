@@ -7,7 +7,9 @@ import { toJsonText } from '../../std/json-text.ts'
 import type { Awaitable } from '../session.ts'
 import type { SdkServer } from './types.ts'
 
-/** Links a node to an SDK server in this process. `serverFor` is called for each connection, and may repeat a server. */
+/**
+ * Links a node to an SDK server in this process. `serverFor` is called for each connection, and may repeat a server.
+ */
 export function sdkLinks(serverFor: () => Awaitable<SdkServer>): LinkSource {
   return inProcessLinks((client) => {
     const fail = (error: unknown): void => client.close(`failed: ${describeError(error)}`)

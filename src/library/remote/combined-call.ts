@@ -1,4 +1,7 @@
-/** Sends a request to one of several servers. Names, links and the choice of the server are those of a node's `/mcp` endpoint. */
+/**
+ * Sends a request to one of several servers. Names, links and the choice of the server are those of a node's `/mcp`
+ * endpoint.
+ */
 import type { Outcome } from '../../mcp/calls/call.ts'
 import { findTarget, type TargetCall } from '../../mcp/gateway/shared/call-targets.ts'
 import { withLinks, withQualifiedContents } from '../../mcp/gateway/shared/result-links.ts'

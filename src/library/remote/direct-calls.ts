@@ -48,7 +48,10 @@ export type DirectCall = {
   readonly timeoutMs?: number | undefined
 }
 
-/** Calls servers without a node. It stands in for the cluster's sessions, and carries the servers' requests to their clients. */
+/**
+ * Calls servers without a node. It stands in for the cluster's sessions, and carries the servers' requests to their
+ * clients.
+ */
 export class DirectCalls {
   readonly servers: ServerSet
   readonly #upstreams: Upstreams

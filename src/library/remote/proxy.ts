@@ -12,8 +12,8 @@ import type { ProxyConnection } from './proxy-connection.ts'
 import type { ProxiedServers } from './types.ts'
 
 /**
- * A server that stands for the one at a URL or behind a command, or for several. It connects when it is mounted or started, and disconnects when
- * nothing uses it any more.
+ * A server that stands for the one at a URL or behind a command, or for several. It connects when it is mounted or
+ * started, and disconnects when nothing uses it any more.
  */
 export function proxy<Data extends object = JsonObject>(
   entry: ServerEntry | ProxiedServers,

@@ -20,8 +20,9 @@ export type ServerSetOptions = {
 }
 
 /**
- * Servers that no cluster knows of: those of a proxy, of `connectServers`, or of one session. They are run by the replicas of a
- * node, and listed by a node's catalog. Only the records that a node would publish stay in this object instead.
+ * Servers that no cluster knows of: those of a proxy, of `connectServers`, or of one session. They are run by the
+ * replicas of a node, and listed by a node's catalog. Only the records that a node would publish stay in this object
+ * instead.
  */
 export class ServerSet {
   readonly replicas: LocalReplicas

@@ -35,7 +35,9 @@ export type ServersCallOptions = {
 
 type Listed<Key extends string> = JsonObject & Record<Key | 'server', string>
 
-/** One client for many servers. Failures reject with a `QuorateError`; a tool's own failure is a result with `isError`. */
+/**
+ * One client for many servers. Failures reject with a `QuorateError`; a tool's own failure is a result with `isError`.
+ */
 export type ServersClient = Listenable<{ listChanged: { readonly list: 'tools' | 'resources' | 'prompts' } }> & {
   readonly servers: readonly { name: string; status: 'starting' | 'ready' | 'failed'; reason: string }[]
   listTools(): Promise<ListedTool[]>

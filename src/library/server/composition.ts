@@ -89,7 +89,9 @@ export class Composition {
     if (!this.children.includes(mounted.child)) await mounted.child.release(this.#parent)
   }
 
-  /** The parent's own entries, followed by those of each mount. Of two resources with one URI, the second gets a link. */
+  /**
+   * The parent's own entries, followed by those of each mount. Of two resources with one URI, the second gets a link.
+   */
   merge<K extends Kind>(kind: K, own: Entries[K]): Entries[K] {
     if (this.#mounted.size === 0) return own
     return (this.#merged[kind] ??= this.#merge(kind, own) as Entries[K])

@@ -15,10 +15,11 @@ import type { Remote } from './remote.ts'
 import type { Prompt, Resource, ResourceTemplate, ServerOptions, Tool } from './types.ts'
 
 /**
- * The tools, resources and prompts of one `defineServer`, `FastMCP` or `proxy`. Every connection to the server reads them live.
+ * The tools, resources and prompts of one `defineServer`, `FastMCP` or `proxy`. Every connection to the server reads
+ * them live.
  *
- * A definition is in use while something holds it: a start, a node, a session, or a server that has mounted it. It then holds its
- * own mounts, so a proxy anywhere below it is connected exactly as long as somebody can reach it.
+ * A definition is in use while something holds it: a start, a node, a session, or a server that has mounted it. It then
+ * holds its own mounts, so a proxy anywhere below it is connected exactly as long as somebody can reach it.
  */
 export class Definition {
   /** The hidden property under which the public server object holds its definition. */

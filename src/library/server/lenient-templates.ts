@@ -1,6 +1,7 @@
 /**
- * Matches a URI template as fastmcp does: each expression takes everything up to the text that follows it, so `{path}` may
- * contain `/`. A value with commas is a list. Returns null if the URI does not match. Throws a URIError for an invalid percent-encoding.
+ * Matches a URI template as fastmcp does: each expression takes everything up to the text that follows it, so `{path}`
+ * may contain `/`. A value with commas is a list. Returns null if the URI does not match. Throws a URIError for an
+ * invalid percent-encoding.
  */
 export function matchLeniently(template: string, uri: string): Values | null {
   const [first = '', ...parts] = template.split(/\{([^}]*)\}/)

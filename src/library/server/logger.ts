@@ -3,7 +3,9 @@ import { redact } from '../../std/log/redactor.ts'
 import type { Logger } from './types.ts'
 import { makeLog } from '../../std/log/pino-log.ts'
 
-/** Without a logger, warnings and errors go to stderr. Most servers log neither, so that log is built by its first line. */
+/**
+ * Without a logger, warnings and errors go to stderr. Most servers log neither, so that log is built by its first line.
+ */
 export function logOf(logger: Logger | undefined): Log {
   return logger ? logTo(logger) : lazyLog(() => makeLog({ level: 'warn' }))
 }

@@ -19,7 +19,10 @@ import { serveRequests } from './sdk-server.ts'
 import { noCluster } from './standalone-session.ts'
 import type { Execute } from '../../mcp/calls/stages.ts'
 
-/** Runs a definition's handlers for stateless clients. A handler that asks for input is suspended, as on a node, and runs once. */
+/**
+ * Runs a definition's handlers for stateless clients. A handler that asks for input is suspended, as on a node, and
+ * runs once.
+ */
 export class ModernCalls {
   readonly #name: string
   readonly #handlers = new Map<string, Handler>()

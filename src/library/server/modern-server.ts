@@ -14,7 +14,10 @@ import { ModernCalls } from './modern-calls.ts'
 import type { RpcError } from './rpc-error.ts'
 import { capabilities } from './sdk-server.ts'
 
-/** Builds v2 SDK servers for a definition. They share its suspended calls, because each HTTP request gets its own server. */
+/**
+ * Builds v2 SDK servers for a definition. They share its suspended calls, because each HTTP request gets its own
+ * server.
+ */
 export class ModernServers {
   readonly #definition: Definition
   readonly #calls: ModernCalls

@@ -1,4 +1,6 @@
-/** Checks a server's options. One that would leave the server unprotected throws, and any other unknown one is logged. */
+/**
+ * Checks a server's options. One that would leave the server unprotected throws, and any other unknown one is logged.
+ */
 import { isObject } from '../../std/is-object.ts'
 import type { Log } from '../../std/log/log.ts'
 import type { JsonObject } from '../content.ts'

@@ -1,6 +1,7 @@
 /**
- * Compares what a tool returns with its `outputSchema`, in types alone. Only a result that cannot match is an error. A wider type,
- * such as `string` for an enum or `unknown` for a member, may be right at run time, where the schema checks it.
+ * Compares what a tool returns with its `outputSchema`, in types alone. Only a result that cannot match is an error. A
+ * wider type, such as `string` for an enum or `unknown` for a member, may be right at run time, where the schema checks
+ * it.
  */
 
 /** The schema validates the result, so the result must have the schema's input type. */

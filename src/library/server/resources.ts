@@ -16,7 +16,10 @@ export type FoundResource = {
   readonly load: (uri: string, context: Context) => Promise<JsonObject[]>
 }
 
-/** The resource with this URI, or else the one that a link names, the first matching template, or a proxy that may have it. */
+/**
+ * The resource with this URI, or else the one that a link names, the first matching template, or a proxy that may have
+ * it.
+ */
 export function findResource(definition: Definition, uri: string): FoundResource | undefined {
   const entry = definition.resources.get(uri)
   if (entry !== undefined) return listedResource(entry)

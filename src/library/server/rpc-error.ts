@@ -12,5 +12,7 @@ export class RpcError extends Error {
   }
 }
 
-/** A request that is refused before the user's code runs. A tool call also gets it as a JSON-RPC error, not as a result. */
+/**
+ * A request that is refused before the user's code runs. A tool call also gets it as a JSON-RPC error, not as a result.
+ */
 export class Rejection extends RpcError {}

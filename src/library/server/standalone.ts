@@ -29,7 +29,8 @@ export async function startStandalone(
   if (transportType !== 'stdio')
     throw new TypeError(`unknown transportType ${JSON.stringify(transportType)}; use "stdio" or "httpStream"`)
 
-  // The SDK's transport does not notice that the client has closed the pipe. Calls in flight may still answer, except with `FastMCP`.
+  // The SDK's transport does not notice that the client has closed the pipe. Calls in flight may still answer, except
+  // with `FastMCP`.
   const { hasFastMcpStdio } = definition.dialect
   const onEnd = (): void => {
     if (hasFastMcpStdio) void stop()
@@ -60,7 +61,9 @@ export function erasOf({ dialect, options }: Definition, isStateless = false): S
   return options.eras ?? (dialect.expectsSessions && !isStateless ? ['legacy'] : ['legacy', 'modern'])
 }
 
-/** A fastmcp program reads the user of a stdio session from its environment. After a failure, the session has no data. */
+/**
+ * A fastmcp program reads the user of a stdio session from its environment. After a failure, the session has no data.
+ */
 async function authenticateProcess({ options, log }: Definition): Promise<JsonObject | undefined> {
   try {
     const data: unknown = await options.authenticate?.(undefined as never)

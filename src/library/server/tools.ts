@@ -28,7 +28,10 @@ export async function checkAccess(
     : new UserError(`access to tool "${name}" is denied`)
 }
 
-/** Runs a tool: checks its arguments, applies its timeout, and converts its return value. A proxied one is only forwarded. */
+/**
+ * Runs a tool: checks its arguments, applies its timeout, and converts its return value. A proxied one is only
+ * forwarded.
+ */
 export async function runTool(
   entry: Entry<Tool>,
   { server, name, given, context }: ToolCall,

@@ -31,7 +31,9 @@ export type ServerOptions<Data = JsonObject> = {
   readonly logger?: Logger
   /** Runs before each tool, with the validated arguments. An exception fails the call. */
   readonly onToolCall?: (call: { toolName: string; arguments: JsonObject }) => unknown
-  /** Whether the message of an error other than `UserError` is kept from the client. Default: true; false for `FastMCP`. */
+  /**
+   * Whether the message of an error other than `UserError` is kept from the client. Default: true; false for `FastMCP`.
+   */
   readonly maskErrors?: boolean
   /** The options of `handler` and `fetch`. */
   readonly http?: HandlerOptions
@@ -94,9 +96,14 @@ export type Server<Data = JsonObject> = Listenable<ServerEvents<Data>> & {
   removeResources(namesOrUris: readonly string[]): void
   removeResourceTemplates(namesOrTemplates: readonly string[]): void
   removePrompts(names: readonly string[]): void
-  /** Loads one of the server's resources, for a `resource` content block. The loader gets no session data by default. */
+  /**
+   * Loads one of the server's resources, for a `resource` content block. The loader gets no session data by default.
+   */
   embedded(uri: string, session?: Data): Promise<ResourceBody & { uri: string }>
-  /** Wraps every tool call, resource read and prompt, also those of mounted servers. The first one added is the outermost. */
+  /**
+   * Wraps every tool call, resource read and prompt, also those of mounted servers. The first one added is the
+   * outermost.
+   */
   use(middleware: Middleware<Data>): void
   /** Serves MCP at whichever path an application gives it, as in `app.all('/mcp', server.handler)`. */
   readonly handler: (request: IncomingMessage, response: ServerResponse) => void
@@ -181,7 +188,9 @@ export type Context<Data = JsonObject> = {
   readonly client: Session<Data> | undefined
   /** The cluster's operations, with the caller's permissions. They reject on a standalone server. */
   readonly cluster: Cluster
-  /** The server's own keys, whatever the caller's roles. They are replicated on a node, and otherwise kept in memory. */
+  /**
+   * The server's own keys, whatever the caller's roles. They are replicated on a node, and otherwise kept in memory.
+   */
   readonly state: OwnState
 }
 

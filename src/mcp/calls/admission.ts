@@ -18,10 +18,11 @@ import type { Stage } from '../../std/stage.ts'
 import type { Execute } from './stages.ts'
 
 /**
- * Holds a slot and the declared resources for the length of each call. It runs on the executing node, so the limits hold
- * whichever node a call came through, and also after its client has disconnected. A call with named units holds them until its server
- * has finished, even if its caller has given up. A call to a shared process then waits for its caller's turn (pipe-turns.ts).
- * A later stage that holds back the server's answer can free the slot early; see `CallListener.freeSlot`.
+ * Holds a slot and the declared resources for the length of each call. It runs on the executing node, so the limits
+ * hold whichever node a call came through, and also after its client has disconnected. A call with named units holds
+ * them until its server has finished, even if its caller has given up. A call to a shared process then waits for its
+ * caller's turn (pipe-turns.ts). A later stage that holds back the server's answer can free the slot early; see
+ * `CallListener.freeSlot`.
  */
 export class Admission {
   readonly #options: AdmissionOptions
@@ -129,8 +130,8 @@ export class Admission {
   }
 
   /**
-   * Holds the call's resources, but no slot, until the returned function is called. It serves work that spans several calls;
-   * those calls must override the amounts with 0. Any other result is the refusal.
+   * Holds the call's resources, but no slot, until the returned function is called. It serves work that spans several
+   * calls; those calls must override the amounts with 0. Any other result is the refusal.
    */
   async reserve(call: Call, cancelled: Signal): Promise<(() => void) | Outcome> {
     const policy = this.#options.policyOf(call.server)
@@ -251,7 +252,10 @@ function withFreeSlot(listener: CallListener, freeSlot: FreeSlot): CallListener 
   }
 }
 
-/** Resolves as soon as the call times out or is cancelled. `onOverrun` then gets the end of the server's work on its units. */
+/**
+ * Resolves as soon as the call times out or is cancelled. `onOverrun` then gets the end of the server's work on its
+ * units.
+ */
 function untilAbandoned(next: Execute, onOverrun: (ended: Promise<Outcome>) => void): Execute {
   return async (call, listener, cancelled) => {
     const abandoned = deferred<Outcome>()

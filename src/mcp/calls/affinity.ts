@@ -76,8 +76,8 @@ export function plannedAffinity(
 }
 
 /**
- * The first result pins a session or principal to its node. A first call that fails or only loads listings leaves no state behind,
- * and pins nothing.
+ * The first result pins a session or principal to its node. A first call that fails or only loads listings leaves no
+ * state behind, and pins nothing.
  */
 export function updatePins(
   { sessions, principals }: AffinityPorts,
@@ -95,8 +95,9 @@ export function updatePins(
 }
 
 /**
- * Only the executing node knows whether a session of a personal server has a connection of its own. One that has none shares its
- * account's process, which must be on one node. Returns whether the outcome says so, and pins the session to that node.
+ * Only the executing node knows whether a session of a personal server has a connection of its own. One that has none
+ * shares its account's process, which must be on one node. Returns whether the outcome says so, and pins the session to
+ * that node.
  */
 export function rejoinPrincipal(
   { sessions }: AffinityPorts,
@@ -110,7 +111,9 @@ export function rejoinPrincipal(
   return true
 }
 
-/** Marks a call that may meet a loss of state. Only the executing node knows whether the server still has that state. */
+/**
+ * Marks a call that may meet a loss of state. Only the executing node knows whether the server still has that state.
+ */
 export function withAffinity(call: Call, affinity: CallAffinity | null): Call {
   if (affinity === null) return call
   const isContinued = call.origin !== null && affinity.session?.pin !== undefined

@@ -109,14 +109,20 @@ export class Attempts implements RouteRequest {
     return code !== 'server-failed' && !(affinity.keepsState && details?.['limit'] === 'queue')
   }
 
-  /** A personal server that does not start for one account still counts as ready, so that user would meet the same nodes for ever. */
+  /**
+   * A personal server that does not start for one account still counts as ready, so that user would meet the same nodes
+   * for ever.
+   */
   #attemptsMax({ kind, error }: Failure): number {
     const { maxAttempts } = this.policy.retry
     const triesAll = maxAttempts > 1 && kind === 'rejected' && error.details?.['isOfAccount'] === true
     return triesAll ? Math.max(maxAttempts, Math.min(this.route.replicaCount, slotProbesMax)) : maxAttempts
   }
 
-  /** Call after `recordFailure`. A replica that moves, or whose replacement is slow, refuses calls a moment before the cluster's state says so. */
+  /**
+   * Call after `recordFailure`. A replica that moves, or whose replacement is slow, refuses calls a moment before the
+   * cluster's state says so.
+   */
   recordGone(replica: Replica, { kind, error }: Failure, nowMs: number): void {
     const isGone = kind !== 'unknown' && (error.code === 'not-here' || error.code === 'draining')
     const isAwaited = isGone
@@ -134,7 +140,10 @@ export class Attempts implements RouteRequest {
     return gone.replica === replica && nowMs - gone.atMs < withdrawalWaitMs
   }
 
-  /** A refused call fails over to a fresh replica at once. Anything else is a repetition, which needs backoff and budget. */
+  /**
+   * A refused call fails over to a fresh replica at once. Anything else is a repetition, which needs backoff and
+   * budget.
+   */
   owesBackoff(node: NodeId): boolean {
     return this.#latest !== null && (this.#latest.kind === 'unknown' || this.failed.includes(node))
   }
@@ -152,8 +161,8 @@ export class Attempts implements RouteRequest {
   }
 
   /**
-   * Whether to wait for a start, restart or replacement. The limit for the last two counts from the start of the outage, so a
-   * long one fails fast.
+   * Whether to wait for a start, restart or replacement. The limit for the last two counts from the start of the
+   * outage, so a long one fails fast.
    */
   awaitsReplica(error: OperatingError, { nowMs, startedAt }: { nowMs: number; startedAt: number }): boolean {
     const { route, policy } = this
@@ -172,7 +181,10 @@ export function isFailure(outcome: Outcome): outcome is Failure {
   return outcome.kind === 'not-sent' || outcome.kind === 'rejected' || outcome.kind === 'unknown'
 }
 
-/** Once a call may have run, a later refusal must not claim that it did not. That a replica has gone tells the caller least. */
+/**
+ * Once a call may have run, a later refusal must not claim that it did not. That a replica has gone tells the caller
+ * least.
+ */
 function rankOf({ kind, error }: Failure): number {
   return kind === 'unknown' ? 2 : error.code === 'not-here' ? 0 : 1
 }

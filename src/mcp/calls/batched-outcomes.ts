@@ -2,7 +2,9 @@ import { TurnEnd } from '../../std/turn-end.ts'
 import type { Stage } from '../../std/stage.ts'
 import type { Execute } from './stages.ts'
 
-/** Passes on the outcomes of one event-loop turn together, which costs less CPU than answering after each socket read. */
+/**
+ * Passes on the outcomes of one event-loop turn together, which costs less CPU than answering after each socket read.
+ */
 export function batchOutcomes(): Stage<Execute> {
   const turnEnd = new TurnEnd()
   return (next) => async (call, listener, cancelled) => {

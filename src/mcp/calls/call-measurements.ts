@@ -4,8 +4,8 @@ import type { Stage } from '../../std/stage.ts'
 import type { Execute } from './stages.ts'
 
 /**
- * Counts the calls that each server on this node handled, whichever node they came through. A call that never reached the
- * server, or that its caller cancelled, says nothing about the server and is not counted.
+ * Counts the calls that each server on this node handled, whichever node they came through. A call that never reached
+ * the server, or that its caller cancelled, says nothing about the server and is not counted.
  */
 export class CallMeasurements {
   readonly #clock: Pick<Clock, 'monotonic' | 'now'>

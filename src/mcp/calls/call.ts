@@ -37,7 +37,10 @@ export type Call = {
   readonly subjectToken?: string | undefined
   /** Amounts of `node.capacity` to hold during the call. They override the tool's declared amounts by name. */
   readonly resources?: Readonly<Record<string, number>>
-  /** Made by an operation or a resource search that has charged the caller's rate limit, and filters any lists that it gets. */
+  /**
+   * Made by an operation or a resource search that has charged the caller's rate limit, and filters any lists that it
+   * gets.
+   */
   readonly isMediated?: true
   /** Its idempotency key belongs to the enclosing `call_tool` call, and only passes through to the server. */
   readonly inheritsKey?: true
@@ -47,7 +50,10 @@ export type Call = {
   readonly approval?: string
   /** An approved call for which nobody waits. Its outcome is stored, and may never be read. */
   readonly isUnattended?: true
-  /** It stands for the operation that starts a workflow, so that policies apply. It reaches no server; see `run-starts.ts`. */
+  /**
+   * It stands for the operation that starts a workflow, so that policies apply. It reaches no server; see
+   * `run-starts.ts`.
+   */
   readonly startsRun?: true
   /** The server that did not take the call, which now goes to one of that server's `fallback`. */
   readonly fallbackFor?: ServerName
@@ -61,7 +67,10 @@ export type Call = {
   readonly skipsQueue?: true
   /** Set by dispatch: refuse a new process instead of evicting another, because another node may have room. */
   readonly skipsEviction?: true
-  /** Set by dispatch: the principal is served by another node, so refuse the call unless its session has a connection of its own. */
+  /**
+   * Set by dispatch: the principal is served by another node, so refuse the call unless its session has a connection of
+   * its own.
+   */
   readonly isApart?: true
   /** Set by dispatch: a notice of lost state counts as given only when the receiving node says so. */
   readonly awaitsReceipt?: true
@@ -145,15 +154,19 @@ export type CallListener = {
   /** Whether a caller is attached. If not, events are retained in case one resumes the call. */
   readonly hasCaller: boolean
   /**
-   * For a listener that must know when the server's work ends. A server does not answer a cancelled request, although its tool may
-   * go on. So a call that times out or is cancelled reports that outcome here, and stays in flight for up to `timeoutMaxMs` more.
+   * For a listener that must know when the server's work ends. A server does not answer a cancelled request, although
+   * its tool may go on. So a call that times out or is cancelled reports that outcome here, and stays in flight for up
+   * to `timeoutMaxMs` more.
    */
   readonly onAbandoned?: (outcome: Outcome) => void
   /** Set by admission if calls are likely to queue. A stage that holds back the server's answer calls it first. */
   readonly freeSlot?: FreeSlot | undefined
 }
 
-/** Passes a call's slot and resources on. If a queued call takes them, returns a promise that resolves when the queue has run out. */
+/**
+ * Passes a call's slot and resources on. If a queued call takes them, returns a promise that resolves when the queue
+ * has run out.
+ */
 export type FreeSlot = (answer: Outcome) => Promise<void> | null
 
 /** Executes calls. Never throws, and no callback fires after the promise has settled. */

@@ -13,8 +13,8 @@ export function cancellationOf({ reason }: Signal): JsonText | null {
 export const closedByClient = Symbol('closed by the client')
 
 /**
- * Whether the client has said that it no longer wants the call. A lost connection, an ended session and a stopping node do not
- * say that. Nor does a timeout, although the SDKs report it with a cancellation.
+ * Whether the client has said that it no longer wants the call. A lost connection, an ended session and a stopping node
+ * do not say that. Nor does a timeout, although the SDKs report it with a cancellation.
  */
 export function isExplicitCancellation(signal: Signal): boolean {
   const params = cancellationOf(signal)

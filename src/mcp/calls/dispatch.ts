@@ -56,8 +56,9 @@ const replicaPollMs = 100
 const noAffinity = { affinity: 'none', isolation: 'auto' } as const
 
 /**
- * The receiving side of a call. After the stages of the pipeline it chooses a replica, runs the call here or on that node, and
- * repeats it where `Attempts` allows. A call hops at most once. Every attempt feeds the replica's latency average and breaker.
+ * The receiving side of a call. After the stages of the pipeline it chooses a replica, runs the call here or on that
+ * node, and repeats it where `Attempts` allows. A call hops at most once. Every attempt feeds the replica's latency
+ * average and breaker.
  */
 export class Dispatch implements Calls {
   readonly router: Router
@@ -89,7 +90,10 @@ export class Dispatch implements Calls {
     return this.#start(call, caller, node)
   }
 
-  /** Chooses a node without calling it. An error with the code `bad-request` means that no node could ever take the call. */
+  /**
+   * Chooses a node without calling it. An error with the code `bad-request` means that no node could ever take the
+   * call.
+   */
   choose(
     call: Pick<Call, 'server' | 'method' | 'params' | 'resources' | 'context'>,
     { prefer, run, mayStay = false }: ChoiceHints = {},

@@ -1,6 +1,7 @@
 /**
- * Lets a session continue an earlier one of its client. A call to a server on which that session had state is marked like the call of
- * a session that has moved, so the node that runs the server decides by its usual rules whether anything was lost, and says so.
+ * Lets a session continue an earlier one of its client. A call to a server on which that session had state is marked
+ * like the call of a session that has moved, so the node that runs the server decides by its usual rules whether
+ * anything was lost, and says so.
  */
 import type { ServerName } from '../../model/ids.ts'
 import type { RequestContext } from '../../model/principal.ts'

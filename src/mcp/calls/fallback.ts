@@ -1,9 +1,10 @@
 /**
  * Sends a call that its server did not take to the servers that its `fallback` lists, in order.
  *
- * The stage runs inside the first server's roles, policies and idempotency key, and each further call passes the whole pipeline
- * again for its own server. So the rules of both servers apply, and a repeated key finds the answer whoever gave it. The call moves
- * on only if no server can have started it, or the first server declares the tool repeatable. Fallbacks of a fallback do not apply.
+ * The stage runs inside the first server's roles, policies and idempotency key, and each further call passes the whole
+ * pipeline again for its own server. So the rules of both servers apply, and a repeated key finds the answer whoever
+ * gave it. The call moves on only if no server can have started it, or the first server declares the tool repeatable.
+ * Fallbacks of a fallback do not apply.
  */
 import type { ServerName } from '../../model/ids.ts'
 import type { RoutingPolicy } from '../../model/routing-policy.ts'

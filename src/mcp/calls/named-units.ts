@@ -1,11 +1,12 @@
 /**
- * Who holds the units that `node.capacity` names, such as GPUs. This is the node's only record of them, for replicas and calls.
+ * Who holds the units that `node.capacity` names, such as GPUs. This is the node's only record of them, for replicas
+ * and calls.
  *
  * - A unit belongs to at most one replica, from before its first process starts until its last one has exited.
- * - A unit is lent to at most one call. A call to a server whose replica holds that resource borrows one of the replica's units,
- *   because the process can see no others. Any other call borrows a unit that no replica holds.
- * - The record is not stored. A node ends the processes of its earlier run before it starts any, and hands out nothing while one
- *   of them survives.
+ * - A unit is lent to at most one call. A call to a server whose replica holds that resource borrows one of the
+ *   replica's units, because the process can see no others. Any other call borrows a unit that no replica holds.
+ * - The record is not stored. A node ends the processes of its earlier run before it starts any, and hands out nothing
+ *   while one of them survives.
  */
 import type { Amounts } from '../../model/routing-policy.ts'
 import type { Signal } from '../../std/signal.ts'
@@ -57,7 +58,10 @@ export class NamedUnits {
     return named.length === 0 ? undefined : Object.fromEntries(named.map(([name, amount]) => [name, Math.ceil(amount)]))
   }
 
-  /** Holds units for a replica until `stopped`. The result is a promise if it has to wait, and never settles after `stopped`. */
+  /**
+   * Holds units for a replica until `stopped`. The result is a promise if it has to wait, and never settles after
+   * `stopped`.
+   */
   holdForReplica(server: string, amounts: Amounts, stopped: Signal): UnitNames | Promise<UnitNames> {
     const granted = this.#granted.get(stopped)
     if (granted !== undefined) return granted

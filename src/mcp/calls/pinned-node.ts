@@ -16,11 +16,16 @@ export type PinOptions = AffinityPorts & {
   readonly clock: Pick<Clock, 'monotonic' | 'after'>
 }
 
-/** How long a call waits for the link to its pinned node while gossip finds that node alive. A dead node is suspected sooner. */
+/**
+ * How long a call waits for the link to its pinned node while gossip finds that node alive. A dead node is suspected
+ * sooner.
+ */
 export const awayWaitMs = 2500
 const pollMs = 50
 
-/** A brief loss of the link moves no pin, so the call waits. Returns the call's outcome, or null if routing may proceed. */
+/**
+ * A brief loss of the link moves no pin, so the call waits. Returns the call's outcome, or null if routing may proceed.
+ */
 export async function awaitPinnedNode(
   { view, clock, linkWaitMs }: PinOptions,
   server: ServerName,
@@ -45,8 +50,9 @@ export function pinAwayError(server: ServerName, pin: NodeId): OperatingError {
 }
 
 /**
- * A call whose node was chosen in advance makes one attempt. If the account's process does not start there, the replica still counts
- * as ready, so the pin would lead every later attempt back. It goes to the next replica instead, and so reaches each in turn.
+ * A call whose node was chosen in advance makes one attempt. If the account's process does not start there, the replica
+ * still counts as ready, so the pin would lead every later attempt back. It goes to the next replica instead, and so
+ * reaches each in turn.
  */
 export function passPinOn({ principals, view }: PinOptions, call: Call, node: NodeId, outcome: Outcome): void {
   if (outcome.kind !== 'rejected' || outcome.error.details?.['isOfAccount'] !== true) return

@@ -1,10 +1,10 @@
 /**
- * Keeps one caller from filling the pipe of a shared process. The process reads its calls in order and answers through one pipe,
- * so a call cannot pass those that were sent before it. Each caller therefore has a window of calls in the process, and its further
- * calls wait here, where other callers pass them.
+ * Keeps one caller from filling the pipe of a shared process. The process reads its calls in order and answers through
+ * one pipe, so a call cannot pass those that were sent before it. Each caller therefore has a window of calls in the
+ * process, and its further calls wait here, where other callers pass them.
  *
- * - A caller that shares the process with others begins with a small window, because the size of its results is not known yet.
- *   Each small result widens it by one.
+ * - A caller that shares the process with others begins with a small window, because the size of its results is not
+ *   known yet. Each small result widens it by one.
  * - A large result narrows the window to as many results as take a moment to read.
  * - A window also widens with time alone. So calls that are only slow, or that wait for each other, all start.
  */

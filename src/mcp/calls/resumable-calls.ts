@@ -230,8 +230,8 @@ export type ResumableCallsLimits = {
   /** Maximum retained ended calls. Beyond it, the least recently used is dropped. */
   readonly endedMax: number
   /**
-   * The limit of all calls together. Beyond it, ended calls are dropped first, beginning with those of the caller that holds the
-   * most. Then the growing call's oldest events are dropped.
+   * The limit of all calls together. Beyond it, ended calls are dropped first, beginning with those of the caller that
+   * holds the most. Then the growing call's oldest events are dropped.
    */
   readonly bytesMax: number
   /** The limit of one call's events. Beyond it, the oldest are dropped, and a client that missed them gets a notice. */

@@ -6,8 +6,8 @@ import { refusalOfSlot } from '../../model/over-share.ts'
 import { Budget } from '../../std/budget.ts'
 
 /**
- * Accepts a call that another node forwarded, or rejects it before any work is done. A resumed call was accepted earlier and
- * is never rejected. Nothing is routed from here, so a call hops at most once.
+ * Accepts a call that another node forwarded, or rejects it before any work is done. A resumed call was accepted
+ * earlier and is never rejected. Nothing is routed from here, so a call hops at most once.
  */
 export type ServeOptions = {
   /** Runs calls on this node's own servers. */

@@ -6,7 +6,10 @@ import type { Receive } from './stages.ts'
 import type { Stage } from '../../std/stage.ts'
 import { withWholeParams } from './large-params.ts'
 
-/** The servers that an embedding program has mounted for one session. They exist only on its node, and have no replica records. */
+/**
+ * The servers that an embedding program has mounted for one session. They exist only on its node, and have no replica
+ * records.
+ */
 export type SessionServers = {
   /** What the session sees, given what its caller may use in the cluster. */
   addTo(catalog: Catalog, context: RequestContext): Catalog

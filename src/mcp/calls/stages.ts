@@ -1,4 +1,7 @@
-/** The handlers of the call pipeline, and the two common shapes of a receiving stage. `node/call-pipeline.ts` lists the stages. */
+/**
+ * The handlers of the call pipeline, and the two common shapes of a receiving stage. `node/call-pipeline.ts` lists the
+ * stages.
+ */
 import type { NodeId, ServerName } from '../../model/ids.ts'
 import type { OperatingError } from '../../model/operating-error.ts'
 import type { Clock } from '../../std/clock.ts'

@@ -1,4 +1,6 @@
-/** How calls meet the node's limit on bytes in transit (std/transit.ts). No replica is blamed for any of these errors. */
+/**
+ * How calls meet the node's limit on bytes in transit (std/transit.ts). No replica is blamed for any of these errors.
+ */
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Transit } from '../../std/transit.ts'
 import type { CallGuard } from './stages.ts'
@@ -7,7 +9,10 @@ import { holderOf } from '../../model/caller.ts'
 
 export const transitLimit = 'bytes-in-transit'
 
-/** Refuses the calls of a principal whose results would be the next to be dropped. Without authentication, that would refuse everybody. */
+/**
+ * Refuses the calls of a principal whose results would be the next to be dropped. Without authentication, that would
+ * refuse everybody.
+ */
 export function refuseSlowReaders({ budget }: Transit): CallGuard {
   return ({ context }) => {
     const holder = holderOf(context)

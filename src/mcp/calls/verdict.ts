@@ -32,7 +32,9 @@ export function verdictOf(call: Call, outcome: Outcome, durationMs: number, conf
   }
 }
 
-/** The call was not sent, because its client first had to learn that its process was replaced. The same call may follow. */
+/**
+ * The call was not sent, because its client first had to learn that its process was replaced. The same call may follow.
+ */
 export function isLossNotice(outcome: Outcome): boolean {
   return outcome.kind === 'unknown' && outcome.error.details?.['wasSent'] === false
 }
@@ -42,7 +44,10 @@ export function isShortenedTimeout({ timeoutMs }: Call, durationMs: number, conf
   return timeoutMs !== null && timeoutMs < configuredMs && durationMs >= timeoutMs - timerSlackMs
 }
 
-/** The response met a limit of a node, the session ended or a checkpoint failed. The replica is not at fault, and a retry would not help. */
+/**
+ * The response met a limit of a node, the session ended or a checkpoint failed. The replica is not at fault, and a
+ * retry would not help.
+ */
 export function isCausedByCaller({ error }: { readonly error: OperatingError }): boolean {
   // `sessionEndedError` is recognized by its message, because it may have come from another node or release.
   const { limit, volume } = error.details ?? {}

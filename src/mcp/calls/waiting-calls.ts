@@ -5,8 +5,8 @@ import type { Call, Caller } from './call.ts'
 import type { CancellableCalls } from './control-messages.ts'
 
 /**
- * Calls that wait on the receiving node, for example for a rate limit or a retry. No executing node knows them yet, so a
- * cancellation that the client sent to another node has to find them here.
+ * Calls that wait on the receiving node, for example for a rate limit or a retry. No executing node knows them yet, so
+ * a cancellation that the client sent to another node has to find them here.
  */
 export class WaitingCalls implements CancellableCalls {
   readonly #calls = new Map<LightSignal, Call>()

@@ -36,7 +36,9 @@ export type CallMessage =
   /** The caller has detached and may resume. */
   | { readonly kind: 'call-leave'; readonly id: CallId }
 
-/** `attachments` are the pieces of a large result or of large params. A frame that has them can only be sent in parts. */
+/**
+ * `attachments` are the pieces of a large result or of large params. A frame that has them can only be sent in parts.
+ */
 export type CallFrame = {
   readonly type: number
   readonly payload: Uint8Array

@@ -228,8 +228,8 @@ export type CallsLaneOptions = CallLimits &
     /** The limits of the `calls` lane, from `net/wire/limits.ts`. */
     readonly limits: LaneLimits
     /**
-     * Maximum bytes queued for one peer beyond the socket's buffer. A result that does not fit becomes `unknown`. Frames
-     * that can be requested again may use only half of it.
+     * Maximum bytes queued for one peer beyond the socket's buffer. A result that does not fit becomes `unknown`.
+     * Frames that can be requested again may use only half of it.
      */
     readonly outboxBytesMax: number
     /** How long a resumable call waits for the link to its executing node. */

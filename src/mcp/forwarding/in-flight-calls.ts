@@ -2,7 +2,10 @@ import { ChurningMap } from '../../std/churning-map.ts'
 import type { CallId } from '../../model/ids.ts'
 import { Budget } from '../../std/budget.ts'
 
-/** The calls in flight with one peer in one direction, limited by count and by the size of their start frames. Callers share both. */
+/**
+ * The calls in flight with one peer in one direction, limited by count and by the size of their start frames. Callers
+ * share both.
+ */
 export class InFlightCalls<T> {
   readonly #calls = new ChurningMap<CallId, { readonly call: T; readonly bytes: number; readonly holder: string }>()
   readonly #count: Budget
@@ -41,8 +44,8 @@ export class InFlightCalls<T> {
   }
 
   /**
-   * Describes the limit that another call of this size would exceed, or returns null. A lone call may have any size. `holder` is
-   * null for a call that has already started, which may use the room that is held back for newcomers.
+   * Describes the limit that another call of this size would exceed, or returns null. A lone call may have any size.
+   * `holder` is null for a call that has already started, which may use the room that is held back for newcomers.
    */
   limitReached(bytes: number, holder: string | null): string | null {
     const admits = (budget: Budget, amount: number): boolean =>

@@ -1,7 +1,7 @@
 /**
- * Sends the large frames of calls to one peer in parts. At most a window of parts is unacknowledged, so the socket's queue stays
- * short and other calls pass. Callers take turns part by part. The frames of one call keep their order: whatever follows a large
- * frame waits for it. Both ends are discarded when the link closes.
+ * Sends the large frames of calls to one peer in parts. At most a window of parts is unacknowledged, so the socket's
+ * queue stays short and other calls pass. Callers take turns part by part. The frames of one call keep their order:
+ * whatever follows a large frame waits for it. Both ends are discarded when the link closes.
  */
 import type { CallId } from '../../model/ids.ts'
 import type { EncodedFrame } from '../../net/peers/lane-sender.ts'
@@ -21,7 +21,10 @@ export const transferBytesMax = 1024 * 1024 * 1024
 
 export type Sending = {
   readonly holder: string
-  /** With this, the frame counts as bytes in transit while it waits. If it is cut off, the returned frame is sent instead. */
+  /**
+   * With this, the frame counts as bytes in transit while it waits. If it is cut off, the returned frame is sent
+   * instead.
+   */
   readonly substitute?: () => CallFrame
 }
 

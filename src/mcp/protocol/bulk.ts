@@ -1,6 +1,7 @@
 /**
- * The values of a message that may stay bytes, because the protocol gives a node no reason to look into them. Code that works on
- * an outline (std/large-json.ts) sees everything else, and can tell whether `structuredContent` is an object and what members it has.
+ * The values of a message that may stay bytes, because the protocol gives a node no reason to look into them. Code that
+ * works on an outline (std/large-json.ts) sees everything else, and can tell whether `structuredContent` is an object
+ * and what members it has.
  */
 import type { BulkShape } from '../../std/json-scanner.ts'
 

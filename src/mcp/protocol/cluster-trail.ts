@@ -39,7 +39,9 @@ export function withTrail(result: JsonText, trail: Trail): JsonText {
   return trail.length === 0 ? result : withMeta(result, { [trailKey]: toJsonText(trail) })
 }
 
-/** Completes "server NAME ..." if the trail leads back to this cluster. A trail begins with the cluster that answers. */
+/**
+ * Completes "server NAME ..." if the trail leads back to this cluster. A trail begins with the cluster that answers.
+ */
 export function loopIn(trail: Trail, clusterId: string | null): string | null {
   const position = clusterId === null ? -1 : trail.indexOf(markOf(clusterId))
   if (position === -1) return null

@@ -12,8 +12,8 @@ import type { JsonRange, JsonText } from '../../std/json-text.ts'
 import { outlineOf, wholeText, type Json } from '../../std/large-json.ts'
 
 /**
- * Rewrites the content of a tool or prompt result for a client of an older revision. A shared connection speaks the newest
- * revision, and an older client rejects the whole result if it meets an unknown content type.
+ * Rewrites the content of a tool or prompt result for a client of an older revision. A shared connection speaks the
+ * newest revision, and an older client rejects the whole result if it meets an unknown content type.
  */
 export function downgradeResult(result: Json, revision: string): Json {
   const outline = outlineOf(result)

@@ -1,8 +1,8 @@
 import { backslash, closeBrace, closeBracket, openBrace, openBracket, quote } from '../../std/json-syntax.ts'
 
 /**
- * Reduces a message that is too large to buffer to its top level, in constant memory: nested values are emptied and long
- * strings are shortened. The outline still has the id, which many SDKs write after the result.
+ * Reduces a message that is too large to buffer to its top level, in constant memory: nested values are emptied and
+ * long strings are shortened. The outline still has the id, which many SDKs write after the result.
  */
 export class MessageOutline {
   readonly #kept: number[] = []

@@ -1,6 +1,6 @@
 /**
- * A node relays arguments and structured content as text, whatever their shape. It does walk the protocol's own objects and
- * lists, to translate or mask them, so those have limits.
+ * A node relays arguments and structured content as text, whatever their shape. It does walk the protocol's own objects
+ * and lists, to translate or mask them, so those have limits.
  */
 import { jsonMembers, jsonWidth, type JsonRange } from '../../std/json-text.ts'
 
@@ -14,7 +14,10 @@ const names = new Set(widths.keys())
 /** A shorter text cannot exceed a limit. */
 const checkedLengthMin = 5 * membersMax
 
-/** What is too wide in the `params`, `result` or `error` at this range, as a predicate. Null if nothing is. An outline is always checked. */
+/**
+ * What is too wide in the `params`, `result` or `error` at this range, as a predicate. Null if nothing is. An outline
+ * is always checked.
+ */
 export function excessWidth(text: string, range: JsonRange | undefined, isOutline = false): string | null {
   if (range === undefined || (range.end - range.start < checkedLengthMin && !isOutline)) return null
   if (jsonWidth(text, range.start, membersMax + 1) > membersMax) return `exceeds the limit of ${membersMax} members`

@@ -13,7 +13,9 @@ import {
 import { rpcError } from './json-rpc.ts'
 import { modernRevision } from './revisions.ts'
 
-/** The vocabulary of MCP's modern era, which has no sessions: every request describes its client in a `_meta` envelope. */
+/**
+ * The vocabulary of MCP's modern era, which has no sessions: every request describes its client in a `_meta` envelope.
+ */
 export const metaKeys = {
   protocolVersion: 'io.modelcontextprotocol/protocolVersion',
   clientCapabilities: 'io.modelcontextprotocol/clientCapabilities',
@@ -87,7 +89,9 @@ export function objectAt(text: string, ...path: readonly string[]): JsonText | u
   return value !== undefined && jsonKind(value) === 'object' ? value : undefined
 }
 
-/** Whether the client is to send its request again: with input, or after what an extension asks for, such as an upload. */
+/**
+ * Whether the client is to send its request again: with input, or after what an extension asks for, such as an upload.
+ */
 export function awaitsRetry(result: JsonText): boolean {
   const type = resultTypeOf(result)
   if (type === 'complete' || type === 'task') return false

@@ -2,8 +2,8 @@ import { isObject } from '../../std/is-object.ts'
 
 /**
  * Predicts whether a client can compile a tool's `outputSchema`. The official client compiles every one when it lists
- * tools, and rejects the whole list if one fails. Compiling untrusted schemas on each node would block its event loop, so
- * this only checks keywords and references, in linear time.
+ * tools, and rejects the whole list if one fails. Compiling untrusted schemas on each node would block its event loop,
+ * so this only checks keywords and references, in linear time.
  */
 export type SchemaInspection = {
   readonly problem: string | null

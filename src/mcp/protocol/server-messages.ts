@@ -16,7 +16,10 @@ import { excessWidth } from './message-width.ts'
 import type { LargeJson, RawMessage } from '../../std/large-json.ts'
 import { resultOutcome, type ResultOutcome } from './results.ts'
 
-/** Classifies the messages that servers send. It is lenient: whatever can be matched to a request is accepted, unless it reads as a log line. */
+/**
+ * Classifies the messages that servers send. It is lenient: whatever can be matched to a request is accepted, unless it
+ * reads as a log line.
+ */
 export type ServerMessage =
   | (ResultOutcome & { readonly id: number })
   | { readonly kind: 'error'; readonly id: number; readonly error: JsonText }
@@ -61,8 +64,8 @@ function readLargeResult(json: LargeJson): [ServerMessage] | null {
 }
 
 /**
- * A structured log line may have any member of a message, and the id of a request. Some servers omit `jsonrpc` or add members
- * of their own, but none does both.
+ * A structured log line may have any member of a message, and the id of a request. Some servers omit `jsonrpc` or add
+ * members of their own, but none does both.
  */
 function isLogLine(envelope: Envelope): boolean {
   const { text, members } = envelope

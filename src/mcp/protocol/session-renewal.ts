@@ -1,11 +1,13 @@
 /**
- * The headers with which a client carries the loss of its state from a session that has ended into the next one. The cluster forgets
- * an ended session, so the client has to remember where it had state. The stdio bridge does.
+ * The headers with which a client carries the loss of its state from a session that has ended into the next one. The
+ * cluster forgets an ended session, so the client has to remember where it had state. The stdio bridge does.
  */
 
 /** In a request: `servers=A,B`, those on which an earlier session of the client had state. The list may be empty. */
 export const earlierHeader = 'quorate-earlier-session'
-/** In the response to such a request: the servers that it went to, and those of them on which it may have left state. */
+/**
+ * In the response to such a request: the servers that it went to, and those of them on which it may have left state.
+ */
 export const reachedHeader = 'quorate-reached'
 export const changedHeader = 'quorate-changed'
 

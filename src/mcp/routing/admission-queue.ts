@@ -3,8 +3,9 @@ import { Budget } from '../../std/budget.ts'
 import { limitOf } from './demand.ts'
 
 /**
- * The call slots and resources of one node, and the calls that wait for them. Clients take turns, and each client's calls keep
- * their order. A waiting call reserves every resource that it has lacked, so small calls cannot starve a large one.
+ * The call slots and resources of one node, and the calls that wait for them. Clients take turns, and each client's
+ * calls keep their order. A waiting call reserves every resource that it has lacked, so small calls cannot starve a
+ * large one.
  */
 export class AdmissionQueue<W extends Waiter> {
   readonly #capacity: Amounts

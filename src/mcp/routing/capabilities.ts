@@ -24,9 +24,9 @@ export function serverCapabilities(own: Capabilities | null): Capabilities {
 }
 
 /**
- * Declares every list from the start, because servers can be added during a session. With `routesMethods`, it also declares
- * the custom extensions of the only server that has any, since their methods can then go to that server. The skills of
- * several servers are merged.
+ * Declares every list from the start, because servers can be added during a session. With `routesMethods`, it also
+ * declares the custom extensions of the only server that has any, since their methods can then go to that server. The
+ * skills of several servers are merged.
  */
 export function sharedCapabilities(servers: readonly Capabilities[], { routesMethods = true } = {}): Capabilities {
   const extended = routesMethods ? servers.filter((own) => customExtensionsOf(own).length > 0) : []

@@ -23,8 +23,8 @@ import type { ToolChoice } from '../../model/tool-choice.ts'
 
 /**
  * What the cluster serves at `/mcp`, `/mcp/group/{group}` and `/mcp/{server}`. The catalog depends only on the set of
- * replicas, the group definitions, the reserved names and the naming policy, so it is identical on every node. Choosing a replica for a call
- * is the router's job.
+ * replicas, the group definitions, the reserved names and the naming policy, so it is identical on every node. Choosing
+ * a replica for a call is the router's job.
  */
 export type Catalog = {
   /** `/mcp`: every server, tools and prompts named by policy. */
@@ -41,9 +41,14 @@ export type Catalog = {
   readonly faults: readonly CatalogFault[]
   /** Undefined if no name is reserved. */
   readonly reserved?: ReservedNames | undefined
-  /** Finds a matching server that is defined but has no replica, and so is not in `servers`. Only for error messages. */
+  /**
+   * Finds a matching server that is defined but has no replica, and so is not in `servers`. Only for error messages.
+   */
   readonly findAbsent?: (matches: (server: string) => boolean) => AbsentServer | undefined
-  /** Set on one caller's catalog. A server that it does not affect has the entries and the public names of the shared one. */
+  /**
+   * Set on one caller's catalog. A server that it does not affect has the entries and the public names of the shared
+   * one.
+   */
   readonly overlay?: { readonly shared: Catalog; readonly affects: (server: ServerName) => boolean }
 }
 
@@ -60,8 +65,8 @@ export type CatalogScope = PublicLists & {
   /** Set if the client has narrowed the endpoint. `whole` is the endpoint without that. */
   readonly choice?: ToolChoice & { readonly whole: CatalogScope }
   /**
-   * What a view of an MCP App can mean by the original name of a tool: the public name of each such tool among the servers
-   * with views, or null for one that the endpoint does not serve. Filters by role leave it whole.
+   * What a view of an MCP App can mean by the original name of a tool: the public name of each such tool among the
+   * servers with views, or null for one that the endpoint does not serve. Filters by role leave it whole.
    */
   readonly viewCalls?: ReadonlyMap<string, readonly (string | null)[]>
 }
@@ -97,8 +102,8 @@ export function buildCatalog(
 }
 
 /**
- * Keeps a catalog up to date server by server. The combined endpoints depend on all servers, so they are merged only when they
- * are read, and are shared between snapshots until some server contributes something else to them.
+ * Keeps a catalog up to date server by server. The combined endpoints depend on all servers, so they are merged only
+ * when they are read, and are shared between snapshots until some server contributes something else to them.
  */
 export class CatalogBuilder {
   readonly #naming: Naming
@@ -177,7 +182,10 @@ function catalogOf(parts: Parts, combined: CombinedScopes): Catalog {
 /** Returns the listings that a caller has in place of a replica's. */
 export type OwnOffer = (published: Offer | null) => Offer | null
 
-/** One caller's catalog: a builder's, with other listings for some servers. It shares everything that those leave unchanged. */
+/**
+ * One caller's catalog: a builder's, with other listings for some servers. It shares everything that those leave
+ * unchanged.
+ */
 export function overlaidCatalog(shared: Catalog, offers: ReadonlyMap<ServerName, OwnOffer>): Catalog {
   const making = makings.get(shared)
   assert(making !== undefined, "an overlay lies over a builder's catalog")
@@ -210,7 +218,10 @@ function faultsOf({ source }: ServerPart): CatalogFault[] {
   return source?.contents.faults.map((fault) => ({ ...fault, server: source.server, node: source.node })) ?? []
 }
 
-/** Compares everything that `CombinedScopes` reads of a server. That leaves out its status, and which replica's listings are shown. */
+/**
+ * Compares everything that `CombinedScopes` reads of a server. That leaves out its status, and which replica's listings
+ * are shown.
+ */
 function contributesAlike(a: ServerPart, b: ServerPart): boolean {
   return (
     (a.source === null) === (b.source === null) &&
@@ -268,7 +279,9 @@ export type ServerPart = SelectedListings & {
 /** Sorted by name. */
 export type Parts = ReadonlyMap<ServerName, ServerPart>
 
-/** By the server's first replica. Records are immutable, so a part is built again only after one of them is replaced. */
+/**
+ * By the server's first replica. Records are immutable, so a part is built again only after one of them is replaced.
+ */
 const partsByReplica = new WeakMap<Replica, ServerPart>()
 
 function partOf(server: ServerName, replicas: readonly Replica[]): ServerPart {

@@ -14,8 +14,8 @@ export type Affinity = {
 }
 
 /**
- * Among the replicas of the lowest rank: the pin, or else the winner of rendezvous hashing. Every node therefore chooses alike
- * for a key, and a node that joins or leaves moves only its own share of keys.
+ * Among the replicas of the lowest rank: the pin, or else the winner of rendezvous hashing. Every node therefore
+ * chooses alike for a key, and a node that joins or leaves moves only its own share of keys.
  */
 export function preferredNode<T extends { readonly node: NodeId }>(
   replicas: readonly T[],

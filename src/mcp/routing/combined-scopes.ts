@@ -1,9 +1,10 @@
 /**
  * The endpoints that several servers share: `/mcp` and the groups. Each is merged when it is first read.
  *
- * A caller with listings of its own gets an overlay. At `/mcp` that merges again only the caller's servers, those that contest a
- * name with them, and those with views, and lays the result over the shared lists. It shares each group that has none of the
- * caller's servers. So its cost depends on what the caller has connected, and not on the size of the catalog.
+ * A caller with listings of its own gets an overlay. At `/mcp` that merges again only the caller's servers, those that
+ * contest a name with them, and those with views, and lays the result over the shared lists. It shares each group that
+ * has none of the caller's servers. So its cost depends on what the caller has connected, and not on the size of the
+ * catalog.
  */
 import type { GroupDefinition } from '../../model/group.ts'
 import { compareIds, type ServerName } from '../../model/ids.ts'

@@ -6,8 +6,9 @@ import { inspectSchema } from '../protocol/output-schema.ts'
 import type { ListKind } from './listing.ts'
 
 /**
- * Makes a list entry safe for a URL that several servers share. Clients validate a list as a whole, so one malformed entry
- * would hide every server. Required members get defaults, invalid optional ones are removed, and the rest keeps its bytes.
+ * Makes a list entry safe for a URL that several servers share. Clients validate a list as a whole, so one malformed
+ * entry would hide every server. Required members get defaults, invalid optional ones are removed, and the rest keeps
+ * its bytes.
  */
 export type RepairedEntry = {
   /** Null if the entry has to be omitted. */

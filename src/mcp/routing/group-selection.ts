@@ -38,7 +38,9 @@ export function namesServer({ include, tools }: GroupDefinition, server: ServerN
   return [...include, ...Object.values(tools).map(({ tool }) => tool)].some((name) => name.startsWith(`${server}__`))
 }
 
-/** Compiles patterns for `server__name`. A wildcard never reaches the built-in tools, whose `call_tool` calls any tool. */
+/**
+ * Compiles patterns for `server__name`. A wildcard never reaches the built-in tools, whose `call_tool` calls any tool.
+ */
 export function entryMatcher(patterns: readonly string[]): (server: ServerName, own: string) => boolean {
   const matchers = patterns.map((pattern) => ({ pattern, matches: wildcardMatcher(pattern) }))
   return (server, own) => {
@@ -108,7 +110,10 @@ function presented(
   })
 }
 
-/** A fixed argument leaves the schema. One with a default becomes optional, and shows that default unless it is an expression. */
+/**
+ * A fixed argument leaves the schema. One with a default becomes optional, and shows that default unless it is an
+ * expression.
+ */
 function withArguments(schema: JsonText, fixed: FixedArguments, defaults: FixedArguments): JsonText {
   if (jsonKind(schema) !== 'object') return schema
   const isFree = (name: unknown): boolean => typeof name !== 'string' || !Object.hasOwn(fixed, name)

@@ -1,7 +1,7 @@
 /**
- * Keeps a resource URI with the server that gave it. Where a combined endpoint would send the URI to another server, the
- * client gets `link://quorate/{server}/{URI}` instead. Any node can resolve that without state. A view keeps its `ui` scheme,
- * and a skill's file its scheme and path, because skills refer to their files by relative paths.
+ * Keeps a resource URI with the server that gave it. Where a combined endpoint would send the URI to another server,
+ * the client gets `link://quorate/{server}/{URI}` instead. Any node can resolve that without state. A view keeps its
+ * `ui` scheme, and a skill's file its scheme and path, because skills refer to their files by relative paths.
  */
 import type { ServerName } from '../../model/ids.ts'
 import { isObject } from '../../std/is-object.ts'
@@ -56,8 +56,8 @@ export function withViewLinks(endpoint: Endpoint, server: ServerName, text: Json
 }
 
 /**
- * Gives each tool of a combined endpoint its own server's view, and indexes the tools that views can call. The result has only the
- * entries of `part`, which must include those of every server with views.
+ * Gives each tool of a combined endpoint its own server's view, and indexes the tools that views can call. The result
+ * has only the entries of `part`, which must include those of every server with views.
  */
 export function withViews(endpoint: Endpoint, part: CatalogScope = endpoint.lists): CatalogScope {
   const { catalog, lists } = endpoint

@@ -7,8 +7,8 @@ import type { ServerName } from '../../model/ids.ts'
 
 /**
  * A listing is one immutable list (tools, resources, resource templates or prompts) of one scope. It is sorted by
- * public name or kept in its server's order, indexed by public name, and served in cached pages. One caller's listing is
- * a small layer over the shared one.
+ * public name or kept in its server's order, indexed by public name, and served in cached pages. One caller's listing
+ * is a small layer over the shared one.
  */
 export const listingPageEntries = 5000
 

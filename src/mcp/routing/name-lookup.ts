@@ -1,6 +1,6 @@
 /**
- * What the name of a tool or prompt stands for. A listed name is looked up. Any other is split at its server's prefix, because the
- * server may be starting, down, or personal.
+ * What the name of a tool or prompt stands for. A listed name is looked up. Any other is split at its server's prefix,
+ * because the server may be starting, down, or personal.
  */
 import type { ServerName } from '../../model/ids.ts'
 import { toJsonText } from '../../std/json-text.ts'
@@ -43,7 +43,10 @@ export function findTool(catalog: Catalog, name: string): ListingEntry | undefin
   return findEntry(catalog, catalog.all, { list: 'tools', name })
 }
 
-/** Finds the listed tool that a rule names. `server__name` works whatever the naming of `/mcp`, and wins over a public name. */
+/**
+ * Finds the listed tool that a rule names. `server__name` works whatever the naming of `/mcp`, and wins over a public
+ * name.
+ */
 export function findQualifiedTool({ servers, all }: Catalog, name: string): ListingEntry | undefined {
   const [qualified] = splitName(name).flatMap(({ server, own }) => servers.get(server)?.tools.find(own) ?? [])
   return qualified ?? all.tools.find(name)

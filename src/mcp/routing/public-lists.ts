@@ -18,8 +18,8 @@ import { withoutReserved, type NamedList, type ReservedNames } from './reserved-
 
 /**
  * The lists of an endpoint that several servers share. Tools and prompts are named by its policy, and resources keep
- * their URIs. An entry whose name is still taken is reported as a collision. A tool or prompt is then omitted, and a resource
- * is listed under a URI that names its server.
+ * their URIs. An entry whose name is still taken is reported as a collision. A tool or prompt is then omitted, and a
+ * resource is listed under a URI that names its server.
  */
 export type PublicLists = Readonly<Record<ListKind, Listing>>
 
@@ -95,7 +95,10 @@ export function publicLists(
 
 const claims = new WeakMap<ListingSource, Partial<Record<Naming, readonly string[]>>>()
 
-/** Every name and schema id that a server's entries may take. Two servers affect each other's entries only if they share one. */
+/**
+ * Every name and schema id that a server's entries may take. Two servers affect each other's entries only if they share
+ * one.
+ */
 export function claimsOf(source: ListingSource, naming: Naming): readonly string[] {
   const { server, contents } = source
   const namesOf = (list: ListKind, own: string): string[] => {

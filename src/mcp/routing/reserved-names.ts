@@ -1,6 +1,6 @@
 /**
- * Names that stay with a server at a shared endpoint, also while that server is away. Another server's tool or prompt of such a name
- * is listed with its prefix, so that callers' arguments do not reach code that they did not choose.
+ * Names that stay with a server at a shared endpoint, also while that server is away. Another server's tool or prompt
+ * of such a name is listed with its prefix, so that callers' arguments do not reach code that they did not choose.
  */
 import type { ServerName } from '../../model/ids.ts'
 import type { CatalogScope } from './catalog.ts'

@@ -1,4 +1,6 @@
-/** Limits the repeated attempts for one server, so that retries cannot multiply the load on a server that is failing. */
+/**
+ * Limits the repeated attempts for one server, so that retries cannot multiply the load on a server that is failing.
+ */
 export class RetryBudget {
   #tokens = burst
   #refilledAtMs = 0

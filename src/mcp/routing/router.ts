@@ -14,7 +14,10 @@ import { movingAverage } from './strategies.ts'
 import type { View } from './view.ts'
 import { writingTools } from './writing-tools.ts'
 
-/** Chooses the node for each attempt from this node's own view. The cost depends only on the server's number of replicas. */
+/**
+ * Chooses the node for each attempt from this node's own view. The cost depends only on the server's number of
+ * replicas.
+ */
 export class Router {
   readonly #options: RouterOptions
   readonly #routes = new Map<ServerName, ServerRoute>()

@@ -2,7 +2,9 @@ import type { BalancingStrategy } from '../../model/configured-server.ts'
 import { assert, unreachable } from '../../std/assert.ts'
 import type { Random } from '../../std/random.ts'
 
-/** The balancing strategies. All build on smooth weighted round robin, so equal replicas get equal shares under each. */
+/**
+ * The balancing strategies. All build on smooth weighted round robin, so equal replicas get equal shares under each.
+ */
 export type Balanced = {
   weight: number
   /** The unused share of its node, from 0 to 1. */

@@ -4,7 +4,9 @@ import type { Replica } from '../../model/replica.ts'
 import { jsonScalarAt } from '../../std/json-text.ts'
 import { listingContents } from './listing-contents.ts'
 
-/** The tools of any replica that neither the server (`readOnlyHint`) nor the operator (`readOnly`) marks as read-only. */
+/**
+ * The tools of any replica that neither the server (`readOnlyHint`) nor the operator (`readOnly`) marks as read-only.
+ */
 export function writingTools(
   replicas: Iterable<Pick<Replica, 'offer'>>,
   policyOf: (tool: string) => ToolPolicy | undefined,

@@ -1,6 +1,7 @@
 /**
- * The port through which a node reaches everything outside itself for its servers: programs, HTTP servers, sandboxes and what they
- * cost. `real-programs.ts` implements it. With a stand-in, running a server touches no process, file or socket.
+ * The port through which a node reaches everything outside itself for its servers: programs, HTTP servers, sandboxes
+ * and what they cost. `real-programs.ts` implements it. With a stand-in, running a server touches no process, file or
+ * socket.
  */
 import type { ConfiguredServer } from '../../model/configured-server.ts'
 import type { ServerName } from '../../model/ids.ts'

@@ -1,7 +1,7 @@
 /**
- * Connections to MCP servers. This module builds the connections of a prepared launch, and holds what those of all servers share:
- * the node's programs, its pool and the requests that servers have sent to clients. When a server starts,
- * sleeps or stops is decided above it, by the server's replica.
+ * Connections to MCP servers. This module builds the connections of a prepared launch, and holds what those of all
+ * servers share: the node's programs, its pool and the requests that servers have sent to clients. When a server
+ * starts, sleeps or stops is decided above it, by the server's replica.
  */
 import type { LookupFunction } from 'node:net'
 import { forwardedNames } from '../../model/caller-headers.ts'
@@ -177,7 +177,9 @@ export class Upstreams {
     }
   }
 
-  /** Takes a client's message if it concerns a server-initiated request. Cancellation reaches a call through its signal. */
+  /**
+   * Takes a client's message if it concerns a server-initiated request. Cancellation reaches a call through its signal.
+   */
   receive(session: SessionId, message: ControlMessage): boolean {
     const { serverRequests: requests } = this
     if (message.kind === 'answer') requests.answer(session, message.serverRequestId, { result: message.result })

@@ -1,10 +1,10 @@
 /**
- * An HTTP/1.1 client for one origin that is reached without a proxy. It does only what calls to MCP servers and nodes need: text bodies, streamed
- * responses and keep-alive. Redirects, cookies, compression and timeouts after connecting belong to its users. It exists because
- * it needs a third less CPU per request than undici, and no WebAssembly.
+ * An HTTP/1.1 client for one origin that is reached without a proxy. It does only what calls to MCP servers and nodes
+ * need: text bodies, streamed responses and keep-alive. Redirects, cookies, compression and timeouts after connecting
+ * belong to its users. It exists because it needs a third less CPU per request than undici, and no WebAssembly.
  *
- * A request is written at most once. It counts as sent from `onRequestStart`, which directly precedes its only write. Before that, it
- * may move from a connection that turned out to be closed to another one. There is no pipelining.
+ * A request is written at most once. It counts as sent from `onRequestStart`, which directly precedes its only write.
+ * Before that, it may move from a connection that turned out to be closed to another one. There is no pipelining.
  */
 import { connect, isIP, type LookupFunction, type Socket } from 'node:net'
 import { connect as connectTls, type ConnectionOptions } from 'node:tls'
@@ -91,8 +91,9 @@ export class DirectPool implements Sender, ConnectionOwner {
     while (connection?.isClosed === true) connection = this.#idle.pop()
     if (connection === undefined) return this.#awaitConnection(request)
     connection.socket.ref()
-    // The server may have closed the connection while this thread was busy. Writing to it would make the outcome unknown, so the
-    // write waits until the event loop has polled its sockets, which it always does between two rounds of immediates.
+    // The server may have closed the connection while this thread was busy. Writing to it would make the outcome
+    // unknown, so the write waits until the event loop has polled its sockets, which it always does between two rounds
+    // of immediates.
     if (this.#reused.push({ connection, request }) === 1) setImmediate(this.#awaitPoll)
   }
 

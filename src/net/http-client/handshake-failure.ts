@@ -10,7 +10,9 @@ export type TlsUse = {
   readonly problem?: string | null | undefined
 }
 
-/** Alerts that a server sends only in a handshake. With TLS 1.3, they arrive after the client has written its request. */
+/**
+ * Alerts that a server sends only in a handshake. With TLS 1.3, they arrive after the client has written its request.
+ */
 const refusingAlerts = /ALERT_(?:\w*CERTIFICATE|UNKNOWN_CA|HANDSHAKE_FAILURE|ACCESS_DENIED|DECRYPT_ERROR)/
 
 /** Undefined unless the handshake has certainly failed, so that the server has read no request. */
@@ -20,7 +22,10 @@ export function handshakeFailure(error: Error, use: TlsUse): string | undefined 
   return advice === undefined ? undefined : `${code}: ${advice}`
 }
 
-/** Some servers refuse a client certificate by closing the connection. Ask this only for HTTPS, while the server has never responded. */
+/**
+ * Some servers refuse a client certificate by closing the connection. Ask this only for HTTPS, while the server has
+ * never responded.
+ */
 export function silentRefusal(error: Error, use: TlsUse): string | undefined {
   const code = codeOf(error)
   if (!/^(?:ECONNRESET|EPIPE|UND_ERR_SOCKET)$/.test(code)) return undefined

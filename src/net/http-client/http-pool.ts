@@ -4,7 +4,10 @@ import { invalidProxy, proxyFor, type Environment } from './proxy-settings.ts'
 import { realClock } from '../../std/clock.ts'
 import { proxyGuard } from './proxy-guard.ts'
 
-/** Opens a connection pool for one origin, through the proxy that the environment names for it. `guard` checks a proxied host. */
+/**
+ * Opens a connection pool for one origin, through the proxy that the environment names for it. `guard` checks a proxied
+ * host.
+ */
 export function openPool(origin: string, options: Pool.Options, env: Environment, guard?: LookupFunction): Dispatcher {
   const proxy = proxyFor(origin, env)
   if (proxy === null) return new Pool(origin, options)

@@ -1,12 +1,13 @@
 /**
- * Connection pools that all servers of one origin share, so that a thousand servers behind one host do not keep thousands of idle
- * connections.
+ * Connection pools that all servers of one origin share, so that a thousand servers behind one host do not keep
+ * thousands of idle connections.
  *
- * A pool has no limit and no queue: a request that finds no idle connection opens one. Each user instead holds a share, which limits
- * and queues its own requests. A server that never responds therefore delays no other.
+ * A pool has no limit and no queue: a request that finds no idle connection opens one. Each user instead holds a share,
+ * which limits and queues its own requests. A server that never responds therefore delays no other.
  *
- * Users share a pool only if they would open identical connections. In particular, a user with an address guard never gets a
- * connection that was opened without that guard, and nobody gets one that was opened with another's client certificate.
+ * Users share a pool only if they would open identical connections. In particular, a user with an address guard never
+ * gets a connection that was opened without that guard, and nobody gets one that was opened with another's client
+ * certificate.
  */
 import type { IncomingHttpHeaders } from 'node:http'
 import type { LookupFunction } from 'node:net'

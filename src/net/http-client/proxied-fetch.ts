@@ -1,6 +1,9 @@
 import { proxyVariable } from './proxy-settings.ts'
 
-/** A GET like that of `fetch`, through the proxy settings. Without them it is the global `fetch`, which a program may replace. */
+/**
+ * A GET like that of `fetch`, through the proxy settings. Without them it is the global `fetch`, which a program may
+ * replace.
+ */
 export async function proxiedFetch(url: string, signal: AbortSignal): Promise<Response> {
   const { env } = process
   if (proxyVariable(env, 'https_proxy') + proxyVariable(env, 'http_proxy') === '') return fetch(url, { signal })

@@ -1,8 +1,8 @@
 import type { OutgoingRequest } from './sender.ts'
 
 /**
- * The request line and headers, as one character for each byte. Returns null if the request is invalid, so that no name or value can
- * add a line or change where the request ends.
+ * The request line and headers, as one character for each byte. Returns null if the request is invalid, so that no name
+ * or value can add a line or change where the request ends.
  */
 export function requestHead({ method, path, headers, body }: OutgoingRequest, host: string): string | null {
   const authority = headers['host'] ?? host

@@ -1,6 +1,7 @@
 /**
- * Parses one HTTP/1.1 response (RFC 9112) as its bytes arrive. It is strict about framing, because a connection is reused for the
- * calls of other principals: a response whose end is ambiguous is an error, and any byte after the end forbids reuse.
+ * Parses one HTTP/1.1 response (RFC 9112) as its bytes arrive. It is strict about framing, because a connection is
+ * reused for the calls of other principals: a response whose end is ambiguous is an error, and any byte after the end
+ * forbids reuse.
  */
 import { maxHeaderSize, type IncomingHttpHeaders } from 'node:http'
 import { clientError } from './client-error.ts'
@@ -156,7 +157,10 @@ function withoutBlanks(text: string, from: number, to: number): string {
   return text.slice(start, end)
 }
 
-/** A connection is closed well before the server would close it, because a request that meets the close has an unknown outcome. */
+/**
+ * A connection is closed well before the server would close it, because a request that meets the close has an unknown
+ * outcome.
+ */
 function keepAliveMsOf(isPersistent: boolean, { connection = '', 'keep-alive': hint }: IncomingHttpHeaders): number {
   if (closeOption.test(connection) || !(isPersistent || keepAliveOption.test(connection))) return 0
   const seconds = hint === undefined ? undefined : /timeout=(\d+)/.exec(String(hint))?.[1]

@@ -1,4 +1,7 @@
-/** What a pool needs in order to send requests to one origin. The handler is a subset of undici's, so its dispatchers fit. */
+/**
+ * What a pool needs in order to send requests to one origin. The handler is a subset of undici's, so its dispatchers
+ * fit.
+ */
 import type { IncomingHttpHeaders } from 'node:http'
 
 export type Sender = {

@@ -1,6 +1,9 @@
 import { X509Certificate } from 'node:crypto'
 
-/** TLS options that trust `ca` instead of the default authorities. It may be a root, an intermediate or the server's own certificate. */
+/**
+ * TLS options that trust `ca` instead of the default authorities. It may be a root, an intermediate or the server's own
+ * certificate.
+ */
 export function trusting(ca: string | undefined): { ca?: string; allowPartialTrustChain?: boolean } {
   return ca === undefined ? {} : { ca, allowPartialTrustChain: true }
 }

@@ -286,8 +286,8 @@ export function wrongSecret(): OperatingError {
 }
 
 /**
- * Plaintext is only for nodes of the first release, which a cluster admits only at feature level 1. The peer's level is covered
- * by its proof, so breaking TLS handshakes cannot force a downgrade.
+ * Plaintext is only for nodes of the first release, which a cluster admits only at feature level 1. The peer's level is
+ * covered by its proof, so breaking TLS handshakes cannot force a downgrade.
  */
 export function refusePlaintext({ featureLevel = 1 }: Pick<PeerHello, 'featureLevel'>): OperatingError | null {
   return featureLevel >= levelOf.peerTls

@@ -1,8 +1,9 @@
 /**
- * The pre-shared keys of TLS between nodes. A member's key is derived from the cluster secret, and a joiner's from its token.
+ * The pre-shared keys of TLS between nodes. A member's key is derived from the cluster secret, and a joiner's from its
+ * token.
  *
- * The identity selects the key and travels unencrypted. Its node id labels the connection for packet captures and proxies;
- * nodes trust only the id in the handshake that follows.
+ * The identity selects the key and travels unencrypted. Its node id labels the connection for packet captures and
+ * proxies; nodes trust only the id in the handshake that follows.
  */
 import type { ClusterId } from '../../model/ids.ts'
 import type { JoinKey } from './join-key.ts'

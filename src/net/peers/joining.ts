@@ -105,7 +105,8 @@ async function tryJoin(address: string, options: JoiningOptions): Promise<Outcom
   try {
     response = await post(address, { body, signal, key: joinerKey(token, node) }).catch((error: unknown) => {
       if (tlsFailureOf(error) === 'other') throw error
-      // In plaintext, an older cluster can answer and a newer one can explain a wrong token. The exchange has its own encryption.
+      // In plaintext, an older cluster can answer and a newer one can explain a wrong token. The exchange has its own
+      // encryption.
       return post(address, { body, signal, key: null })
     })
   } catch (error) {

@@ -9,15 +9,16 @@ import { decodeRpcMessage, encodeRpcMessage } from './rpc-codec.ts'
 import type { RpcMessage } from './rpc-codec.ts'
 
 /**
- * Requests between the features of two nodes. A request is delivered at most once. Inputs and outputs are JSON values or a
- * Uint8Array, up to the lane's frame size. Peers have proven the cluster secret, so their values are not validated again.
+ * Requests between the features of two nodes. A request is delivered at most once. Inputs and outputs are JSON values
+ * or a Uint8Array, up to the lane's frame size. Peers have proven the cluster secret, so their values are not validated
+ * again.
  */
 export type Rpc = {
   handle<Input, Output>(method: RpcMethod<Input, Output>, handler: RpcHandler<Input, Output>): void
   /**
-   * `node` may be this node. Rejects with the handler's OperatingError; with `server-unavailable`, `overloaded` or `too-large`
-   * if the handler certainly did not run; and with `outcome-unknown` or `cancelled` if it may have run. It waits briefly for
-   * a link that is still opening, within `timeoutMs`.
+   * `node` may be this node. Rejects with the handler's OperatingError; with `server-unavailable`, `overloaded` or
+   * `too-large` if the handler certainly did not run; and with `outcome-unknown` or `cancelled` if it may have run. It
+   * waits briefly for a link that is still opening, within `timeoutMs`.
    */
   request<Input, Output>(
     node: NodeId,
@@ -27,7 +28,10 @@ export type Rpc = {
   ): Promise<Output>
 }
 
-/** Declare one as `const readLogs: RpcMethod<Query, Lines> = { name: 'servers.logs' }`. `types` exists only for inference. */
+/**
+ * Declare one as `const readLogs: RpcMethod<Query, Lines> = { name: 'servers.logs' }`. `types` exists only for
+ * inference.
+ */
 export type RpcMethod<Input, Output> = { readonly name: string; readonly types?: (input: Input) => Output }
 
 /** `signal` aborts when the requester cancels, times out or disconnects. */

@@ -115,9 +115,10 @@ export class LaneConnection {
   }
 
   /**
-   * Runs every `heartbeatMs`. Pings after a fifth of the liveness timeout in silence, or on every beat if the timeout is only
-   * a few beats long. It counts beats instead of wall time, so a paused process reads its sockets before it gives up on a peer.
-   * A lane with no unanswered frame relies on `sibling`, its `livenessLane`, because pings are most of an idle node's traffic.
+   * Runs every `heartbeatMs`. Pings after a fifth of the liveness timeout in silence, or on every beat if the timeout
+   * is only a few beats long. It counts beats instead of wall time, so a paused process reads its sockets before it
+   * gives up on a peer. A lane with no unanswered frame relies on `sibling`, its `livenessLane`, because pings are most
+   * of an idle node's traffic.
    */
   beat(sibling?: LaneConnection): void {
     const peer = this.#peer

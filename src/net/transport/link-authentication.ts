@@ -5,8 +5,8 @@ import type { HandshakeRole } from '../identity/handshake.ts'
 import type { ClusterSecret } from '../identity/secret.ts'
 
 /**
- * Tracks which secrets the peer of one connection has proven. During a rotation, each end proves the new secret in a ping,
- * so links between members survive while other holders of the old secret are disconnected.
+ * Tracks which secrets the peer of one connection has proven. During a rotation, each end proves the new secret in a
+ * ping, so links between members survive while other holders of the old secret are disconnected.
  *
  * A proof covers the sender's role and the TLS session, so it cannot be reflected or relayed.
  */

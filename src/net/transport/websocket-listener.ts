@@ -154,7 +154,9 @@ export class WebSocketListener {
   }
 }
 
-/** So many may authenticate at once even while descriptors are scarce, so that a peer's lanes do not evict each other. */
+/**
+ * So many may authenticate at once even while descriptors are scarce, so that a peer's lanes do not evict each other.
+ */
 const unprovenMin = 8
 
 type Unproven = { timer: Timer; stopCounting?: () => void }

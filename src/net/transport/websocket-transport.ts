@@ -148,7 +148,9 @@ export class WebSocketTransport implements Transport {
     return this.#lanes.find(peer, lane)?.isOpen === true
   }
 
-  /** Applies to new connections at once. The peer of an open one has `handshakeTimeoutMs` to prove one of these secrets. */
+  /**
+   * Applies to new connections at once. The peer of an open one has `handshakeTimeoutMs` to prove one of these secrets.
+   */
   setSecrets(secrets: Secrets<ClusterSecret>): void {
     if (this.#closed) return
     this.#secrets = secretList(secrets)
@@ -310,7 +312,10 @@ export class WebSocketTransport implements Transport {
     dialer.ended(end)
   }
 
-  /** After a failed TLS handshake, tries the next secret, or plaintext for a node of the first release. False: not handled. */
+  /**
+   * After a failed TLS handshake, tries the next secret, or plaintext for a node of the first release. False: not
+   * handled.
+   */
   #handleTlsFailure(connection: LaneConnection, { raw, secret }: ConnectionContext, dialer: Dialer): boolean {
     const failure = raw instanceof TLSSocket && !raw.authorized ? tlsFailureOf(connection.failure) : 'other'
     if (failure === 'no-tls' && this.#options.dialsPlaintext?.() === true) {

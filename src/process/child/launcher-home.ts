@@ -1,6 +1,7 @@
 /**
- * What launchers such as npx and uvx keep under `$HOME`. When a volume becomes a server's home, their settings and downloads stay
- * where they were: they are large, they belong to one machine, and the settings may hold the node's tokens.
+ * What launchers such as npx and uvx keep under `$HOME`. When a volume becomes a server's home, their settings and
+ * downloads stay where they were: they are large, they belong to one machine, and the settings may hold the node's
+ * tokens.
  */
 import { existsSync } from 'node:fs'
 import { homedir } from 'node:os'

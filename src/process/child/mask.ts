@@ -5,7 +5,9 @@ export type Mask = {
   (text: string): string
   /** What to hide in its logs: every configured value, since servers print their environment. */
   readonly inLogs?: () => KnownSecrets
-  /** What to hide in its messages. Directories and plain URLs stay, because a caller needs them to understand an error. */
+  /**
+   * What to hide in its messages. Directories and plain URLs stay, because a caller needs them to understand an error.
+   */
   readonly inMessages?: () => KnownSecrets
   /** What to hide in a host or path that its sandbox has refused. A host often contains a setting, such as a region. */
   readonly inRefusals?: () => KnownSecrets

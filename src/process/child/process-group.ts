@@ -104,7 +104,10 @@ async function isGoneWithin({ group, clock }: { group: number; clock: Clock }, m
   }
 }
 
-/** Its group usually ends with it, so waiting for that spares a scan of all processes, which grows with the number of users. */
+/**
+ * Its group usually ends with it, so waiting for that spares a scan of all processes, which grows with the number of
+ * users.
+ */
 function isAboutToBeReaped(pid: number): boolean {
   const stat = onLinux ? readStat(pid) : undefined
   return stat?.isZombie === true && stat.parent === process.pid && pid === stat.group

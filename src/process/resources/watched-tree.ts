@@ -145,7 +145,9 @@ export class WatchedTree implements Tree {
     this.trends[resource] = follow(this.trends[resource], used, nowMs, scales[resource].unit)
   }
 
-  /** On a crowded machine, a quiet server waits for a CPU as constantly as a busy one. Only its answers set it apart. */
+  /**
+   * On a crowded machine, a quiet server waits for a CPU as constantly as a busy one. Only its answers set it apart.
+   */
   #followCpu({ cpuMs, runnable }: Reading, nowMs: number): void {
     const elapsedMs = nowMs - this.sampledAt
     const usedMs = Math.max(0, cpuMs - this.reading.cpuMs)

@@ -27,7 +27,10 @@ export type OwnNetwork = {
   readonly nameServer: ListenAddress
 }
 
-/** A path is opened in advance, because a descriptor cannot be swapped for a link after its check. A text goes through a pipe. */
+/**
+ * A path is opened in advance, because a descriptor cannot be swapped for a link after its check. A text goes through a
+ * pipe.
+ */
 export type Source = { readonly path: string } | { readonly text: string }
 
 export type CommandLine = {
@@ -40,8 +43,8 @@ export type CommandLine = {
 const firstSource = guardDescriptor + 1
 
 /**
- * Runs first in the sandbox: opens sockets in its network namespace, hands them to the node over descriptor 3, and exits.
- * Only the first one is essential. The others fail where the kernel has no IPv6, or the address has no route.
+ * Runs first in the sandbox: opens sockets in its network namespace, hands them to the node over descriptor 3, and
+ * exits. Only the first one is essential. The others fail where the kernel has no IPv6, or the address has no route.
  */
 const socketHandover = `const [listeners, nameServer] = JSON.parse(process.env.QUORATE_SOCKETS)
 const hand = (socket) => new Promise((resolve) => socket.on('error', resolve).on('listening', () => process.send('socket', socket, resolve)))

@@ -1,4 +1,7 @@
-/** Looks for evidence that its sandbox is why a server exited. Most exits have other causes, such as a wrong key or version. */
+/**
+ * Looks for evidence that its sandbox is why a server exited. Most exits have other causes, such as a wrong key or
+ * version.
+ */
 import { existsSync } from 'node:fs'
 import { homedir } from 'node:os'
 import path from 'node:path'

@@ -48,7 +48,9 @@ export class EgressProxy {
     return { dnsLookup: route.lookup as never, httpAgent: this.#agent }
   }
 
-  /** An agent for one request, with a connection that the filter has routed and whose certificate the node has verified. */
+  /**
+   * An agent for one request, with a connection that the filter has routed and whose certificate the node has verified.
+   */
   async #secureAgent(host: HostAndPort, route: Route, client: Socket): Promise<SecureAgent> {
     const { egress, authorities, onFailed } = this.#options
     const abandoned = new AbortController()

@@ -74,7 +74,10 @@ export function refusalOf(
   return { kind: 'host', target, advice, isAllowable: advice === undefined, isIntended }
 }
 
-/** A proxy variable of the entry replaces the sandbox's own. Null if there is none, or if the server may reach that proxy. */
+/**
+ * A proxy variable of the entry replaces the sandbox's own. Null if there is none, or if the server may reach that
+ * proxy.
+ */
 export function proxyRefusal(env: Readonly<Record<string, string>>, policy: EgressPolicy): Refusal | null {
   for (const [name, value] of Object.entries(env)) {
     const url = value.includes('://') ? value : `http://${value}`

@@ -9,7 +9,10 @@ import type { Refusal } from '../../model/refusal.ts'
 import { noProxyOf, proxyVariable, type Environment } from '../../net/http-client/proxy-settings.ts'
 import { addressRefusal, hostRefusal, refusalOf, type EgressPolicy } from './egress-rules.ts'
 
-/** The filter of one sandbox. Every connection that leaves the sandbox gets its route here, however the program asked for it. */
+/**
+ * The filter of one sandbox. Every connection that leaves the sandbox gets its route here, however the program asked
+ * for it.
+ */
 export class Egress {
   readonly #options: EgressOptions
 

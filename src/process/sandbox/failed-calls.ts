@@ -1,4 +1,7 @@
-/** Finds in the failure of a call what its sandbox may have caused. It reads no files, so a caller cannot ask what the node has. */
+/**
+ * Finds in the failure of a call what its sandbox may have caused. It reads no files, so a caller cannot ask what the
+ * node has.
+ */
 import path from 'node:path'
 import type { Refusal } from '../../model/refusal.ts'
 import type { SandboxSettings } from '../../model/sandbox.ts'
@@ -63,8 +66,8 @@ const onlyPath = /"(?:text|message)":\s*"(?:Error(?: \w+ tool [^\s"]+)?: )?'?\/[
 const otherPaths = /(?<=["\s])(?:~\/|[A-Za-z]:(?:\\\\|\/(?!\/)))[^\s"]*/
 
 /**
- * The caller has named a path that the server cannot see, and may have meant one of the node or of its own machine. That is no
- * fault of the server, so nothing is recorded.
+ * The caller has named a path that the server cannot see, and may have meant one of the node or of its own machine.
+ * That is no fault of the server, so nothing is recorded.
  */
 export function pathNotes({ params, answer }: Failure, mounts: readonly Mount[]): Refusal[] {
   if (!unfound.test(answer) && !onlyPath.test(answer)) return []

@@ -1,4 +1,7 @@
-/** Advice about files that an entry names, and that the server will not find or cannot save. Many servers fail only in a call. */
+/**
+ * Advice about files that an entry names, and that the server will not find or cannot save. Many servers fail only in a
+ * call.
+ */
 import path from 'node:path'
 import { mentionedPaths, type Mentioning } from '../../model/mentions.ts'
 import type { Refusal } from '../../model/refusal.ts'

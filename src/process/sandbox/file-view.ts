@@ -1,4 +1,6 @@
-/** Works out which of the machine's files a sandboxed server sees, and refuses an entry that asks for more than it may. */
+/**
+ * Works out which of the machine's files a sandboxed server sees, and refuses an entry that asks for more than it may.
+ */
 import { mkdirSync } from 'node:fs'
 import path from 'node:path'
 import { isWithin, type SandboxBounds, type SandboxSettings } from '../../model/sandbox.ts'
@@ -63,7 +65,9 @@ export function fileViewOf(request: ViewRequest): View {
 }
 
 const kernelDirectories = ['/proc', '/sys', '/dev']
-/** A directory in place of such a file would break the server, and an empty file is not valid in most of these formats. */
+/**
+ * A directory in place of such a file would break the server, and an empty file is not valid in most of these formats.
+ */
 const dataFile =
   /[^/]\.(?:jsonl?|ndjson|db|sqlite3?|duckdb|txt|log|csv|tsv|md|ya?ml|toml|xml|ini|env|pem|pickle|pkl|bin|dat)$/i
 const interpreterDepthMax = 4

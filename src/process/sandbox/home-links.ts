@@ -1,10 +1,11 @@
 /**
- * Makes a named path below the node's home appear at the same place in the server's home, where programs look for it. A link does
- * that, so the path keeps its one mount with all its masks. The links are made inside the sandbox, because the server may have left
- * anything in its home.
+ * Makes a named path below the node's home appear at the same place in the server's home, where programs look for it. A
+ * link does that, so the path keeps its one mount with all its masks. The links are made inside the sandbox, because
+ * the server may have left anything in its home.
  *
- * Programs keep logs and caches beside their settings. So a settings directory such as `~/.aws` that is only to be read becomes a
- * directory of the server with a link for each entry. A directory that `args` or `env` name holds data, and stays read-only as a whole.
+ * Programs keep logs and caches beside their settings. So a settings directory such as `~/.aws` that is only to be read
+ * becomes a directory of the server with a link for each entry. A directory that `args` or `env` name holds data, and
+ * stays read-only as a whole.
  */
 import { lstatSync, readdirSync } from 'node:fs'
 import { homedir } from 'node:os'
@@ -66,8 +67,8 @@ function entriesOf(directory: string): string[] | null {
 }
 
 /**
- * Shell commands. Several processes may share the home, so a link that stays is never removed. The server's own files win. A directory
- * that it made while it missed the node's is moved aside, or allowing that one would change nothing.
+ * Shell commands. Several processes may share the home, so a link that stays is never removed. The server's own files
+ * win. A directory that it made while it missed the node's is moved aside, or allowing that one would change nothing.
  */
 export function homeLinksScript({ home, nodeHome, paths, isDefault }: HomeLinks): string {
   return `(

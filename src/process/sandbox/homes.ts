@@ -1,10 +1,10 @@
 /**
- * The homes of sandboxed servers. A home outlives a process and a definition, and it holds package caches and tokens, so whoever
- * writes to it can take over the next process. Processes therefore share a home only if they may see the same secrets: they have
- * the same server name, the same `trustDomain` and the same account.
+ * The homes of sandboxed servers. A home outlives a process and a definition, and it holds package caches and tokens,
+ * so whoever writes to it can take over the next process. Processes therefore share a home only if they may see the
+ * same secrets: they have the same server name, the same `trustDomain` and the same account.
  *
- * The first trust domain of a name on a node gets `sandboxes/NAME`, and later ones `sandboxes/NAME+2` and so on. `sandbox-domains/NAME`
- * lists them in that order, one on each line. A principal's own process adds `@ACCOUNT`.
+ * The first trust domain of a name on a node gets `sandboxes/NAME`, and later ones `sandboxes/NAME+2` and so on.
+ * `sandbox-domains/NAME` lists them in that order, one on each line. A principal's own process adds `@ACCOUNT`.
  */
 import { closeSync, fsyncSync, mkdirSync, openSync, readFileSync, writeFileSync } from 'node:fs'
 import { readdir, readFile } from 'node:fs/promises'

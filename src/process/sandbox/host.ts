@@ -10,7 +10,10 @@ export type SandboxHost = {
   privatePaths(): readonly string[]
   /** `HOST:PORT` of the listeners of this node and of the other members. */
   listeners(): readonly string[]
-  /** Learns which paths of `denyRead` and `denyWrite` do not exist as a sandbox is built. Nothing can be mounted over those. */
+  /**
+   * Learns which paths of `denyRead` and `denyWrite` do not exist as a sandbox is built. Nothing can be mounted over
+   * those.
+   */
   reportMissing?(server: string, paths: readonly string[]): void
 }
 

@@ -1,4 +1,7 @@
-/** Finds the program that npx or uvx would run from the node's own disk, instead of a registry's package of the same name. */
+/**
+ * Finds the program that npx or uvx would run from the node's own disk, instead of a registry's package of the same
+ * name.
+ */
 import { existsSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { readLauncherCommand, type LauncherCommand } from '../../model/launcher-command.ts'
@@ -62,7 +65,10 @@ function* npmTools({ specs, program }: LauncherCommand, prefix: string, cwd: str
   }
 }
 
-/** The archive that npm has unpacked the tool from. npm records that in a project, but not for a link or a global package. */
+/**
+ * The archive that npm has unpacked the tool from. npm records that in a project, but not for a link or a global
+ * package.
+ */
 export function npmArchiveOf({ name, path: found }: InstalledTool): { version: string; integrity: string } | null {
   const tree = realPath(found.slice(0, -name.length).replace(/\/(?:\.bin\/)?$/, '')).path
   // A program of this name may belong to another package.
@@ -88,7 +94,8 @@ function uvTool({ specs: [spec = ''] }: LauncherCommand, env: Environment): Inst
   const record = `${name.replaceAll('-', '_')}-${exact}.dist-info`
   const python = /^version(?:_info)? *= *(\d+\.\d+)/m.exec(readHead(`${folder}/pyvenv.cfg`))?.[1]
   const fits = exact === undefined || existsSync(`${folder}/lib/python${python}/site-packages/${record}`)
-  // uvx passes over a tool that was installed with other settings. It must then fail, unless the tool came from an index too.
+  // uvx passes over a tool that was installed with other settings. It must then fail, unless the tool came from an
+  // index too.
   const isOwn = /\b(?:path|directory|editable|git|url) = /.test(
     readHead(`${folder}/uv-receipt.toml`).split('entrypoints')[0] ?? '',
   )

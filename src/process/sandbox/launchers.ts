@@ -1,6 +1,6 @@
 /**
- * What package launchers such as npx and uvx need in a sandbox. The node's settings files hold tokens and stay hidden, so the
- * sandbox gets a copy without credentials, the files that the settings name, and access to the registries.
+ * What package launchers such as npx and uvx need in a sandbox. The node's settings files hold tokens and stay hidden,
+ * so the sandbox gets a copy without credentials, the files that the settings name, and access to the registries.
  */
 import { existsSync } from 'node:fs'
 import path from 'node:path'
@@ -26,7 +26,9 @@ export type LauncherNeeds = {
   /** `host:port` of the registries that the node's settings name, and of those that the entry names. */
   readonly nodeHosts: readonly string[]
   readonly entryHosts: readonly string[]
-  /** The proxy that the node's settings name for the registries, as proxy variables. It is for the node, not the server. */
+  /**
+   * The proxy that the node's settings name for the registries, as proxy variables. It is for the node, not the server.
+   */
   readonly proxy: Environment
   readonly commands: readonly string[]
   readonly files: readonly string[]

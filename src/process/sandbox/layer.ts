@@ -1,4 +1,6 @@
-/** Lets processes share a directory and still write to it: an overlay keeps each one's changes in a layer of its own. */
+/**
+ * Lets processes share a directory and still write to it: an overlay keeps each one's changes in a layer of its own.
+ */
 import { mkdirSync, mkdtempSync } from 'node:fs'
 import { isWithin } from '../../model/sandbox.ts'
 import { assert } from '../../std/assert.ts'
@@ -25,7 +27,10 @@ export function withLayer(mounts: readonly Mount[], shared: string, layer: strin
   }
 }
 
-/** Needs bubblewrap 0.11, Linux 5.11, and a file system at `scratch` that can hold a layer. The caller removes `scratch`. */
+/**
+ * Needs bubblewrap 0.11, Linux 5.11, and a file system at `scratch` that can hold a layer. The caller removes
+ * `scratch`.
+ */
 export function supportsLayers({ file, isolation }: Bubblewrap, scratch: string): boolean {
   const [lower, upper, work] = ['lower', 'upper', 'work'].map((name) => `${scratch}/${name}`) as [
     string,

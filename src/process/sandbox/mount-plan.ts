@@ -5,7 +5,9 @@ import { isWithin } from '../../model/sandbox.ts'
 export type Grant = {
   readonly path: string
   readonly isWritable: boolean
-  /** `own`: the server's directories inside the data directory. `implied`: needed to run, and not named by the entry. */
+  /**
+   * `own`: the server's directories inside the data directory. `implied`: needed to run, and not named by the entry.
+   */
   readonly origin: 'own' | 'named' | 'implied'
 }
 
@@ -49,7 +51,8 @@ export function planMounts(view: View): Mount[] {
     const isVisible = cover?.kind === 'read' || cover?.kind === 'write'
     const isMask = mount.kind === 'hide-directory' || mount.kind === 'hide-file'
     if (mounts.has(mount.path) || (isMask && !isVisible) || (isImplied === true && isVisible)) continue
-    // A mount point cannot be renamed. Otherwise the server could move a hidden path away from its mask for the next start.
+    // A mount point cannot be renamed. Otherwise the server could move a hidden path away from its mask for the next
+    // start.
     if (cover?.kind === 'write')
       for (const between of directoriesBetween(cover.path, mount.path))
         mounts.set(between, { kind: 'write', path: between })

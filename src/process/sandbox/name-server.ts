@@ -3,8 +3,8 @@ import { Resolver } from 'node:dns/promises'
 import { decode, encode, RECURSION_AVAILABLE, RECURSION_DESIRED, type Answer, type Question } from 'dns-packet'
 
 /**
- * Answers the DNS queries of one sandbox. An allowed name gets a loopback address on which the node listens. A refused name
- * does not exist, and no query for it leaves the node.
+ * Answers the DNS queries of one sandbox. An allowed name gets a loopback address on which the node listens. A refused
+ * name does not exist, and no query for it leaves the node.
  */
 export class NameServer {
   readonly #options: NameServerOptions
@@ -56,7 +56,10 @@ export class NameServer {
     return isRelayed ? this.#relay(name, type) : []
   }
 
-  /** Drivers find their hosts through such records, as for `mongodb+srv://`. The hosts in them are filtered like any other. */
+  /**
+   * Drivers find their hosts through such records, as for `mongodb+srv://`. The hosts in them are filtered like any
+   * other.
+   */
   async #relay(name: string, type: 'SRV' | 'TXT' | 'MX'): Promise<Answer[] | number> {
     if (this.#lookups === lookupsMax) return serverFailure
     const resolver = (this.#resolver ??= new Resolver({ timeout: lookupTimeoutMs, tries: 2 }))

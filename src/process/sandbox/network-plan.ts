@@ -1,4 +1,7 @@
-/** Decides which addresses and ports the node listens on inside a sandbox. A listener grants nothing: the filter decides. */
+/**
+ * Decides which addresses and ports the node listens on inside a sandbox. A listener grants nothing: the filter
+ * decides.
+ */
 import { bareHost, isLinkLocal, namesLoopback, parseIp, splitHostPattern } from '../../model/hosts.ts'
 import type { HostAndPort } from '../../model/hosts.ts'
 import { hostRefusal, nameRefusal, type EgressPolicy } from './egress-rules.ts'
@@ -30,7 +33,8 @@ const servicePorts = ['22', '465', '587', '636', '993']
 export function planNetwork(policy: EgressPolicy, mentioned: readonly HostAndPort[]): NetworkPlan {
   const patterns = [...policy.trusted, ...policy.registered].map(splitHostPattern)
   const portless = patterns.filter(({ port }) => port === '')
-  // A mention of a refused address gets a listener too, so that the filter can say why. Loopback may be the server's own.
+  // A mention of a refused address gets a listener too, so that the filter can say why. Loopback may be the server's
+  // own.
   const isWorthListening = (host: HostAndPort): boolean =>
     namesLoopback(host.name)
       ? hostRefusal(host, policy) === null
@@ -77,7 +81,9 @@ function isRoutable(name: string): boolean {
 const namesMax = 16_384
 const addressCount = 2 ** 22
 
-/** Gives each name a loopback address of its own in 127.64.0.0/10, so that the address of a connection tells its host. */
+/**
+ * Gives each name a loopback address of its own in 127.64.0.0/10, so that the address of a connection tells its host.
+ */
 export class AddressBook {
   readonly #fixed = new Map<string, string>()
   /** The least recently used name comes first. */

@@ -1,16 +1,16 @@
 /**
  * The network of one sandbox.
  *
- * A sandbox has a network namespace with only a loopback device. Before the server starts, a helper opens sockets in that
- * namespace and hands them to the node, which then serves them from outside: an HTTP proxy, a name server, and a listener for
- * each forwarded port. No relay process remains.
+ * A sandbox has a network namespace with only a loopback device. Before the server starts, a helper opens sockets in
+ * that namespace and hands them to the node, which then serves them from outside: an HTTP proxy, a name server, and a
+ * listener for each forwarded port. No relay process remains.
  *
- * A program that follows `HTTP_PROXY` names its host to the proxy. Any other program resolves the name, gets a loopback address
- * that stands for it, and connects to a listener there. Both ways end in `Egress`, which alone decides. The rest of loopback is
- * the sandbox's own.
+ * A program that follows `HTTP_PROXY` names its host to the proxy. Any other program resolves the name, gets a loopback
+ * address that stands for it, and connects to a listener there. Both ways end in `Egress`, which alone decides. The
+ * rest of loopback is the sandbox's own.
  *
- * A listener has one port, so only ports that are known at the start are forwarded (see `planNetwork`). The kernel refuses the
- * others, and the node learns of that from its counters.
+ * A listener has one port, so only ports that are known at the start are forwarded (see `planNetwork`). The kernel
+ * refuses the others, and the node learns of that from its counters.
  */
 import { Socket as DatagramSocket } from 'node:dgram'
 import { Server, type Socket } from 'node:net'
@@ -125,7 +125,10 @@ export class SandboxNetwork {
     this.#unseen = { refusals, at: clock.monotonic() }
   }
 
-  /** What the kernel has just refused. A server also probes its own helpers that way, so these count only when a call fails. */
+  /**
+   * What the kernel has just refused. A server also probes its own helpers that way, so these count only when a call
+   * fails.
+   */
   unseenRefusals(): readonly Refusal[] {
     this.checkFailures()
     return this.#options.clock.monotonic() - this.#unseen.at <= unseenKeptMs ? this.#unseen.refusals : []

@@ -14,7 +14,10 @@ const systemSettings = [
 /** Distributions move parts of these programs to /etc, and the programs fail without them. */
 const programSettings =
   /^(?:java|python|perl|php|ImageMagick|firefox|(?:chromium\.d|chromium-browser|libreoffice|ghostscript|texmf|matplotlibrc|magic|papersize|R|mono|dotnet)$)/
-/** Google's packages of Chrome and Microsoft's of Edge are in /opt. Without the cache, every start would index all fonts. */
+/**
+ * Google's packages of Chrome and Microsoft's of Edge are in /opt. Without the cache, every start would index all
+ * fonts.
+ */
 const programData = [
   '/opt/google/chrome',
   '/opt/microsoft/msedge',

@@ -1,6 +1,7 @@
 /**
- * Routes IP addresses outside loopback to a sandbox's listeners. That takes `ip` and a capability, so an outer bubblewrap creates
- * the network, runs `ip`, and becomes the sandbox's bubblewrap, which drops every capability. No code of the entry runs before that.
+ * Routes IP addresses outside loopback to a sandbox's listeners. That takes `ip` and a capability, so an outer
+ * bubblewrap creates the network, runs `ip`, and becomes the sandbox's bubblewrap, which drops every capability. No
+ * code of the entry runs before that.
  */
 import { findOnPath, lowPortsSetting, runBriefly, type Bubblewrap } from './support.ts'
 

@@ -328,7 +328,9 @@ export class Sandbox implements Confinement {
     }
   }
 
-  /** The kernel drops a mask when its file is replaced from outside, so the server has to start again with a new one. */
+  /**
+   * The kernel drops a mask when its file is replaced from outside, so the server has to start again with a new one.
+   */
   #watchMasks(mounts: readonly Mount[]): void {
     const inodeOf = (file: string): number | undefined => lstatSync(file, { throwIfNoEntry: false })?.ino
     for (const { path: file } of mounts.filter(({ kind }) => kind === 'hide-file')) {

@@ -1,4 +1,7 @@
-/** The files and directories that a site's settings name, such as constraints, a folder of wheels or a CA. A sandbox shows them. */
+/**
+ * The files and directories that a site's settings name, such as constraints, a folder of wheels or a CA. A sandbox
+ * shows them.
+ */
 import { statSync } from 'node:fs'
 import path from 'node:path'
 import { fileURLToPath } from 'node:url'

@@ -1,10 +1,11 @@
 /**
  * Ends a starting sandbox when its node dies.
  *
- * Bubblewrap's `--die-with-parent` takes effect late: in its first process after that has cloned the second, and in the second after
- * that has mounted the files. If the node dies earlier, the second process runs on, or waits for the first one forever. So a shell in the
- * sandbox's process group starts before bubblewrap, and reads a pipe from the node. A line releases it. If the pipe ends without one, it
- * kills the group, which includes the init process of the sandbox, and therefore all others.
+ * Bubblewrap's `--die-with-parent` takes effect late: in its first process after that has cloned the second, and in the
+ * second after that has mounted the files. If the node dies earlier, the second process runs on, or waits for the first
+ * one forever. So a shell in the sandbox's process group starts before bubblewrap, and reads a pipe from the node. A
+ * line releases it. If the pipe ends without one, it kills the group, which includes the init process of the sandbox,
+ * and therefore all others.
  */
 import type { ChildProcess } from 'node:child_process'
 import type { Writable } from 'node:stream'

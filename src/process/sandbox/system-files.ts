@@ -12,7 +12,10 @@ export function systemFiles(home: string, hasOwnNetwork: boolean): GeneratedFile
   })
 }
 
-/** Java and OpenSSH take the home from here and not from `HOME`. In a container, the node's user may have no entry at all. */
+/**
+ * Java and OpenSSH take the home from here and not from `HOME`. In a container, the node's user may have no entry at
+ * all.
+ */
 function userDatabase(home: string): string {
   const [uid, gid] = [String(process.getuid?.()), String(process.getgid?.())]
   const others = readHead('/etc/passwd')

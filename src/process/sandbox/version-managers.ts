@@ -1,6 +1,6 @@
 /**
- * What the shims of mise and asdf need in a sandbox. They find their tools and the chosen versions through `HOME`, which the
- * sandbox replaces. Their settings may also hold secrets, so the node passes on only the versions.
+ * What the shims of mise and asdf need in a sandbox. They find their tools and the chosen versions through `HOME`,
+ * which the sandbox replaces. Their settings may also hold secrets, so the node passes on only the versions.
  */
 import { homedir } from 'node:os'
 import path from 'node:path'

@@ -1,6 +1,6 @@
 /**
- * The node's settings of npm, as `npm config list` reports them. npm hides credentials there, and whatever looks like one, so those
- * values come from the file that it names.
+ * The node's settings of npm, as `npm config list` reports them. npm hides credentials there, and whatever looks like
+ * one, so those values come from the file that it names.
  */
 import path from 'node:path'
 import type { Environment } from '../../net/http-client/proxy-settings.ts'
@@ -23,7 +23,10 @@ export type NpmSite = {
   readonly places: NpmSettings
   /** Settings that look like secrets, other than a registry's credentials. */
   readonly secrets: NpmSettings
-  /** What npm needs in order to find a key: a file in its usual places, the node's working directory, or the node's variables. */
+  /**
+   * What npm needs in order to find a key: a file in its usual places, the node's working directory, or the node's
+   * variables.
+   */
   readonly origins: ReadonlyMap<string, Origin>
   /** Where the global packages are. */
   readonly prefix: string
@@ -43,7 +46,10 @@ const nodePrefix = path.resolve(process.execPath, '../..')
 export const isRegistryKey = (key: string): boolean => /^(?:@.+:)?registry$/.test(key)
 export const isProxyKey = (key: string): boolean => /^(?:https?-)?proxy$/.test(key)
 
-/** `file` is null for variables and defaults. A value that npm hides is empty or has `***`. Overridden keys are left out. */
+/**
+ * `file` is null for variables and defaults. A value that npm hides is empty or has `***`. Overridden keys are left
+ * out.
+ */
 type Level = { readonly name: string; readonly file: string | null; readonly values: Map<string, string> }
 
 /** The flag with which npm passes over a level. One level can name the file of the next, so npm is then asked again. */

@@ -1,10 +1,10 @@
 /**
  * A site's settings of npm and uv hold wherever a node runs those tools.
  *
- * A launcher does not find them by itself: it gets few of the node's variables, an install runs in another directory, and a sandbox
- * hides the files, which also hold tokens. So before each start the node asks the tool, and passes on everything that is not known to
- * be a secret or to describe the node's own directories. A setting that we have never heard of therefore holds too. One that is kept
- * back is named in a warning.
+ * A launcher does not find them by itself: it gets few of the node's variables, an install runs in another directory,
+ * and a sandbox hides the files, which also hold tokens. So before each start the node asks the tool, and passes on
+ * everything that is not known to be a secret or to describe the node's own directories. A setting that we have never
+ * heard of therefore holds too. One that is kept back is named in a warning.
  *
  * This file serves a launcher outside a sandbox, and `sandbox/launchers.ts` one inside.
  */
@@ -115,7 +115,10 @@ export function indexRefusal(name: string): string {
   )
 }
 
-/** What a launcher outside a sandbox needs beside the files that it reads itself. The server inherits it, so it has no credential. */
+/**
+ * What a launcher outside a sandbox needs beside the files that it reads itself. The server inherits it, so it has no
+ * credential.
+ */
 export function unconfinedNeeds(
   site: SiteSettings,
   { server, link }: Pick<Launcher, 'server' | 'link'>,

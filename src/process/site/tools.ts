@@ -1,4 +1,7 @@
-/** The tool whose settings a launcher follows. Every start of a process loads this file, and only a launcher loads the rest. */
+/**
+ * The tool whose settings a launcher follows. Every start of a process loads this file, and only a launcher loads the
+ * rest.
+ */
 import path from 'node:path'
 
 export type Tool = 'npm' | 'uv'

@@ -17,7 +17,9 @@ export type UvSite = {
   readonly files: readonly string[]
   /** The files that were ignored because the server can write to them. */
   readonly ignored: readonly string[]
-  /** What any install may see of the files and of the variables, with absolute paths. A URL may still contain a secret. */
+  /**
+   * What any install may see of the files and of the variables, with absolute paths. A URL may still contain a secret.
+   */
   readonly table: UvTable
   readonly variables: Variables
   /** The tokens in the URLs of its indexes. */

@@ -15,7 +15,9 @@ export type StateModule<Specs extends TableSpecs = TableSpecs, Commands = unknow
   readonly commands: Commands
   /** Commands that were added after the module's release, with the feature level that each needs. */
   readonly commandLevels?: { readonly [Name in keyof NoInfer<Commands>]?: number }
-  /** Edits the tables when `snapshot restore` or `raft recover` forms a new cluster. By default all records are kept. */
+  /**
+   * Edits the tables when `snapshot restore` or `raft recover` forms a new cluster. By default all records are kept.
+   */
   onRestore?(context: ApplyContext<Specs>): void
 }
 
@@ -56,7 +58,9 @@ export type ApplyContext<Specs extends TableSpecs> = {
 /** Keys are ordered by UTF-16 code unit, as by `<`. A scan costs O(log n) plus the size of its result. */
 export type ReadonlyTable<Value> = {
   readonly size: number
-  /** Empty unless the table has `holderOf`. It is an estimate that may change with a release, so no command may read it. */
+  /**
+   * Empty unless the table has `holderOf`. It is an estimate that may change with a release, so no command may read it.
+   */
   readonly usage: Usage
   get(key: string): Value | undefined
   has(key: string): boolean

@@ -16,8 +16,8 @@ import type { Row } from './table-store.ts'
 
 /**
  * Encodes the whole state as blocks of `length (4 bytes, big endian), MessagePack list`. Each list is a section number
- * followed by records. A header comes first; record counts and the sum of all records come last. Equal states have equal
- * bytes. Both directions work in steps of about 64 KiB, so the caller can yield to the event loop.
+ * followed by records. A header comes first; record counts and the sum of all records come last. Equal states have
+ * equal bytes. Both directions work in steps of about 64 KiB, so the caller can yield to the event loop.
  */
 export class SnapshotCodec<Lists extends RecordLists> {
   readonly #layout: readonly (readonly [name: string, codec: RecordCodec<unknown>])[]

@@ -23,8 +23,8 @@ import type { MachineImage, RecordLists, SnapshotCodec } from './snapshot-codec.
 import { runSteps } from './steps.ts'
 
 /**
- * The replicated state machine: log time, idempotency, state modules, the feature level, the digest and snapshots. It is a
- * function of the applied entries alone, and a snapshot followed by the later entries gives the same state.
+ * The replicated state machine: log time, idempotency, state modules, the feature level, the digest and snapshots. It
+ * is a function of the applied entries alone, and a snapshot followed by the later entries gives the same state.
  *
  * A subclass adds the features that have their own binary encoding: commands of type `Own` and the records in `Lists`.
  */
@@ -65,8 +65,8 @@ export abstract class StateMachine<Own extends Tagged, Lists extends RecordLists
   }
 
   /**
-   * Decodes the next entry. Every node skips a malformed command alike. From level 2 on, an unknown command yields an error
-   * instead: other nodes may apply it, so this node must halt rather than diverge.
+   * Decodes the next entry. Every node skips a malformed command alike. From level 2 on, an unknown command yields an
+   * error instead: other nodes may apply it, so this node must halt rather than diverge.
    */
   decode(bytes: Uint8Array): Logged<Own> | Malformed | OperatingError {
     const decoded = this.commands.decode(bytes)
@@ -232,7 +232,10 @@ export abstract class StateMachine<Own extends Tagged, Lists extends RecordLists
     return this.applyOwn(command as Own, { index, time: this.#time })
   }
 
-  /** A command that throws does so on every node and on every replay. Stopping would take the whole cluster down for good. */
+  /**
+   * A command that throws does so on every node and on every replay. Stopping would take the whole cluster down for
+   * good.
+   */
   #applyModule(command: ModuleCommand, index: Revision): CommandResult {
     try {
       const value = this.modules.apply(command, { index, time: this.#time })

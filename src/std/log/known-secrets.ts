@@ -4,11 +4,11 @@ import { TextSearch, type Span } from '../text-search.ts'
 /**
  * Finds known secret values in text, however a program has encoded them.
  *
- * Encodings of the whole value (base64, hex) are searched for as further values. Escapes of single characters are undone
- * layer by layer, in the text and in the values alike, which also covers nested and partial escaping.
+ * Encodings of the whole value (base64, hex) are searched for as further values. Escapes of single characters are
+ * undone layer by layer, in the text and in the values alike, which also covers nested and partial escaping.
  *
- * Callers choose both the values and the text, so the work is bounded by their sum and not by their product. Wherever a bound
- * is reached, more of the text counts as secret.
+ * Callers choose both the values and the text, so the work is bounded by their sum and not by their product. Wherever a
+ * bound is reached, more of the text counts as secret.
  */
 export class KnownSecrets {
   readonly isEmpty: boolean
@@ -68,7 +68,9 @@ export class KnownSecrets {
 
 const thorough = { undoesEscapes: true }
 
-/** `heads` finds the starts of the values that are too long to search for. The rest of the text then counts as secret. */
+/**
+ * `heads` finds the starts of the values that are too long to search for. The rest of the text then counts as secret.
+ */
 type Searches = { readonly whole: TextSearch; readonly heads: TextSearch }
 
 function searchesFor(values: readonly string[]): Searches {
@@ -109,7 +111,9 @@ export const secretLengthMin = 8
 const decodedLengthMin = 6
 /** With more values, every text counts as secret. */
 const valuesMax = 4096
-/** Of all values together. The shortest ones come first, and of the others only the first `headLength` characters count. */
+/**
+ * Of all values together. The shortest ones come first, and of the others only the first `headLength` characters count.
+ */
 const wholeCharactersMax = 128 * 1024
 const headLength = 48
 /** Undoing escapes costs time per escape. In a longer text, only those of JSON are undone. */

@@ -20,7 +20,9 @@ import { asJsonText } from '../../../src/std/json-text.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 import { createServer } from 'node:http'
 
-/** The HTTP API and the real handlers on loopback, over parts that a test scripts. Using an unscripted part is a 500. */
+/**
+ * The HTTP API and the real handlers on loopback, over parts that a test scripts. Using an unscripted part is a 500.
+ */
 export type Scripted = Record<string, unknown>
 
 export type Running = {

@@ -1,4 +1,6 @@
-/** An exemption must be no wider than its sentence. Each history here lies just outside one, and its twin just inside. */
+/**
+ * An exemption must be no wider than its sentence. Each history here lies just outside one, and its twin just inside.
+ */
 import { describe, expect, it } from 'vitest'
 import { idleMs } from '../options.ts'
 import { isExempt } from './exemptions.ts'

@@ -1,6 +1,6 @@
 /**
- * Held calls while nodes crash and are cut off, and proposals are lost or late. Clients cancel, time out and disconnect, keys are
- * replaced, policies change and the feature level rises. `APPROVAL_SEED=N` replays a seed.
+ * Held calls while nodes crash and are cut off, and proposals are lost or late. Clients cancel, time out and
+ * disconnect, keys are replaced, policies change and the feature level rises. `APPROVAL_SEED=N` replays a seed.
  */
 import { expect, it, vi } from 'vitest'
 import { unmetRequirements } from '../../../src/features/security/approvals/core/approval.ts'

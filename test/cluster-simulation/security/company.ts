@@ -1,4 +1,7 @@
-/** A cluster with an issuer. A signature check would leave virtual time, so the nodes take the claims of any token on trust. */
+/**
+ * A cluster with an issuer. A signature check would leave virtual time, so the nodes take the claims of any token on
+ * trust.
+ */
 import { onTestFinished, vi } from 'vitest'
 import { adminKey, SignerKeys, simulate } from '../world/cluster.ts'
 import { publicUrl } from './oauth-client.ts'

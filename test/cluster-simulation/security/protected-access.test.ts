@@ -1,6 +1,6 @@
 /**
- * An operator may tune a protected server and narrow access to it. No series of their changes lets anyone call it, or see a
- * user's state, who could not before, and none leads its callers to other code. `ACCESS_SEED=N` replays a seed.
+ * An operator may tune a protected server and narrow access to it. No series of their changes lets anyone call it, or
+ * see a user's state, who could not before, and none leads its callers to other code. `ACCESS_SEED=N` replays a seed.
  */
 import { expect, it } from 'vitest'
 import { byTier } from '../../suite.ts'

@@ -1,6 +1,6 @@
 /**
- * While people are removed, readmitted and given other roles, and nodes die or are cut off: once a node knows of a removal, nothing
- * there uses the person's rights or accounts. `REMOVAL_SEED=N` replays a seed.
+ * While people are removed, readmitted and given other roles, and nodes die or are cut off: once a node knows of a
+ * removal, nothing there uses the person's rights or accounts. `REMOVAL_SEED=N` replays a seed.
  */
 import { expect, it } from 'vitest'
 import { byTier } from '../../suite.ts'

@@ -1,4 +1,7 @@
-/** One key takes all that it can, and another is still served. The nodes have small heaps, so that little data fills them. */
+/**
+ * One key takes all that it can, and another is still served. The nodes have small heaps, so that little data fills
+ * them.
+ */
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { adminKey, limits, simulate, workflowState } from '../world/cluster.ts'
 

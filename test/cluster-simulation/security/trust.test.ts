@@ -1,6 +1,6 @@
 /**
- * After any series of operations by an operator, no code that they chose sees another's secret, files or calls, and the users of
- * a server with secrets keep their own homes. `TRUST_SEED=N` replays a seed.
+ * After any series of operations by an operator, no code that they chose sees another's secret, files or calls, and the
+ * users of a server with secrets keep their own homes. `TRUST_SEED=N` replays a seed.
  */
 import { expect, it, vi } from 'vitest'
 import { bySuite, shard } from '../../suite.ts'

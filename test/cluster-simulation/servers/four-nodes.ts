@@ -1,6 +1,6 @@
 /**
- * Four nodes in two zones, with one server `s`. Its command says how it behaves: `bad` never starts, `bad-NODE` not on that node,
- * `late` exits soon after its start, and `slow` needs 15 s to start.
+ * Four nodes in two zones, with one server `s`. Its command says how it behaves: `bad` never starts, `bad-NODE` not on
+ * that node, `late` exits soon after its start, and `slow` needs 15 s to start.
  */
 import { adminKey, newestParts, runningMachines, simulate } from '../world/cluster.ts'
 

@@ -1,4 +1,7 @@
-/** Large arguments stay bytes on their way, so each feature that reads them has to see all of them. Calls enter n1 and run on n2. */
+/**
+ * Large arguments stay bytes on their way, so each feature that reads them has to see all of them. Calls enter n1 and
+ * run on n2.
+ */
 import { expect, it } from 'vitest'
 import { simulate } from '../world/cluster.ts'
 

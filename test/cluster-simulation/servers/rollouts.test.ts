@@ -14,7 +14,10 @@ const seeds = (from: number) =>
 const recordOn = (machine) => replicaOn(machine)?.published ?? undefined
 const saysItAccepts = (machine) => recordOn(machine) !== undefined && acceptsCalls(recordOn(machine), 'serving')
 
-/** Adds the server, and sends calls straight to its replicas. A replica must refuse a call exactly when its record says so. */
+/**
+ * Adds the server, and sends calls straight to its replicas. A replica must refuse a call exactly when its record says
+ * so.
+ */
 async function withServer(world, definition: object) {
   const { cluster } = world
   const { random } = cluster

@@ -7,8 +7,8 @@ const urlOf = (host: string) => ({ url: `http://${host}/mcp` })
 const pair = [urlOf('a'), urlOf('b')]
 
 /**
- * Runs the servers of a file. A stdio process is named by its node, and a URL by its host. The arguments of a call say what it does,
- * and `overrides` adds arguments for one name.
+ * Runs the servers of a file. A stdio process is named by its node, and a URL by its host. The arguments of a call say
+ * what it does, and `overrides` adds arguments for one name.
  */
 function withServers(mcpServers, scenario) {
   const [overrides, executions, gates] = [{}, [], new Set()]

@@ -1,6 +1,7 @@
 /**
- * Three nodes without authentication, and the helpers that manage their servers. The script `echo` has the tools `read` and
- * `write`, which tell where they ran. It fails to start with the argument `--prot`, or on another node than `ONLY` names.
+ * Three nodes without authentication, and the helpers that manage their servers. The script `echo` has the tools `read`
+ * and `write`, which tell where they ran. It fails to start with the argument `--prot`, or on another node than `ONLY`
+ * names.
  */
 import { expect } from 'vitest'
 import { simulate } from '../world/cluster.ts'
@@ -86,7 +87,10 @@ function helpersOf(cluster) {
 
     undrain: (id) => cluster.must(null, `DELETE /nodes/${id}/drain`),
 
-    /** Calls the server through the nodes while `change` runs, and fails if any call does. Returns the processes that answered. */
+    /**
+     * Calls the server through the nodes while `change` runs, and fails if any call does. Returns the processes that
+     * answered.
+     */
     async underLoad(name, change, nodes = cluster.machines.map(({ id }) => id)) {
       const [pids, state] = [new Set(), { isOver: false }]
       const load = nodes.map(async (node) => {

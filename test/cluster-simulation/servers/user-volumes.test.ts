@@ -79,7 +79,10 @@ function scenario(entry, play, options = {}) {
   })
 }
 
-/** Each user adds notes, one after another, until the work is done. Returns the answers that are not the user's whole list. */
+/**
+ * Each user adds notes, one after another, until the work is done. Returns the answers that are not the user's whole
+ * list.
+ */
 async function whileWriting(cluster, users, work) {
   const state = { isOver: false }
   const wrong = []

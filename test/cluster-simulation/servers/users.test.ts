@@ -47,7 +47,9 @@ function withUsers({ users: count, entry = {}, config = {}, replicas = 3 }, scen
       return { ...answer, user, isTold, tookMs: cluster.time.elapsed - startedAt }
     }
     const callAll = (users = names) => Promise.all(users.map(call))
-    /** Returns the calls that all users made during the work, and just after it. They use nodes other than `avoided`. */
+    /**
+     * Returns the calls that all users made during the work, and just after it. They use nodes other than `avoided`.
+     */
     async function callDuring(avoided, work) {
       gateways.splice(0, Infinity, ...cluster.machines.filter(({ id }) => id !== avoided))
       const calls = []

@@ -1,6 +1,6 @@
 /**
- * One server with a volume, under every fault that concerns it. Its tool appends a number to a list, and tears the file meanwhile.
- * `VOLUME_SEED=N` replays a seed.
+ * One server with a volume, under every fault that concerns it. Its tool appends a number to a list, and tears the file
+ * meanwhile. `VOLUME_SEED=N` replays a seed.
  */
 import { expect, it, vi } from 'vitest'
 import { bySuite, shard } from '../../suite.ts'
@@ -33,7 +33,10 @@ async function withVolume(cluster, limits) {
     /** For each acknowledged write, the list as the server held it afterwards. */
     acknowledged: [],
     counts: { unknown: 0, fenced: 0, merges: 0, starts: 0, keptAtExit: 0 },
-    /** What a server saved at its exit. The next process must find it, unless another node claims the volume or the disk fails. */
+    /**
+     * What a server saved at its exit. The next process must find it, unless another node claims the volume or the disk
+     * fails.
+     */
     saved: null,
     onAnswer: null,
     place: ({ id }) => cluster.send(adminKey, 'PATCH /servers/s', { placement: { where: { node: id } } }),

@@ -1,6 +1,6 @@
 /**
- * While admins change settings, and nodes die, lose their disks and are restored: no acknowledged setting is lost, and nobody gets in
- * whom every version of the settings refuses. `SETTINGS_SEED=N` replays a seed.
+ * While admins change settings, and nodes die, lose their disks and are restored: no acknowledged setting is lost, and
+ * nobody gets in whom every version of the settings refuses. `SETTINGS_SEED=N` replays a seed.
  */
 import { expect, it } from 'vitest'
 import { byTier } from '../../suite.ts'

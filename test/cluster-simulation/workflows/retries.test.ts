@@ -5,8 +5,8 @@ import { startWorkflows } from './workflow-cluster.ts'
 
 vi.setConfig({ testTimeout: 600_000 })
 
-// Random workflows that fail and are retried, while nodes freeze just as a call is sent to them. Every call returns a new
-// token, so the calls that the servers saw tell whether a run's status is true. WORKFLOW_SEED=N replays one seed.
+// Random workflows that fail and are retried, while nodes freeze just as a call is sent to them. Every call returns a
+// new token, so the calls that the servers saw tell whether a run's status is true. WORKFLOW_SEED=N replays one seed.
 const seeds = process.env.WORKFLOW_SEED
   ? [Number(process.env.WORKFLOW_SEED)]
   : shard(Array.from({ length: bySuite(1, 500) }, (_, seed) => seed))

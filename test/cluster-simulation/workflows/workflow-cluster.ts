@@ -1,6 +1,6 @@
 /**
- * A simulated cluster for tests of workflows. One server has every tool that they name, without a prefix, and records its calls.
- * Time passes only within the methods that wait, so a test needs no enclosing scenario.
+ * A simulated cluster for tests of workflows. One server has every tool that they name, without a prefix, and records
+ * its calls. Time passes only within the methods that wait, so a test needs no enclosing scenario.
  */
 import { onTestFinished } from 'vitest'
 import {
@@ -24,8 +24,9 @@ const toolNames =
   lock maps__search next notify other pay poison publish quote same send undo unlock write`.split(/\s+/)
 
 /**
- * One node is enough for a test of the engine, and costs a fifth of three. `server` has further keys of the server's entry, and
- * `behavior` returns further parts of its script. `roles` turns authentication on, and gives the role of each key by its name.
+ * One node is enough for a test of the engine, and costs a fifth of three. `server` has further keys of the server's
+ * entry, and `behavior` returns further parts of its script. `roles` turns authentication on, and gives the role of
+ * each key by its name.
  */
 export async function startWorkflows({
   seed = 1,
@@ -164,7 +165,9 @@ class WorkflowCluster {
     return this.until(() => runningMachines(this.cluster).every(isKnownTo))
   }
 
-  /** Calls the listener with the tool and the chosen node whenever a turn routes a step, and with the node of that turn. */
+  /**
+   * Calls the listener with the tool and the chosen node whenever a turn routes a step, and with the node of that turn.
+   */
   onRoute(listener) {
     onEveryRun(this.cluster, ({ calls }, machine) => {
       const { process } = machine

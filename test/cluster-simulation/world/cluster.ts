@@ -208,7 +208,9 @@ export class Cluster {
   }
 }
 
-/** Starts a cluster and plays the scenario in virtual time. It throws if a node has crashed or has not stopped cleanly. */
+/**
+ * Starts a cluster and plays the scenario in virtual time. It throws if a node has crashed or has not stopped cleanly.
+ */
 export async function simulate<Value>(options: ClusterOptions, scenario: (cluster: Cluster) => Promise<Value>) {
   const cluster = new Cluster(options)
   for (const machine of cluster.machines) options.configure?.(machine)

@@ -1,4 +1,7 @@
-/** Consensus in the node's own thread. Messages cross in both directions after a turn of the event loop, as between threads. */
+/**
+ * Consensus in the node's own thread. Messages cross in both directions after a turn of the event loop, as between
+ * threads.
+ */
 import type { ConsensusEvents, ConsensusOptions } from '../../../src/cluster/consensus/consensus.ts'
 import { startConsensus } from '../../../src/cluster/consensus/start.ts'
 import { transportDefaults } from '../../../src/net/transport/websocket-transport.ts'

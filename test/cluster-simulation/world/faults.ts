@@ -11,8 +11,9 @@ import type { Cluster } from './cluster.ts'
 import { invoke, leaderOf, newestParts, onEveryRun, runningMachines } from './inside.ts'
 
 /**
- * Makes proposals and requests between nodes unreliable, as breaking connections do, but far more often. Set `percent` of the
- * result. A proposal is lost, or committed after its proposer has given up. A request arrives late, or its answer is lost.
+ * Makes proposals and requests between nodes unreliable, as breaking connections do, but far more often. Set `percent`
+ * of the result. A proposal is lost, or committed after its proposer has given up. A request arrives late, or its
+ * answer is lost.
  */
 export function injectLosses(cluster: Cluster) {
   const { time } = cluster

@@ -1,4 +1,7 @@
-/** HTTP without sockets: Node's own server and parser read from a stream in memory. Each request has a connection of its own. */
+/**
+ * HTTP without sockets: Node's own server and parser read from a stream in memory. Each request has a connection of its
+ * own.
+ */
 import { Server } from 'node:http'
 import { Duplex } from 'node:stream'
 import type { Host, Network } from './network.ts'

@@ -1,4 +1,7 @@
-/** For tests that look inside the nodes. They must use these copies of classes and tables, which are the ones that the nodes run. */
+/**
+ * For tests that look inside the nodes. They must use these copies of classes and tables, which are the ones that the
+ * nodes run.
+ */
 import { operationContext } from '../../../src/operations/registry.ts'
 import type { Cluster } from './cluster.ts'
 import type { Machine } from './machine.ts'
@@ -39,7 +42,10 @@ export function newestParts(cluster: Cluster) {
   }
 }
 
-/** Calls an operation as the library does, which takes no time to arrive. It never settles if the node is killed meanwhile. */
+/**
+ * Calls an operation as the library does, which takes no time to arrive. It never settles if the node is killed
+ * meanwhile.
+ */
 export function invoke({ parts }: Machine, name: string, input: object, { principal = null, ...context } = {}) {
   return parts.operations.invoke(
     { name },

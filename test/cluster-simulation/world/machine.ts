@@ -1,4 +1,7 @@
-/** One machine of the simulated cluster. Its disk and clock outlive the runs of its node, which `start` makes with `startNode`. */
+/**
+ * One machine of the simulated cluster. Its disk and clock outlive the runs of its node, which `start` makes with
+ * `startNode`.
+ */
 import { loadConfigObject } from '../../../src/config/load.ts'
 import { formatAddress } from '../../../src/model/addresses.ts'
 import { readLauncherCommand } from '../../../src/model/launcher-command.ts'

@@ -31,7 +31,9 @@ export class NodeProcess {
     }
   }
 
-  /** Something reaches the process from outside. It waits while the process is frozen, and is lost if that has ended. */
+  /**
+   * Something reaches the process from outside. It waits while the process is frozen, and is lost if that has ended.
+   */
   later(ms: number, run: () => unknown) {
     const { elapsed } = this.#time
     const dueAt = elapsed + Math.ceil(ms)
@@ -39,7 +41,10 @@ export class NodeProcess {
     return this.#time.after(turnAt - elapsed, () => this.deliver(run))
   }
 
-  /** For this long, the process gets a CPU only now and then. Its timers and messages wait for that, and keep their order. */
+  /**
+   * For this long, the process gets a CPU only now and then. Its timers and messages wait for that, and keep their
+   * order.
+   */
   starve(ms: number): void {
     this.#starvedUntil = Math.max(this.#starvedUntil, this.#time.elapsed + ms)
   }

@@ -1,4 +1,7 @@
-/** An MCP server as a script. It speaks JSON-RPC through a link, so the node's handshake, listings and health checks all run. */
+/**
+ * An MCP server as a script. It speaks JSON-RPC through a link, so the node's handshake, listings and health checks all
+ * run.
+ */
 import type { Link, LinkEvents } from '../../../src/mcp/upstream/connection/link.ts'
 import { notSent, unknownOutcome } from '../../../src/mcp/upstream/connection/unanswered.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
@@ -6,7 +9,10 @@ import type { Machine } from './machine.ts'
 import type { NodeProcess } from './node-process.ts'
 import { wholeText } from '../../../src/std/large-json.ts'
 
-/** Runs when the process starts, or when a connection to the URL opens. It may take time, and may throw to fail the start. */
+/**
+ * Runs when the process starts, or when a connection to the URL opens. It may take time, and may throw to fail the
+ * start.
+ */
 export type Script = ((process: ScriptedProcess) => Behavior | Promise<Behavior>) & {
   /** Why the health path of its URL fails for a machine, or null. */
   check?: (machine: Machine) => string | null
@@ -33,7 +39,9 @@ export type Received = {
   readonly call
   /** The node has given it up. */
   isCancelled: boolean
-  /** Fails it as a broken connection does, before the server has got it or after, or with status 401. It never settles. */
+  /**
+   * Fails it as a broken connection does, before the server has got it or after, or with status 401. It never settles.
+   */
   fail(kind: 'not-sent' | 'unknown' | 401): Promise<never>
 }
 
@@ -101,7 +109,10 @@ export class ScriptedProcess implements Link {
     this.#unsent.clear()
   }
 
-  /** Never resolves if the process exits meanwhile. It lasts longer while a checkpoint of its volume has frozen the process. */
+  /**
+   * Never resolves if the process exits meanwhile. It lasts longer while a checkpoint of its volume has frozen the
+   * process.
+   */
   sleep(ms: number): Promise<void> {
     const { time, disk } = this.machine
     return new Promise((resolve) => {

@@ -1,6 +1,6 @@
 /**
- * Virtual time. The loop lets all promises and immediates settle, and then fires the timers of the next millisecond that has any.
- * Nothing else moves, so the order of all work follows from the seed.
+ * Virtual time. The loop lets all promises and immediates settle, and then fires the timers of the next millisecond
+ * that has any. Nothing else moves, so the order of all work follows from the seed.
  */
 import { Random } from '../../../src/std/random.ts'
 
@@ -47,8 +47,8 @@ export class Time {
   }
 
   /**
-   * Moves time until the work has ended. With `isSealed`, a real timer, socket or file request counts as a crash: it would make
-   * the run depend on the machine. A test runner has those of its own.
+   * Moves time until the work has ended. With `isSealed`, a real timer, socket or file request counts as a crash: it
+   * would make the run depend on the machine. A test runner has those of its own.
    */
   run<Value>(work: () => Promise<Value>, { isSealed = false } = {}): Promise<Value> {
     let isOver = false

@@ -1,6 +1,7 @@
 /**
- * The links between nodes on the simulated network, with the real dialer and the real timeouts, but without sockets, TLS or proofs.
- * Each lane is a connection of its own. Its frames wait while the wire is cut, and are lost when an end gives up.
+ * The links between nodes on the simulated network, with the real dialer and the real timeouts, but without sockets,
+ * TLS or proofs. Each lane is a connection of its own. Its frames wait while the wire is cut, and are lost when an end
+ * gives up.
  */
 import { formatAddress } from '../../../src/model/addresses.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'

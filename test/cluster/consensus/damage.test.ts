@@ -284,8 +284,9 @@ describe('a failing disk', () => {
 
 describe('a scrub of a running node', () => {
   /**
-   * Three nodes, of which n1 has both a write-ahead log and a table because it was restarted. One of its files is damaged just before
-   * a round of the scrub. Within a round, LevelDB may read a damaged block before its checksum is verified, which can stop the node.
+   * Three nodes, of which n1 has both a write-ahead log and a table because it was restarted. One of its files is
+   * damaged just before a round of the scrub. Within a round, LevelDB may read a damaged block before its checksum is
+   * verified, which can stop the node.
    */
   async function scrubbed(kind: 'log' | 'table' | 'current'): Promise<{ cluster: FileCluster; node: LoopNode }> {
     const cluster = await FileCluster.start({}, (ms) => ms >= 1000)

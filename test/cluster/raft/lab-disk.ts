@@ -12,8 +12,8 @@ export type LogImage = { snapshot: SnapshotMeta | null; entries: Entry[] }
 export type Disk = LogImage & { hardState: HardState }
 
 /**
- * What corruption leaves: `left` up to `upTo`. If that precedes the snapshot, it is lost too. `isDetected`: the next start
- * detects it.
+ * What corruption leaves: `left` up to `upTo`. If that precedes the snapshot, it is lost too. `isDetected`: the next
+ * start detects it.
  */
 export type Remains = {
   readonly left: LogImage

@@ -161,8 +161,8 @@ export class Lab {
   }
 
   /**
-   * Drops a crashed node's vote and its entries after `index`, and resets its term to `term`. `isDetected`: the next start
-   * detects it.
+   * Drops a crashed node's vote and its entries after `index`, and resets its term to `term`. `isDetected`: the next
+   * start detects it.
    */
   lose(id: string, index: Index, { term, isDetected }: { term: string | undefined; isDetected: boolean }): void {
     const { disk } = this.node(id)

@@ -259,7 +259,8 @@ describe('a corrupt data directory', () => {
       await store.write(batch({ ...hardState, commit: hardState.commit + commit, sync: false }))
     const size = (await stat(path.join(copy, log))).size
     expect(size).toBeGreaterThan(synced + 200)
-    // An open LevelDB deletes tables in the background, so it cannot be copied. Closing it leaves the write-ahead log as it is.
+    // An open LevelDB deletes tables in the background, so it cannot be copied. Closing it leaves the write-ahead log
+    // as it is.
     await store.close()
     expect((await stat(path.join(copy, log))).size).toBe(size)
     for (let at = synced; at <= size; at += 1 + Math.floor((size - synced) / 20)) {

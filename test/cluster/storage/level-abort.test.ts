@@ -1,4 +1,7 @@
-/** LevelDB aborts the process when it compacts a table whose keys are out of order. A failure here ends the test's worker. */
+/**
+ * LevelDB aborts the process when it compacts a table whose keys are out of order. A failure here ends the test's
+ * worker.
+ */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'

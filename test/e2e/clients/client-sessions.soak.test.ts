@@ -5,7 +5,8 @@ import { waitFor } from '../../wait.ts'
 import { getJson, request } from '../http-json.ts'
 import { fixture } from '../mcp-client.ts'
 
-// Three nodes, of which each serves every session; sessions end after six seconds without use. The fixture `echo` on n1.
+// Three nodes, of which each serves every session; sessions end after six seconds without use. The fixture `echo` on
+// n1.
 const idleMs = 6000
 let cluster: LocalCluster
 let nodes: readonly LocalNode[]

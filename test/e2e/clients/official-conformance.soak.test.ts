@@ -53,8 +53,8 @@ describe.each(officialSuites.map((suite) => [suite.name, suite] as const))('the 
   ]
   it.each(bySuite(ways.slice(-1), ways))('%s', async (_name, url) => {
     const findings = await runOfficialSuite(suite, url())
-    // A call that takes over 0.5 s, as a process start can, is answered as a stream. The suite then expects a retry field, which
-    // is due only before a stream is closed early.
+    // A call that takes over 0.5 s, as a process start can, is answered as a stream. The suite then expects a retry
+    // field, which is due only before a stream is closed early.
     expect(findings.wrong.filter((each) => !each.includes('server-sse-retry-field: WARNING'))).toEqual([])
     expect(findings.scenarios).toHaveLength(suite.scenarios)
   })

@@ -33,7 +33,10 @@ const quorate = (node: LocalNode, ...args: string[]) =>
     ),
   )
 
-/** Adds a server with one replica. Returns its node, another node, and a function that changes how it starts from now on. */
+/**
+ * Adds a server with one replica. Returns its node, another node, and a function that changes how it starts from now
+ * on.
+ */
 async function add(name: string, entry = {}) {
   const file = path.join(cluster.dir, `${name}.json`)
   const starts = (rules: object) => writeFileSync(file, JSON.stringify(rules))

@@ -12,8 +12,9 @@ import { connectClient, fixture, textOf } from '../mcp-client.ts'
 import { buildPatched } from '../other-build.ts'
 import type { SourcePatch } from '../other-build.ts'
 
-// Builds of different wire versions in one cluster of real processes, under writes and calls. Version 3 is made here: its
-// Raft messages have one more field, and it greets peers by a frame of a new type, which version 2 would count as rejected.
+// Builds of different wire versions in one cluster of real processes, under writes and calls. Version 3 is made here:
+// its Raft messages have one more field, and it greets peers by a frame of a new type, which version 2 would count as
+// rejected.
 const speaks = (range: string): SourcePatch => ({
   file: 'net/wire/handshake-codec.ts',
   search: 'export const wireVersions: WireVersions = { min: 2, max: 2 }',
@@ -197,7 +198,9 @@ class Load {
   }
 }
 
-/** Whether the call that failed was in flight on the node: its link broke, or the server that it ran there was stopped. */
+/**
+ * Whether the call that failed was in flight on the node: its link broke, or the server that it ran there was stopped.
+ */
 function wasThere(id: string, error: unknown): boolean {
   return String(error).includes(`node ${id}`) || String(error).includes('server echo was stopped during tools/call')
 }

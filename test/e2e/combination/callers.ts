@@ -1,4 +1,6 @@
-/** The ways in which a user calls the server. Each gives `{ text }` or `{ error }`, and throws if the connection fails. */
+/**
+ * The ways in which a user calls the server. Each gives `{ text }` or `{ error }`, and throws if the connection fails.
+ */
 import { waitFor } from '../../wait.ts'
 import { modernRequest } from '../modern-client.ts'
 

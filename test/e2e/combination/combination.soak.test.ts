@@ -1,14 +1,15 @@
 /**
- * Features must agree where they meet. One seed chooses a server's options, its callers and a series of events (scenario.ts),
- * which are played on real nodes (run.ts). Whatever the seed, only four promises are checked:
+ * Features must agree where they meet. One seed chooses a server's options, its callers and a series of events
+ * (scenario.ts), which are played on real nodes (run.ts). Whatever the seed, only four promises are checked:
  *
  * - a server that claims to serve answers, and one that does not says why;
  * - an acknowledged effect happened once, and a refused one never;
  * - a client reads its own writes, or is told that they are gone;
  * - nothing that is marked with one user's name reaches the other.
  *
- * `COMBINATION_SEEDS=7` or `=1-50` chooses the seeds, `COMBINATION_RELEASE=COMMIT` tests a release instead of this build, and
- * `COMBINATION_PARALLEL` the number of clusters at a time. `COMBINATION_SHRINK=0` reports a failure without searching for its shortest series of events.
+ * `COMBINATION_SEEDS=7` or `=1-50` chooses the seeds, `COMBINATION_RELEASE=COMMIT` tests a release instead of this
+ * build, and `COMBINATION_PARALLEL` the number of clusters at a time. `COMBINATION_SHRINK=0` reports a failure without
+ * searching for its shortest series of events.
  */
 import { spawnSync } from 'node:child_process'
 import { expect, it, vi } from 'vitest'

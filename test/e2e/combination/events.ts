@@ -1,6 +1,6 @@
 /**
- * What happens to the cluster while its callers work. An event gets the world and `step`, which runs an action under calls and
- * then checks the promises. The product may refuse an event; only the promises are checked.
+ * What happens to the cluster while its callers work. An event gets the world and `step`, which runs an action under
+ * calls and then checks the promises. The product may refuse an event; only the promises are checked.
  */
 import { execFile } from 'node:child_process'
 import { setTimeout as sleep } from 'node:timers/promises'

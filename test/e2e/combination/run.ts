@@ -57,8 +57,8 @@ class Run {
     await this.#meanwhile([() => this.#approve()], async () => {
       const load = this.#currentClients().map((client) => () => this.#writeAndRead(client))
       await this.#meanwhile(load, action)
-      // Every client goes on calling until all are checked. The status of a personal server rests on the calls of two users,
-      // because one user's failure may be a wrong key.
+      // Every client goes on calling until all are checked. The status of a personal server rests on the calls of two
+      // users, because one user's failure may be a wrong key.
       const checked = new Set()
       const clients = this.#currentClients()
       const reads = clients.map((client) => async () => checked.has(client) && this.#call(client, 'get'))

@@ -1,4 +1,6 @@
-/** What one seed chooses: a server's options, its callers and a series of events. A new feature adds its values here. */
+/**
+ * What one seed chooses: a server's options, its callers and a series of events. A new feature adds its values here.
+ */
 import { Random } from '../../../src/std/random.ts'
 
 const optionValues = {
@@ -62,8 +64,8 @@ export function releasedOptions(options) {
 }
 
 /**
- * What the manual promises a caller about the server's state. It is `durable`, or lives in a process of the `principal` or of
- * this one `client`, or is `shared` by everybody and may be lost without notice.
+ * What the manual promises a caller about the server's state. It is `durable`, or lives in a process of the `principal`
+ * or of this one `client`, or is `shared` by everybody and may be lost without notice.
  */
 export function stateOf({ transport, volume, isolation, credential }, kind: string) {
   if (transport === 'http' || volume) return 'durable'

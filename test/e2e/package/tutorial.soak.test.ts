@@ -12,7 +12,8 @@ import { builtCli, repositoryRoot } from '../../../scripts/lib/node-process.ts'
 import { waitFor } from '../../wait.ts'
 import { roomyAddresses } from '../roomy-addresses.ts'
 
-// Runs the blocks of the tutorial in bash. Stand-ins for npm and npx use the build, and a local registry has the memory server.
+// Runs the blocks of the tutorial in bash. Stand-ins for npm and npx use the build, and a local registry has the memory
+// server.
 const dir = mkdtempSync(path.join(tmpdir(), 'quorate-tutorial-'))
 const at = (name: string) => path.join(dir, name)
 const real = (name: string) => execFileSync('sh', ['-c', `command -v ${name}`], { encoding: 'utf8' }).trim()

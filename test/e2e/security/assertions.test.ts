@@ -1,4 +1,7 @@
-/** Identity assertions on real nodes, with the official SDK's client. The same cluster shows usage, and writes its audit records to stdout. */
+/**
+ * Identity assertions on real nodes, with the official SDK's client. The same cluster shows usage, and writes its audit
+ * records to stdout.
+ */
 import { execFile } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'

@@ -1,4 +1,7 @@
-/** A role that is held to a group, token claims, renamed headers and policies on workflows. Only n1 has the rules in its file. */
+/**
+ * A role that is held to a group, token claims, renamed headers and policies on workflows. Only n1 has the rules in its
+ * file.
+ */
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import { text } from 'node:stream/consumers'

@@ -1,4 +1,6 @@
-/** An OAuth client and its user's browser, step by step. Each request goes to the next node, as behind a load balancer. */
+/**
+ * An OAuth client and its user's browser, step by step. Each request goes to the next node, as behind a load balancer.
+ */
 import { createHash, randomBytes } from 'node:crypto'
 import { submitSignIn } from '../sign-in-issuer.ts'
 

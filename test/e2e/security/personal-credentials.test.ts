@@ -1,4 +1,7 @@
-/** Two nodes give each principal its own process, connection, token and lists. The servers run on n1, and clients use n2. */
+/**
+ * Two nodes give each principal its own process, connection, token and lists. The servers run on n1, and clients use
+ * n2.
+ */
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
 import { ToolListChangedNotificationSchema } from '@modelcontextprotocol/sdk/types.js'

@@ -9,7 +9,8 @@ import { waitFor } from '../../wait.ts'
 import { api, editConfig, fixture, hostsOf } from '../server-api.ts'
 import { WriteLoad } from '../write-load.ts'
 
-// n4 joins by token before the first rotation, and n5 after the last. The server "echo" is sealed under the first secret.
+// n4 joins by token before the first rotation, and n5 after the last. The server "echo" is sealed under the first
+// secret.
 let cluster: LocalCluster
 let n1: LocalNode, n3: LocalNode, n4: LocalNode, n5: LocalNode
 

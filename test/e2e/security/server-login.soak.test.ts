@@ -1,4 +1,7 @@
-/** A login to a server that challenges only tool calls, at an issuer that has client ID metadata documents and no registration. */
+/**
+ * A login to a server that challenges only tool calls, at an issuer that has client ID metadata documents and no
+ * registration.
+ */
 import { execFile } from 'node:child_process'
 import { once } from 'node:events'
 import { createServer, get } from 'node:http'

@@ -1,4 +1,7 @@
-/** Whose process a call reaches on a cluster with authentication, and what a client learns when that process is replaced. */
+/**
+ * Whose process a call reaches on a cluster with authentication, and what a client learns when that process is
+ * replaced.
+ */
 import { execFile } from 'node:child_process'
 import { createServer } from 'node:http'
 import { join } from 'node:path'

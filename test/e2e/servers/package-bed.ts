@@ -1,4 +1,6 @@
-/** Nodes that install from a loopback registry with a token, and a package whose server runs the code that it is sent. */
+/**
+ * Nodes that install from a loopback registry with a token, and a package whose server runs the code that it is sent.
+ */
 import { execFile, spawnSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

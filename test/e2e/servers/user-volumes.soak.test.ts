@@ -1,6 +1,6 @@
 /**
- * `USERS` users (default 100) keep writing to the published memory server and to a Python server with SQLite. After each fault, every
- * user must read all of their own acknowledged writes, and none of another user's.
+ * `USERS` users (default 100) keep writing to the published memory server and to a Python server with SQLite. After
+ * each fault, every user must read all of their own acknowledged writes, and none of another user's.
  */
 import { execFileSync } from 'node:child_process'
 import { rmSync } from 'node:fs'

@@ -1,4 +1,7 @@
-/** A colleague's whole path with Node.js for Windows under Wine, against a node on Linux. Both use the same `dist/`, as with WSL. */
+/**
+ * A colleague's whole path with Node.js for Windows under Wine, against a node on Linux. Both use the same `dist/`, as
+ * with WSL.
+ */
 import { execFileSync, spawn, spawnSync, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import * as fs from 'node:fs'

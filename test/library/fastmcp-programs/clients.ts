@@ -1,6 +1,6 @@
 /**
- * The programs in this folder use fastmcp's API, one for each subject of its manual. They are compiled and run against the
- * packed package, and fail by throwing.
+ * The programs in this folder use fastmcp's API, one for each subject of its manual. They are compiled and run against
+ * the packed package, and fail by throwing.
  */
 import { once } from 'node:events'
 import { createServer, type AddressInfo } from 'node:net'

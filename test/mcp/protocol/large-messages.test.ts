@@ -1,6 +1,6 @@
 /**
- * The reader of bytes must accept, refuse and relay what release 0.4.0 did. That release decoded each message whole, as the
- * `released` functions here do, and gave the text to `readServerMessages`, which still reads text in the same way.
+ * The reader of bytes must accept, refuse and relay what release 0.4.0 did. That release decoded each message whole, as
+ * the `released` functions here do, and gave the text to `readServerMessages`, which still reads text in the same way.
  */
 import { createParser } from 'eventsource-parser'
 import { describe, expect, it } from 'vitest'

@@ -344,7 +344,8 @@ function head(token: number, length: number): Uint8Array {
 }
 
 /**
- * The growth of the heap and buffers. Takes the minimum of up to five runs, until one is below `limit`, because compiled code and new pages add noise.
+ * The growth of the heap and buffers. Takes the minimum of up to five runs, until one is below `limit`, because
+ * compiled code and new pages add noise.
  */
 function memoryOf(act: () => unknown, limit: number): number {
   let least = Number.POSITIVE_INFINITY

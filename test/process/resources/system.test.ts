@@ -69,7 +69,8 @@ it("sums each server's files, without following links or counting a file twice",
   ).toEqual({ Ab: 3, other: 1 })
 })
 
-// A directory stands in for the cgroup file system, so these tests check what the node writes and not what the kernel does.
+// A directory stands in for the cgroup file system, so these tests check what the node writes and not what the kernel
+// does.
 describe.runIf(process.platform === 'linux')('cgroups', () => {
   const all = ['cpu', 'memory', 'pids']
 

@@ -1,4 +1,7 @@
-/** What a launcher gets of the node's settings. npm is the real one. test/sandbox/site-settings.soak.test.ts has the real uv. */
+/**
+ * What a launcher gets of the node's settings. npm is the real one. test/sandbox/site-settings.soak.test.ts has the
+ * real uv.
+ */
 import { mkdirSync, mkdtempSync, readdirSync, realpathSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'

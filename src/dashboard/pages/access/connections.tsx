@@ -15,7 +15,10 @@ import { Grants } from './grants.tsx'
 
 type Connection = Output<'connection.list'>['connections'][number]
 
-/** With an id in its address, the page shows that server alone. A link from an error also names the user that it was made for. */
+/**
+ * With an id in its address, the page shows that server alone. A link from an error also names the user that it was
+ * made for.
+ */
 export function ConnectionsPage(): VNode {
   const { id, parameters } = route.value
   const { authentication, principal } = identity.value ?? {}

@@ -1,4 +1,6 @@
-/** Writes a workflow. The node checks the text as it is typed, and saves it only over the version that it is based on. */
+/**
+ * Writes a workflow. The node checks the text as it is typed, and saves it only over the version that it is based on.
+ */
 import type { VNode } from 'preact'
 import { useRef, useState } from 'preact/hooks'
 import { call } from '../../client/api.ts'

@@ -1,4 +1,6 @@
-/** The part of the add dialog that takes a pasted text or a file. The node reads it, and says which settings it needs. */
+/**
+ * The part of the add dialog that takes a pasted text or a file. The node reads it, and says which settings it needs.
+ */
 import type { VNode } from 'preact'
 import { useRef, useState } from 'preact/hooks'
 import type { serverRead } from '../../../features/servers/files/operations.ts'

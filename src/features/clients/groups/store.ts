@@ -14,8 +14,8 @@ export type DefinedGroup = { readonly definition: GroupDefinition } & (
 type FileGroups = Readonly<Record<string, GroupDefinition>>
 
 /**
- * Decides which definition of each group is in force, and replicates those of this node's file. A file wins over the API,
- * and among files the last change wins. This node's own change applies here even before it is replicated.
+ * Decides which definition of each group is in force, and replicates those of this node's file. A file wins over the
+ * API, and among files the last change wins. This node's own change applies here even before it is replicated.
  */
 export class GroupStore extends FileSection<ReadonlyMap<string, DefinedGroup>> {
   readonly state: ModuleHandle<typeof groupsState>
@@ -96,7 +96,10 @@ export class GroupStore extends FileSection<ReadonlyMap<string, DefinedGroup>> {
   }
 }
 
-/** An older node would call such a tool without its defaults. It is excluded too, so that no pattern serves the real one. */
+/**
+ * An older node would call such a tool without its defaults. It is excluded too, so that no pattern serves the real
+ * one.
+ */
 function withoutDefaulted(definition: GroupDefinition): GroupDefinition {
   const tools = Object.entries(definition.tools)
   return {

@@ -1,4 +1,6 @@
-/** Compares a group's definition with what the servers list now. A mismatch is no error, because servers come and go. */
+/**
+ * Compares a group's definition with what the servers list now. A mismatch is no error, because servers come and go.
+ */
 import { isAppOnly, viewUrisOf } from '../../../mcp/protocol/apps.ts'
 import { parseObject } from '../../../mcp/protocol/json-rpc.ts'
 import { entryMatcher, includesServer } from '../../../mcp/routing/group-selection.ts'
@@ -26,7 +28,10 @@ export function groupWarnings(defined: DefinedGroup, endpoint: Endpoint): string
   return warnings
 }
 
-/** The warnings about an exclusion or a fixed argument that restricts nothing. The others are about something that is missing. */
+/**
+ * The warnings about an exclusion or a fixed argument that restricts nothing. The others are about something that is
+ * missing.
+ */
 export function* restrictionWarnings(definition: GroupDefinition, endpoint: Endpoint): Generator<string> {
   yield* unmatchedPatterns({ ...definition, include: [] }, endpoint)
   for (const warning of toolWarnings(definition, endpoint)) if (/^tools\.\S+\.arguments\./.test(warning)) yield warning

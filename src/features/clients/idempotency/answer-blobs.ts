@@ -1,4 +1,6 @@
-/** Which answers the blob store keeps: those of live idempotency keys, up to a limit above which the oldest are dropped. */
+/**
+ * Which answers the blob store keeps: those of live idempotency keys, up to a limit above which the oldest are dropped.
+ */
 import { answersGroup, type BlobKey, type StoredBlob } from '../../../blobs/keys.ts'
 import type { BlobStore } from '../../../blobs/store.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'

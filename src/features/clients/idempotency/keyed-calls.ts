@@ -140,7 +140,10 @@ export class KeyedCalls {
     )
   }
 
-  /** A repeat costs its caller nothing, and the node a whole answer in memory. So a holder's large answers load one at a time. */
+  /**
+   * A repeat costs its caller nothing, and the node a whole answer in memory. So a holder's large answers load one at a
+   * time.
+   */
   async #replayInTurn({ key, call, cancelled }: KeyedRequest, answer: StoredAnswer): Promise<Outcome> {
     if ('text' in answer || (answer.bytes ?? Infinity) <= smallAnswerBytes) return this.#replay(key, answer)
     const holder = holderOf(call.context)
@@ -215,7 +218,8 @@ export class KeyedCalls {
     const limits = { what: 'idempotency keys', keysMax, bytesMax: storedLimits('callKeys') }
     const refusal = (): OperatingError | null => refusalOfKey(state.tables.keys.usage, holder, limits)
     if (refusal() === null) return null
-    // An entry without effect brings this node up to date, which a repeat needs, and moves log time, by which keys expire.
+    // An entry without effect brings this node up to date, which a repeat needs, and moves log time, by which keys
+    // expire.
     await state.propose('settle', { key, token: '', answer: null, ttlMs: 0 }).catch(() => undefined)
     return state.tables.keys.has(key) ? null : refusal()
   }

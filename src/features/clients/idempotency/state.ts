@@ -3,7 +3,9 @@ import type { NodeId } from '../../../model/ids.ts'
 import { defineModule, table, type ApplyContext, type TableSpec } from '../../../state/machine/module.ts'
 import type { AnswerKind } from '../run-once/answers.ts'
 
-/** One record for each idempotency key of a call. Committing the claim before the call starts makes it run at most once. */
+/**
+ * One record for each idempotency key of a call. Committing the claim before the call starts makes it run at most once.
+ */
 export type KeyRecord = {
   /** Hash of the server, tool and arguments. */
   readonly fingerprint: string
@@ -19,8 +21,8 @@ export type KeyRecord = {
 }
 
 /**
- * A small answer is replicated. A large one is a blob. From feature level 3 it has `bytes` and is on a majority. From level 4
- * the text or the blob is sealed.
+ * A small answer is replicated. A large one is a blob. From feature level 3 it has `bytes` and is on a majority. From
+ * level 4 the text or the blob is sealed.
  */
 export type StoredAnswer = { readonly kind: AnswerKind } & (
   | { readonly text: string }

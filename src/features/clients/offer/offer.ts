@@ -8,7 +8,9 @@ import type { offerShow } from './operations.ts'
 export type OfferSource = {
   /** What the caller may use. */
   catalog(context: RequestContext): Catalog
-  /** The groups to which a role of the caller is held. Their tools are only in the catalog of a context that names them. */
+  /**
+   * The groups to which a role of the caller is held. Their tools are only in the catalog of a context that names them.
+   */
   heldGroups(context: RequestContext): readonly string[]
   readonly policyOf: PolicyLookup
 }

@@ -102,7 +102,9 @@ export function modelOf({ model, llm: inForce, clock }: QueryPorts, { mcp }: Ope
 
 type Findings = Pick<Gathered, 'servers'> & { readonly query: string; readonly entities: readonly Mention[] }
 
-/** The tools of the gathered servers: first those of servers that define an entity, then by relevance, then by priority. */
+/**
+ * The tools of the gathered servers: first those of servers that define an entity, then by relevance, then by priority.
+ */
 async function rankTools(
   { catalog, index }: QueryPorts,
   { query, servers, entities }: Findings,

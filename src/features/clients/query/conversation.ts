@@ -15,7 +15,9 @@ import type { Model, ModelMessage, ModelRequest, ModelToolCall } from './model.t
 import type { TracedCall } from './operations.ts'
 import { argumentProblem, type OfferedTool } from './toolbox.ts'
 
-/** Alternates between the model and its tool calls until it answers. An invalid call is not sent; the model is told why. */
+/**
+ * Alternates between the model and its tool calls until it answers. An invalid call is not sent; the model is told why.
+ */
 export class Conversation {
   readonly #options: ConversationOptions
   readonly #ended = new AbortController()

@@ -1,4 +1,6 @@
-/** Reads the error of a model endpoint in each provider's shape, without repeating the credentials that it may quote. */
+/**
+ * Reads the error of a model endpoint in each provider's shape, without repeating the credentials that it may quote.
+ */
 import { OperatingError } from '../../../model/operating-error.ts'
 import { redacted, redactText } from '../../../model/secrets.ts'
 import { isObject } from '../../../std/is-object.ts'

@@ -13,9 +13,9 @@ import type { Model, ModelReply, ModelRequest } from './model.ts'
 import * as responses from './responses.ts'
 
 /**
- * A model behind an OpenAI-compatible Chat Completions or Responses endpoint. Requests go only to `baseUrl` and follow no redirect.
- * The `openai` client supplies only types: it has a default endpoint, adds headers from the environment, and waits for
- * Retry-After without a limit or a way to cancel.
+ * A model behind an OpenAI-compatible Chat Completions or Responses endpoint. Requests go only to `baseUrl` and follow
+ * no redirect. The `openai` client supplies only types: it has a default endpoint, adds headers from the environment,
+ * and waits for Retry-After without a limit or a way to cancel.
  */
 export function endpointModel(endpoint: Endpoint, clock: Clock): Model {
   return async (request) => {

@@ -1,4 +1,7 @@
-/** The language model behind queries and `model` steps. It is called once per round, and returns either tool calls or the answer. */
+/**
+ * The language model behind queries and `model` steps. It is called once per round, and returns either tool calls or
+ * the answer.
+ */
 export type Model = (request: ModelRequest) => ModelReply | string | Promise<ModelReply | string>
 
 export type ModelRequest = {

@@ -5,7 +5,9 @@ import { asJsonText, jsonScalarAt } from '../../../std/json-text.ts'
 import { cutWarning } from './cut-warning.ts'
 import type { ModelMessage, ModelReply, ModelRequest } from './model.ts'
 
-/** The provider stores nothing, so each request repeats the conversation, with the model's reasoning in encrypted form. */
+/**
+ * The provider stores nothing, so each request repeats the conversation, with the model's reasoning in encrypted form.
+ */
 export function bodyOf({ system, messages, tools, toolChoice }: ModelRequest): object {
   // This API makes a function strict by default, which would turn its optional arguments into required ones.
   const functions = tools.map(({ name, description, inputSchema }) => ({

@@ -6,8 +6,8 @@ import type { McpCaller } from '../../../operations/operation.ts'
 import type { Model, ModelMessage, ModelReply, ModelRequest } from './model.ts'
 
 /**
- * The model of the calling MCP client, or null if the client does not support sampling. A client without `sampling.tools`
- * gets the tools as text, and its model requests calls by replying with JSON.
+ * The model of the calling MCP client, or null if the client does not support sampling. A client without
+ * `sampling.tools` gets the tools as text, and its model requests calls by replying with JSON.
  */
 export function samplingModel(caller: McpCaller | undefined): Model | null {
   const sampling = caller?.capabilities['sampling']

@@ -1,4 +1,7 @@
-/** Asks the model for one turn of a workflow's `model` step. The workflow engine makes the calls, and keeps the conversation. */
+/**
+ * Asks the model for one turn of a workflow's `model` step. The workflow engine makes the calls, and keeps the
+ * conversation.
+ */
 import type { Config } from '../../../config/schema.ts'
 import type { ListingEntry } from '../../../mcp/routing/listing.ts'
 import type { ChosenCall, TurnReply, TurnRequest } from '../../../model/model-turn.ts'

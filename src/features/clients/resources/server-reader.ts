@@ -14,8 +14,8 @@ import { quoted } from '../../../operations/validation.ts'
 import { listedResource, resourceContents, type GatheredResource } from './operations.ts'
 
 /**
- * Lists and reads the resources of one server for one gather. It stays with one replica while that replica answers, because
- * cursors and URIs may be valid only there.
+ * Lists and reads the resources of one server for one gather. It stays with one replica while that replica answers,
+ * because cursors and URIs may be valid only there.
  */
 export class ServerReader {
   /** The size of the responses so far. */

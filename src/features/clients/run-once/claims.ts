@@ -1,11 +1,11 @@
 /**
  * Runs a call at most once in the cluster, and records its answer. Idempotency keys and approvals both use this.
  *
- * A process commits a claim with a fresh token, sends the call only if that claim won, and then settles the claim with the
- * answer. Settling without an answer says that the call certainly was not sent, and lets another claim win.
+ * A process commits a claim with a fresh token, sends the call only if that claim won, and then settles the claim with
+ * the answer. Settling without an answer says that the call certainly was not sent, and lets another claim win.
  *
- * The process holds the token from before the claim is proposed until it is settled. So a committed claim whose process no
- * longer holds the token will never be settled, and its outcome is unknown.
+ * The process holds the token from before the claim is proposed until it is settled. So a committed claim whose process
+ * no longer holds the token will never be settled, and its outcome is unknown.
  *
  * Each user keeps its own table, and decides when a call may be claimed and who waits for it.
  */

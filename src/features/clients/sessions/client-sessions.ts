@@ -170,10 +170,14 @@ export class ClientSessions implements ClusterSessions {
     return capabilities !== undefined && acceptsServerRequests(Object.fromEntries(jsonMembers(capabilities)))
   }
 
-  /** Gives up once `isSuperseded`. Routing pins a session through `Bindings`, which applies the pin before it is committed. */
+  /**
+   * Gives up once `isSuperseded`. Routing pins a session through `Bindings`, which applies the pin before it is
+   * committed.
+   */
   proposePin(pin: { id: SessionId; server: ServerName; node: NodeId }, isSuperseded: () => boolean): Promise<void> {
     const { cluster, clock } = this.#options
-    // A move outlasts an outage and keeps its time, so that the old node can tell whether it has served the session since.
+    // A move outlasts an outage and keeps its time, so that the old node can tell whether it has served the session
+    // since.
     const isMove =
       this.find(pin.id)?.pins.has(pin.server) === true && cluster.state.featureLevel >= levelOf.userProcesses
     const since = clock.now()

@@ -9,8 +9,8 @@ import type { LogTime } from '../../../state/log-time.ts'
 
 /**
  * Sessions expire in log time, which advances only with new entries. When a session is due to expire, the leader
- * therefore proposes a no-op command. It does so even if log time is ahead of its clock. It also proposes one each minute, so that a
- * longer gap in the log shows an outage, which `SessionStore` does not count against any session.
+ * therefore proposes a no-op command. It does so even if log time is ahead of its clock. It also proposes one each
+ * minute, so that a longer gap in the log shows an outage, which `SessionStore` does not count against any session.
  */
 export class SessionExpiry {
   readonly #options: SessionExpiryOptions

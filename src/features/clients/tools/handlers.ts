@@ -11,7 +11,10 @@ import type { ToolCalls } from './tool-calls.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import { editOutline } from '../../../std/large-json.ts'
 
-/** Handles the catalog lists and tool calls. Definitions, arguments and results pass through byte for byte, except ambiguous links. */
+/**
+ * Handles the catalog lists and tool calls. Definitions, arguments and results pass through byte for byte, except
+ * ambiguous links.
+ */
 export function handleTools(operations: OperationRegistry, { catalog, toolCalls }: ToolParts): void {
   operations.register(toolList, (_, { request }) => ({ tools: entriesOf(catalog(request).all.tools) }))
   operations.register(promptList, (_, { request }) => ({ prompts: entriesOf(catalog(request).all.prompts) }))

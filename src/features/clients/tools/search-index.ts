@@ -4,8 +4,8 @@ import { sameListing, type Listing, type ListingEntry } from '../../../mcp/routi
 import { isObject } from '../../../std/is-object.ts'
 
 /**
- * Ranks tools by BM25 over their names, descriptions and parameters. Roles, groups and personal servers give callers different
- * lists, so each list has its own index, which is built by its first search.
+ * Ranks tools by BM25 over their names, descriptions and parameters. Roles, groups and personal servers give callers
+ * different lists, so each list has its own index, which is built by its first search.
  */
 export class ToolIndex {
   /** The most recently used first. */

@@ -22,8 +22,8 @@ export type WaitLimits = { readonly timeoutMs?: number | null; readonly signal?:
 const pollMs = 50
 
 /**
- * A server lists nothing before its first start has finished. Waits, within the call's timeout, for the starting servers
- * that could own an unknown name.
+ * A server lists nothing before its first start has finished. Waits, within the call's timeout, for the starting
+ * servers that could own an unknown name.
  */
 export async function awaitStartingOwners(
   ports: StartingOwnersPorts,

@@ -1,4 +1,6 @@
-/** The blobs that belong in a backup of a state. Their order is part of the file format, so add new sources at the end. */
+/**
+ * The blobs that belong in a backup of a state. Their order is part of the file format, so add new sources at the end.
+ */
 import type { StoredBlob } from '../../../blobs/keys.ts'
 import type { Row } from '../../../state/machine/table-store.ts'
 import { backedUpAnswers } from '../../clients/idempotency/answer-blobs.ts'

@@ -23,9 +23,9 @@ import type { StateImage } from '../../cluster-state/snapshot.ts'
 
 /**
  * Creates the data directory of one voter of a new cluster from a saved snapshot. The directory must be empty, because
- * its contents could be the last copy of something. Only an audit log, which is continued, and the node's copies of the cluster
- * secret may be there. Fails with `bad-request`, `not-found` or `storage-failed`, and then
- * leaves nothing behind.
+ * its contents could be the last copy of something. Only an audit log, which is continued, and the node's copies of the
+ * cluster secret may be there. Fails with `bad-request`, `not-found` or `storage-failed`, and then leaves nothing
+ * behind.
  */
 export async function restoreSnapshot(options: {
   readonly file: string

@@ -20,8 +20,8 @@ export class DrainingMembers {
   }
 
   /**
-   * Whether the sessions pinned to a draining node can go on, as they do in an operator's drain. The lack of a request does not prove
-   * a stop: the node's status may arrive before the request, and lags behind a cancellation.
+   * Whether the sessions pinned to a draining node can go on, as they do in an operator's drain. The lack of a request
+   * does not prove a stop: the node's status may arrive before the request, and lags behind a cancellation.
    */
   servesSessions(node: NodeId): boolean {
     if (this.#statuses.get(node) === 'drained') return false

@@ -123,7 +123,9 @@ export class Draining {
     this.#users.close()
   }
 
-  /** Lets a requested drain finish although servers depend on this node. Unlike a forced one, it risks no stored data. */
+  /**
+   * Lets a requested drain finish although servers depend on this node. Unlike a forced one, it risks no stored data.
+   */
   ignoreHolds(): void {
     this.#ignoresHolds = true
     this.reconcile()

@@ -31,7 +31,8 @@ export class DrainRequests {
         'forcing a drain (SIGTERM also drains a node within its timeout)',
         limits.timeoutMs,
       )
-    // A first request records it beforehand, because a leader that starts to drain refuses proposals while it hands over.
+    // A first request records it beforehand, because a leader that starts to drain refuses proposals while it hands
+    // over.
     if (!force || !requested().has(node)) await this.#setForced(node, force, limits)
     await servers.forgetFailures(node, limits.timeoutMs)
     await nodeCommands[what](id, limits)

@@ -1,6 +1,7 @@
 /**
- * Lets a node that is stopping hand over the users who are at work, so that their calls need not wait for a new process. Other nodes
- * keep sending it those users' calls meanwhile. That ends after a third of the drain timeout, which leaves the last calls time to finish.
+ * Lets a node that is stopping hand over the users who are at work, so that their calls need not wait for a new
+ * process. Other nodes keep sending it those users' calls meanwhile. That ends after a third of the drain timeout,
+ * which leaves the last calls time to finish.
  */
 import type { Clock, Timer } from '../../../std/clock.ts'
 

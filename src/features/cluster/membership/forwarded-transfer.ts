@@ -6,7 +6,9 @@ import type { Leadership } from './leadership.ts'
 
 const transfer: RpcMethod<{ to: NodeId | null; timeoutMs: number }, NodeId> = { name: 'raft.transfer' }
 
-/** Registers this node as a target, and returns a transfer that works on any node. A request is forwarded once at most. */
+/**
+ * Registers this node as a target, and returns a transfer that works on any node. A request is forwarded once at most.
+ */
 export function forwardedTransfer(leadership: Pick<Leadership, 'transfer'>, rpc: Rpc): Leadership['transfer'] {
   rpc.handle(transfer, ({ to, timeoutMs }) => leadership.transfer(to, timeoutMs))
   return async (to, timeoutMs) => {

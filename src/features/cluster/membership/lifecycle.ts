@@ -3,8 +3,8 @@
  * flight ends), is drained, and leaves the cluster if requested. Operator requests, signals, the end of work in flight
  * and the clock cause the transitions.
  *
- * A drain is held for as long as a server depends on this node, and its timeout starts when the hold ends. A signal ends
- * the hold at once, because whoever sent it will not wait.
+ * A drain is held for as long as a server depends on this node, and its timeout starts when the hold ends. A signal
+ * ends the hold at once, because whoever sent it will not wait.
  */
 export type Phase =
   | 'serving'
@@ -42,7 +42,10 @@ export type Observation = {
   readonly lastEndMs: number
   /** Client sessions, which may call at any time. */
   readonly sessions: number
-  /** Open connections of MCP clients. A drained node closes the idle ones, which fails a request that is sent at that moment. */
+  /**
+   * Open connections of MCP clients. A drained node closes the idle ones, which fails a request that is sent at that
+   * moment.
+   */
   readonly connections: number
   /** This node leads, and another voter could take over. */
   readonly mustTransferLeadership: boolean
@@ -66,7 +69,8 @@ export function nextState(state: LifecycleState, observed: Observation, limitMs:
   if (nowMs >= endMs(state, observed, limitMs)) return { ...state, phase: 'drained' }
   const isClosing = phase === 'draining' && nowMs >= state.sinceMs + limitMs * closingShare
   if (!isClosing) return state
-  // Calls were routed here until now, so they get the whole timeout. A stopping process has only its supervisor's grace period.
+  // Calls were routed here until now, so they get the whole timeout. A stopping process has only its supervisor's grace
+  // period.
   const restartsTimeout = observed.isMovingReplicas && desired !== 'stop'
   return { phase: 'closing', sinceMs: restartsTimeout ? nowMs : state.sinceMs }
 }
@@ -86,8 +90,8 @@ function endMs({ phase, sinceMs }: LifecycleState, observed: Observation, limitM
   // A stopping process transfers leadership again at shutdown, so its drain does not wait for the transfer.
   if (isBusy || (observed.mustTransferLeadership && observed.desired !== 'stop')) return latestMs
   if (phase === 'closing') return observed.nowMs
-  // A client with a session or a recent request may not have noticed the drain yet. Whoever requested it may be about to
-  // check on it over an open connection.
+  // A client with a session or a recent request may not have noticed the drain yet. Whoever requested it may be about
+  // to check on it over an open connection.
   const hasClients = observed.sessions > 0 || (observed.connections > 0 && observed.desired !== 'stop')
   const quietSinceMs = Math.max(observed.lastEndMs, hasClients ? sinceMs : -Infinity)
   return Math.min(latestMs, quietSinceMs + quietMs)

@@ -115,7 +115,9 @@ async function clusterNamedIn(files: Files, tokenFile: string): Promise<ClusterI
   }
 }
 
-/** A configured secret takes precedence, because the operator set it later, unless the join has shown it to be outdated. */
+/**
+ * A configured secret takes precedence, because the operator set it later, unless the join has shown it to be outdated.
+ */
 function asMember(config: Config, { node, joined, outdatedSecretId }: Member): Config {
   const { cluster } = config
   const isCurrent = cluster.secret !== null && ClusterSecret.from(cluster.secret).id !== outdatedSecretId

@@ -4,8 +4,8 @@ import type { NodeId } from '../../../model/ids.ts'
 import { ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
 
 /**
- * Promotes the learners that were added with `promote`, on the leader. Raft could do so by itself, but it knows only whether a
- * learner has the log, and a voter must have the blobs too.
+ * Promotes the learners that were added with `promote`, on the leader. Raft could do so by itself, but it knows only
+ * whether a learner has the log, and a voter must have the blobs too.
  */
 export class RequestedPromotions {
   readonly #options: RequestedPromotionsOptions

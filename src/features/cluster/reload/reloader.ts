@@ -13,7 +13,8 @@ import type { configReload } from './operations.ts'
  * together or not at all. Any other key keeps its running value until the node restarts.
  *
  * A reload succeeds only if the whole file is in force afterwards. Otherwise it throws, and `problem` describes the
- * difference until a later reload removes it. A changed server may also fail later, while its old process keeps serving.
+ * difference until a later reload removes it. A changed server may also fail later, while its old process keeps
+ * serving.
  */
 export class Reloader {
   readonly #options: ReloaderOptions
@@ -53,8 +54,8 @@ export class Reloader {
   }
 
   /**
-   * `keys` are sections (`registry`) or their members (`log.level`). `prepare` runs when one of them has changed. A change
-   * that `canApply` rejects needs a restart.
+   * `keys` are sections (`registry`) or their members (`log.level`). `prepare` runs when one of them has changed. A
+   * change that `canApply` rejects needs a restart.
    */
   handle(keys: readonly string[], prepare: Prepare, canApply: Handler['canApply'] = () => true): void {
     this.#handlers.push({ keys, prepare, canApply })
@@ -158,8 +159,8 @@ export type Reloaded = View<typeof configReload.output>
 type Section = Readonly<Record<string, unknown>>
 
 /**
- * Keys that the rest of the file relies on for its protection, so that nothing else may be applied before them. Roles and
- * policies match the tool names of `mcp.naming`, and a new sandbox must not see `node.privatePaths`.
+ * Keys that the rest of the file relies on for its protection, so that nothing else may be applied before them. Roles
+ * and policies match the tool names of `mcp.naming`, and a new sandbox must not see `node.privatePaths`.
  */
 const prerequisites = ['mcp.naming', 'node.privatePaths']
 

@@ -4,8 +4,9 @@ import { pause } from '../../../std/pause.ts'
 import type { Signal } from '../../../std/signal.ts'
 
 /**
- * Calls `changed` once the file has changed and then stayed the same for one interval, so that a file is not read while it
- * is being written. Polling follows renames and swapped symlinks, as in a Kubernetes ConfigMap, and works on any mount.
+ * Calls `changed` once the file has changed and then stayed the same for one interval, so that a file is not read while
+ * it is being written. Polling follows renames and swapped symlinks, as in a Kubernetes ConfigMap, and works on any
+ * mount.
  */
 export async function watchFile(
   file: string,

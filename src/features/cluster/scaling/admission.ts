@@ -8,7 +8,9 @@ import type { Log } from '../../../std/log/log.ts'
 import type { Cluster } from '../../cluster-state/cluster.ts'
 import { admissionStep, type Applicant } from './core/rules.ts'
 
-/** The request with which a pod asks to become a member. Like every request between nodes, it needs the cluster secret. */
+/**
+ * The request with which a pod asks to become a member. Like every request between nodes, it needs the cluster secret.
+ */
 export const admitPod: RpcMethod<Omit<Applicant, 'node'>, null> = { name: 'members.admit' }
 
 export type AdmissionOptions = {

@@ -14,7 +14,10 @@ const scaleObject = z.object({ kind: z.literal('Scale'), spec: replicas, status:
 
 const timeoutMs = 3000
 
-/** Fails with `not-found` if the StatefulSet is gone. The files are read each time, because the kubelet renews the token. */
+/**
+ * Fails with `not-found` if the StatefulSet is gone. The files are read each time, because the kubelet renews the
+ * token.
+ */
 export async function readScale(name: string, serviceAccountDir: string, env: Environment): Promise<Scale> {
   const { KUBERNETES_SERVICE_HOST: host, KUBERNETES_SERVICE_PORT: port } = env
   if (!host || !port)

@@ -13,14 +13,14 @@ import { foundersOf, heirsOf, isSurplus, type Scale } from './core/rules.ts'
 /**
  * Keeps the members of the cluster equal to the pods of a Kubernetes StatefulSet. Every pod runs this.
  *
- * The size always comes from the Kubernetes API, just before it is used. A mounted file would not do: it arrives a minute
- * late, and never in a pod that is terminating, while all surplus pods get their SIGTERM at once.
+ * The size always comes from the Kubernetes API, just before it is used. A mounted file would not do: it arrives a
+ * minute late, and never in a pod that is terminating, while all surplus pods get their SIGTERM at once.
  *
  * - A pod that starts asks any member to admit it, until it has caught up. It may be new, bring the data of a former
  *   member, or have lost its disk. No data is deleted.
  * - A new cluster forms only if every pod is connected and has no data.
- * - A pod that is told to stop leaves the cluster first if the StatefulSet has shrunk below it. It runs until then, so the
- *   quorum holds however many pods go. In any doubt it stays a member.
+ * - A pod that is told to stop leaves the cluster first if the StatefulSet has shrunk below it. It runs until then, so
+ *   the quorum holds however many pods go. In any doubt it stays a member.
  * - The leader removes a surplus pod that ended without leaving.
  *
  * Every change is the one that an operator would request, with the same checks of the quorum and of stored data.
@@ -55,7 +55,10 @@ export class Scaling {
     return [...this.#problems.values()]
   }
 
-  /** Call when the process is told to stop. Resolves when it may: at once for a restart, and after leaving for a scale-down. */
+  /**
+   * Call when the process is told to stop. Resolves when it may: at once for a restart, and after leaving for a
+   * scale-down.
+   */
   async leaveIfSurplus(): Promise<void> {
     const { node, ignoreHolds, clock, log } = this.#options
     const scale = await this.#readPatiently()

@@ -35,7 +35,10 @@ export class Alerts {
     return this.#tracker.open.filter(({ state }) => state === 'firing')
   }
 
-  /** The firing alerts whose condition holds at this moment. The others only wait to be resolved, and would contradict a status. */
+  /**
+   * The firing alerts whose condition holds at this moment. The others only wait to be resolved, and would contradict a
+   * status.
+   */
   get current(): Alert[] {
     const { firing } = this
     if (firing.length === 0) return []

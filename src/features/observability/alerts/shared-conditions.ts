@@ -3,7 +3,10 @@ import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { Condition } from './core/tracker.ts'
 
-/** Exchanges the conditions that only one node can observe, so that every node lists every alert. A healthy node sends nothing. */
+/**
+ * Exchanges the conditions that only one node can observe, so that every node lists every alert. A healthy node sends
+ * nothing.
+ */
 export class SharedConditions {
   readonly #rpc: Rpc
   readonly #clock: Pick<Clock, 'monotonic'>

@@ -47,7 +47,9 @@ export async function postWebhook(
   }
 }
 
-/** These concern one notification, which must not block the rest. Others, such as 401, end once the settings are fixed. */
+/**
+ * These concern one notification, which must not block the rest. Others, such as 401, end once the settings are fixed.
+ */
 const bodyRefusals = [400, 409, 413, 422]
 const readLengthMax = 8192
 const shownLengthMax = 300

@@ -26,7 +26,10 @@ type Texts = readonly (JsonText | null)[]
 const maskTexts: RpcMethod<MaskRequest, Texts> = { name: 'calls.mask' }
 const pendingMax = 256
 
-/** Masks arguments and results for `calls.payloads`. Only the node that ran a call knows its server's secrets, so that node is asked. */
+/**
+ * Masks arguments and results for `calls.payloads`. Only the node that ran a call knows its server's secrets, so that
+ * node is asked.
+ */
 export class PayloadCapture {
   readonly #options: PayloadOptions
   #pending = 0

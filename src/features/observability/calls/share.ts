@@ -1,4 +1,7 @@
-/** One node's answer to a query for calls. Rights are applied here, so nothing leaves the node that the reader may not see. */
+/**
+ * One node's answer to a query for calls. Rights are applied here, so nothing leaves the node that the reader may not
+ * see.
+ */
 import type { OutcomeName } from '../../../mcp/calls/outcome-name.ts'
 import { publicName } from '../../../mcp/routing/public-name.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'

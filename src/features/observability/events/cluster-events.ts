@@ -11,8 +11,8 @@ import type { MemberEvent } from '../../../cluster/gossip/effects.ts'
 import type { DrainStatus } from '../../cluster/drain/draining-members.ts'
 
 /**
- * Delivers gossip, Raft and feature events to the subscribers on this node. A subscriber that falls behind is ended with
- * `overloaded`, so it never sees a gap.
+ * Delivers gossip, Raft and feature events to the subscribers on this node. A subscriber that falls behind is ended
+ * with `overloaded`, so it never sees a gap.
  */
 export class ClusterEvents {
   readonly #now: () => number
@@ -126,7 +126,9 @@ export class ClusterEvents {
 export type ClusterEventView = { readonly kind: string; readonly time: number; readonly [field: string]: unknown }
 
 export type ClusterEventsView = {
-  /** Waits for events; empty once closed. Rejects with `overloaded` if the subscriber falls behind, or with `stopped`. */
+  /**
+   * Waits for events; empty once closed. Rejects with `overloaded` if the subscriber falls behind, or with `stopped`.
+   */
   take(): Promise<readonly ClusterEventView[]>
   close(): void
 }

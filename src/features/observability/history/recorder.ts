@@ -46,7 +46,9 @@ export class Recorder {
     return overlaps
   }
 
-  /** The calls of the last `windowMs`, up to five minutes, by server. Those that the node's limits held up are left out. */
+  /**
+   * The calls of the last `windowMs`, up to five minutes, by server. Those that the node's limits held up are left out.
+   */
   recentCalls(windowMs: number): ReadonlyMap<string, Cell> {
     const sums = new Map<string, Cell>()
     for (const calls of this.#recent.slice(-Math.ceil(windowMs / liveStepMs))) {

@@ -4,8 +4,9 @@ import { addFrame, emptyFrame, type Frame } from './core/frame.ts'
 import { floorTo, tiers, type Grid } from './core/tiers.ts'
 
 /**
- * One node's frames, in a LevelDB of their own. A flush adds the new frames to every tier in one atomic batch, so the tiers
- * agree after a crash. History is expendable: a failing disk never stops the node, and a corrupt database is discarded.
+ * One node's frames, in a LevelDB of their own. A flush adds the new frames to every tier in one atomic batch, so the
+ * tiers agree after a crash. History is expendable: a failing disk never stops the node, and a corrupt database is
+ * discarded.
  */
 export class HistoryStore {
   readonly #disk: HistoryDisk

@@ -125,7 +125,10 @@ export class NodeStatus {
     return { supported: reason === null, reason, ...(limitations.length > 0 && { limitations }) }
   }
 
-  /** A node is ready when it is a member, knows a leader, has caught up and linked once, and is neither draining nor stopping. */
+  /**
+   * A node is ready when it is a member, knows a leader, has caught up and linked once, and is neither draining nor
+   * stopping.
+   */
   readiness(): Readiness {
     const { node, consensus, caughtUp, isStopping, draining } = this.#parts
     if (isStopping()) return notReady('this node is stopping')

@@ -1,4 +1,7 @@
-/** Exports spans through the OpenTelemetry SDK. It registers nothing globally, so an embedding program keeps its own setup. */
+/**
+ * Exports spans through the OpenTelemetry SDK. It registers nothing globally, so an embedding program keeps its own
+ * setup.
+ */
 import { ROOT_CONTEXT, SpanKind, SpanStatusCode, trace, TraceFlags } from '@opentelemetry/api'
 import { OTLPTraceExporter as JsonExporter } from '@opentelemetry/exporter-trace-otlp-http'
 import { OTLPTraceExporter as ProtobufExporter } from '@opentelemetry/exporter-trace-otlp-proto'
@@ -61,7 +64,10 @@ const notFoundAdvice = `check the path of tracing.otlp.url; the collector has no
 
 const isNotFound = (error: Error | undefined): boolean => error !== undefined && 'code' in error && error.code === 404
 
-/** A URL with a path may be complete or a base, such as `/otlp`. After a 404 the other reading is tried, and kept if it works. */
+/**
+ * A URL with a path may be complete or a base, such as `/otlp`. After a 404 the other reading is tried, and kept if it
+ * works.
+ */
 function toTracesPath(given: URL, exporterTo: (url: string) => SpanExporter): SpanExporter {
   const below = new URL(given)
   below.pathname = given.pathname.replace(/\/$/, '') + tracesPath

@@ -2,7 +2,9 @@ import { randomUUID } from 'node:crypto'
 import type { TracingConfig } from '../../../config/sections/tracing.ts'
 import { isSampled, newTraceparent, withSpanId } from '../../../model/trace.ts'
 
-/** Makes trace and span ids. Spans are plain data, so the OpenTelemetry SDK is loaded only on a node that exports them. */
+/**
+ * Makes trace and span ids. Spans are plain data, so the OpenTelemetry SDK is loaded only on a node that exports them.
+ */
 export class Tracer {
   /** Whether calls that arrive without a trace get one. */
   readonly isEnabled: boolean

@@ -1,6 +1,7 @@
 /**
- * The stage that counts calls. Its place in the pipeline leaves out refusals, replayed answers and the wait for an approval, and
- * sees all attempts of a call as one. What remains here are the cases in which one call passes the stage several times.
+ * The stage that counts calls. Its place in the pipeline leaves out refusals, replayed answers and the wait for an
+ * approval, and sees all attempts of a call as one. What remains here are the cases in which one call passes the stage
+ * several times.
  */
 import type { Call, Caller, Outcome } from '../../../mcp/calls/call.ts'
 import { errorTypeOf } from '../../../mcp/calls/error-type.ts'

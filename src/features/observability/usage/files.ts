@@ -7,8 +7,8 @@ import { dayMs, dayOf, type DaySums, type Visitor } from './core/sums.ts'
 
 /**
  * One node's `usage` folder: `origin`, a list of names for each month (`2026-12.names`), and the sums of each day
- * (`2026-12-30.sums`). A file is replaced whole, and has the checksum of zlib. A day that cannot be read before it is written again
- * becomes `2026-12-30.damaged`, so that queries go on reporting the loss. Use one method at a time.
+ * (`2026-12-30.sums`). A file is replaced whole, and has the checksum of zlib. A day that cannot be read before it is
+ * written again becomes `2026-12-30.damaged`, so that queries go on reporting the loss. Use one method at a time.
  */
 export class UsageFiles {
   readonly #files: Files

@@ -1,9 +1,10 @@
 /**
  * Usage: who has called what, in daily sums.
  *
- * The node that receives a call counts it (counting.ts), in memory. It saves the day a few seconds later (files.ts), so a call waits
- * for neither the disk nor Raft. A query asks every member for its share (handlers.ts). The sums are not replicated. Raft only
- * records, once a day, that a disk holds some (state.ts), so that an answer can say whose share is lost.
+ * The node that receives a call counts it (counting.ts), in memory. It saves the day a few seconds later (files.ts), so
+ * a call waits for neither the disk nor Raft. A query asks every member for its share (handlers.ts). The sums are not
+ * replicated. Raft only records, once a day, that a disk holds some (state.ts), so that an answer can say whose share
+ * is lost.
  *
  * A failing disk never stops the node: the sums stay in memory until it recovers.
  */

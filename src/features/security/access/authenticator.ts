@@ -10,7 +10,10 @@ import type { PolicyStore } from './policy-store.ts'
 import { isIssuedFor } from './resource-url.ts'
 import { notJwt, type SignerPorts } from './signer-keys.ts'
 
-/** Finds the principal of an HTTP request. It tries API keys, the cluster's tokens, the issuer, and the embedding program's hook. */
+/**
+ * Finds the principal of an HTTP request. It tries API keys, the cluster's tokens, the issuer, and the embedding
+ * program's hook.
+ */
 export class Authenticator {
   readonly #options: AuthenticatorOptions
   #verifier: JwtVerifier | null = null
@@ -153,7 +156,9 @@ export function removedUser(id: string): OperatingError {
   return new OperatingError('unauthenticated', `${id} has been removed from this cluster; ${advice}`)
 }
 
-/** X-API-Key comes first, because a proxy may use Authorization for its own purposes. Empty if there is no credential. */
+/**
+ * X-API-Key comes first, because a proxy may use Authorization for its own purposes. Empty if there is no credential.
+ */
 export function credentialOf({ headers }: Pick<IncomingMessage, 'headers'>): string {
   return headers['x-api-key']?.toString() || (/^bearer +(\S+)$/i.exec(headers.authorization ?? '')?.[1] ?? '')
 }

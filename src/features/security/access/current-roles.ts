@@ -4,8 +4,8 @@ import type { Stage } from '../../../std/stage.ts'
 import type { PolicyStore } from './policy-store.ts'
 
 /**
- * Gives a step or an approved call its principal's roles as they are now, because policies, guards and identity headers read
- * them. Any other call has just been authenticated.
+ * Gives a step or an approved call its principal's roles as they are now, because policies, guards and identity headers
+ * read them. Any other call has just been authenticated.
  */
 export function refreshRoles(policies: Pick<PolicyStore, 'current'>): Stage<Receive> {
   return (next) => (call, caller, delivery) => {

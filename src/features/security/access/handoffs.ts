@@ -5,7 +5,10 @@ import type { RequestContext } from '../../../model/principal.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { InboundTransfer } from '../identity/inbound-transfer.ts'
 
-/** The level 1 handoff frame has no room for an identity, so HTTP+SSE messages with one, or with forwarded headers, travel over RPC instead. */
+/**
+ * The level 1 handoff frame has no room for an identity, so HTTP+SSE messages with one, or with forwarded headers,
+ * travel over RPC instead.
+ */
 export function withAuthenticatedHandoffs(plain: LinkedHandoffs, rpc: Rpc, transfer?: InboundTransfer): Handoffs {
   return {
     async handOff(node, session, message, context) {

@@ -11,9 +11,9 @@ import { KnownSecrets } from '../../../std/log/known-secrets.ts'
 import { silentLog, type Log } from '../../../std/log/log.ts'
 
 /**
- * An embedding program's own authentication. It returns a JSON object to admit the request; anything else, or an exception,
- * refuses it. `id` names the principal and `roles` defaults to `['client']`. The whole object becomes `Principal.data`, which
- * is stored with workflow runs, so it should hold no credential.
+ * An embedding program's own authentication. It returns a JSON object to admit the request; anything else, or an
+ * exception, refuses it. `id` names the principal and `roles` defaults to `['client']`. The whole object becomes
+ * `Principal.data`, which is stored with workflow runs, so it should hold no credential.
  */
 export type Authenticate = (request: IncomingMessage) => unknown
 
@@ -43,7 +43,10 @@ export async function askHook(
   return principalOf(JSON.stringify(result), request)
 }
 
-/** A hook may refuse by throwing a plain `Error`, so only other classes count as errors. The text may quote the credential. */
+/**
+ * A hook may refuse by throwing a plain `Error`, so only other classes count as errors. The text may quote the
+ * credential.
+ */
 export function logHookFailure(log: Log, thrown: unknown, { headers, url = '' }: IncomingMessage): void {
   if (!(thrown instanceof Error)) return
   const throttle = throttles.get(log) ?? new LogThrottle(realClock)

@@ -20,7 +20,10 @@ export const fetchJson: FetchJson = async (url, guard) => {
   return { status: response.status, body: await response.json().catch(() => null) }
 }
 
-/** Tries OpenID Connect discovery, then RFC 8414. The document must name exactly this issuer and have the field `needed`. */
+/**
+ * Tries OpenID Connect discovery, then RFC 8414. The document must name exactly this issuer and have the field
+ * `needed`.
+ */
 export async function fetchIssuerMetadata(
   issuer: string,
   needed: string,

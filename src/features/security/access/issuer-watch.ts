@@ -2,7 +2,8 @@
  * Tells every node's status what this node has found out about the issuers.
  *
  * Whether the keys can be fetched depends on each node's network and `registry.allowHosts`. So a node tries a stored
- * issuer when it learns of it, and any issuer after a token has failed for lack of keys. It then tries until it succeeds.
+ * issuer when it learns of it, and any issuer after a token has failed for lack of keys. It then tries until it
+ * succeeds.
  */
 import type { JwtConfig } from '../../../config/sections/auth.ts'
 import { levelOf } from '../../../model/feature-level.ts'

@@ -13,7 +13,10 @@ import {
 } from './core/claims.ts'
 import { invalidJwt, notAccepted, SignerKeys, tokenSigner, type SignerPorts } from './signer-keys.ts'
 
-/** Verifies the access tokens of one issuer. Results are cached briefly, because a signature check costs more than a call. */
+/**
+ * Verifies the access tokens of one issuer. Results are cached briefly, because a signature check costs more than a
+ * call.
+ */
 export class JwtVerifier {
   readonly config: JwtConfig
   /** Set for a stored issuer. */

@@ -1,4 +1,7 @@
-/** Handles the operations on API keys. A key is a person: it keeps its identity through rotations, and ends with a revocation. */
+/**
+ * Handles the operations on API keys. A key is a person: it keeps its identity through rotations, and ends with a
+ * revocation.
+ */
 import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
 import { levelOf } from '../../../model/feature-level.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'

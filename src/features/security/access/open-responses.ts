@@ -8,8 +8,8 @@ import type { PolicyStore } from './policy-store.ts'
 import type { StalenessGate } from './staleness-gate.ts'
 
 /**
- * Closes responses that outlive their credential. A revocation or a removal closes all of them. An expired token, a changed role or
- * unconfirmed rules close only subscriptions, so that a long call still gets its result.
+ * Closes responses that outlive their credential. A revocation or a removal closes all of them. An expired token, a
+ * changed role or unconfirmed rules close only subscriptions, so that a long call still gets its result.
  */
 export class OpenResponses {
   readonly #policies: PolicyStore
@@ -57,7 +57,8 @@ export class OpenResponses {
 
   #sweep(): void {
     for (const { response } of this.#open.filter((entry) => this.#isStale(entry))) {
-      // A complete request without a response yet may be the revocation itself. It is closed later if it becomes a stream.
+      // A complete request without a response yet may be the revocation itself. It is closed later if it becomes a
+      // stream.
       if (!response.writableEnded && (response.headersSent || !response.req.complete)) response.destroy()
     }
     this.#schedule()

@@ -7,7 +7,8 @@ import { SlidingWindow, type Permits } from './core/sliding-window.ts'
 
 /**
  * Cluster-wide rate limits without Raft. One reachable node, chosen by rendezvous hashing, counts for each subject. The
- * others lease permits from it in batches. All unused permits together stay below 5 % of the limit, which bounds the error.
+ * others lease permits from it in batches. All unused permits together stay below 5 % of the limit, which bounds the
+ * error.
  */
 export class RateLimiter {
   readonly #options: RateLimiterOptions
@@ -121,7 +122,9 @@ type LeaseRequest = { readonly subject: string; readonly limit: RateLimit; reado
 
 const leasePermits: RpcMethod<LeaseRequest, Permits> = { name: 'access.lease-permits' }
 const spareShare = 0.05
-/** Counting locally admits requests beyond the limit, so a slow counter is waited for. A dead one loses its link sooner. */
+/**
+ * Counting locally admits requests beyond the limit, so a slow counter is waited for. A dead one loses its link sooner.
+ */
 const leaseTimeoutMs = 10_000
 const minorityRetryMs = 5000
 const sweepSizeMin = 1024

@@ -5,8 +5,8 @@ import type { JwtConfig } from '../../../config/sections/auth.ts'
 export type BaseSettings = { readonly jwt: JwtConfig | null; readonly publicUrl: string | null }
 
 /**
- * Has no trailing slash. A reverse proxy may rewrite Host and strip a prefix, so `http.publicUrl` comes first, then a URL
- * in `audience`, and only then the request.
+ * Has no trailing slash. A reverse proxy may rewrite Host and strip a prefix, so `http.publicUrl` comes first, then a
+ * URL in `audience`, and only then the request.
  */
 export function baseUrlOf({ headers, socket }: IncomingMessage, { jwt, publicUrl }: BaseSettings): string {
   if (publicUrl !== null) return withoutSlash(new URL(publicUrl).href)

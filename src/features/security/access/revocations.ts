@@ -5,11 +5,11 @@ import type { Policy } from './core/policy.ts'
 import type { PolicyStore } from './policy-store.ts'
 
 /**
- * Tells this node's features which credentials have ended. A key has ended if it is not active, and a user's credential if the state
- * lists it as removed, so a node that was down needs no history.
+ * Tells this node's features which credentials have ended. A key has ended if it is not active, and a user's credential
+ * if the state lists it as removed, so a node that was down needs no history.
  *
- * An unknown key may also be one that another node created a moment ago. So listeners first hear of the keys that this node has
- * seen active, which needs no quorum, and of all others only after a read barrier.
+ * An unknown key may also be one that another node created a moment ago. So listeners first hear of the keys that this
+ * node has seen active, which needs no quorum, and of all others only after a read barrier.
  */
 export class KeyRevocations implements Revocations {
   readonly #ports: Ports

@@ -1,11 +1,13 @@
 /**
- * The bounds that a run takes from the request that started it. They are part of its context, which every step, compensation,
- * retry and child run inherits, so one check in the call pipeline covers them all.
+ * The bounds that a run takes from the request that started it. They are part of its context, which every step,
+ * compensation, retry and child run inherits, so one check in the call pipeline covers them all.
  *
  * - The grant: a run that a client's token has started ends with that token's grant.
- * - The key: a one-off run ends with its key, or with a secret that has leaked. The run of a stored workflow belongs to the key's name (`Policy.refresh`).
+ * - The key: a one-off run ends with its key, or with a secret that has leaked. The run of a stored workflow belongs to
+ *   the key's name (`Policy.refresh`).
  * - The person: every run ends with the removal of its principal, and a trigger starts no more of them.
- * - The endpoint: what a token for one group does through a built-in tool stays within that group (`Authorizer.mayCall`).
+ * - The endpoint: what a token for one group does through a built-in tool stays within that group
+ *   (`Authorizer.mayCall`).
  */
 import type { CallGuard } from '../../../mcp/calls/stages.ts'
 import { scopeOfPath } from '../../../mcp/gateway/shared/scope.ts'
@@ -33,7 +35,10 @@ export class RunBounds {
     this.#ports = ports
   }
 
-  /** The context in which a built-in tool acts. The author of a stored workflow has chosen its steps, so those gain no bound. */
+  /**
+   * The context in which a built-in tool acts. The author of a stored workflow has chosen its steps, so those gain no
+   * bound.
+   */
   confine(context: RequestContext): RequestContext {
     const { tables, featureLevel } = this.#ports.authorization
     if (context.grant === undefined || context.workflow !== undefined || featureLevel < levelOf.runBounds)

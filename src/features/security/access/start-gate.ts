@@ -12,9 +12,9 @@ import { denial } from './enforcement.ts'
 import type { Stage } from '../../../std/stage.ts'
 
 /**
- * Holds requests after a start, because authentication may have been turned on or a key revoked while this node was away.
- * A node that finds no leader falls back on its stored rules, like any partitioned node. If those are open, it waits only
- * until it has asked the peers that it can reach, and stays closed if one of them has authentication on.
+ * Holds requests after a start, because authentication may have been turned on or a key revoked while this node was
+ * away. A node that finds no leader falls back on its stored rules, like any partitioned node. If those are open, it
+ * waits only until it has asked the peers that it can reach, and stays closed if one of them has authentication on.
  * Requests also wait for the node's first peer links, without which they would be routed wrongly.
  */
 export class StartGate {
@@ -72,7 +72,9 @@ export class StartGate {
   }
 }
 
-/** An operation that was admitted without a leader may wait for one. It must not then succeed under the outdated rules. */
+/**
+ * An operation that was admitted without a leader may wait for one. It must not then succeed under the outdated rules.
+ */
 export function recheckAfterCatchUp(access: Authorizer, isCaughtUp: () => boolean): Stage<Invoke> {
   const recheck = async (invocation: Invocation, next: Invoke): Promise<unknown> => {
     const { operation, input, context, precheck } = invocation

@@ -1,4 +1,7 @@
-/** Replicated access settings: what each node's file declares, keys created at run time, invitations, revocations and removals. */
+/**
+ * Replicated access settings: what each node's file declares, keys created at run time, invitations, revocations and
+ * removals.
+ */
 import type { JwtConfig } from '../../../config/sections/auth.ts'
 import type { AuthorizationServerConfig } from '../../../config/sections/authorization-server.ts'
 import { levelOf } from '../../../model/feature-level.ts'
@@ -97,7 +100,10 @@ const specs = {
   uncleared: table<true>(),
   /** `roles` is the log index of the last change of a key's roles. */
   revisions: table<number>(),
-  /** By the hash of the link's secret. They share the module with the keys, so that one entry uses up a link and creates its key. */
+  /**
+   * By the hash of the link's secret. They share the module with the keys, so that one entry uses up a link and creates
+   * its key.
+   */
   invitations: table<Invitation>({
     expiresAt: ({ acceptedAt, expiresAt }) => (acceptedAt ?? expiresAt) + retentionMs,
   }),

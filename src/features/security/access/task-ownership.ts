@@ -9,8 +9,8 @@ import type { Execute } from '../../../mcp/calls/stages.ts'
 import { resultOutline } from '../../../mcp/protocol/results.ts'
 
 /**
- * Shows the tasks of MCP sessions only to the principal that started them through this node's replica. A server cannot tell
- * principals apart, and it keeps a task after the session or the connection has ended.
+ * Shows the tasks of MCP sessions only to the principal that started them through this node's replica. A server cannot
+ * tell principals apart, and it keeps a task after the session or the connection has ended.
  */
 export function checkTaskOwnership(): Stage<Execute> {
   const owned = new Set<string>()

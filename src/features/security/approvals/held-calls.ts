@@ -1,13 +1,13 @@
 /**
  * Holds calls for approval on the node that receives them.
  *
- * A held call is a replicated record (core/approval.ts) with the sealed call. Any request of the same caller for the same call
- * attaches to it, through any node. Once it is approved, a waiting request runs it in its own session, or else the leader does
- * (sweeper.ts). Either sends it under a claim (runner.ts) and through the whole pipeline again (sender.ts), so the roles and
- * policies of that moment apply.
+ * A held call is a replicated record (core/approval.ts) with the sealed call. Any request of the same caller for the
+ * same call attaches to it, through any node. Once it is approved, a waiting request runs it in its own session, or
+ * else the leader does (sweeper.ts). Either sends it under a claim (runner.ts) and through the whole pipeline again
+ * (sender.ts), so the roles and policies of that moment apply.
  *
- * The record outlives its requests. Only a decision, its deadline, an explicit cancellation (waiters.ts), or the end of its step
- * or of its caller's key or grant ends it before it runs.
+ * The record outlives its requests. Only a decision, its deadline, an explicit cancellation (waiters.ts), or the end of
+ * its step or of its caller's key or grant ends it before it runs.
  */
 import type { PolicyConfig } from '../../../config/sections/policies.ts'
 import type { Call, Caller, Flow, Outcome } from '../../../mcp/calls/call.ts'
@@ -176,7 +176,10 @@ export class HeldCalls {
     return approval
   }
 
-  /** Older nodes know a call by its caller's name, and so do their records. That serves unless it leads to another caller's call. */
+  /**
+   * Older nodes know a call by its caller's name, and so do their records. That serves unless it leads to another
+   * caller's call.
+   */
   #choose({ byCaller, byName }: Identities, call: Call): CallIdentity {
     const { state, open, sealer, clock } = this.#options
     if (open.earlierOf(byCaller, clock.now()) !== undefined) return byCaller
@@ -301,7 +304,10 @@ export class HeldCalls {
   }
 }
 
-/** An MCP client without a progress token has no other way to learn of the approval, so it is answered before it gives up. */
+/**
+ * An MCP client without a progress token has no other way to learn of the approval, so it is answered before it gives
+ * up.
+ */
 function deadlineOf({ timeoutMs, origin, client, params }: Call, receivedMs: number, nowMs: number): number {
   if (timeoutMs !== null) return nowMs + timeoutMs
   const isSilent = (origin !== null || client !== undefined) && textAt(params, '_meta', 'progressToken') === undefined

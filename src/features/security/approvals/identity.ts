@@ -19,7 +19,10 @@ import { callKeyOf } from '../../clients/idempotency/key.ts'
 import type { Approval, CallIdentity } from './core/approval.ts'
 import { openCall } from './stored-call.ts'
 
-/** `byName` leaves out the credential and the headers. Approvals from before `levelOf.callerIdentity` have that identity. */
+/**
+ * `byName` leaves out the credential and the headers. Approvals from before `levelOf.callerIdentity` have that
+ * identity.
+ */
 export type Identities = { readonly byCaller: CallIdentity; readonly byName: CallIdentity }
 
 type Opener = Pick<Sealer, 'open'>

@@ -127,7 +127,9 @@ function withCurrentApprovers({ approversOf }: InboxOptions, approval: Approval)
 }
 
 type Rights = Record<'isOwn' | 'maySee' | 'mayApprove' | 'mayReject', boolean> & {
-  /** Whether it has the caller's name. A second key of that name does not own the call, but must not approve it either. */
+  /**
+   * Whether it has the caller's name. A second key of that name does not own the call, but must not approve it either.
+   */
   readonly isRequester: boolean
   /** The caller could approve it, but may have made it under an earlier id. */
   readonly mayBeRequester: boolean

@@ -36,7 +36,10 @@ export type Attached = {
   readonly only: NodeId | null
 }
 
-/** Sends an approved call through the whole pipeline, so that roles and policies judge it again and the audit log has it. */
+/**
+ * Sends an approved call through the whole pipeline, so that roles and policies judge it again and the audit log has
+ * it.
+ */
 export class Sender {
   readonly #options: SenderOptions
 
@@ -44,7 +47,10 @@ export class Sender {
     this.#options = options
   }
 
-  /** In the caller's session, so that it gets the server's progress and requests. The call outlives a client that leaves. */
+  /**
+   * In the caller's session, so that it gets the server's progress and requests. The call outlives a client that
+   * leaves.
+   */
   sendFor(approval: Approval, { call, onEvent, cancelled, only }: Attached): Promise<Outcome> {
     const { calls, stopped } = this.#options
     // The key of a step stands for its arguments, except for `step.dir` and `step.url`, which differ between attempts.

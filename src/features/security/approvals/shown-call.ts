@@ -12,7 +12,8 @@ import type { StoredCall } from './stored-call.ts'
 
 /**
  * - `caller` sees its arguments as it sent them.
- * - `approver` sees all that will be sent, except for what is declared secret. Masking by guesswork would let a caller hide a value.
+ * - `approver` sees all that will be sent, except for what is declared secret. Masking by guesswork would let a caller
+ *   hide a value.
  * - `operator` sees the same, but no arguments if it is unknown which of them are secret.
  * - `viewer` also has everything masked that looks like a secret, and all header values.
  */

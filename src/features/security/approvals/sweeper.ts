@@ -35,7 +35,10 @@ type Sighting = { readonly firstMs: number; confirmedMs: number; isBusy: boolean
 const intervalMs = 500
 const probeIntervalMs = 2000
 
-/** The leader's duties: it ends approvals whose time, step or key has ended, runs approved calls whose caller is gone, and notices a lost runner. */
+/**
+ * The leader's duties: it ends approvals whose time, step or key has ended, runs approved calls whose caller is gone,
+ * and notices a lost runner.
+ */
 export class Sweeper {
   readonly #options: SweeperOptions
   /** Every change replaces the record, and so starts a new sighting. */

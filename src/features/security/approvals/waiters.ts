@@ -27,7 +27,9 @@ const pollerMs = 30_000
 const withdrawalRetryMs = 500
 const recheckMs = 3_600_000
 
-/** A stateless client also closes its request when it times out or exits. An idempotency key says that it will be back. */
+/**
+ * A stateless client also closes its request when it times out or exits. An idempotency key says that it will be back.
+ */
 export function withdraws(approval: Approval, cancelled: Signal): boolean {
   if (approval.step !== null || (approval.key !== null && cancelled.reason === closedByClient)) return false
   return isExplicitCancellation(cancelled)

@@ -71,7 +71,10 @@ export class AuditLog {
     }))
   }
 
-  /** Commits the head and the retention boundary. Only then are old files deleted, so that rotation differs from tampering. */
+  /**
+   * Commits the head and the retention boundary. Only then are old files deleted, so that rotation differs from
+   * tampering.
+   */
   async checkpoint(timeoutMs?: number): Promise<void> {
     const { node, files, state, config } = this.#options
     const all = await files.list()
@@ -165,7 +168,10 @@ export class AuditLog {
     return isNewDisk?.() ? undefined : state.tables.chains.get(node)
   }
 
-  /** A node that was removed may return with its files. Their records are then not lost, and their checkpoints apply again. */
+  /**
+   * A node that was removed may return with its files. Their records are then not lost, and their checkpoints apply
+   * again.
+   */
   async #reopenChain(): Promise<void> {
     const { node, files, state } = this.#options
     for (const [key, { checkpoints }] of state.tables.closed.entries({ prefix: `${node}/` })) {
@@ -238,7 +244,9 @@ export class AuditLog {
     this.#droppedUnreported = 0
   }
 
-  /** If the files contradict the last checkpoint, the chain continues from the checkpoint, so the break stays visible. */
+  /**
+   * If the files contradict the last checkpoint, the chain continues from the checkpoint, so the break stays visible.
+   */
   async #open(): Promise<{ file: Link; bytes: number }> {
     const { files, config } = this.#options
     const all = await files.list()

@@ -1,9 +1,10 @@
 /**
  * The logs of nodes that have left the cluster.
  *
- * When the cluster removes a node, as `node replace` does, the leader closes that node's chain of checkpoints. A node that returns
- * on an empty disk then starts a new chain, and verification reports the old records as lost instead of altered. Only the removal
- * does that, and nothing on a node's disk, so emptying the audit folder of a member still fails verification.
+ * When the cluster removes a node, as `node replace` does, the leader closes that node's chain of checkpoints. A node
+ * that returns on an empty disk then starts a new chain, and verification reports the old records as lost instead of
+ * altered. Only the removal does that, and nothing on a node's disk, so emptying the audit folder of a member still
+ * fails verification.
  */
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { LostLog } from './operations.ts'

@@ -33,7 +33,9 @@ export const auditState = defineModule({
       })
       return null
     },
-    /** `hash` is that of the last checkpoint, so that a late proposal cannot close the chain of the node's next disk. */
+    /**
+     * `hash` is that of the last checkpoint, so that a late proposal cannot close the chain of the node's next disk.
+     */
     close({ tables, index, time }, { node, hash }: { node: string; hash: string | null }) {
       const chain = tables.chains.get(node)
       if (chain === undefined || (chain.checkpoints.at(-1)?.hash ?? null) !== hash) return null

@@ -1,4 +1,6 @@
-/** Authenticates the clients that may present assertions: by a secret, by a JWT of their own (RFC 7523), or not at all. */
+/**
+ * Authenticates the clients that may present assertions: by a secret, by a JWT of their own (RFC 7523), or not at all.
+ */
 import { InvalidClientError } from '@modelcontextprotocol/sdk/server/auth/errors.js'
 import type { AssertionSettings } from '../../../config/sections/assertions.ts'
 import { OperatingError } from '../../../model/operating-error.ts'

@@ -14,7 +14,10 @@ import type { NewGrant } from './state.ts'
 export type Reply = { readonly redirectUri: string; readonly state: string | undefined; readonly issuer: string }
 export type AuthorizationRequest = Reply & Pick<NewGrant, 'client' | 'resource' | 'endpoint' | 'challenge'>
 
-/** Throws if the client or its redirect URI is invalid. Any other error is returned, because the client may be told of it. */
+/**
+ * Throws if the client or its redirect URI is invalid. Any other error is returned, because the client may be told of
+ * it.
+ */
 export async function readAuthorizationRequest(
   query: URLSearchParams,
   {

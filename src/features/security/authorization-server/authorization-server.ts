@@ -1,14 +1,14 @@
 /**
  * The cluster as an OAuth authorization server for MCP clients. It loads with its first request.
  *
- * A client registers (clients.ts) and sends its user to the consent page (api/oauth/). The user proves who they are with an API
- * key or at the issuer of `auth.login`. Only then is anything stored: a grant (state.ts), for which the client gets a code and
- * then tokens (token-requests.ts). Nodes check access tokens against their own copy of the state (grant-holders.ts).
- * An identity assertion of the issuer can take the place of the consent page (assertions.ts).
+ * A client registers (clients.ts) and sends its user to the consent page (api/oauth/). The user proves who they are
+ * with an API key or at the issuer of `auth.login`. Only then is anything stored: a grant (state.ts), for which the
+ * client gets a code and then tokens (token-requests.ts). Nodes check access tokens against their own copy of the state
+ * (grant-holders.ts). An identity assertion of the issuer can take the place of the consent page (assertions.ts).
  *
- * No node keeps anything between two steps. What the state does not hold is signed or sealed and carried by the client or the
- * browser, so each step may reach another node. A token has no rights of its own: it is the principal behind its grant, at one
- * endpoint. Clients never see the user's key or the issuer's tokens.
+ * No node keeps anything between two steps. What the state does not hold is signed or sealed and carried by the client
+ * or the browser, so each step may reach another node. A token has no rights of its own: it is the principal behind its
+ * grant, at one endpoint. Clients never see the user's key or the issuer's tokens.
  */
 import type { AuthorizationServerConfig } from '../../../config/sections/authorization-server.ts'
 import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'

@@ -1,6 +1,7 @@
 /**
- * The clients of the authorization server. The cluster stores none: a registration (RFC 7591) is signed and returned as the
- * client ID, and any other client ID is the URL of a metadata document. So anyone may register, and it costs no log entry.
+ * The clients of the authorization server. The cluster stores none: a registration (RFC 7591) is signed and returned as
+ * the client ID, and any other client ID is the URL of a metadata document. So anyone may register, and it costs no log
+ * entry.
  */
 import {
   CustomOAuthError,
@@ -36,7 +37,9 @@ export class Clients {
     this.#ports = ports
   }
 
-  /** Leaves out the redirect URIs that are not allowed, because many clients list one for each way in which they run. */
+  /**
+   * Leaves out the redirect URIs that are not allowed, because many clients list one for each way in which they run.
+   */
   async register(body: unknown, allowRedirects: readonly string[]): Promise<Registration> {
     const { sealer, clock, random } = this.#ports
     const { name, redirectUris: asked, methods } = parseMetadata(body)

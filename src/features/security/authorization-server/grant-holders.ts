@@ -16,8 +16,9 @@ import { grantIdOf, readToken, signerOf, tokenPrefixes, type Token } from './tok
 import type { Random } from '../../../std/random.ts'
 
 /**
- * Says who is behind a grant or an access token, from this node's copy of the state alone. A token names only its grant, so a
- * revoked grant or key stops working as soon as the node applies the revocation, and roles are always the current ones.
+ * Says who is behind a grant or an access token, from this node's copy of the state alone. A token names only its
+ * grant, so a revoked grant or key stops working as soon as the node applies the revocation, and roles are always the
+ * current ones.
  */
 export class GrantHolders implements IssuedTokens {
   readonly prefix = tokenPrefixes.access

@@ -6,7 +6,10 @@ import type { AuditRecorder } from '../audit/recorder.ts'
 import type { GrantPorts } from './grant-holders.ts'
 import type { authorizationState, NewGrant } from './state.ts'
 
-/** Changes and audits grants. It waits out an election, because many clients discard their tokens after any failed refresh. */
+/**
+ * Changes and audits grants. It waits out an election, because many clients discard their tokens after any failed
+ * refresh.
+ */
 export class GrantLog {
   readonly #ports: GrantLogPorts
 

@@ -7,7 +7,10 @@ import type { GrantHolders, GrantPorts, IssuerLogin } from './grant-holders.ts'
 import type { GrantLog } from './grant-log.ts'
 import type { Claim, StoredGrant } from './state.ts'
 
-/** Renews the issuer's token behind a grant. This is how the cluster learns of a user's new roles, or that the user has lost access. */
+/**
+ * Renews the issuer's token behind a grant. This is how the cluster learns of a user's new roles, or that the user has
+ * lost access.
+ */
 export class IssuerLogins {
   readonly #ports: Ports
 

@@ -1,15 +1,17 @@
 /**
  * The grants of the cluster's authorization server. A grant lets one client act as one principal at one endpoint.
  *
- * The state holds no token. The secrets of a grant are numbered instead: the code is serial 0, and each use of a code or a
- * refresh token yields the tokens of a higher serial. The log orders all uses, so every node reaches the same verdict.
+ * The state holds no token. The secrets of a grant are numbered instead: the code is serial 0, and each use of a code
+ * or a refresh token yields the tokens of a higher serial. The log orders all uses, so every node reaches the same
+ * verdict.
  *
- * A client that has lost a response still holds the parent of the current serial, so the parent stays valid until its successor
- * is used. A prompt repeat gets the same serial, because parallel requests of one client may store either response. A later
- * one gets a new serial and retires the unused one, so two holders cannot both go on. Any other old serial ends the grant.
+ * A client that has lost a response still holds the parent of the current serial, so the parent stays valid until its
+ * successor is used. A prompt repeat gets the same serial, because parallel requests of one client may store either
+ * response. A later one gets a new serial and retires the unused one, so two holders cannot both go on. Any other old
+ * serial ends the grant.
  *
- * Several windows of one client may share a login, each with its own copy of the tokens. So for a grace period after its first
- * use, a refresh token yields the current serial, and the rules above apply only afterwards.
+ * Several windows of one client may share a login, each with its own copy of the tokens. So for a grace period after
+ * its first use, a refresh token yields the current serial, and the rules above apply only afterwards.
  */
 import { levelOf } from '../../../model/feature-level.ts'
 import { leaseTable, releaseLease, takeLease } from '../../../state/machine/lease.ts'
@@ -45,7 +47,9 @@ export type StoredGrant = NewGrant & {
   readonly validFrom: number
   /** The log index at which `serial` was issued. */
   readonly index: number
-  /** The refresh tokens that may still be in their grace period, with the log time of their use. From feature level 5. */
+  /**
+   * The refresh tokens that may still be in their grace period, with the log time of their use. From feature level 5.
+   */
   readonly spent?: readonly (readonly [serial: number, at: number])[]
   /** The sealed tokens of the user's issuer, and the log index of their last write. */
   readonly login?: { readonly sealed: string; readonly version: number }
@@ -106,7 +110,10 @@ export const authorizationState = defineModule({
       })
       return { evicted }
     },
-    /** At its owner's limit, it replaces a grant of its own kind if it can, because a client gets those back without its user. */
+    /**
+     * At its owner's limit, it replaces a grant of its own kind if it can, because a client gets those back without its
+     * user.
+     */
     createAsserted({ tables, index, time }, { id, grant, login, expiresAt, assertion }: Asserted) {
       if (tables.assertions.has(assertion.key) || assertion.expiresAt <= time) return 'spent'
       const owned = tables.grants.entries().filter(([, { owner }]) => owner === grant.owner)

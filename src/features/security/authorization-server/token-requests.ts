@@ -19,7 +19,10 @@ import type { IssuerLogins } from './issuer-logins.ts'
 import type { StoredGrant } from './state.ts'
 import { grantIdOf, readToken, signToken, type Token } from './tokens.ts'
 
-/** The token and revocation endpoints. Nothing is written to the log before the request has proved that it holds a grant. */
+/**
+ * The token and revocation endpoints. Nothing is written to the log before the request has proved that it holds a
+ * grant.
+ */
 export class TokenRequests {
   readonly #ports: Ports
 

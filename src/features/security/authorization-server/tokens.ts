@@ -1,8 +1,8 @@
 /**
  * The form of codes, access tokens and refresh tokens: a prefix, the grant's handle, three numbers and a signature.
  *
- * The data key signs them, so they survive a rotation of the cluster secret. The handle is random, and the state holds only its
- * hash, as the grant's id. So even a backup together with the cluster secret yields no token.
+ * The data key signs them, so they survive a rotation of the cluster secret. The handle is random, and the state holds
+ * only its hash, as the grant's id. So even a backup together with the cluster secret yields no token.
  */
 import type { Sealer } from '../../../state/sealer.ts'
 import { sha256Hex } from '../../../std/hash.ts'

@@ -30,7 +30,9 @@ function offlineParameters(host: string, scope: string): Fields {
   return scope.split(' ').includes('offline_access') && !isEntra ? { prompt: 'consent' } : {}
 }
 
-/** Checks the redirect and returns its code. `issuer` is the configured name, which may differ from the published one. */
+/**
+ * Checks the redirect and returns its code. `issuer` is the configured name, which may differ from the published one.
+ */
 export function codeOf(
   query: URLSearchParams,
   state: string,

@@ -1,4 +1,7 @@
-/** Finds a server's issuer as MCP specifies: its 401 challenge, resource metadata (RFC 9728), issuer metadata (RFC 8414). */
+/**
+ * Finds a server's issuer as MCP specifies: its 401 challenge, resource metadata (RFC 9728), issuer metadata (RFC
+ * 8414).
+ */
 import { z } from 'zod'
 import { joinScopes, parseChallenge } from '../../../model/bearer-challenge.ts'
 import { OperatingError } from '../../../model/operating-error.ts'

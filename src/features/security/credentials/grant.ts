@@ -21,7 +21,9 @@ export type Target = {
   readonly account?: string
 }
 
-/** Everything that a token request needs. It is stored, so a server cannot later redirect a refresh to another issuer. */
+/**
+ * Everything that a token request needs. It is stored, so a server cannot later redirect a refresh to another issuer.
+ */
 export type OAuthClient = {
   readonly metadata: IssuerMetadata
   readonly resource: string | undefined

@@ -1,4 +1,7 @@
-/** Runs each login operation on a node that has the server's definition, because definitions in files are not replicated. */
+/**
+ * Runs each login operation on a node that has the server's definition, because definitions in files are not
+ * replicated.
+ */
 import type { NodeId } from '../../../model/ids.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
@@ -41,7 +44,9 @@ export function handleCredentials(operations: OperationRegistry, ports: Ports): 
   )
   const logout = onHost('logout', (subject) => logins.logout(subject))
 
-  /** Adds the caller's account if the login is its own. The server may have changed since the request was authorized. */
+  /**
+   * Adds the caller's account if the login is its own. The server may have changed since the request was authorized.
+   */
   const withAccount = async <Input extends LoginSubject>(
     operation: Operation,
     input: Input,

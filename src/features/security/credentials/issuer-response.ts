@@ -14,7 +14,8 @@ export type IssuerRequest = {
 }
 
 /**
- * The error's `details.oauthError` is the issuer's code. `details.isRefusal` is false if the failure may pass by itself.
+ * The error's `details.oauthError` is the issuer's code. `details.isRefusal` is false if the failure may pass by
+ * itself.
  */
 export async function readResponse<Body>(
   response: Response,

@@ -1,4 +1,7 @@
-/** Operations that log in to hosted servers. With `oauth.owner: principal`, any role uses them for its own login. None returns a token. */
+/**
+ * Operations that log in to hosted servers. With `oauth.owner: principal`, any role uses them for its own login. None
+ * returns a token.
+ */
 import { z } from 'zod'
 import { oauthGrants } from '../../../model/oauth-settings.ts'
 import { timestamp } from '../../../operations/fields.ts'

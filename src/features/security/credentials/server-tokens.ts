@@ -10,8 +10,8 @@ import { openGrant, sealGrant, type Grant, type Target } from './grant.ts'
 import type { Claim, credentialsState, StoredGrant } from './state.ts'
 
 /**
- * The tokens of one server on one node. Issuers rotate refresh tokens and revoke a login whose token is used twice, so a
- * refresh needs a lease from the cluster. Requests trigger refreshes; there is no timer.
+ * The tokens of one server on one node. Issuers rotate refresh tokens and revoke a login whose token is used twice, so
+ * a refresh needs a lease from the cluster. Requests trigger refreshes; there is no timer.
  */
 export class ServerTokens implements TokenSource {
   readonly #target: Target
@@ -142,7 +142,9 @@ export class ServerTokens implements TokenSource {
     }
   }
 
-  /** `stale`: another node has refreshed. `unshared`: there is no quorum, but client credentials are safe to use twice. */
+  /**
+   * `stale`: another node has refreshed. `unshared`: there is no quorum, but client credentials are safe to use twice.
+   */
   async #acquire(claim: Claim): Promise<'granted' | 'stale' | 'unshared'> {
     const { state, clock, stopping } = this.#ports
     const deadline = clock.monotonic() + 2 * renewalLeaseMs

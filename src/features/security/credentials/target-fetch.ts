@@ -7,8 +7,9 @@ import { isUntrusted, type ClientTls } from '../../../net/http-client/trust.ts'
 import type { Target } from './grant.ts'
 
 /**
- * Sends an OAuth request of a server with its `tls` settings. The server chooses most of the URLs, so only an origin that the entry
- * names gets the client certificate. An issuer elsewhere may have a public certificate, or one from the server's CA.
+ * Sends an OAuth request of a server with its `tls` settings. The server chooses most of the URLs, so only an origin
+ * that the entry names gets the client certificate. An issuer elsewhere may have a public certificate, or one from the
+ * server's CA.
  */
 export async function fetchFor(target: Target, url: URL, request: SingleRequest): Promise<Response> {
   const { tls: settings, urls, oauth } = target

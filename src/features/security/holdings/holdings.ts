@@ -1,9 +1,10 @@
 /**
- * What the cluster holds for a principal, gathered from the features' sources, and the end of what a leaked secret has left pending.
+ * What the cluster holds for a principal, gathered from the features' sources, and the end of what a leaked secret has
+ * left pending.
  *
- * One log entry, the rotation, declares a secret leaked. From then on, whatever could act for it asks `Policy.hasLeaked` first, so
- * the remedy holds even if the serving node dies at once. Deleting the records follows: the serving node does it before it answers,
- * and every other node does when it sees the rotation.
+ * One log entry, the rotation, declares a secret leaked. From then on, whatever could act for it asks
+ * `Policy.hasLeaked` first, so the remedy holds even if the serving node dies at once. Deleting the records follows:
+ * the serving node does it before it answers, and every other node does when it sees the rotation.
  *
  * Where no record names an author, the things are reported as unattributed, so that no list seems complete that is not.
  */

@@ -5,7 +5,10 @@ import { defineModule, table } from '../../../state/machine/module.ts'
 
 export type Author = Origin & { readonly id: string }
 
-/** The entry follows the write that it describes. If it is lost, `version` differs from the thing's, whose author is then unknown. */
+/**
+ * The entry follows the write that it describes. If it is lost, `version` differs from the thing's, whose author is
+ * then unknown.
+ */
 type Authorship = { readonly version: number | string | null; readonly by: readonly Author[] }
 
 type Note = Pick<Authorship, 'version'> & {

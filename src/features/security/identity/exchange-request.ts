@@ -1,4 +1,6 @@
-/** The token request of RFC 8693. This module is loaded on first use. The server has no say in where the request goes. */
+/**
+ * The token request of RFC 8693. This module is loaded on first use. The server has no say in where the request goes.
+ */
 import type * as oauth from 'oauth4webapi'
 import { z } from 'zod'
 import { isSecureUrl } from '../../../config/sections/secure-url.ts'

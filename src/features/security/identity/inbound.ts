@@ -11,7 +11,9 @@ export type Inbound = {
   readonly subjectToken?: string | undefined
 }
 
-/** A copy of the context keeps a symbol key, but JSON drops it. So no run, approval, log entry or peer gets this member. */
+/**
+ * A copy of the context keeps a symbol key, but JSON drops it. So no run, approval, log entry or peer gets this member.
+ */
 export const inboundKey = Symbol('inbound request')
 
 export type InboundContext = RequestContext & { readonly [inboundKey]?: Inbound }

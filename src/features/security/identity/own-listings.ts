@@ -1,9 +1,10 @@
 /**
- * What a client's own connections list, where that differs from the catalog: a tool that was unlocked in its process, or all tools
- * of a server that needs the client's headers.
+ * What a client's own connections list, where that differs from the catalog: a tool that was unlocked in its process,
+ * or all tools of a server that needs the client's headers.
  *
- * The node that receives a list request, or a name that it does not know, asks the nodes that hold the client's connections. It keeps
- * the answers for that client alone, and only while the catalog stays the same. They are a cache: whatever is missing is asked again.
+ * The node that receives a list request, or a name that it does not know, asks the nodes that hold the client's
+ * connections. It keeps the answers for that client alone, and only while the catalog stays the same. They are a cache:
+ * whatever is missing is asked again.
  */
 import type { Pins } from '../../../mcp/calls/affinity.ts'
 import type { Call, Calls, Outcome, Upstreams } from '../../../mcp/calls/call.ts'

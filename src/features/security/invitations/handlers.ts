@@ -1,9 +1,10 @@
 /**
  * Invitations: an admin creates a link, and its holder exchanges it for an API key.
  *
- * The state holds only the hash of the link's secret, and one log entry both uses it up and creates the key (access/state.ts). The
- * secret travels in a URL fragment and in request bodies, so no proxy logs it. The link also pins the cluster's CA: a client fetches
- * the certificates without trusting the connection, compares them with the pin, and only then sends the secret.
+ * The state holds only the hash of the link's secret, and one log entry both uses it up and creates the key
+ * (access/state.ts). The secret travels in a URL fragment and in request bodies, so no proxy logs it. The link also
+ * pins the cluster's CA: a client fetches the certificates without trusting the connection, compares them with the pin,
+ * and only then sends the secret.
  */
 import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
 import { formatLink, invitationPrefix } from '../../../model/cluster-link.ts'

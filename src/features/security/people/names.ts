@@ -1,4 +1,6 @@
-/** Translates between principals and the names that people know them by, for every operation that declares `principals`. */
+/**
+ * Translates between principals and the names that people know them by, for every operation that declares `principals`.
+ */
 import { OperatingError } from '../../../model/operating-error.ts'
 import { keyNameOf, systemContext, type RequestContext } from '../../../model/principal.ts'
 import type { Invocation, Invoke } from '../../../operations/registry.ts'
@@ -20,8 +22,8 @@ function isPrincipalId(text: string): boolean {
 }
 
 /**
- * The id that a bare name stands for: a key's name, a token's subject, or a user's name in any case. Null if it stands for nobody.
- * A caller who may not read the cluster finds only itself, so that the answer reveals nobody else.
+ * The id that a bare name stands for: a key's name, a token's subject, or a user's name in any case. Null if it stands
+ * for nobody. A caller who may not read the cluster finds only itself, so that the answer reveals nobody else.
  */
 export function resolveName(ports: Ports, request: RequestContext, text: string): string | null {
   if (isPrincipalId(text)) return text

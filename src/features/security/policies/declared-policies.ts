@@ -7,12 +7,16 @@ import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import type { policiesState } from './state.ts'
 
-/** A policy in force, with the nodes whose files have its name. The last node's version applies. With none, it is stored. */
+/**
+ * A policy in force, with the nodes whose files have its name. The last node's version applies. With none, it is
+ * stored.
+ */
 export type DeclaredPolicy = PolicyConfig & { readonly nodes: readonly string[] }
 
 /**
- * The policies in force on this node. Those of all nodes' files add up, and for one name the file that changed last wins.
- * Stored policies come first, and yield to a file with their name. This node's own file applies even before it is replicated.
+ * The policies in force on this node. Those of all nodes' files add up, and for one name the file that changed last
+ * wins. Stored policies come first, and yield to a file with their name. This node's own file applies even before it is
+ * replicated.
  */
 export class DeclaredPolicies extends FileSection<readonly DeclaredPolicy[]> {
   readonly state: ModuleHandle<typeof policiesState>

@@ -1,9 +1,9 @@
 /**
  * Applies the policies on `workflows__NAME` to the ways of starting that workflow other than its tool.
  *
- * The operation `workflow.run` sends a stand-in call through the pipeline, so it is denied, checked, held and audited as a call
- * of the tool would be. The stage that follows the policies starts the run. A `workflow` step and a trigger start their runs
- * within one decision of the engine and cannot wait, so any policy that applies to them denies.
+ * The operation `workflow.run` sends a stand-in call through the pipeline, so it is denied, checked, held and audited
+ * as a call of the tool would be. The stage that follows the policies starts the run. A `workflow` step and a trigger
+ * start their runs within one decision of the engine and cannot wait, so any policy that applies to them denies.
  *
  * The policies on `quorate__execute_workflow` bind the operation `run.execute` in the same way.
  *

@@ -85,7 +85,8 @@ export class SignIn {
     const session = this.#open('session', sealed) as Session | null
     if (session === null) throw ended('the cluster secret or auth.login has changed')
     const fields = { grant_type: 'refresh_token', refresh_token: session.refreshToken }
-    // Entra needs the scope again if one application is both the client and the API. Others refuse one that they did not grant.
+    // Entra needs the scope again if one application is both the client and the API. Others refuse one that they did
+    // not grant.
     const withScope = async (error: unknown): Promise<Issued> => {
       if (!(error instanceof OperatingError) || error.details?.['oauthError'] !== 'invalid_request') throw error
       return this.#requestTokens({ ...fields, scope: this.#scope(await this.#metadata()) })

@@ -1,4 +1,7 @@
-/** The files of one more node for a cluster from `quorate init`. Imports the X.509 library, so load this module on demand. */
+/**
+ * The files of one more node for a cluster from `quorate init`. Imports the X.509 library, so load this module on
+ * demand.
+ */
 import path from 'node:path'
 import { parseDocument, type Document } from 'yaml'
 import { formatAddress, isLoopbackHost, isWildcardHost, parseAddress, type Address } from '../../../model/addresses.ts'
@@ -41,7 +44,10 @@ const ownKeys = [
   ['advertise'],
 ]
 
-/** The node joins by token, because a rotation may have outdated the directory's secret. Like the others, it keeps that for a restore. */
+/**
+ * The node joins by token, because a rotation may have outdated the directory's secret. Like the others, it keeps that
+ * for a restore.
+ */
 export async function addedNode(request: NodeToAdd, now: number): Promise<AddedNode> {
   const { dir, host, from = request.existing[0]?.id } = request
   const members = request.existing.map(parseMember)

@@ -39,7 +39,10 @@ export async function createAuthority(name: string, now: number): Promise<Author
   return authorityOf({ cert, key: pemOf(privateKey) }, issuer)
 }
 
-/** Continues with an authority from `createAuthority`. Rejects if it has expired, or if the key is not that of the certificate. */
+/**
+ * Continues with an authority from `createAuthority`. Rejects if it has expired, or if the key is not that of the
+ * certificate.
+ */
 export async function openAuthority(pair: PemPair, now: number): Promise<Authority> {
   const issuer = await issuerOf(pair, now).catch((cause: unknown) => {
     throw new OperatingError('bad-request', 'cannot sign with ca.pem and ca-key.pem', { cause })

@@ -10,7 +10,10 @@ export const authorityPrefix = 'Quorate CA '
 const chainLengthMax = 6
 const nameLengthMax = 64
 
-/** The server certificate and its issuers, as far as the text has them. Other certificates in it do not matter to a client. */
+/**
+ * The server certificate and its issuers, as far as the text has them. Other certificates in it do not matter to a
+ * client.
+ */
 export function chainEnds(pem: string): CertificateEnd[] {
   const [leaf, ...others] = certificatesIn(pem)
   if (leaf === undefined) return []

@@ -7,7 +7,10 @@ import { syncFolder, type Files } from '../../../std/files.ts'
 
 export const secretsFileName = 'secrets.json'
 
-/** The cluster secrets of this node. A rotation stores them in the data directory, so that an outdated configuration still starts. */
+/**
+ * The cluster secrets of this node. A rotation stores them in the data directory, so that an outdated configuration
+ * still starts.
+ */
 export class HeldSecrets {
   readonly #files: Files
   readonly #file: string
@@ -22,7 +25,9 @@ export class HeldSecrets {
     this.#hasUnusedCopy = hasUnusedCopy
   }
 
-  /** A configured secret that this node has never held wins: that is how a node that missed a rotation gets the new one. */
+  /**
+   * A configured secret that this node has never held wins: that is how a node that missed a rotation gets the new one.
+   */
   static async load(files: Files, dataDir: string, configured: string): Promise<HeldSecrets> {
     const file = path.join(dataDir, secretsFileName)
     const stored = await readStored(files, file)

@@ -1,4 +1,7 @@
-/** New certificates for the nodes of a cluster from `quorate init`. Imports the X.509 library, so load this module on demand. */
+/**
+ * New certificates for the nodes of a cluster from `quorate init`. Imports the X.509 library, so load this module on
+ * demand.
+ */
 import { X509Certificate } from 'node:crypto'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { createAuthority, newAuthorityName, openAuthority, type PemPair } from './authority.ts'
@@ -17,7 +20,10 @@ export type Renewal = {
   readonly skipped: readonly string[]
 }
 
-/** The nodes keep their keys, so each has one file to replace, and no moment at which its key and its certificate differ. */
+/**
+ * The nodes keep their keys, so each has one file to replace, and no moment at which its key and its certificate
+ * differ.
+ */
 export async function renewCertificates(nodes: readonly CertifiedNode[], pair: PemPair, now: number): Promise<Renewal> {
   const authority = await openAuthority(pair, now)
   const { publicKey } = new X509Certificate(pair.cert)

@@ -12,10 +12,11 @@ import { idOf, type HeldSecrets } from './held-secrets.ts'
 import type { secretView } from './operations.ts'
 
 /**
- * Rotates the cluster secret in two phases. Every node stores the new secret and acknowledges it; then the leader completes
- * the rotation and every node drops the old one.
+ * Rotates the cluster secret in two phases. Every node stores the new secret and acknowledges it; then the leader
+ * completes the rotation and every node drops the old one.
  *
- * The log holds only ids. The secret itself travels over peer TLS, so the old secret and a backup do not reveal the new one.
+ * The log holds only ids. The secret itself travels over peer TLS, so the old secret and a backup do not reveal the new
+ * one.
  */
 export class SecretRotation {
   readonly #options: SecretRotationOptions

@@ -12,7 +12,9 @@ type Stores = { readonly named: NamedCredentials; readonly personal: PersonalCre
 export type Grantor = {
   /** Null for an admin. */
   readonly by: string | null
-  /** The change keeps or restores code that another principal wrote, so it is no decision to trust that code with more. */
+  /**
+   * The change keeps or restores code that another principal wrote, so it is no decision to trust that code with more.
+   */
   readonly isOthersCode: boolean
   /** No operator has written any of the server's code. */
   readonly isAdminsServer: boolean
@@ -55,7 +57,9 @@ function namedGrants({ named }: Stores, { server }: ServerChange, { from, to }: 
   })
 }
 
-/** An admin's change keeps the stored values working, but gives an operator's code none that were set for other servers. */
+/**
+ * An admin's change keeps the stored values working, but gives an operator's code none that were set for other servers.
+ */
 function personalGrants(
   { personal }: Stores,
   { server, stored }: ServerChange,

@@ -1,4 +1,7 @@
-/** Applies the trust rule to a group's definition: what it offers to the roles that are held to it, and where its names lead. */
+/**
+ * Applies the trust rule to a group's definition: what it offers to the roles that are held to it, and where its names
+ * lead.
+ */
 import { publicName } from '../../../mcp/routing/public-name.ts'
 import { callerKeys } from '../../../model/caller.ts'
 import type { ServerName } from '../../../model/ids.ts'

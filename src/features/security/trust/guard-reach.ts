@@ -11,7 +11,10 @@ export type GuardReachPorts = {
   readonly usesOf: (workflow: string) => Uses | undefined
 }
 
-/** Finds the workflows and servers that see the calls which policies check. Each method returns the name of such a policy. */
+/**
+ * Finds the workflows and servers that see the calls which policies check. Each method returns the name of such a
+ * policy.
+ */
 export class GuardReach {
   readonly #ports: GuardReachPorts
 

@@ -1,7 +1,8 @@
 /**
- * Keeps the names that a protected server has served at a shared endpoint, so that an operator cannot take its callers by disabling
- * it, or by outranking it. The names are recorded in the background as they appear in a catalog. Each node then decides by itself,
- * from replicated state, which other servers may have them: those whose code only trusted principals have written.
+ * Keeps the names that a protected server has served at a shared endpoint, so that an operator cannot take its callers
+ * by disabling it, or by outranking it. The names are recorded in the background as they appear in a catalog. Each node
+ * then decides by itself, from replicated state, which other servers may have them: those whose code only trusted
+ * principals have written.
  */
 import type { Catalog, CatalogScope } from '../../../mcp/routing/catalog.ts'
 import { namedLists, type NamedList, type ReservedNames } from '../../../mcp/routing/reserved-names.ts'

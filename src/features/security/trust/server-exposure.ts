@@ -55,8 +55,9 @@ export class ServerExposure {
   }
 
   /**
-   * What keeps the caller from widening access to a server. Besides the secrets that protect its code, that is a credential in the
-   * entry of an HTTP server, or a login: the caller could replace those, but could not use them elsewhere.
+   * What keeps the caller from widening access to a server. Besides the secrets that protect its code, that is a
+   * credential in the entry of an HTTP server, or a login: the caller could replace those, but could not use them
+   * elsewhere.
    */
   guardOf(server: string, caller: string | null, patch?: Entry): Secret | undefined {
     const { registry, hasLogin } = this.#ports
@@ -132,7 +133,10 @@ export class ServerExposure {
     return authorsOf(this.historyOf(server)).every((by) => this.isAdmin(by))
   }
 
-  /** The calls that reach whatever runs under this name, although their callers named a server that the caller may not change. */
+  /**
+   * The calls that reach whatever runs under this name, although their callers named a server that the caller may not
+   * change.
+   */
   callsReceivedBy(server: string, caller: string | null): Secret[] {
     const policy = this.#ports.guards.ofServer(server)
     const first = [...this.#ports.registry.entries.values()].find(
@@ -184,7 +188,10 @@ export class ServerExposure {
     ]
   }
 
-  /** Whether no version of a registered server sees anything that the caller could not use. Null stands for every caller. */
+  /**
+   * Whether no version of a registered server sees anything that the caller could not use. Null stands for every
+   * caller.
+   */
   hasNoSecretsFrom(server: string, caller: string | null): boolean {
     const isRegistered = this.#ports.registry.entries.get(server)?.source === 'api'
     return isRegistered && this.callsReceivedBy(server, caller).length === 0 && !this.#seesSecrets(server, caller)

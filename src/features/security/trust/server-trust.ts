@@ -93,7 +93,10 @@ export class ServerTrust implements ChangeAuthority {
     if (before && after && !isOwn) this.#refuseWidening({ before, after }, callerKeys.author(request))
   }
 
-  /** Enabling a protected server widens access to it, unless an operator has disabled it. The result records who disables it. */
+  /**
+   * Enabling a protected server widens access to it, unless an operator has disabled it. The result records who
+   * disables it.
+   */
   async authorizeSwitch(name: string, disabled: boolean, request: RequestContext): Promise<() => Promise<void>> {
     const { access, registry, state, named } = this.#ports
     const nothing = (): Promise<void> => Promise.resolve()
@@ -238,7 +241,8 @@ export class ServerTrust implements ChangeAuthority {
       secrets: this.#exposure.secretsOf(name, each, reader),
     })
     const own = this.#exposure.secretsOf(name, { entry: written, credentials: server.credentials }, reader)
-    // Personal values are bound to a definition, so a new one gets none unless it differs only in what the binding omits.
+    // Personal values are bound to a definition, so a new one gets none unless it differs only in what the binding
+    // omits.
     const secrets = own.filter(({ kind }) => kind !== 'personal' || !isBound(written) || stored !== undefined)
     const received = this.#exposure.callsReceivedBy(name, caller)
     secrets.push(...received)

@@ -1,6 +1,7 @@
 /**
- * What the trust rule must remember: who may give the name or the volume of a removed server to a new one, since the server's history
- * goes with it; the names that protected servers have served; and which of them an operator has disabled.
+ * What the trust rule must remember: who may give the name or the volume of a removed server to a new one, since the
+ * server's history goes with it; the names that protected servers have served; and which of them an operator has
+ * disabled.
  */
 import { levelOf } from '../../../model/feature-level.ts'
 import { defineModule, table } from '../../../state/machine/module.ts'

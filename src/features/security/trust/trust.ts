@@ -1,19 +1,21 @@
 /**
- * The trust rule: whatever can see a credential, or acts with a principal's rights, may be changed only by a principal who could
- * have used that credential or those rights directly. Roles say who may change servers and workflows at all; this rule keeps such
- * a right from growing into another's.
+ * The trust rule: whatever can see a credential, or acts with a principal's rights, may be changed only by a principal
+ * who could have used that credential or those rights directly. Roles say who may change servers and workflows at all;
+ * this rule keeps such a right from growing into another's.
  *
- * For a server, it covers everything that decides what runs or where a request goes, both before and after the change, and what
- * versions leave to each other in a volume (core/server-rule.ts). It asks what the result can see: credentials, another's upload, the
- * calls of a guard or of a server that falls back to it. Only definitions that see the same
- * secrets share a sandbox home (registry/trust-domain.ts). Bringing back an old version grants nothing new (credential-grants.ts).
+ * For a server, it covers everything that decides what runs or where a request goes, both before and after the change,
+ * and what versions leave to each other in a volume (core/server-rule.ts). It asks what the result can see:
+ * credentials, another's upload, the calls of a guard or of a server that falls back to it. Only definitions that see
+ * the same secrets share a sandbox home (registry/trust-domain.ts). Bringing back an old version grants nothing new
+ * (credential-grants.ts).
  *
- * Any operator may narrow access to such a protected server, but not widen it (core/server-access.ts), nor take the names that it
- * has served (served-names.ts). `model/server-keys.ts` says which keys are code, and which decide access.
+ * Any operator may narrow access to such a protected server, but not widen it (core/server-access.ts), nor take the
+ * names that it has served (served-names.ts). `model/server-keys.ts` says which keys are code, and which decide access.
  *
- * For a workflow, it covers those that run without their principal choosing them: a policy's guard, and whatever a guard, a
- * trigger or an unfinished run starts by name. Policies live in nodes' files, so only an admin stands for them. A group is
- * covered where a role is held to it, and where it gives a protected server's name to another tool (group-trust.ts).
+ * For a workflow, it covers those that run without their principal choosing them: a policy's guard, and whatever a
+ * guard, a trigger or an unfinished run starts by name. Policies live in nodes' files, so only an admin stands for
+ * them. A group is covered where a role is held to it, and where it gives a protected server's name to another tool
+ * (group-trust.ts).
  */
 import type { Call } from '../../../mcp/calls/call.ts'
 import { callerKeys, nameOf } from '../../../model/caller.ts'
@@ -61,7 +63,10 @@ export class Trust {
     this.servers = new ServerTrust(ofServers, this.exposure)
   }
 
-  /** Throws unless the caller may change the named workflow or group, use the named volume, or approve the named server's tools. */
+  /**
+   * Throws unless the caller may change the named workflow or group, use the named volume, or approve the named
+   * server's tools.
+   */
   async authorize(kind: TrustSubject, { input, context }: Invocation): Promise<void> {
     const name = String(input?.['name'])
     await this.#ports.barrier(context.timeoutMs)
@@ -73,7 +78,9 @@ export class Trust {
     } else this.#authorizeWorkflow(name, context.request)
   }
 
-  /** An operator's server can take over a tool name that has no server in it. A guard's call must not follow it there. */
+  /**
+   * An operator's server can take over a tool name that has no server in it. A guard's call must not follow it there.
+   */
   refuseGuardCall({ server }: Call): OperatingError | null {
     const entry = this.#ports.registry.entries.get(server)
     if (entry?.source !== 'api' || this.#guards.naming(server) !== undefined) return null

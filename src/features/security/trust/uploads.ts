@@ -1,4 +1,7 @@
-/** Whose files an upload holds. Anyone with `read` can learn a digest, so only sending the files proves that one knows them. */
+/**
+ * Whose files an upload holds. Anyone with `read` can learn a digest, so only sending the files proves that one knows
+ * them.
+ */
 import { isObject } from '../../../std/is-object.ts'
 import type { Registry } from '../../servers/registry/registry.ts'
 import { historyOf } from '../../servers/registry/state/versions.ts'
@@ -9,7 +12,10 @@ export function uploadOf({ package: settings }: Entry): string | undefined {
   return typeof upload === 'string' ? upload : undefined
 }
 
-/** An upload from before feature level 5 has no record of its sender. It belongs to the principal that first gave it to a server. */
+/**
+ * An upload from before feature level 5 has no record of its sender. It belongs to the principal that first gave it to
+ * a server.
+ */
 export function isUploadOf({ packages, entries, state }: Registry, digest: string, caller: string | null): boolean {
   const senders = packages?.tables.uploads.get(digest)?.by
   if (senders !== undefined) return Boolean(caller) && senders.includes(caller ?? '')

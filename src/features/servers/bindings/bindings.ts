@@ -1,6 +1,7 @@
 /**
- * A binding says where one owner's state at one server is: on which node, and in which process. It outlives that process, through
- * sleep, eviction and updates, so that the owner's calls return to the same node and its clients learn when the process is another.
+ * A binding says where one owner's state at one server is: on which node, and in which process. It outlives that
+ * process, through sleep, eviction and updates, so that the owner's calls return to the same node and its clients learn
+ * when the process is another.
  *
  * | Part of a binding                      | Stored in                                  | File                       |
  * | -------------------------------------- | ------------------------------------------ | -------------------------- |
@@ -8,8 +9,9 @@
  * | The process, and the clients not told  | The table `processes`                      | `process-records.ts`       |
  * | The place that it is moving to         | The memory of the node that it leaves      | `replica/mover.ts`         |
  *
- * No call waits for the cluster: a change applies on this node at once, and is replicated in the background. `receipts.ts` ends the
- * notice of lost state, `other-nodes.ts` leads a binding off a node that leaves, and `subscription-failover.ts` off one that has failed.
+ * No call waits for the cluster: a change applies on this node at once, and is replicated in the background.
+ * `receipts.ts` ends the notice of lost state, `other-nodes.ts` leads a binding off a node that leaves, and
+ * `subscription-failover.ts` off one that has failed.
  */
 import type { CallSessions } from '../../../mcp/calls/affinity.ts'
 import type { Execute } from '../../../mcp/calls/stages.ts'
@@ -28,8 +30,9 @@ export type Bindings = {
   readonly principals: PinTable<string>
   readonly processes: StoredProcessRecords
   /**
-   * A full node passes a user without a process on to a node with room. A user who may have written to a sandbox home or a package
-   * here would leave those files behind, so with this stage that user takes the place of an idle process instead.
+   * A full node passes a user without a process on to a node with room. A user who may have written to a sandbox home
+   * or a package here would leave those files behind, so with this stage that user takes the place of an idle process
+   * instead.
    */
   readonly keepNearFiles: Stage<Execute>
 }

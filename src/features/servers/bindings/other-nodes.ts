@@ -1,8 +1,9 @@
 /**
  * Gives the mover of a replica that is leaving, in a drain or a move, its access to the other nodes.
  *
- * A user's calls follow the user's pin, also to a replica that is leaving. So another node is asked to start the user's process, and
- * the pin moves only when that process is ready. A user whom no node takes stays until the replica ends, and is then routed anew.
+ * A user's calls follow the user's pin, also to a replica that is leaving. So another node is asked to start the user's
+ * process, and the pin moves only when that process is ready. A user whom no node takes stays until the replica ends,
+ * and is then routed anew.
  *
  * A replica that tries a new version of a personal server also finds the other nodes' users here.
  */
@@ -53,7 +54,10 @@ export function reachOtherNodes(options: OtherNodesOptions): OtherNodes {
   })
   rpc.handle(latestUsers, (server) => replicas.get(server)?.latestUsers() ?? [])
 
-  /** A leader that leaves causes an election, which can lose the command. The user's next call would then take the volume back. */
+  /**
+   * A leader that leaves causes an election, which can lose the command. The user's next call would then take the
+   * volume back.
+   */
   async function movePin(route: string, server: ServerName, node: NodeId): Promise<void> {
     for (let tries = 1; tries <= pinTriesMax; tries += 1) {
       await pins.move(route, server, node)
@@ -67,7 +71,8 @@ export function reachOtherNodes(options: OtherNodesOptions): OtherNodes {
     // The other node times the start, which may wait for its turn there. If that node dies, its link closes.
     const timeoutMs =
       Math.min(startWaitMaxMs, startTimeoutsMax * (replicas.definition(server)?.startTimeoutMs ?? 0)) + answerMs
-    // The new process takes the volume from the old one, so the calls must come first. The start keeps its turn after the old one has ended.
+    // The new process takes the volume from the old one, so the calls must come first. The start keeps its turn after
+    // the old one has ended.
     const takesVolume = hasUserVolumes(replicas.definition(server))
     if (takesVolume) await movePin(callerKeys.affinity(user.context) ?? '', server, node)
     try {

@@ -15,7 +15,10 @@ type PinStore<Owner> = {
   write(owner: Owner, server: ServerName, node: NodeId, uncommitted: () => NodeId | undefined): Promise<unknown> | null
 }
 
-/** No call waits for a pin. It applies on this node at once, and until it is committed, hashing gives the others the same choice. */
+/**
+ * No call waits for a pin. It applies on this node at once, and until it is committed, hashing gives the others the
+ * same choice.
+ */
 export class PinTable<Owner extends string> implements Pins<Owner> {
   readonly #store: PinStore<Owner>
   readonly #log: Log
@@ -34,7 +37,10 @@ export class PinTable<Owner extends string> implements Pins<Owner> {
     void this.move(owner, server, node)
   }
 
-  /** Resolves once the pin is committed or given up. One that is given up is dropped, so that the next call chooses again. */
+  /**
+   * Resolves once the pin is committed or given up. One that is given up is dropped, so that the next call chooses
+   * again.
+   */
   move(owner: Owner, server: ServerName, node: NodeId): Promise<unknown> | null {
     const key = `${server} ${owner}`
     if (this.#uncommitted.get(key) === node || this.#uncommitted.size >= uncommittedMax) return null

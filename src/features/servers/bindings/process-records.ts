@@ -1,11 +1,11 @@
 /**
- * The process of a caller's binding, and the clients that have not been told of it. The record survives its node only if it was
- * committed. Until then, and below feature level 4, the node's own copy stands in for it.
+ * The process of a caller's binding, and the clients that have not been told of it. The record survives its node only
+ * if it was committed. Until then, and below feature level 4, the node's own copy stands in for it.
  *
- * A node that was frozen or cut off may serve a client from a process that another node has replaced meanwhile. When it learns of
- * that, it marks the client as behind, so that the client's next call gets the notice. A session with a process of its own has
- * no record; the node takes its pin back instead, which ends the other process and so gives the notice too. It does the same
- * when it knows of the move, and a node that does not has sent it the call.
+ * A node that was frozen or cut off may serve a client from a process that another node has replaced meanwhile. When it
+ * learns of that, it marks the client as behind, so that the client's next call gets the notice. A session with a
+ * process of its own has no record; the node takes its pin back instead, which ends the other process and so gives the
+ * notice too. It does the same when it knows of the move, and a node that does not has sent it the call.
  */
 import { isRunKey, type ProcessRecords, type ProcessUse } from '../../../mcp/upstream/connection/lost-state.ts'
 import type { RevocationListener, Revocations } from '../../../model/caller.ts'
@@ -119,7 +119,10 @@ export class StoredProcessRecords implements ProcessRecords {
     this.#options.onSessionUse?.(server, session)
   }
 
-  /** Whether this node has served the session after it had moved to another, or beside its first node. Call it once for each pin. */
+  /**
+   * Whether this node has served the session after it had moved to another, or beside its first node. Call it once for
+   * each pin.
+   */
   hasServedSince(pin: { server: string; session: string; node: string; movedAt?: number }): boolean {
     const key = `${pin.server}/${pin.session}`
     const usedAt = this.#sessionUses.get(key) ?? -Infinity
@@ -278,7 +281,10 @@ function dropOldest(map: Map<string, unknown>, sizeMax: number): void {
   if (map.size > sizeMax) map.delete(map.keys().next().value ?? '')
 }
 
-/** The time of the commit, unless that came late. Clocks differ a little, and a use just before a move must not count as after it. */
+/**
+ * The time of the commit, unless that came late. Clocks differ a little, and a use just before a move must not count as
+ * after it.
+ */
 function replacementTimeOf(stored: (ProcessRecord & { readonly until: number }) | undefined): number {
   const committedAt = (stored?.until ?? Infinity) - processRecordTtlMs
   const since = stored?.since ?? committedAt
@@ -309,7 +315,10 @@ function withProcess(
   }
 }
 
-/** Beyond it, the oldest client or run of a caller is forgotten. A client is then told only if it is the first to find the new process. */
+/**
+ * Beyond it, the oldest client or run of a caller is forgotten. A client is then told only if it is the first to find
+ * the new process.
+ */
 const clientsMax = 64
 /** Beyond it, the oldest notice is given again. */
 const receiptsMax = 10_000

@@ -20,7 +20,10 @@ export type FailoverOptions = {
 
 /** Returns the function that stops it. */
 export function failOverSubscriptions({ state, view, sessions, isLeader, clock }: FailoverOptions): () => void {
-  /** `before` holds the pins whose node was unusable at the last check. It is bounded by the sessions that have subscriptions. */
+  /**
+   * `before` holds the pins whose node was unusable at the last check. It is bounded by the sessions that have
+   * subscriptions.
+   */
   function check(before: ReadonlySet<string>): void {
     const suspect = new Set<string>()
     for (const { id, subscriptions } of isLeader() ? state.clientSessions() : []) {

@@ -26,7 +26,10 @@ export type AffectedUsersParts = ServerViewParts &
 
 export type Forecast = { readonly plan: UpdatePlan; readonly warnings: readonly string[] }
 
-/** `users` are digests. `changesUnits`: the replica would get other named devices, which its processes are told at their start. */
+/**
+ * `users` are digests. `changesUnits`: the replica would get other named devices, which its processes are told at their
+ * start.
+ */
 type NodeAnswer = { readonly users: readonly string[]; readonly changesUnits: boolean }
 
 const readUsers: RpcMethod<{ server: ServerName; resources: Amounts }, NodeAnswer> = { name: 'servers.users' }

@@ -13,7 +13,10 @@ import type { LogLine, ServerView } from './operations.ts'
 import { openEntry } from '../registry/registration.ts'
 import type { Registry } from '../registry/registry.ts'
 
-/** Fetches what is not replicated from the nodes that have it: stderr, list problems and file definitions. All travel masked. */
+/**
+ * Fetches what is not replicated from the nodes that have it: stderr, list problems and file definitions. All travel
+ * masked.
+ */
 export class Diagnostics {
   readonly #options: DiagnosticsOptions
 
@@ -41,7 +44,9 @@ export class Diagnostics {
     rpc.handle(readDefinition, ({ server }) => this.#fileDefinition(server))
   }
 
-  /** The last `limit` lines over all nodes, oldest first. A later read with the same `cursors` returns only new lines. */
+  /**
+   * The last `limit` lines over all nodes, oldest first. A later read with the same `cursors` returns only new lines.
+   */
   async stderr(server: ServerName, query: StderrQuery): Promise<{ lines: LogLine[]; unreachable: NodeId[] }> {
     const { nodes, limit, cursors, showsPrivate = false, timeoutMs = requestTimeoutMs } = query
     const unreachable: NodeId[] = []
@@ -64,7 +69,10 @@ export class Diagnostics {
     return nodes.filter((_, index) => answers[index] === false)
   }
 
-  /** Whether a published failure is outdated. It stands until its node has applied the change and committed another record. */
+  /**
+   * Whether a published failure is outdated. It stands until its node has applied the change and committed another
+   * record.
+   */
   async isRecovering(server: ServerName, revision: number, failed: readonly NodeId[]): Promise<boolean> {
     const { rpc, registry } = this.#options
     if (registry.state.featureLevel < levelOf.failureChecks) return false

@@ -99,7 +99,9 @@ export class ServerDrains {
     ].join('')
   }
 
-  /** The entry says that the server keeps state for each user, and users have written to their processes on the node. */
+  /**
+   * The entry says that the server keeps state for each user, and users have written to their processes on the node.
+   */
   #lossOfUsers(server: string, node: string): string | null {
     const policy = this.#parts.registry.entries.get(server)?.policy
     const isStateful =

@@ -26,7 +26,10 @@ import type { ServerQueries } from './queries.ts'
 import type { ServerViewParts } from './views.ts'
 import { handleWholeEntries } from './whole-entries.ts'
 
-/** Handles the operations that inspect servers. Only an operator reads the stderr of a principal's own process, or what it was refused. */
+/**
+ * Handles the operations that inspect servers. Only an operator reads the stderr of a principal's own process, or what
+ * it was refused.
+ */
 export function handleServers(
   operations: OperationRegistry,
   queries: ServerQueries,

@@ -151,7 +151,9 @@ export const serverShow = defineOperation({
   mutates: false,
 })
 
-/** The most used keys of an `mcpServers` entry, for readers of the schema. The configuration's own rules validate them. */
+/**
+ * The most used keys of an `mcpServers` entry, for readers of the schema. The configuration's own rules validate them.
+ */
 const entryKey = (type: string, description: string): z.ZodOptional =>
   z.unknown().meta({ type, description }).optional()
 

@@ -1,4 +1,6 @@
-/** Adds to the view of a server what its sandboxes have refused on all nodes. `model/refusal.ts` describes the design. */
+/**
+ * Adds to the view of a server what its sandboxes have refused on all nodes. `model/refusal.ts` describes the design.
+ */
 import { levelOf } from '../../../model/feature-level.ts'
 import { matchesHost, splitHostPattern } from '../../../model/hosts.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'

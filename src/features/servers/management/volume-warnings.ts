@@ -1,4 +1,6 @@
-/** What an operator should know about user volumes: who can read them, which are unused, and what a new one starts with. */
+/**
+ * What an operator should know about user volumes: who can read them, which are unused, and what a new one starts with.
+ */
 import type { ServerPolicy } from '../../../model/server-policy.ts'
 import { hasUserVolumes } from '../../../model/volume.ts'
 import { sizeText } from '../volumes/core/image.ts'
@@ -27,7 +29,10 @@ export function volumeWarnings(stored: StoredVolumes, server: Definition, hasAut
   ].filter((warning) => warning !== false)
 }
 
-/** Empty unless the change turns user volumes on or off. It repeats the sentences of `server show`, so that a dry run has them. */
+/**
+ * Empty unless the change turns user volumes on or off. It repeats the sentences of `server show`, so that a dry run
+ * has them.
+ */
 export function volumeChangeWarnings(stored: StoredVolumes, before: Definition, after: NextDefinition): string[] {
   if (hasUserVolumes(before) === hasUserVolumes(after)) return []
   return [...(hasUserVolumes(after) ? [turningOn(stored, before, after)] : []), ...volumeWarnings(stored, after)]

@@ -94,7 +94,9 @@ export function limitedSandboxes(
   return Array.from(nodesOf, ([text, nodes]) => `on ${nodes.sort().join(', ')}, ${text}`)
 }
 
-/** `isShared`: a second principal has used the server's shared process. An explicit `shared` says that this is intended. */
+/**
+ * `isShared`: a second principal has used the server's shared process. An explicit `shared` says that this is intended.
+ */
 export function sharedProcess(
   { policy, placement, source }: RegistryEntry,
   replicas: readonly Replica[],

@@ -1,13 +1,15 @@
 /**
  * Packages: a server's code is installed once, stored as a blob, and kept with its version.
  *
- * Every node runs this agent once a server has a package. It derives its work from replicated state and remembers only what it is
- * doing now, so any node can die at any point. For each version that the node could run, it claims the install if nobody has it,
- * makes the build for its own kind of machine if that is missing, unpacks a spare copy, and reports that it is ready. The leader
- * also turns the result of a refresh into a version, releases forced updates, and collects what no kept version names.
+ * Every node runs this agent once a server has a package. It derives its work from replicated state and remembers only
+ * what it is doing now, so any node can die at any point. For each version that the node could run, it claims the
+ * install if nobody has it, makes the build for its own kind of machine if that is missing, unpacks a spare copy, and
+ * reports that it is ready. The leader also turns the result of a refresh into a version, releases forced updates, and
+ * collects what no kept version names.
  *
  * Invariants:
- * - A request is answered once. Only the attempt that holds the claim can answer it, and only with blobs that are on a majority.
+ * - A request is answered once. Only the attempt that holds the claim can answer it, and only with blobs that are on a
+ *   majority.
  * - Nothing but a new request resolves a tag or range, and only an add, an update or a restart makes one.
  * - No process is given up for a package before its node has reported that package ready (placement/runner.ts).
  */
@@ -48,7 +50,9 @@ export type Machine = {
   hasInstaller(server: ConfiguredServer): boolean
   /** Never rejects. */
   install(order: Omit<InstallOrder, 'scratch'>): Promise<Outcome>
-  /** Fetches and unpacks a stored package, if there is a build for this node. Rejects if it should be tried again soon. */
+  /**
+   * Fetches and unpacks a stored package, if there is a build for this node. Rejects if it should be tried again soon.
+   */
   hold(want: Want): Promise<Holding>
   /** Deletes the copies that nothing needs. */
   sweep(wants: readonly Want[]): void

@@ -1,14 +1,15 @@
 /**
  * Packs a directory into a package's archive, and unpacks one.
  *
- * An archive is a tar stream compressed with gzip. Its bytes depend only on names, content, permissions and link targets: entries
- * are sorted, and times, owners and hard links are dropped. The same content therefore gets the same digest.
+ * An archive is a tar stream compressed with gzip. Its bytes depend only on names, content, permissions and link
+ * targets: entries are sorted, and times, owners and hard links are dropped. The same content therefore gets the same
+ * digest.
  *
- * Unpacking trusts nothing. Every path is checked before it is used, and symbolic links are created last, once each is known to end
- * inside the directory. No write can therefore pass through a link.
+ * Unpacking trusts nothing. Every path is checked before it is used, and symbolic links are created last, once each is
+ * known to end inside the directory. No write can therefore pass through a link.
  *
- * Both directions stream. They use synchronous file calls, which are several times faster for small files, and yield to the event
- * loop every few milliseconds.
+ * Both directions stream. They use synchronous file calls, which are several times faster for small files, and yield to
+ * the event loop every few milliseconds.
  */
 import fs from 'node:fs'
 import { readdir } from 'node:fs/promises'
@@ -76,7 +77,10 @@ export async function* packDirectory(
   yield* packTree(directory, await scanDirectory(directory, options), options)
 }
 
-/** Lists what `packTree` packs. Sockets, pipes and devices are left out, and an absolute link into the directory becomes relative. */
+/**
+ * Lists what `packTree` packs. Sockets, pipes and devices are left out, and an absolute link into the directory becomes
+ * relative.
+ */
 export async function scanDirectory(directory: string, options: ScanOptions): Promise<PackageTree> {
   const tree = new PackageTree(options.limits)
   const slice = new TimeSlice(options.clock)

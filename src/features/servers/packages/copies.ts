@@ -1,13 +1,13 @@
 /**
- * The unpacked copies of packages on this node, as `packages/SERVER/PACKAGE.LAUNCH[@ACCOUNT]/code`. A copy belongs to one package,
- * one command with its environment and sandbox, and one principal. Its process may write to `code`; the node keeps its own notes
- * beside that.
+ * The unpacked copies of packages on this node, as `packages/SERVER/PACKAGE.LAUNCH[@ACCOUNT]/code`. A copy belongs to
+ * one package, one command with its environment and sandbox, and one principal. Its process may write to `code`; the
+ * node keeps its own notes beside that.
  *
- * Where sandboxes can have overlays, a principal's copy is a layer: its `code` holds only what the process has changed, and lies
- * over the launch's `@base`, to which no process can write.
+ * Where sandboxes can have overlays, a principal's copy is a layer: its `code` holds only what the process has changed,
+ * and lies over the launch's `@base`, to which no process can write.
  *
- * A copy appears by a rename, so it is whole or absent. Its files are not flushed to disk, so one that was made shortly before the
- * machine went down is discarded. A spare is a copy that no process has used yet: a start only renames it.
+ * A copy appears by a rename, so it is whole or absent. Its files are not flushed to disk, so one that was made shortly
+ * before the machine went down is discarded. A spare is a copy that no process has used yet: a start only renames it.
  */
 import { randomUUID } from 'node:crypto'
 import fs from 'node:fs'
@@ -123,7 +123,10 @@ export class Copies {
     return own !== null && !fitsVolume(own, bytesMax) && fitsVolume(own, Infinity) ? own.bytes : null
   }
 
-  /** The server's copies that keep their data beside their code, and whose processes could see the same secrets. Newest first. */
+  /**
+   * The server's copies that keep their data beside their code, and whose processes could see the same secrets. Newest
+   * first.
+   */
   unstored({ name, trustDomain }: { readonly name: string; readonly trustDomain?: string | undefined }): Copy[] {
     const madeAt = ({ directory }: Copy): number => fs.statSync(`${directory}/notes.json`).mtimeMs
     const isUnstored = ({ directory, launch }: Copy): boolean => {
@@ -136,7 +139,10 @@ export class Copies {
     return copies.toSorted((a, b) => madeAt(b) - madeAt(a))
   }
 
-  /** Copies what a process has written beside its code into a volume that has no code yet. Returns whether there was anything. */
+  /**
+   * Copies what a process has written beside its code into a volume that has no code yet. Returns whether there was
+   * anything.
+   */
   setAside(directory: string, volume: string): Promise<boolean> {
     const { own } = notesOf(directory)
     return own === null ? Promise.resolve(false) : setAside(directory, own, volume)
@@ -177,7 +183,10 @@ export class Copies {
     return path.join(this.root, '.tmp', randomUUID())
   }
 
-  /** Makes the copy unless it exists, from `spare` if that does. `finish` adapts a new copy before any process can see it. */
+  /**
+   * Makes the copy unless it exists, from `spare` if that does. `finish` adapts a new copy before any process can see
+   * it.
+   */
   async ensure(
     directory: string,
     archive: Archive,
@@ -220,7 +229,10 @@ export class Copies {
     fs.utimesSync(directory, now, now)
   }
 
-  /** Whether no process has used the copy for `ms`, and none has ever written to it. Python's compiled files do not count. */
+  /**
+   * Whether no process has used the copy for `ms`, and none has ever written to it. Python's compiled files do not
+   * count.
+   */
   async isAbandoned(directory: string, ms: number): Promise<boolean> {
     const isUnused = (): boolean => this.#ports.clock.now() - fs.statSync(directory).mtimeMs >= ms
     const madeAt = fs.statSync(`${directory}/notes.json`).mtimeMs

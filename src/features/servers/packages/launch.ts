@@ -42,7 +42,10 @@ export function spareOf(copies: Copies, server: string, packageId: string, { key
   return copies.at({ server, packageId, launch: `spare-${key.slice(-12)}`, account: undefined })
 }
 
-/** Processes share a copy only if this is the same, and so is their principal. The values of stored credentials may change. */
+/**
+ * Processes share a copy only if this is the same, and so is their principal. The values of stored credentials may
+ * change.
+ */
 export function launchOf(
   { link, sandbox, volume, trustDomain, isolation }: ConfiguredServer,
   runnable: Runnable,
@@ -102,7 +105,10 @@ export async function prepareLaunch(
     onCopied()
     return directory
   }
-  /** A layer serves one process at a time, which only `isolation: principal` promises. A whole copy that exists stays in use. */
+  /**
+   * A layer serves one process at a time, which only `isolation: principal` promises. A whole copy that exists stays in
+   * use.
+   */
   const layerOf = async (account: string | undefined): Promise<string | undefined> => {
     if (account === undefined || !given.sandbox || given.isolation !== 'principal') return undefined
     const directory = copies.at({ server, packageId, launch, account })
@@ -114,7 +120,9 @@ export async function prepareLaunch(
     }
     return notesOf(directory).isLayer ? directory : undefined
   }
-  /** By copy. One from which a process has failed to start is repaired, but only once until the server is started anew. */
+  /**
+   * By copy. One from which a process has failed to start is repaired, but only once until the server is started anew.
+   */
   const lastStarts = new Map<string, StartOutcome | 'repaired'>()
   const repairIfDue = async (copy: string, account: string | undefined, outcome: StartOutcome): Promise<boolean> => {
     const last = lastStarts.get(copy)
@@ -137,7 +145,8 @@ export async function prepareLaunch(
     copyFor: async (account) => (await layerOf(account)) ?? copyOf(account),
     async locate({ server: { account: owner }, link }, outcome) {
       const place = link.env[volumeVariable] ?? ''
-      // The process that only lists an account's tools must not redirect the link of the one that has the account's volume.
+      // The process that only lists an account's tools must not redirect the link of the one that has the account's
+      // volume.
       const account = isOfUsers && owner !== undefined && place !== volumeOf(given, owner) ? `${owner}+lists` : owner
       const layer = await layerOf(account)
       const copyAccount = layer === undefined ? account : baseAccount

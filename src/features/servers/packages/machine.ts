@@ -145,7 +145,9 @@ export class LocalMachine implements Machine, PackageProvider {
     }
   }
 
-  /** What the processes of the current definition have written beside their code. A principal's file names are private. */
+  /**
+   * What the processes of the current definition have written beside their code. A principal's file names are private.
+   */
   filesBesideCode(name: ServerName): string[] {
     const server = this.#ports.replicas.get(name)?.state.current?.launched.server
     const launch = server && this.#launches.get(server)

@@ -1,9 +1,10 @@
 /**
- * Where a package was built. An install script may record the path of its own directory, and expect it to be there when the server
- * runs. A sandbox installs at a path that is the same on every machine, and shows each copy at that path. Without one, a copy cannot
- * be there, so the path is replaced in the text files that contain it.
+ * Where a package was built. An install script may record the path of its own directory, and expect it to be there when
+ * the server runs. A sandbox installs at a path that is the same on every machine, and shows each copy at that path.
+ * Without one, a copy cannot be there, so the path is replaced in the text files that contain it.
  *
- * The record travels in the archive, where earlier releases ignore it. A copy reads it before any process can change it.
+ * The record travels in the archive, where earlier releases ignore it. A copy reads it before any process can change
+ * it.
  */
 import fs from 'node:fs'
 import path from 'node:path'

@@ -1,6 +1,6 @@
 /**
- * Links that an install has made to files of its machine, as a Python venv has one to its interpreter. No archive may hold such a
- * link, so the origin record lists them, and each copy gets them anew.
+ * Links that an install has made to files of its machine, as a Python venv has one to its interpreter. No archive may
+ * hold such a link, so the origin record lists them, and each copy gets them anew.
  */
 import fs from 'node:fs'
 import path from 'node:path'

@@ -1,12 +1,15 @@
 /**
- * The server's own directory in a package, as opposed to its dependencies. Some servers keep their data there, beside their code.
+ * The server's own directory in a package, as opposed to its dependencies. Some servers keep their data there, beside
+ * their code.
  *
- * With a volume, that directory lives in the volume, as `.package/main`, and the copy links to it, as `npm link` would. What the
- * server creates there is therefore stored like any other data. `.package/code.json` lists what came with the package, with hashes.
- * Another version replaces that, and never destroys what the server has written: a file that the server has created stays, and so
- * does one that only the server has changed. If both have changed a file, the server's is set aside under another name.
+ * With a volume, that directory lives in the volume, as `.package/main`, and the copy links to it, as `npm link` would.
+ * What the server creates there is therefore stored like any other data. `.package/code.json` lists what came with the
+ * package, with hashes. Another version replaces that, and never destroys what the server has written: a file that the
+ * server has created stays, and so does one that only the server has changed. If both have changed a file, the server's
+ * is set aside under another name.
  *
- * The volume's content is the server's, so every path in it is checked for links before it is used. No process runs meanwhile.
+ * The volume's content is the server's, so every path in it is checked for links before it is used. No process runs
+ * meanwhile.
  */
 import { createHash, randomBytes } from 'node:crypto'
 import fs from 'node:fs'
@@ -66,9 +69,9 @@ export function fitsVolume({ paths, bytes, isMovable }: OwnFiles, bytesMax: numb
 export const placeInVolume = (volume: string): string => path.join(volume, packageDirectory, 'main')
 
 /**
- * Moves the own directory of a new copy out of the process's reach, to `own`, and puts a link to the volume in its place. The copy
- * under users' layers has no volume. No process can change it, so it keeps the files within `code`, where the sandbox looks for the
- * program before it mounts a layer.
+ * Moves the own directory of a new copy out of the process's reach, to `own`, and puts a link to the volume in its
+ * place. The copy under users' layers has no volume. No process can change it, so it keeps the files within `code`,
+ * where the sandbox looks for the program before it mounts a layer.
  */
 export function linkToVolume(copy: string, { directory }: OwnFiles, volume: string | null): void {
   fs.renameSync(path.join(copy, 'code', directory), `${copy}/own`)
@@ -82,7 +85,10 @@ export function linkToVolume(copy: string, { directory }: OwnFiles, volume: stri
   for (const each of [link, `${copy}/own`]) fs.symlinkSync(path.relative(path.dirname(each), kept), each)
 }
 
-/** Users' layers share one copy, so each covers its link with one of its own. `pointAtVolume` gives that link its target. */
+/**
+ * Users' layers share one copy, so each covers its link with one of its own. `pointAtVolume` gives that link its
+ * target.
+ */
 export function linkInLayer(layer: string, { directory }: OwnFiles): void {
   if (directory === '') return
   const link = path.join(layer, 'code', directory)
@@ -99,13 +105,18 @@ export function pointAtVolume(copy: string, { directory }: OwnFiles, volume: str
   fs.symlinkSync(main, link)
 }
 
-/** `shipped` has the fingerprint of each path. It has several, and `digest` is null, while the code is being replaced. */
+/**
+ * `shipped` has the fingerprint of each path. It has several, and `digest` is null, while the code is being replaced.
+ */
 type Stamp = { readonly digest: string | null; readonly shipped: ReadonlyMap<string, readonly string[]> }
 
 /** A file of the new version at whose place the server has written its own. Without `savedAs`, the server's stays. */
 export type Conflict = { readonly file: string; readonly savedAs?: string }
 
-/** Gives the volume the code of this copy. `isRepair` brings back missing files of the same version. `isFirst` is false if it had code before. */
+/**
+ * Gives the volume the code of this copy. `isRepair` brings back missing files of the same version. `isFirst` is false
+ * if it had code before.
+ */
 export async function putInVolume(
   copy: string,
   own: OwnFiles,
@@ -177,7 +188,10 @@ async function replaceCode(
   return conflicts
 }
 
-/** The files that a process has added to the own directory of a copy or changed there, up to `countMax`. Logs and caches do not count. */
+/**
+ * The files that a process has added to the own directory of a copy or changed there, up to `countMax`. Logs and caches
+ * do not count.
+ */
 export function writtenFiles(copy: string, own: OwnFiles, countMax: number): string[] {
   const root = path.join(copy, 'code', own.directory)
   const known = new Set(own.paths)
@@ -200,8 +214,9 @@ export function writtenFiles(copy: string, own: OwnFiles, countMax: number): str
 }
 
 /**
- * A server that is given a volume brings along what it has written beside its code so far. Those files wait in `.package/earlier`
- * until the volume has code, so that they can be stored before any process starts. Returns whether there were any.
+ * A server that is given a volume brings along what it has written beside its code so far. Those files wait in
+ * `.package/earlier` until the volume has code, so that they can be stored before any process starts. Returns whether
+ * there were any.
  */
 export async function setAside(from: string, own: OwnFiles, volume: string): Promise<boolean> {
   const earlier = earlierIn(volume)
@@ -242,7 +257,10 @@ function removeCode(place: string): void {
   else if (fs.readdirSync(place).length === 0) fs.rmdirSync(place)
 }
 
-/** The file's parent in `main` is a real directory. It appears whole, because half of it would pass for the server's own. */
+/**
+ * The file's parent in `main` is a real directory. It appears whole, because half of it would pass for the server's
+ * own.
+ */
 async function copyFile(from: string, main: string, file: string): Promise<void> {
   const [staged, to] = [path.join(main, '../file.new'), path.join(main, file)]
   await removeNoFollow(Buffer.from(staged))

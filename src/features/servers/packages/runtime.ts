@@ -1,4 +1,6 @@
-/** The Node.js or Python that runs a package on this node, and the kind of build that it needs. No launcher is involved. */
+/**
+ * The Node.js or Python that runs a package on this node, and the kind of build that it needs. No launcher is involved.
+ */
 import { execFile } from 'node:child_process'
 import { existsSync, readdirSync, realpathSync, statSync } from 'node:fs'
 import { homedir } from 'node:os'

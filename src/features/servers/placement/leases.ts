@@ -10,12 +10,13 @@ import type { placementState } from './state.ts'
 
 /**
  * This node's leases on exclusive replicas. A lease runs from the start of a linearizable read that still finds the
- * assignment. Such a read began before any revocation was committed, so a leader that waits `leaseWaitMs` after seeing a
- * revocation has outlasted the lease. Renewals write nothing to the log, and clocks need not agree.
+ * assignment. Such a read began before any revocation was committed, so a leader that waits `leaseWaitMs` after seeing
+ * a revocation has outlasted the lease. Renewals write nothing to the log, and clocks need not agree.
  *
- * A server with a volume also has a much shorter read lease, from the same reads. Its commits are fenced, so a replaced process can
- * do harm only by answering from old data. When the read lease lapses, calls wait for a renewal and the process keeps running. A
- * leader therefore waits only `readLeaseWaitMs` to replace such a server on a node that is down.
+ * A server with a volume also has a much shorter read lease, from the same reads. Its commits are fenced, so a replaced
+ * process can do harm only by answering from old data. When the read lease lapses, calls wait for a renewal and the
+ * process keeps running. A leader therefore waits only `readLeaseWaitMs` to replace such a server on a node that is
+ * down.
  */
 export class Leases {
   readonly #options: LeaseOptions
@@ -42,14 +43,16 @@ export class Leases {
   }
 
   /**
-   * Whether a call that has just arrived may be answered here. The answer then includes every write that was acknowledged before
-   * the call, however long the server takes.
+   * Whether a call that has just arrived may be answered here. The answer then includes every write that was
+   * acknowledged before the call, however long the server takes.
    */
   mayAnswer(server: string): boolean {
     return this.#readAgeMs(server) < readLeaseMs
   }
 
-  /** Waits for a renewal, as during an election. Resolves to false if there is none in time, or if the server has moved. */
+  /**
+   * Waits for a renewal, as during an election. Resolves to false if there is none in time, or if the server has moved.
+   */
   async awaitReadLease(server: string, timeoutMs: number, cancelled: Signal): Promise<boolean> {
     const { clock } = this.#options
     const arrivedAt = clock.monotonic()

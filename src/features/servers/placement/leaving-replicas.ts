@@ -6,7 +6,10 @@ import { isRolloutHost } from '../registry/during-update.ts'
 import { isCounted } from './core/model.ts'
 import type { placementState } from './state.ts'
 
-/** Tells routing which replicas only finish their sessions. Answers are cached until the registry or a placement changes. */
+/**
+ * Tells routing which replicas only finish their sessions. Answers are cached until the registry or a placement
+ * changes.
+ */
 export function leavingReplicas({ registry, placement, members }: Parts): (server: string, node: string) => boolean {
   const known = new Map<string, Map<string, boolean>>()
   registry.onChange(() => known.clear())

@@ -67,8 +67,9 @@ export function onRolloutTargets(server: PlanServer, entry?: RegistryEntry, plac
 }
 
 /**
- * Whether a move would lose state that callers rely on beyond a session. That holds for a stdio server with writing tools if it has
- * one replica, or if each caller has its own. Other replicas already differ between sessions, and a move waits for those.
+ * Whether a move would lose state that callers rely on beyond a session. That holds for a stdio server with writing
+ * tools if it has one replica, or if each caller has its own. Other replicas already differ between sessions, and a
+ * move waits for those.
  */
 export function holdsState(
   { policy, placement }: Pick<RegistryEntry, 'policy' | 'placement'>,

@@ -24,9 +24,9 @@ import { Reporter } from './reporter.ts'
 import type { placementState } from './state.ts'
 
 /**
- * Decides which version of each server this node runs, from the registry, the assignments and the rollouts. It reads only local
- * state, so replicas keep running without a quorum; exclusive ones do so until their lease ends. It tells each replica what is
- * wanted, and keeps no record of what the replica is doing.
+ * Decides which version of each server this node runs, from the registry, the assignments and the rollouts. It reads
+ * only local state, so replicas keep running without a quorum; exclusive ones do so until their lease ends. It tells
+ * each replica what is wanted, and keeps no record of what the replica is doing.
  */
 export class Runner {
   readonly leases: Leases
@@ -117,7 +117,10 @@ export class Runner {
     else this.#remove(name, entry, wanted.message)
   }
 
-  /** A process that works is not given up for a package that this node lacks. Without one, a failed install is the replica's failure. */
+  /**
+   * A process that works is not given up for a package that this node lacks. Without one, a failed install is the
+   * replica's failure.
+   */
   #lacksPackage(entry: RegistryEntry, { package: packageStatus }: RegistryEntry, { server }: Runnable): boolean {
     const { node, upstreams } = this.#options
     if (packageStatus === undefined || packageStatus.isReadyOn(node)) return false
@@ -140,8 +143,8 @@ export class Runner {
   }
 
   /**
-   * Feature level 1 has no planner, so every eligible node runs the server. A new cluster only passes through that level, and
-   * its extra copies would take writes that are lost when the first plan stops them.
+   * Feature level 1 has no planner, so every eligible node runs the server. A new cluster only passes through that
+   * level, and its extra copies would take writes that are lost when the first plan stops them.
    */
   #staysWithoutPlanner(): boolean {
     this.#plannerWait ??= this.#options.clock.after(plannerWaitMs, () => {
@@ -238,8 +241,8 @@ export class Runner {
   }
 
   /**
-   * How long a replica that is no longer wanted may stay for its sessions. One that has only moved stays until the last has ended,
-   * and one whose definition changed has `drainMs`.
+   * How long a replica that is no longer wanted may stay for its sessions. One that has only moved stays until the last
+   * has ended, and one whose definition changed has `drainMs`.
    */
   #sessionsMs(entry: RegistryEntry, running: ReplicaSpec): number {
     const { node, labels } = this.#options

@@ -17,7 +17,10 @@ import { Revisions, withReference, type Condition, type Entry, type Flags, type 
 import { registrationsMax } from './state/registry.ts'
 import { historyOf, type Version } from './state/versions.ts'
 
-/** Authorizes and commits the changes that the API can make to the registry. Each is validated first, and is a single log entry. */
+/**
+ * Authorizes and commits the changes that the API can make to the registry. Each is validated first, and is a single
+ * log entry.
+ */
 export class RegistryChanges {
   readonly #registry: Registry
   readonly #replicas: ReplicaIndex
@@ -64,7 +67,10 @@ export class RegistryChanges {
     return warnings
   }
 
-  /** Applies a JSON merge patch. If another update gets in between, the patch is applied to its result, unless `ifRevision` is set. */
+  /**
+   * Applies a JSON merge patch. If another update gets in between, the patch is applied to its result, unless
+   * `ifRevision` is set.
+   */
   async update(
     name: string,
     { disabled, force = false, ifRevision, allowNamedHosts, ...patch }: Patch,
@@ -230,7 +236,9 @@ export class RegistryChanges {
     return result === 'done' ? null : result
   }
 
-  /** After a restart, repeats a failed install, or looks for a newer package. Returns nothing for a server without one. */
+  /**
+   * After a restart, repeats a failed install, or looks for a newer package. Returns nothing for a server without one.
+   */
   async resolveAgain(name: string, { request }: Write): Promise<{ resolving?: boolean; warnings?: string[] }> {
     const registry = this.#registry
     const entry = registry.entries.get(name)
@@ -252,7 +260,9 @@ export class RegistryChanges {
     return { resolving: true }
   }
 
-  /** Rolls out the current definition with the package that a refresh has found, unless the server has changed since. */
+  /**
+   * Rolls out the current definition with the package that a refresh has found, unless the server has changed since.
+   */
   async adoptPackage(
     entry: RegistryEntry,
     { id, by }: { readonly id: string; readonly by: string | null },

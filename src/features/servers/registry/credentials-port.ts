@@ -4,7 +4,10 @@ import type { CredentialApproval } from './state/removed.ts'
 
 /** What the registry needs from stored credentials. It asks only about a definition that refers to some. */
 export type RegistryCredentials = {
-  /** Adds the values. `written` is the entry of a registered server. Throws if one is missing or meant for another server. */
+  /**
+   * Adds the values. `written` is the entry of a registered server. Throws if one is missing or meant for another
+   * server.
+   */
   resolve(server: ConfiguredServer, written?: Entry): ConfiguredServer
   /** Identifies each credential of a registered definition, and on whose word it is received. */
   grantsOf(server: ConfiguredServer, written: Entry): string[]
@@ -21,7 +24,10 @@ export type ChangeAuthority = {
   authorizeAbort(name: string, request: RequestContext): Promise<void>
   /** Throws unless the caller may disable or enable the server. Returns a function to call before the change. */
   authorizeSwitch(name: string, disabled: boolean, request: RequestContext): Promise<() => Promise<void>>
-  /** Whether the caller may give the server newer code under the same definition. Null stands for a file's server with secrets. */
+  /**
+   * Whether the caller may give the server newer code under the same definition. Null stands for a file's server with
+   * secrets.
+   */
   mayReplaceCode(change: CodeChange | null, request: RequestContext): Promise<boolean>
   /** Records who may take over what the server leaves behind. Throws if its name cannot be kept safe. */
   beforeRemoval(name: string, request: RequestContext): Promise<void>

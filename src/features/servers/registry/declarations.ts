@@ -6,7 +6,9 @@ import type { Registry } from './registry.ts'
 import { declarationOf, type NodeProfile } from './state/registry.ts'
 import { guardsOf } from './registration.ts'
 
-/** Tells the cluster which servers this node defines, and which it can run. Each call publishes one batch of changes. */
+/**
+ * Tells the cluster which servers this node defines, and which it can run. Each call publishes one batch of changes.
+ */
 export async function publishDeclarations(
   registry: Registry,
   { node, generation }: { readonly node: string; readonly generation: number },

@@ -4,7 +4,9 @@ import { isActive, turnOf, type Rollout, type Turn } from './core/rollout.ts'
 /** The two versions of a server while an update is running or paused. */
 export type Update = { readonly previous: RegistryEntry; readonly next: RegistryEntry }
 
-/** The entry during an update. Its definition is the next version's; its placement switches when the rollout says so. */
+/**
+ * The entry during an update. Its definition is the next version's; its placement switches when the rollout says so.
+ */
 export function duringUpdate(rollout: Rollout, update: Update): RegistryEntry {
   const { placement, exclusion } = rollout.isPlaced ? update.next : update.previous
   return { ...update.next, placement, exclusion, update }

@@ -10,8 +10,8 @@ export type GuardedNode = {
 }
 
 /**
- * Tells an operator how to change the guard that a violation names. That depends on how the node was started. `paths` are those
- * that `registry.allowPaths` lacks. Running unconfined is never the first advice.
+ * Tells an operator how to change the guard that a violation names. That depends on how the node was started. `paths`
+ * are those that `registry.allowPaths` lacks. Running unconfined is never the first advice.
  */
 export function guardRemedy(violation: string, paths: readonly string[], node: GuardedNode): string {
   const { config, configFile } = node

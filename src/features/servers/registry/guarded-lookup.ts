@@ -2,7 +2,10 @@ import type { LookupFunction } from 'node:net'
 import { isLinkLocal } from '../../../model/hosts.ts'
 import { refusedAddressCode } from '../../../net/http-client/proxy-guard.ts'
 
-/** Refuses names that resolve to a refused address, by default a link-local one. It runs for every connection, which defeats DNS rebinding. */
+/**
+ * Refuses names that resolve to a refused address, by default a link-local one. It runs for every connection, which
+ * defeats DNS rebinding.
+ */
 export function guardedLookup(resolve: LookupFunction, isRefused = isLinkLocal): LookupFunction {
   return (host, options, done) =>
     resolve(host, options, (error, found, family) => {

@@ -36,7 +36,9 @@ export type Restored = {
   readonly supplied: Entry
 }
 
-/** `stored` is null for a new server. Throws `bad-request` for a marker that keeps nothing, or would move its secret. */
+/**
+ * `stored` is null for a new server. Throws `bad-request` for a marker that keeps nothing, or would move its secret.
+ */
 export function withSecrets(name: string, supplied: Entry, stored: Entry | null): Restored {
   const marked = stored === null ? {} : withMarkers(name, stored)
   const kept: Path[] = []

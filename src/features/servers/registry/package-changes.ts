@@ -54,8 +54,9 @@ export async function referenceFor(
 }
 
 /**
- * The server's present reference, if an update names or changes only keys that need no new process. A patch that is empty, or that
- * repeats the command and changes nothing, asks for the latest version instead. A failed install begins again with any update.
+ * The server's present reference, if an update names or changes only keys that need no new process. A patch that is
+ * empty, or that repeats the command and changes nothing, asks for the latest version instead. A failed install begins
+ * again with any update.
  */
 export function keptReference(registry: Registry, update: Update): PackageReference | undefined {
   const { entry, registration, patch = {} } = update

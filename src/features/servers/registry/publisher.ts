@@ -92,7 +92,10 @@ export class Publisher {
     ]
   }
 
-  /** Among many servers, a first record waits one pass while its replica starts. Most are ready by then, which saves an entry. */
+  /**
+   * Among many servers, a first record waits one pass while its replica starts. Most are ready by then, which saves an
+   * entry.
+   */
   #holdsBack({ server, status }: Replica): boolean {
     if (status !== 'starting' || coalescingMs(this.#replicas.size) === 0) return false
     this.#held.add(server)

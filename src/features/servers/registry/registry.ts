@@ -206,7 +206,8 @@ export class Registry implements RegistrationContext {
     const { tables } = this.state
     const override = tables.disabled.get(name)
     const byNode = new Map(variants.flatMap(({ nodes, declaration }) => nodes.map((node) => [node, declaration])))
-    // All nodes must agree on placement even while their files differ: the newest variant decides, an exclusive one first.
+    // All nodes must agree on placement even while their files differ: the newest variant decides, an exclusive one
+    // first.
     const agreed = (tables.declared.get(name) ?? [])
       .filter(({ declaration }) => !(override ?? declaration.disabled))
       .map(({ declaration }) => placementOf(declaration.policy))
@@ -358,7 +359,10 @@ export type RegistryEntry = {
   readonly restartedAt: number
   /** Why a node may not run the server, or null. `labels` includes `node`. */
   readonly exclusion: (node: { readonly id: string; readonly labels: Labels }) => string | null
-  /** The full definition with this node's variables and the values of its named credentials. Returns the same object each time. */
+  /**
+   * The full definition with this node's variables and the values of its named credentials. Returns the same object
+   * each time.
+   */
   resolve(): Runnable | OperatingError
 }
 

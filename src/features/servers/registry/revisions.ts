@@ -15,7 +15,10 @@ import type { Registration } from './state/registry.ts'
 import { historyOf, type Version } from './state/versions.ts'
 import { homeWarnings } from './trust-domain.ts'
 
-/** Builds and validates the next version of a server's definition. It neither authorizes nor commits; changes.ts does both. */
+/**
+ * Builds and validates the next version of a server's definition. It neither authorizes nor commits; changes.ts does
+ * both.
+ */
 export class Revisions {
   readonly #registry: Registry
   readonly #replicas: ReplicaIndex
@@ -134,7 +137,9 @@ type Prepared = {
   server: ConfiguredServer
 }
 
-/** Spread users would override a number of replicas, so a patch that asks for one ends the spread, unless it names both. */
+/**
+ * Spread users would override a number of replicas, so a patch that asks for one ends the spread, unless it names both.
+ */
 function withoutSpread(patch: Entry): Entry {
   const { placement } = patch
   const asksForCount = isObject(placement) && typeof placement['replicas'] === 'number' && !('users' in placement)

@@ -9,7 +9,9 @@ type Entry = Readonly<Record<string, unknown>>
 type WrittenSecret = { readonly place: string; readonly value: string }
 type Version = Pick<ConfiguredServer, 'sandbox' | 'credentials'> & { readonly written: Entry }
 
-/** `grants` identifies the stored credentials that the definition receives, and on whose word. Their values may change. */
+/**
+ * `grants` identifies the stored credentials that the definition receives, and on whose word. Their values may change.
+ */
 export function trustDomainOf(written: Entry, grants: readonly string[]): string {
   // The result names directories. If it counted more kinds of secrets, an upgrade would cost users their homes.
   const values = new Set(spelledOut(written, secretsInCommand).map(({ value }) => value))

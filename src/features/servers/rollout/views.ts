@@ -34,7 +34,9 @@ export function isReplacedByNodes(entry: RegistryEntry | undefined): boolean {
   return entry?.source === 'file' || entry?.policy.credentials !== undefined
 }
 
-/** Adds what only the nodes know: the stderr of a failed process, and the replacements that follow the reload of a file. */
+/**
+ * Adds what only the nodes know: the stderr of a failed process, and the replacements that follow the reload of a file.
+ */
 export function withReplacements(
   entry: RegistryEntry | undefined,
   replacements: ReadonlyMap<string, Replacement>,

@@ -1,4 +1,7 @@
-/** Each node routes by its own circuit breakers. It gossips the open ones only so that the status of every node shows them. */
+/**
+ * Each node routes by its own circuit breakers. It gossips the open ones only so that the status of every node shows
+ * them.
+ */
 import { stateValueBytesMax } from '../../../cluster/gossip/limits.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import type { GossipSource } from '../../cluster/drain/draining-members.ts'

@@ -8,7 +8,10 @@ import type { Clock } from '../../../std/clock.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { routingShow, routingUsage } from './operations.ts'
 
-/** Serves the routing operations. Usage and endpoint states change too fast for gossip, so their nodes are asked directly. */
+/**
+ * Serves the routing operations. Usage and endpoint states change too fast for gossip, so their nodes are asked
+ * directly.
+ */
 export function handleRouting(
   operations: OperationRegistry,
   { router, rpc, clock, members, usage, endpoints }: RoutingParts,

@@ -12,8 +12,8 @@ export type HealthPorts = {
 }
 
 /**
- * Returns a function to call with the servers whose health may have changed, or with nothing for all of them. It publishes one
- * event for each replica whose health did.
+ * Returns a function to call with the servers whose health may have changed, or with nothing for all of them. It
+ * publishes one event for each replica whose health did.
  */
 export function healthEvents({ servers, statesOf, publish }: HealthPorts): (changed?: Iterable<ServerName>) => void {
   const known = new Map<ServerName, ReadonlyMap<string, Health>>()

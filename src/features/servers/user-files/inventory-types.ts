@@ -5,7 +5,10 @@ export type StoredFiles = {
   readonly server: string
   /** `home`: a sandbox's home. `layer`: what a server has saved beside its package's code. */
   readonly place: 'volume' | 'home' | 'layer'
-  /** Null for files that all users share. `key` is the key of the user's processes, and `principal` is null if it is unknown. */
+  /**
+   * Null for files that all users share. `key` is the key of the user's processes, and `principal` is null if it is
+   * unknown.
+   */
   readonly user: { readonly key: string; readonly principal: string | null } | null
   /** Null if it has not been measured. */
   readonly bytes: number | null

@@ -1,9 +1,9 @@
 /**
  * Reads what has changed in a volume's directory, as it was at one instant.
  *
- * No call is writing, but the server may write in the background, so its processes are frozen meanwhile. A second scan confirms
- * that nothing changed during the read. It fails only if a writer was not frozen, such as one in a container, and then the capture
- * reads again. The result is what a kill of the server at that instant would have left.
+ * No call is writing, but the server may write in the background, so its processes are frozen meanwhile. A second scan
+ * confirms that nothing changed during the read. It fails only if a writer was not frozen, such as one in a container,
+ * and then the capture reads again. The result is what a kill of the server at that instant would have left.
  */
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Clock } from '../../../std/clock.ts'
@@ -45,7 +45,10 @@ type CaptureOptions = {
 type Read = Known & { readonly found: Found; readonly entry: Entry }
 
 const attemptsMax = 20
-/** A first read that takes longer lets the server answer meanwhile. Only a server that then writes is frozen for all of the next. */
+/**
+ * A first read that takes longer lets the server answer meanwhile. Only a server that then writes is frozen for all of
+ * the next.
+ */
 const firstFreezeMs = 2000
 
 export class Capture {
@@ -123,8 +126,9 @@ export class Capture {
   }
 
   /**
-   * Whether one file is all that changed since the previous attempt, and only by data at its end, as a log does. Its earlier
-   * content and the other files were then current together. That does not hold for two files, which are read one after the other.
+   * Whether one file is all that changed since the previous attempt, and only by data at its end, as a log does. Its
+   * earlier content and the other files were then current together. That does not hold for two files, which are read
+   * one after the other.
    */
   async #onlyGrew(
     [path = '', ...others]: readonly string[],

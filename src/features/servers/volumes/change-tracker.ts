@@ -1,11 +1,14 @@
 /**
- * Narrows the scan of a large volume to the paths that may have changed, and tells when an idle volume needs a scan again.
+ * Narrows the scan of a large volume to the paths that may have changed, and tells when an idle volume needs a scan
+ * again.
  *
- * Every file and directory is watched before it is inspected, so a later change raises an event, whichever name or process it
- * comes through. A write through a memory map raises none until the file is closed, so the files that the server holds are always
- * suspects. Whenever the answer may be incomplete, there is none, and the caller scans everything.
+ * Every file and directory is watched before it is inspected, so a later change raises an event, whichever name or
+ * process it comes through. A write through a memory map raises none until the file is closed, so the files that the
+ * server holds are always suspects. Whenever the answer may be incomplete, there is none, and the caller scans
+ * everything.
  *
- * One timer serves all idle volumes. It collects the events, and reads the change times of the files that their servers hold.
+ * One timer serves all idle volumes. It collects the events, and reads the change times of the files that their servers
+ * hold.
  */
 import fs from 'node:fs'
 import { readProc } from '../../../std/process-tree.ts'
@@ -124,7 +127,10 @@ export class ChangeTracker implements InotifyListener {
     this.#unread = { paths: new Set(paths), trees: new Set(trees) }
   }
 
-  /** Call it after a scan. Calls `wake` once, when the directory may have changed since. Returns false if it could miss that. */
+  /**
+   * Call it after a scan. Calls `wake` once, when the directory may have changed since. Returns false if it could miss
+   * that.
+   */
   watchIdle(isExcluded: Exclusion, wake: () => void): boolean {
     const isQuiet =
       this.#unread.paths.size + this.#unread.trees.size === 0 &&

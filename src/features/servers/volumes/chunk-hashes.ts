@@ -1,7 +1,7 @@
 /**
- * Hashes the chunks of files. A small change to a large file leaves most of it as it was, so each span of chunks first gets a
- * fingerprint, which is several times faster, and only an unknown span is hashed. The fingerprint is a GMAC under a random key.
- * Neither ever leaves this process, so no content can be chosen to collide.
+ * Hashes the chunks of files. A small change to a large file leaves most of it as it was, so each span of chunks first
+ * gets a fingerprint, which is several times faster, and only an unknown span is hashed. The fingerprint is a GMAC
+ * under a random key. Neither ever leaves this process, so no content can be chosen to collide.
  */
 import { createCipheriv, randomBytes } from 'node:crypto'
 import { chunkBytes, spanBytes } from './core/image.ts'

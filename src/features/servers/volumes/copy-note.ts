@@ -1,8 +1,9 @@
 /**
- * The note beside a volume's directory. It tells a later run of the node that the directory descends from a checkpoint and holds
- * no unfinished call, so that it can be kept. Without a valid note, the directory is restored.
+ * The note beside a volume's directory. It tells a later run of the node that the directory descends from a checkpoint
+ * and holds no unfinished call, so that it can be kept. Without a valid note, the directory is restored.
  *
- * While a server runs, neither the note nor the files are synced. Both are then trusted only until the machine restarts.
+ * While a server runs, neither the note nor the files are synced. Both are then trusted only until the machine
+ * restarts.
  */
 import path from 'node:path'
 import type { VolumeSettings } from '../../../model/volume.ts'

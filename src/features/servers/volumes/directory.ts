@@ -1,6 +1,7 @@
 /**
- * A volume's directory on this node. Its content is untrusted: the server may put a link in place of anything at any time, so no
- * link is ever followed. On Linux each name is resolved relative to an open directory, which also rules out races.
+ * A volume's directory on this node. Its content is untrusted: the server may put a link in place of anything at any
+ * time, so no link is ever followed. On Linux each name is resolved relative to an open directory, which also rules out
+ * races.
  *
  * System calls are synchronous, because a check must take microseconds. Long work yields to the event loop.
  */
@@ -70,7 +71,9 @@ export class VolumeDirectory {
     return ChangeTracker.start(this.#root, processes)
   }
 
-  /** Leaves out sockets, FIFOs and devices, and stops far beyond the entry limit. Null if the directory itself is gone. */
+  /**
+   * Leaves out sockets, FIFOs and devices, and stops far beyond the entry limit. Null if the directory itself is gone.
+   */
   async scan({ scope = null, tracker = null, isExcluded = () => false }: ScanOptions = {}): Promise<Found[] | null> {
     const found: Found[] = []
     this.#turnEndsAt = performance.now() + turnMs
@@ -113,7 +116,9 @@ export class VolumeDirectory {
     return found
   }
 
-  /** Yields up to `bytes` of a file in spans, each valid until the next. Ends early if the file shrinks or is replaced. */
+  /**
+   * Yields up to `bytes` of a file in spans, each valid until the next. Ends early if the file shrinks or is replaced.
+   */
   async *read(file: string, bytes: number): AsyncGenerator<Uint8Array> {
     const descriptor = bytes === 0 ? null : this.#openFile(file)
     if (descriptor === null) return
@@ -132,11 +137,11 @@ export class VolumeDirectory {
   }
 
   /**
-   * Makes sure that the next write to each file changes its stamp. A write to a mapped page does so only if the page is clean, so
-   * the files in `mapped` are synced.
+   * Makes sure that the next write to each file changes its stamp. A write to a mapped page does so only if the page is
+   * clean, so the files in `mapped` are synced.
    *
-   * A second write within one tick of the file system's clock leaves the change time as it is. This waits briefly for the tick
-   * of the files to end, and returns the current one: a file with that change time must be read again later.
+   * A second write within one tick of the file system's clock leaves the change time as it is. This waits briefly for
+   * the tick of the files to end, and returns the current one: a file with that change time must be read again later.
    */
   async settle(files: readonly FoundFile[], mapped?: ReadonlySet<bigint>): Promise<bigint> {
     for (const file of files) if (mapped?.has(file.inode)) await flush(this.#openFile(file.path), file.path)

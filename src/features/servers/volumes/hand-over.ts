@@ -1,6 +1,7 @@
 /**
- * Before a node takes a volume over, it lets the previous node commit what its last process has left. That matters when all nodes
- * were stopped together, because the last checkpoint then had no majority. A node that does not answer is not waited for.
+ * Before a node takes a volume over, it lets the previous node commit what its last process has left. That matters when
+ * all nodes were stopped together, because the last checkpoint then had no majority. A node that does not answer is not
+ * waited for.
  */
 import type { NodeId } from '../../../model/ids.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'

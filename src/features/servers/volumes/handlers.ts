@@ -95,8 +95,8 @@ export function handleVolumes(operations: OperationRegistry, parts: HandlerParts
 }
 
 /**
- * The old process must stop serving before the caller reads what it has imported or deleted. A node that does not confirm that stops
- * with its read lease, which it cannot renew without learning of the change.
+ * The old process must stop serving before the caller reads what it has imported or deleted. A node that does not
+ * confirm that stops with its read lease, which it cannot renew without learning of the change.
  */
 export async function awaitHolder(
   { rpc, clock }: Pick<HandlerParts, 'rpc' | 'clock'>,

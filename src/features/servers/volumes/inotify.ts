@@ -1,9 +1,11 @@
 /**
- * Linux's inotify, with every event that can mean a change. All volumes share one instance, and each gets the events of its watches.
+ * Linux's inotify, with every event that can mean a change. All volumes share one instance, and each gets the events of
+ * its watches.
  *
- * `fs.watch` is not enough. It hides an overflow of the kernel's queue, and it does not report that a file was opened or closed, which
- * are the only traces that a write through a memory map leaves. Node cannot make the system calls itself, so a small Perl process makes
- * them. It holds no logic, and ends with its input or its last listener. Any failure closes the instance.
+ * `fs.watch` is not enough. It hides an overflow of the kernel's queue, and it does not report that a file was opened
+ * or closed, which are the only traces that a write through a memory map leaves. Node cannot make the system calls
+ * itself, so a small Perl process makes them. It holds no logic, and ends with its input or its last listener. Any
+ * failure closes the instance.
  */
 import type { ChildProcess } from 'node:child_process'
 import { createInterface } from 'node:readline'
@@ -20,7 +22,10 @@ export type InotifyListener = {
 
 export const masks = { opened: 0x20, entries: 0x3c0, unmounted: 0x2000, overflow: 0x4000, removed: 0x8000 } as const
 const isDirectory = 0x40000000
-/** Modified, attributes changed, closed after writing, opened, and the changes of a directory's entries. Links are not followed. */
+/**
+ * Modified, attributes changed, closed after writing, opened, and the changes of a directory's entries. Links are not
+ * followed.
+ */
 const watchMask = 0x2 | 0x4 | 0x8 | masks.opened | masks.entries | 0x2000000
 const nonBlocking = 0o4000
 const replyWaitMs = 10_000
@@ -28,7 +33,10 @@ const replyWaitMs = 10_000
 /** The numbers of inotify_init1, inotify_add_watch and inotify_rm_watch. */
 const systemCalls: Partial<Record<string, readonly number[]>> = { x64: [294, 254, 255], arm64: [26, 27, 28] }
 
-/** `add` with paths in hex gets their watch numbers. `read` removes the watches that follow it, and gets the queued events in hex. */
+/**
+ * `add` with paths in hex gets their watch numbers. `read` removes the watches that follow it, and gets the queued
+ * events in hex.
+ */
 const script = `
   my ($init, $add, $remove, $flags, $mask) = map { 0 + $_ } @ARGV;
   my $fd = syscall($init, $flags);
@@ -82,7 +90,10 @@ export class Inotify {
     if (this.#listeners.delete(listener) && this.#listeners.size === 0) this.#close()
   }
 
-  /** Watches names in an open directory. Returns a number for each, which is negative if the name is gone. Null after a failure. */
+  /**
+   * Watches names in an open directory. Returns a number for each, which is negative if the name is gone. Null after a
+   * failure.
+   */
   watch(listener: InotifyListener, descriptor: number, names: readonly string[]): Promise<number[] | null> {
     const hexOf = (name: string): string =>
       Buffer.from(systemName(`/proc/${process.pid}/fd/${descriptor}/${name}`)).toString('hex')

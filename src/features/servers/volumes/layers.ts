@@ -7,7 +7,9 @@ import { chunkBytes, holeHash, Image, type ChunkPlace, type Layer, type LayerInd
 
 export type Chunk = { readonly hash: string; readonly data: Uint8Array }
 
-/** Yields the chunks of a new layer, and returns its changes. A chunk's data is valid until the next one is requested. */
+/**
+ * Yields the chunks of a new layer, and returns its changes. A chunk's data is valid until the next one is requested.
+ */
 export type LayerSource = AsyncGenerator<Chunk, LayerIndex['changes'], void>
 
 export type WrittenLayer = { readonly layer: Layer; readonly index: LayerIndex; readonly sent?: SentCopies }
@@ -17,7 +19,10 @@ export const chunkHash = (data: Uint8Array): string => createHash('sha256').upda
 /** How long a voter may take no data: ten seconds, and one more for each megabyte that it must sync. */
 const copyIdleMs = (bytes: number): number => 10_000 + Math.ceil(bytes / 1000)
 
-/** Streams a layer to this node's disk, and sends a small one to the voters meanwhile. With `skipsEmpty`, a layer that holds nothing is not written. */
+/**
+ * Streams a layer to this node's disk, and sends a small one to the voters meanwhile. With `skipsEmpty`, a layer that
+ * holds nothing is not written.
+ */
 export async function writeLayer(blobs: BlobStore, prefix: string, source: LayerSource): Promise<WrittenLayer>
 export async function writeLayer(
   blobs: BlobStore,

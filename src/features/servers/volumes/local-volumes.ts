@@ -1,4 +1,7 @@
-/** The shared volumes of the servers that run on this node; `users/` has those of users. Their code is loaded when the first one is needed. */
+/**
+ * The shared volumes of the servers that run on this node; `users/` has those of users. Their code is loaded when the
+ * first one is needed.
+ */
 import path from 'node:path'
 import type { AttachedVolume } from '../../../mcp/upstream/stdio/volume-link.ts'
 import { levelOf } from '../../../model/feature-level.ts'
@@ -60,7 +63,10 @@ export class LocalVolumes {
     })
   }
 
-  /** From now on, deletes the directories of servers that are not placed here. Call it once the stored state is loaded, and no process of an earlier run is left. */
+  /**
+   * From now on, deletes the directories of servers that are not placed here. Call it once the stored state is loaded,
+   * and no process of an earlier run is left.
+   */
   start(): void {
     for (const folder of foldersIn(this.#options.disk.files, this.#root)) {
       const name = serverOfFolder(folder)

@@ -55,7 +55,9 @@ export class ServerProcesses {
     this.#unguard([...this.#guarded])
   }
 
-  /** The inodes of files that are mapped so that a write to memory changes them. Other file systems may share a number. */
+  /**
+   * The inodes of files that are mapped so that a write to memory changes them. Other file systems may share a number.
+   */
   mappedInodes(): Set<bigint> {
     return new Set((this.#frozenTree ?? processTree(this.#root)).flatMap((pid) => mappedIn(readProc(`${pid}/maps`))))
   }

@@ -1,7 +1,7 @@
 /**
- * One process of a server, from its claim of the volume to its last checkpoint. The session decides when a checkpoint may be read:
- * only while no writing call is in the process, including calls whose clients have given up. Between calls it checks the directory
- * periodically, until the volume is idle and its changes can be watched for.
+ * One process of a server, from its claim of the volume to its last checkpoint. The session decides when a checkpoint
+ * may be read: only while no writing call is in the process, including calls whose clients have given up. Between calls
+ * it checks the directory periodically, until the volume is idle and its changes can be watched for.
  */
 import pLimit from 'p-limit'
 import type { SentCall } from '../../../mcp/upstream/stdio/volume-link.ts'
@@ -58,7 +58,10 @@ export class Session {
   readonly #serially = pLimit(1)
   readonly #ending = new LightSignal()
   readonly #ended = deferred<void>()
-  /** Writing calls that the process has received and not answered. Those whose clients have given up have a function that frees the gate. */
+  /**
+   * Writing calls that the process has received and not answered. Those whose clients have given up have a function
+   * that frees the gate.
+   */
   readonly #calls = new Map<object, (() => void) | null>()
   /** The checkpoint that has not begun to read yet, which later calls can share. */
   #next: Promise<boolean> | null = null
@@ -105,7 +108,10 @@ export class Session {
     }
   }
 
-  /** Resolves once everything written so far is committed, or the session is detached. `queued` ends with the calls that follow. */
+  /**
+   * Resolves once everything written so far is committed, or the session is detached. `queued` ends with the calls that
+   * follow.
+   */
   async flush(queued: Promise<void> | null): Promise<void> {
     const next = this.#next
     this.#wasCalled = true
@@ -221,8 +227,8 @@ export class Session {
   }
 
   /**
-   * Leaves the gate closed and empty. New calls are let in while a slow one runs. Each round holds them back for longer, so that
-   * overlapping slow calls cannot put the checkpoint off for good.
+   * Leaves the gate closed and empty. New calls are let in while a slow one runs. Each round holds them back for
+   * longer, so that overlapping slow calls cannot put the checkpoint off for good.
    */
   async #awaitIdle(): Promise<boolean> {
     const gate = this.#gate
@@ -258,7 +264,10 @@ export class Session {
     })
   }
 
-  /** Stores what the server has written in the background. Resolves to true if no check is needed until the directory changes. */
+  /**
+   * Stores what the server has written in the background. Resolves to true if no check is needed until the directory
+   * changes.
+   */
   async #check(): Promise<boolean> {
     const { state, name } = this.#options
     const wasCalled = this.#wasCalled

@@ -1,6 +1,6 @@
 /**
- * The replicated record of each volume. Its content is a stack of layers in the blob store. A process claims the volume before
- * it starts, and from then on no earlier process can commit.
+ * The replicated record of each volume. Its content is a stack of layers in the blob store. A process claims the volume
+ * before it starts, and from then on no earlier process can commit.
  */
 import { groupOf, tagOf, type BlobKey } from '../../../blobs/keys.ts'
 import { defineModule, table, type ReadonlyTables, type Tables } from '../../../state/machine/module.ts'

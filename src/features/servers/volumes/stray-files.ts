@@ -1,12 +1,12 @@
 /**
  * Looks for files that a server has written outside its volume, which stay behind when it moves.
  *
- * A sandboxed server can write only to its home and to `sandbox.write`, and the home is its own, so whatever lies there is
- * evidence. Other servers share their directories with the machine. For those, the evidence comes from Linux's /proc: files that
- * a process has open for writing, and files beside its script or in its working directory that changed after it started. Others
- * write to such directories too, so a file there counts only if it last changed while the server ran a tool. The
- * node's own home is never searched. Caches and logs do not count, no link is followed, and a search reads a bounded number of
- * directory entries.
+ * A sandboxed server can write only to its home and to `sandbox.write`, and the home is its own, so whatever lies there
+ * is evidence. Other servers share their directories with the machine. For those, the evidence comes from Linux's
+ * /proc: files that a process has open for writing, and files beside its script or in its working directory that
+ * changed after it started. Others write to such directories too, so a file there counts only if it last changed while
+ * the server ran a tool. The node's own home is never searched. Caches and logs do not count, no link is followed, and
+ * a search reads a bounded number of directory entries.
  */
 import type { Dirent } from 'node:fs'
 import { lstat, opendir, readdir, readlink, realpath, statfs } from 'node:fs/promises'
@@ -114,7 +114,8 @@ class Search {
       const isScript = code.test(script)
       const installedAt = isScript ? await installTimeOf(script) : undefined
       if (installedAt !== undefined) await this.#top(codeDirectoryOf(script), { since: installedAt })
-      // Others write to these directories too, and only this process is known to have written at all. A volume explains that.
+      // Others write to these directories too, and only this process is known to have written at all. A volume explains
+      // that.
       if (hasVolumeData) continue
       for (const directory of isScript && installedAt === undefined ? [codeDirectoryOf(script), cwd] : [cwd])
         if (await mayHaveWritten(pid, directory)) await this.shared(directory, startedAt)

@@ -1,7 +1,8 @@
 /**
- * Knows how a volume's directory differs from the newest checkpoint, without reading any file: each path has a stamp that changes
- * whenever its entry does. A small volume is scanned in full each time. In a large one, a tracker narrows the scan, and a full scan
- * checks the tracker once a minute. An idle volume of any size is left to the tracker, and not scanned at all.
+ * Knows how a volume's directory differs from the newest checkpoint, without reading any file: each path has a stamp
+ * that changes whenever its entry does. A small volume is scanned in full each time. In a large one, a tracker narrows
+ * the scan, and a full scan checks the tracker once a minute. An idle volume of any size is left to the tracker, and
+ * not scanned at all.
  */
 import pLimit from 'p-limit'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -114,7 +115,10 @@ export class Survey {
     }))
   }
 
-  /** Resolves to true if there are no differences, and `wake` will be called once before there can be any that go unnoticed. */
+  /**
+   * Resolves to true if there are no differences, and `wake` will be called once before there can be any that go
+   * unnoticed.
+   */
   watchIdle(wake: () => void): Promise<boolean> {
     const { clock } = this.#options
     return this.#serially(async () => {
@@ -175,7 +179,9 @@ export class Survey {
     return /^(?:d|$)/.test(this.#known.get(path)?.stamp ?? '-')
   }
 
-  /** Gives up a tracker that knew nothing of a change, as happens if a process outside the server's tree maps a file. */
+  /**
+   * Gives up a tracker that knew nothing of a change, as happens if a process outside the server's tree maps a file.
+   */
   async #audit(tracker: ChangeTracker, before: Scope, differences: Differences): Promise<void> {
     const during = await tracker.suspects()
     if (during === null) return

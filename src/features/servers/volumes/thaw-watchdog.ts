@@ -1,6 +1,6 @@
 /**
- * A frozen process cannot notice that its node has died. One shell therefore serves all volumes: it keeps a list of the processes that
- * the node may freeze, waits for the end of its input, and then lets them continue.
+ * A frozen process cannot notice that its node has died. One shell therefore serves all volumes: it keeps a list of the
+ * processes that the node may freeze, waits for the end of its input, and then lets them continue.
  */
 import type { ChildProcess } from 'node:child_process'
 import { spawnIsolated } from '../../../process/child/spawn-isolated.ts'

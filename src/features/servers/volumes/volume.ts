@@ -1,13 +1,14 @@
 /**
- * One volume on this node. It prepares the directory before a process starts, and holds back the result of each writing call until
- * the changes are committed. `Session` schedules the checkpoints of one process, `WorkingCopy` commits them, and `Capture` reads them.
+ * One volume on this node. It prepares the directory before a process starts, and holds back the result of each writing
+ * call until the changes are committed. `Session` schedules the checkpoints of one process, `WorkingCopy` commits them,
+ * and `Capture` reads them.
  *
  * Invariants:
- * - The result of a call that changed files is released only if a committed checkpoint was read after the call had ended, from the
- *   directory that the call wrote to.
+ * - The result of a call that changed files is released only if a committed checkpoint was read after the call had
+ *   ended, from the directory that the call wrote to.
  * - A checkpoint is one instant at which no writing call was in the process.
- * - A directory that is newer than the checkpoint is replaced only if it holds an unfinished call, is far over its limit, may have
- *   suffered a power cut, or if another node or an import has taken the volume since.
+ * - A directory that is newer than the checkpoint is replaced only if it holds an unfinished call, is far over its
+ *   limit, may have suffered a power cut, or if another node or an import has taken the volume since.
  */
 import type { FreeSlot, Outcome } from '../../../mcp/calls/call.ts'
 import type { AttachedVolume } from '../../../mcp/upstream/stdio/volume-link.ts'
@@ -26,7 +27,9 @@ export type VolumeOptions = SessionOptions & {
   readonly processesOf: (pid: number) => Processes
   /** Whether a process on this node uses the directory, or is about to. */
   readonly isNeeded: () => boolean
-  /** Takes the volume from the node that used it last. Returns the writer's token, or null if it must be tried again. */
+  /**
+   * Takes the volume from the node that used it last. Returns the writer's token, or null if it must be tried again.
+   */
   readonly claim: (cancelled: Signal) => Promise<number | null>
 }
 
@@ -164,7 +167,9 @@ export class Volume {
     return this.#options.state.tables.volumes.get(this.#options.name)
   }
 
-  /** What a call must await before it runs. One that may be slow does not put off a checkpoint that could be read now. */
+  /**
+   * What a call must await before it runs. One that may be slow does not put off a checkpoint that could be read now.
+   */
   #waitOf({ tool }: GatedCall): Promise<unknown> | null {
     if (tool === null) return null
     const { size } = this.#storing
@@ -186,8 +191,8 @@ export class Volume {
   }
 
   /**
-   * Returns why the directory is not stored, or null. A call that changed nothing may have seen the changes of others, so it waits
-   * for their checkpoint too, but not behind a slow call, and not in a volume that cannot store them.
+   * Returns why the directory is not stored, or null. A call that changed nothing may have seen the changes of others,
+   * so it waits for their checkpoint too, but not behind a slow call, and not in a volume that cannot store them.
    */
   async #store(
     { timeoutMs, cancelled }: GatedCall,
@@ -287,7 +292,9 @@ export class Volume {
     })
   }
 
-  /** A new claim of the same epoch fences this node's own unfinished commits, and fails if another node has taken over. */
+  /**
+   * A new claim of the same epoch fences this node's own unfinished commits, and fails if another node has taken over.
+   */
   async #storeKept(): Promise<void> {
     const { state, name, node, notes, directory, log } = this.#options
     const note = notes.read()

@@ -1,6 +1,6 @@
 /**
- * A volume's directory together with the checkpoint that it descends from. Checkpoints, merges and `settle` must not run
- * concurrently.
+ * A volume's directory together with the checkpoint that it descends from. Checkpoints, merges and `settle` must not
+ * run concurrently.
  */
 import type { BlobStore } from '../../../blobs/store.ts'
 import { levelOf } from '../../../model/feature-level.ts'
@@ -172,7 +172,9 @@ export class WorkingCopy {
     return isSettled() && (await check()) && isSettled()
   }
 
-  /** Returns a function that tells whether the directory has certainly not changed since. It may be called at any time. */
+  /**
+   * Returns a function that tells whether the directory has certainly not changed since. It may be called at any time.
+   */
   async mark(): Promise<() => Promise<boolean>> {
     const survey = this.#survey
     const before = await survey.differences()
@@ -188,7 +190,9 @@ export class WorkingCopy {
     this.#survey.distrust()
   }
 
-  /** Commits the directory's changes, and returns whether there were any. `captured` is called once writing may go on. */
+  /**
+   * Commits the directory's changes, and returns whether there were any. `captured` is called once writing may go on.
+   */
   async checkpoint(writer: number, captured?: () => void): Promise<boolean> {
     const { directory, blobs, clock, state } = this.#options
     if ((await this.#survey.differences()).size === 0) return false

@@ -1,4 +1,6 @@
-/** Decides which settings of a lost file stay in force, and when they may go. No decision here changes what is in force. */
+/**
+ * Decides which settings of a lost file stay in force, and when they may go. No decision here changes what is in force.
+ */
 import { isLostFile, lostFileOf } from '../../../model/settings.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import { filesByKey, keyOf, type DeclaredFile, type Setting } from './sections.ts'
@@ -17,8 +19,9 @@ export function winnersOf(files: readonly DeclaredFile[], file: string): Setting
 }
 
 /**
- * The lost file to write before the node's declaration is replaced or dropped, or null. It also has the settings that another file
- * has too, because that one may be lost at the same time. `except` are the keys that the node's present file has.
+ * The lost file to write before the node's declaration is replaced or dropped, or null. It also has the settings that
+ * another file has too, because that one may be lost at the same time. `except` are the keys that the node's present
+ * file has.
  */
 export function fileToKeep(
   files: readonly DeclaredFile[],

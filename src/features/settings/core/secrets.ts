@@ -15,7 +15,10 @@ export type Restored = {
   readonly written: unknown
   /** The keys whose stored value is kept. */
   readonly kept: readonly string[]
-  /** The keys that have a marker and no stored value, a marker inside other text, or a value that was masked for display. */
+  /**
+   * The keys that have a marker and no stored value, a marker inside other text, or a value that was masked for
+   * display.
+   */
   readonly missing: readonly string[]
 }
 

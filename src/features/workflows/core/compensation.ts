@@ -3,7 +3,10 @@ import type { Failure, Progress, Task } from '../state/records.ts'
 import { localNameOf, parseTaskKey, pathIn, taskKey } from '../state/task-key.ts'
 import type { Draft, TaskRef } from './draft.ts'
 
-/** A job that answered a poll exists, even if it never finished. So does the effect of a call whose files are incomplete. */
+/**
+ * A job that answered a poll exists, even if it never finished. So does the effect of a call whose files are
+ * incomplete.
+ */
 export const hasResult = ({ status, polls, result, files }: Task): boolean =>
   status === 'succeeded' || files !== undefined || (polls !== undefined && result !== undefined)
 

@@ -1,6 +1,6 @@
 /**
- * The pure engine of one run. A turn takes the committed record and new events, and returns one update with the effects to
- * perform once it is committed. A result and the attempts that it unblocks therefore share a commit.
+ * The pure engine of one run. A turn takes the committed record and new events, and returns one update with the effects
+ * to perform once it is committed. A result and the attempts that it unblocks therefore share a commit.
  */
 import { ValueError } from '../../../expressions/budget.ts'
 import { limits } from '../limits.ts'
@@ -131,7 +131,8 @@ export class RunEngine {
     const draft = this.#draft
     const { phase: ended, stop } = draft.progress
     if (ended === 'steps' && stop === undefined) this.#evaluateOutputs()
-    // A run that was never let in has nothing to clean up, and its `finally` steps could release what another run holds.
+    // A run that was never let in has nothing to clean up, and its `finally` steps could release what another run
+    // holds.
     const isOutside = awaitsAdmission(draft.spec, draft.run) && draft.counts.compensated === 0
     const hasFinally = ended !== 'finally' && draft.workflow.edges.finally.size > 0 && !isOutside
     const phase = draft.isStopping ? 'rollback' : hasFinally ? 'finally' : 'done'

@@ -1,4 +1,7 @@
-/** Groups decide when their member tasks open, and end their own task when all have ended. They live only in the owner's memory. */
+/**
+ * Groups decide when their member tasks open, and end their own task when all have ended. They live only in the owner's
+ * memory.
+ */
 import { reverseEdges, type Edges } from '../definition/graph.ts'
 import { localNameOf, pathIn, taskKey } from '../state/task-key.ts'
 import { isTolerable, type Draft, type TaskRef } from './draft.ts'

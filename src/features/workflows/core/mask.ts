@@ -10,7 +10,9 @@ import type { Failure, RunUpdate } from '../state/records.ts'
 const inTextLengthMin = 4
 /** A run with more has all its texts and numbers hidden. */
 const secretsMax = 256
-/** Undoing escapes is slow. In the values of one mask, later texts are searched only for encodings of a whole secret. */
+/**
+ * Undoing escapes is slow. In the values of one mask, later texts are searched only for encodings of a whole secret.
+ */
 const unescapedCharactersMax = 1024 * 1024
 const charactersPerText = 32
 

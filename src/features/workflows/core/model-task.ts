@@ -1,4 +1,6 @@
-/** A `model` step: turns of the model, with the tool calls that it chooses between them, until it gives a valid answer. */
+/**
+ * A `model` step: turns of the model, with the tool calls that it chooses between them, until it gives a valid answer.
+ */
 import { ValueError } from '../../../expressions/budget.ts'
 import type { TurnReply } from '../../../model/model-turn.ts'
 import { isJson } from '../../../std/json-syntax.ts'

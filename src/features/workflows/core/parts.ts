@@ -1,8 +1,9 @@
 /**
- * Tasks that make one call after another. Each call is a task of its own, with its attempts, its idempotency key and its result.
+ * Tasks that make one call after another. Each call is a task of its own, with its attempts, its idempotency key and
+ * its result.
  *
- * Such a task is a generator that yields the key of a part, and is resumed when that part has ended. A new owner starts the
- * generator again, and it passes over the recorded parts to where the old one stood.
+ * Such a task is a generator that yields the key of a part, and is resumed when that part has ended. A new owner starts
+ * the generator again, and it passes over the recorded parts to where the old one stood.
  */
 import type { Task } from '../state/records.ts'
 import type { Draft, TaskRef } from './draft.ts'

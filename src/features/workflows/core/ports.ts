@@ -31,7 +31,9 @@ export type EnginePorts = StoredValues & {
   takeWork(): number
   /** Caches the list that a finished `forEach` step yields. Throws ValueError if it is too large. */
   cached(key: string, build: (values: StoredValues) => unknown): unknown
-  /** `mayStay`: the owner's own replica is as good as any, because the call is no repetition and has no parallel ones. */
+  /**
+   * `mayStay`: the owner's own replica is as good as any, because the call is no repetition and has no parallel ones.
+   */
   route(action: ToolAction, preferred: NodeId | undefined, mayStay: boolean): Route
   isIdempotent(tool: string): boolean
   /** Why the run must stop, or null. */

@@ -1,4 +1,7 @@
-/** Decides which steps a retry of a finished run repeats: whatever did not finish or was undone, and all that depends on it. */
+/**
+ * Decides which steps a retry of a finished run repeats: whatever did not finish or was undone, and all that depends on
+ * it.
+ */
 import { canonicalize } from 'json-canonicalize'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { withParts, type Step } from '../definition/step.ts'
@@ -160,7 +163,10 @@ function isSettled({ tasks, before, after }: RetrySetup, key: string): boolean {
   return [before.steps.get(name), after.steps.get(name)].every((step) => step?.continueOnError && isTolerable(error))
 }
 
-/** The paths and names of the steps of which something would survive the retry: a result that was not undone, or a child run. */
+/**
+ * The paths and names of the steps of which something would survive the retry: a result that was not undone, or a child
+ * run.
+ */
 function stepsWithResults(setup: RetrySetup): Set<string> {
   const steps = new Set<string>()
   for (const [key, { child, isUnjudged }] of setup.tasks) {

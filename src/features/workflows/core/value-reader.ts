@@ -20,7 +20,9 @@ export class ValueReader {
   readonly #workMax: number
   #valuesLeft: number
 
-  /** It starts no further value once `work` has passed `workMax`, and never builds more than `valuesMax` values in all. */
+  /**
+   * It starts no further value once `work` has passed `workMax`, and never builds more than `valuesMax` values in all.
+   */
   constructor(workMax = Infinity, valuesMax = Infinity) {
     this.#valuesLeft = valuesMax
     this.#workMax = workMax

@@ -1,8 +1,9 @@
 /**
- * Walks the graph of one phase. It visits a task when the task becomes ready or has news, so the cost of a step does not
- * depend on the size of the run. A new owner rebuilds the walk by passing over the finished tasks.
+ * Walks the graph of one phase. It visits a task when the task becomes ready or has news, so the cost of a step does
+ * not depend on the size of the run. A new owner rebuilds the walk by passing over the finished tasks.
  *
- * Every task is opened by a group (groups.ts), and reports to it when it ends. A task with items or parts has a group of its own.
+ * Every task is opened by a group (groups.ts), and reports to it when it ends. A task with items or parts has a group
+ * of its own.
  */
 import { isGroup } from '../state/records.ts'
 import type { Draft, TaskRef } from './draft.ts'

@@ -152,7 +152,9 @@ export const usesSignalUrl = ({ level3Uses }: Pick<CompiledWorkflow, 'level3Uses
 type Graphs = Pick<CompiledWorkflow, 'definition' | 'steps'> &
   Pick<StepContext, 'blocks'> & { readonly edges: Record<Section, Map<string, string[]>> }
 
-/** A signal step depends on the steps that hand out its URL, so a retry that repeats one of them also repeats the wait. */
+/**
+ * A signal step depends on the steps that hand out its URL, so a retry that repeats one of them also repeats the wait.
+ */
 function orderSignals({ definition, steps, edges, blocks }: Graphs, report: Report): void {
   for (const { path, call } of stepsOf(definition)) {
     const names = path.filter((_, index) => index % 2 === 1).map(String)

@@ -1,6 +1,6 @@
 /**
- * Mistakes that compile, but change a value silently or are certain to fail in the middle of a run. Only new definitions are
- * checked, so a stricter rule never makes a stored run unreadable.
+ * Mistakes that compile, but change a value silently or are certain to fail in the middle of a run. Only new
+ * definitions are checked, so a stricter rule never makes a stored run unreadable.
  */
 import { schemaSize, schemaSizeMax } from '../../../expressions/json-schema.ts'
 import { isObject } from '../../../std/is-object.ts'

@@ -43,7 +43,9 @@ export function hasOpenStep({ cron }: Schedule): boolean {
   return /(?:^|[\s,])[a-z\d]*\//i.test(cron)
 }
 
-/** AWS writes a year after the five usual fields, and `?` for one of the two days. Here six fields start with seconds. */
+/**
+ * AWS writes a year after the five usual fields, and `?` for one of the two days. Here six fields start with seconds.
+ */
 export function scheduleWarning({ cron }: Schedule): string | null {
   const fields = cron.trim().split(/\s+/)
   if (fields.length !== 6 || (fields[2] !== '?' && fields[4] !== '?')) return null

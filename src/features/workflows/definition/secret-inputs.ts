@@ -32,7 +32,10 @@ export function splitSecrets(
   return { shown: visit(inputs, placesIn(root)([root])), secrets }
 }
 
-/** The schemas that could apply to a value. Values with the same schemas share one, so a large input does not multiply the work. */
+/**
+ * The schemas that could apply to a value. Values with the same schemas share one, so a large input does not multiply
+ * the work.
+ */
 type Place = {
   readonly isEmpty: boolean
   readonly isSecret: boolean

@@ -48,7 +48,9 @@ export function sourceOf(definition: Sections, name: string): StepDefinition | u
   return inner.reduce((step, each) => step?.steps?.[each], start)
 }
 
-/** The names that a stored definition spells out. The built-in tool that starts a workflow counts as a `workflow` step. */
+/**
+ * The names that a stored definition spells out. The built-in tool that starts a workflow counts as a `workflow` step.
+ */
 export function namesUsedBy(text: string): { tools: string[]; workflows: string[] } {
   const calls = usesOf(JSON.parse(text) as Definition).map(({ call }) => call)
   const startedBy = ({ tool, workflow, arguments: given }: Use['call']): unknown =>

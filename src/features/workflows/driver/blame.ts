@@ -1,7 +1,8 @@
 /**
- * Decides whether a run ended an earlier process of this node. The node leaves a mark on its disk during each turn on probation.
- * A mark that outlives the process shows that it died within the turn, but not why. A run ends only the process that advances it,
- * so the mark lists the other nodes' processes as witnesses: if none of them survived, the whole cluster lost power.
+ * Decides whether a run ended an earlier process of this node. The node leaves a mark on its disk during each turn on
+ * probation. A mark that outlives the process shows that it died within the turn, but not why. A run ends only the
+ * process that advances it, so the mark lists the other nodes' processes as witnesses: if none of them survived, the
+ * whole cluster lost power.
  *
  * Several harmful runs at once can look like a power cut, so a node excuses each run only once.
  */
@@ -10,7 +11,10 @@ import type { RuntimeOptions } from './options.ts'
 
 export type Verdict = 'guilty' | 'innocent' | 'undecided'
 
-/** A node that has restarted is reachable before the log has its new generation, so the witnesses are watched for this long. */
+/**
+ * A node that has restarted is reachable before the log has its new generation, so the witnesses are watched for this
+ * long.
+ */
 const settleMs = 10_000
 
 /** A mark named like the run alone means that it is guilty. */

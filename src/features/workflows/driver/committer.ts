@@ -1,9 +1,10 @@
 /**
- * Commits the updates of all runs that this node owns in shared commands, and repeats a command until its result is known.
+ * Commits the updates of all runs that this node owns in shared commands, and repeats a command until its result is
+ * known.
  *
- * A command costs the cluster a round of consensus, however few updates it has. So one command is in flight at a time, and a
- * large one is followed by a pause in which its runs finish their next steps. The pause ends when they are back. Its limit
- * follows the duration of a commit, so slow steps lose little on any disk and network.
+ * A command costs the cluster a round of consensus, however few updates it has. So one command is in flight at a time,
+ * and a large one is followed by a pause in which its runs finish their next steps. The pause ends when they are back.
+ * Its limit follows the duration of a commit, so slow steps lose little on any disk and network.
  */
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Timer } from '../../../std/clock.ts'
@@ -64,7 +65,10 @@ export class Committer {
     })
   }
 
-  /** Under load, resolves just before the next command, or after `pauseMsMax`. A proposal that is made then shares its round. */
+  /**
+   * Under load, resolves just before the next command, or after `pauseMsMax`. A proposal that is made then shares its
+   * round.
+   */
   nextCommand(): Promise<void> | undefined {
     if (!this.#isLoaded || this.isIdle) return undefined
     this.#nextCommand ??= { timer: this.#options.clock.after(pauseMsMax, () => this.#announce()), sent: deferred() }

@@ -1,6 +1,7 @@
 /**
- * Executes the attempts that are addressed to this process, and keeps each outcome until the replicated state has moved past
- * the attempt. A new owner can therefore collect it. Asking about an attempt that has not arrived bars it for good.
+ * Executes the attempts that are addressed to this process, and keeps each outcome until the replicated state has moved
+ * past the attempt. A new owner can therefore collect it. Asking about an attempt that has not arrived bars it for
+ * good.
  */
 import type { Outcome } from '../../../mcp/calls/call.ts'
 import type { NodeId } from '../../../model/ids.ts'

@@ -33,8 +33,8 @@ export class Liveness {
   }
 
   /**
-   * The run's home node, unless the preferred one is eligible. Null: no node is eligible now. The home is found with the hash
-   * that also chooses a run's replicas, so runs spread evenly, and each is owned where its calls execute.
+   * The run's home node, unless the preferred one is eligible. Null: no node is eligible now. The home is found with
+   * the hash that also chooses a run's replicas, so runs spread evenly, and each is owned where its calls execute.
    */
   ownerFor(run: string, preferred?: NodeId): Incarnation | null {
     const { members, isReachable, isDraining } = this.#options

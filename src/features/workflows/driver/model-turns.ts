@@ -1,4 +1,6 @@
-/** Makes one request of a `model` step. The run's owner executes it, and reads the conversation from the run's records. */
+/**
+ * Makes one request of a `model` step. The run's owner executes it, and reads the conversation from the run's records.
+ */
 import { toText } from '../../../expressions/value.ts'
 import type { Outcome } from '../../../mcp/calls/call.ts'
 import type { EarlierTurn, TurnReply, TurnRequest } from '../../../model/model-turn.ts'

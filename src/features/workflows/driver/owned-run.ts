@@ -63,7 +63,9 @@ export type RunServices = {
   readonly masks: RunMasks
 }
 
-/** Probation ends when a step finishes, or after this many turns. After a quarantine it always lasts for all of them. */
+/**
+ * Probation ends when a step finishes, or after this many turns. After a quarantine it always lasts for all of them.
+ */
 const probationTurns = 20
 /** A change of status or a short step. */
 const smallGrowthBytes = 2048
@@ -99,9 +101,9 @@ export class OwnedRun {
   }
 
   /**
-   * Takes the first turn before the run is committed, as if it got a slot, so that one commit accepts it and starts its first
-   * attempts. `drive` then continues from that commit. Returns null, after which this object must be dropped, if the turn does
-   * anything else: before the commit, this node's catalog and log time may be out of date.
+   * Takes the first turn before the run is committed, as if it got a slot, so that one commit accepts it and starts its
+   * first attempts. `drive` then continues from that commit. Returns null, after which this object must be dropped, if
+   * the turn does anything else: before the commit, this node's catalog and log time may be out of date.
    */
   takeFirstTurn(): RunUpdate | null {
     const { options, pacer } = this.#services

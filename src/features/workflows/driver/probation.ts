@@ -1,4 +1,7 @@
-/** Takes the turns of runs that are on probation, each between the opening and the closing of a probe. See state/probation.ts. */
+/**
+ * Takes the turns of runs that are on probation, each between the opening and the closing of a probe. See
+ * state/probation.ts.
+ */
 import { OperatingError } from '../../../model/operating-error.ts'
 import { pause } from '../../../std/pause.ts'
 import type { Signal } from '../../../std/signal.ts'

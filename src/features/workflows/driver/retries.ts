@@ -1,4 +1,7 @@
-/** Builds the plan of a retry from the replicated state, for an operator's request and for a parent that retries its child. */
+/**
+ * Builds the plan of a retry from the replicated state, for an operator's request and for a parent that retries its
+ * child.
+ */
 import { planRetry } from '../core/retry-plan.ts'
 import { isOneOff, tasksOf, type Payload, type RetryPlan, type Run, type RunSpec } from '../state/records.ts'
 import type { RunServices } from './owned-run.ts'

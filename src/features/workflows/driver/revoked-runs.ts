@@ -1,4 +1,7 @@
-/** On the leader: cancels the runs whose principal was removed, or whose key or grant has ended. The call pipeline already denies their steps. */
+/**
+ * On the leader: cancels the runs whose principal was removed, or whose key or grant has ended. The call pipeline
+ * already denies their steps.
+ */
 import { boundsOf, isStopping } from '../run-owner.ts'
 import type { RuntimeOptions } from './options.ts'
 

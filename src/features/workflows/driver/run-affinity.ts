@@ -4,8 +4,8 @@ import type { RequestContext } from '../../../model/principal.ts'
 import { tasksOf, type RunSpec, type WorkflowTables } from '../state/records.ts'
 
 /**
- * The replica of each server that a run has used. It is read from the tasks of the run and of its parents, so it survives a
- * change of owner without a record of its own.
+ * The replica of each server that a run has used. It is read from the tasks of the run and of its parents, so it
+ * survives a change of owner without a record of its own.
  */
 export class RunAffinity {
   readonly context: RequestContext

@@ -1,4 +1,6 @@
-/** The log time as the owner of one run knows it. Unlike a node's wall clock, it does not jump when the owner changes. */
+/**
+ * The log time as the owner of one run knows it. Unlike a node's wall clock, it does not jump when the owner changes.
+ */
 import type { RuntimeOptions } from './options.ts'
 
 export class RunClock {

@@ -1,8 +1,9 @@
 /**
- * Shares the cluster's room for runs between principals: the memory of their records, and the number that may be unfinished.
+ * Shares the cluster's room for runs between principals: the memory of their records, and the number that may be
+ * unfinished.
  *
- * When memory is short, finished runs give way first. Then the largest holders can start no run. Runs that have started may grow
- * well beyond that point, and fail only where the next step could cost a node its heap.
+ * When memory is short, finished runs give way first. Then the largest holders can start no run. Runs that have started
+ * may grow well beyond that point, and fail only where the next step could cost a node its heap.
  */
 import { holderOf } from '../../../model/caller.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
@@ -53,7 +54,9 @@ export class RunRoom {
     this.#charge(id, { holder: holderOf(spec.context), bytes, unfinished: unfinished.has(id) ? 1 : 0 })
   }
 
-  /** Charges a run that is about to be proposed, until `runChanged`. Throws `overloaded`. `text` defines a one-off run. */
+  /**
+   * Charges a run that is about to be proposed, until `runChanged`. Throws `overloaded`. `text` defines a one-off run.
+   */
   async admit(spec: RunSpec, text = ''): Promise<void> {
     const { state, storedLimits, retention } = this.#options
     const { id, context, idempotency } = spec
@@ -70,7 +73,8 @@ export class RunRoom {
     if (refusal() !== null) {
       await this.makeRoom(holder, bytes)
       if (idempotency !== undefined) {
-        // An entry without effect brings this node up to date, which a repeat needs, and moves log time, by which keys expire.
+        // An entry without effect brings this node up to date, which a repeat needs, and moves log time, by which keys
+        // expire.
         if (refusal() !== null && state.supports('expire'))
           await state.propose('expire', { ids: [], keyTtlMs: retention.idempotencyTtlMs })
         if (state.tables.runKeys.has(idempotency.key) || state.tables.expiredRuns.has(idempotency.key)) return
@@ -91,7 +95,10 @@ export class RunRoom {
     return this.#refusalOfBytes(holder, bytes, this.#isCrowdedOut(holder, bytes) ? 'growingRuns' : kind)
   }
 
-  /** The runs of a large holder may grow into the room that is held back for newcomers. Small holders then use the room for growth. */
+  /**
+   * The runs of a large holder may grow into the room that is held back for newcomers. Small holders then use the room
+   * for growth.
+   */
   #isCrowdedOut(holder: string, bytes: number): boolean {
     const limit = this.#options.storedLimits('runs')
     if (this.#bytes.admits(holder, bytes, limit) || this.#bytes.heldBy(holder) + bytes > limit / 20) return false
@@ -102,7 +109,10 @@ export class RunRoom {
     return this.#refusalOfBytes(holder, 0, 'growingRuns')
   }
 
-  /** Deletes finished runs if the holder is short of memory. Returns nothing to wait for if there is room, or none to be made. */
+  /**
+   * Deletes finished runs if the holder is short of memory. Returns nothing to wait for if there is room, or none to be
+   * made.
+   */
   makeRoom(holder: string, bytes = 0): Promise<void> | undefined {
     const { state, storedLimits, retention, clock, log } = this.#options
     const limit = storedLimits('runs')
@@ -122,7 +132,10 @@ export class RunRoom {
       .finally(() => (this.#deleting = undefined)))
   }
 
-  /** The oldest finished runs of the largest holder, or else the caller's own. One whose rollback failed needs an operator, and stays. */
+  /**
+   * The oldest finished runs of the largest holder, or else the caller's own. One whose rollback failed needs an
+   * operator, and stays.
+   */
   #dispensable(holder: string, wantedBytes: number): string[] {
     const { state, clock } = this.#options
     const { tables } = state

@@ -95,7 +95,10 @@ export class WorkflowRuntime implements RunServices {
     this.leadershipChanged()
   }
 
-  /** A node with nothing else to do owns the run itself, because it learns of its own commits first. `text` defines a one-off run. */
+  /**
+   * A node with nothing else to do owns the run itself, because it learns of its own commits first. `text` defines a
+   * one-off run.
+   */
   async start(spec: RunSpec, timeoutMs: number | undefined, text?: string): Promise<StartResult> {
     const { state, self, retention } = this.options
     const isIdle = this.#starting === 0 && this.attempts.isIdle && this.committer.isIdle

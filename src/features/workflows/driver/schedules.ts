@@ -35,7 +35,8 @@ export class Schedules {
     const isPast = (time: number): boolean => time <= now + clockToleranceMs
     const known = this.#nextFirings.get(record)
     if (known !== undefined && isPast(known.after)) return known.at
-    // `firedUntil` follows log time, which stays ahead after the clocks were set back. The schedule then goes on from now.
+    // `firedUntil` follows log time, which stays ahead after the clocks were set back. The schedule then goes on from
+    // now.
     const after = isPast(record.firedUntil) ? record.firedUntil : now
     const schedule = this.#scheduleOf(name)
     const next = nextFiring(schedule, after)
@@ -66,7 +67,8 @@ export class Schedules {
       if (this.isDeferred(name, record)) return this.#reportDeferral(name, record)
       const latest = latestFiring(this.#scheduleOf(name), at, now)
       const run = await this.#prepare(name, record, latest)
-      // The state accepts only a time after `firedUntil`. It still refuses a second proposal that is based on the same record.
+      // The state accepts only a time after `firedUntil`. It still refuses a second proposal that is based on the same
+      // record.
       await state.propose('fire', { name, at: Math.max(latest, record.firedUntil + 1), run })
     })
     await Promise.all(firings)

@@ -1,6 +1,6 @@
 /**
- * Bounds how stale this node's state can be. A node that was frozen finds old requests in its buffers before it finds the log
- * entries that supersede them, so it must not act on a request until it has caught up.
+ * Bounds how stale this node's state can be. A node that was frozen finds old requests in its buffers before it finds
+ * the log entries that supersede them, so it must not act on a request until it has caught up.
  */
 import { Freshness } from '../../../std/freshness.ts'
 import type { RuntimeOptions } from './options.ts'

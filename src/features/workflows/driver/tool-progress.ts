@@ -1,4 +1,6 @@
-/** A tool's own progress. It stays in the memory of the executing node, and a reader of the run asks that node for it. */
+/**
+ * A tool's own progress. It stays in the memory of the executing node, and a reader of the run asks that node for it.
+ */
 import type { NodeId } from '../../../model/ids.ts'
 import { jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
 import type { Task } from '../state/records.ts'

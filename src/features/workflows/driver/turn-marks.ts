@@ -9,7 +9,10 @@ export type TurnMarks = {
   keys(): Iterable<string>
 }
 
-/** They are not synced: a run can end a process, but not its machine. Without a usable disk, every run is cleared of blame. */
+/**
+ * They are not synced: a run can end a process, but not its machine. Without a usable disk, every run is cleared of
+ * blame.
+ */
 export function turnMarkFiles(files: Files, dataDir: string): TurnMarks {
   const directory = path.join(dataDir, 'turns')
   function attempt<Value>(work: () => Value): Value | undefined {

@@ -1,4 +1,7 @@
-/** Lets the event loop run between costly turns. One commit can wake thousands of runs, whose turns would otherwise add up. */
+/**
+ * Lets the event loop run between costly turns. One commit can wake thousands of runs, whose turns would otherwise add
+ * up.
+ */
 import type { RuntimeOptions } from './options.ts'
 
 const sliceMs = 20

@@ -1,4 +1,6 @@
-/** The directories of attempts on this node. A running server may put a link in place of anything, so none is followed. */
+/**
+ * The directories of attempts on this node. A running server may put a link in place of anything, so none is followed.
+ */
 import path from 'node:path'
 import { partBytes } from '../../../blobs/files.ts'
 import type { Parts } from '../../../blobs/keys.ts'

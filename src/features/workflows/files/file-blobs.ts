@@ -1,4 +1,6 @@
-/** The files of runs in the blob store. They share their run's group, but not its table, which every new owner fetches. */
+/**
+ * The files of runs in the blob store. They share their run's group, but not its table, which every new owner fetches.
+ */
 import { groupOf, hashOf, tagOf } from '../../../blobs/keys.ts'
 import type { BlobStore } from '../../../blobs/store.ts'
 import type { WorkflowState } from '../state/module.ts'

@@ -1,4 +1,6 @@
-/** The files of one attempt on its executing node: a directory, a URL or both. The polls of a step share one workspace. */
+/**
+ * The files of one attempt on its executing node: a directory, a URL or both. The polls of a step share one workspace.
+ */
 import { groupOf, type Parts, type StoredBlob } from '../../../blobs/keys.ts'
 import type { CallerIdentity } from '../../../model/caller.ts'
 import type { NodeId } from '../../../model/ids.ts'
@@ -148,7 +150,10 @@ export class Workspace {
       await (this.#directory?.write(name, this.#whileOpen(blobs.stream(blob))) ?? blobs.fetch(blob))
   }
 
-  /** A reference is plain data that a caller could make up. Runs with one root have one principal and are deleted together. */
+  /**
+   * A reference is plain data that a caller could make up. Runs with one root have one principal and are deleted
+   * together.
+   */
   #inputOf(key: string): StoredBlob | null {
     const { files, specs } = this.#options.state.tables
     const rootOf = (run: string): string => {

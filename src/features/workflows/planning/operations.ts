@@ -1,4 +1,7 @@
-/** The operations with which an agent drafts, plans and runs a workflow of its own. Their descriptions are its only manual. */
+/**
+ * The operations with which an agent drafts, plans and runs a workflow of its own. Their descriptions are its only
+ * manual.
+ */
 import { z } from 'zod'
 import { defineOperation } from '../../../operations/operation.ts'
 import { limits } from '../limits.ts'

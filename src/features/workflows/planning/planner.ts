@@ -1,10 +1,10 @@
 /**
  * Drafts, plans and starts workflows that are not stored.
  *
- * A one-off run is an ordinary run whose definition arrives with its start and is deleted with it. Its workflow is named
- * `once:NAME`, which no stored workflow can be, so it shares no queue, policy or idempotency key with one. Its steps pass the call
- * pipeline as the caller. A caller that may not store workflows gets no such power here either: its definitions and runs are held
- * to `quota`.
+ * A one-off run is an ordinary run whose definition arrives with its start and is deleted with it. Its workflow is
+ * named `once:NAME`, which no stored workflow can be, so it shares no queue, policy or idempotency key with one. Its
+ * steps pass the call pipeline as the caller. A caller that may not store workflows gets no such power here either: its
+ * definitions and runs are held to `quota`.
  */
 import { hashOf } from '../../../blobs/keys.ts'
 import type { ParsedDocument } from '../../../config/document/parse.ts'

@@ -183,8 +183,8 @@ export class RunControls {
   }
 
   /**
-   * A script decides right after it has started a run, so a decision waits for the run to reach its step. It does not wait
-   * once a matching step has begun: a repeated decision must not pass to the next approval, which nobody has seen.
+   * A script decides right after it has started a run, so a decision waits for the run to reach its step. It does not
+   * wait once a matching step has begun: a repeated decision must not pass to the next approval, which nobody has seen.
    */
   async #awaitApproval({ id, step }: Target, { signal }: OperationContext): Promise<void> {
     const { options, watchers } = this.#runtime

@@ -1,4 +1,7 @@
-/** Presents runs of exposed workflows through MCP's tasks extension. A task's id is its run's id, so any node can serve it. */
+/**
+ * Presents runs of exposed workflows through MCP's tasks extension. A task's id is its run's id, so any node can serve
+ * it.
+ */
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import { isObject } from '../../../std/is-object.ts'
@@ -110,7 +113,9 @@ export class McpTasks {
     }
   }
 
-  /** A task's time to live counts from its creation, and a run's retention from its end. It grows in steps meanwhile. */
+  /**
+   * A task's time to live counts from its creation, and a run's retention from its end. It grows in steps meanwhile.
+   */
   #ttlMs(id: string): number {
     const { runs, runtime } = this.#services
     const { retention, clock } = runtime.options

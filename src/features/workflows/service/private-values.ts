@@ -1,9 +1,10 @@
 /**
- * Who reads the values of a run. As with recent calls, what a user chose to call or got from a server as that user needs `operate`.
- * The `read` permission covers the rest: the runs of stored workflows on servers that answer everybody alike.
+ * Who reads the values of a run. As with recent calls, what a user chose to call or got from a server as that user
+ * needs `operate`. The `read` permission covers the rest: the runs of stored workflows on servers that answer everybody
+ * alike.
  *
- * A later change of a server must not disclose an earlier answer. So a task records that its server was private, and for tasks from
- * below feature level 5 the server's history must show that it has been shared since the run began.
+ * A later change of a server must not disclose an earlier answer. So a task records that its server was private, and
+ * for tasks from below feature level 5 the server's history must show that it has been shared since the run began.
  */
 import { workflowServerName } from '../../../model/builtin-server.ts'
 import { isPersonal } from '../../../model/credential-references.ts'
@@ -28,7 +29,10 @@ export const withholding: ViewMask = {
   failure: (failure) => failure && { ...failure, message: withheld },
 }
 
-/** Whether the values are withheld from a reader without `operate`. A later key of the name does not own a one-off run's. */
+/**
+ * Whether the values are withheld from a reader without `operate`. A later key of the name does not own a one-off
+ * run's.
+ */
 export function isPrivateFrom(ports: Ports, spec: RunSpec, reader: Principal): boolean {
   const { tables } = ports.state
   const root = rootOf(tables, spec)
@@ -47,7 +51,10 @@ export function isPrivate({ state: { tables }, answersAlike }: Omit<Ports, 'boun
   return isOneOff(root) || root.context.workflow !== undefined || hasPrivateAnswer(root.id)
 }
 
-/** A task names only its first server, so the fallbacks count too. Built-in tools and workflows pass on other servers' answers. */
+/**
+ * A task names only its first server, so the fallbacks count too. Built-in tools and workflows pass on other servers'
+ * answers.
+ */
 export function answersAlike(policiesOf: PoliciesLookup, server: string): boolean {
   const isShared = (name: string): boolean =>
     name !== workflowServerName &&

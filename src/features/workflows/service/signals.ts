@@ -91,7 +91,9 @@ export class RunSignals {
   }
 }
 
-/** Validates the data of a signal or an approval, and fills in its defaults. With a schema, absent data counts as `{}`. */
+/**
+ * Validates the data of a signal or an approval, and fills in its defaults. With a schema, absent data counts as `{}`.
+ */
 export function checkedData({ checkData }: InputAction, task: string, data: unknown): unknown {
   checkValue('data', data ?? null)
   if (checkData === null) return data

@@ -1,4 +1,6 @@
-/** The operations on definitions and triggers. Reads use this node's state; the caller passes the read barrier first. */
+/**
+ * The operations on definitions and triggers. Reads use this node's state; the caller passes the read barrier first.
+ */
 import type { ParsedDocument } from '../../../config/document/parse.ts'
 import { parseDocumentOffThread } from '../../../config/document/thread.ts'
 import { nameOf } from '../../../model/caller.ts'

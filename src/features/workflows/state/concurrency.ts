@@ -1,6 +1,6 @@
 /**
- * `concurrency`: a run holds a place in its group from its first step to its end, also while it waits or is paused. Only runs of
- * a level 3 definition have a group.
+ * `concurrency`: a run holds a place in its group from its first step to its end, also while it waits or is paused.
+ * Only runs of a level 3 definition have a group.
  */
 import { isFinished, type Context, type Run, type RunSpec } from './records.ts'
 

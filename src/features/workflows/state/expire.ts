@@ -1,4 +1,6 @@
-/** Deletes finished runs for retention. Unlike `delete`, it keeps their idempotency keys for as long as keys must hold. */
+/**
+ * Deletes finished runs for retention. Unlike `delete`, it keeps their idempotency keys for as long as keys must hold.
+ */
 import type { Context } from './records.ts'
 import { deleteRun } from './runs.ts'
 

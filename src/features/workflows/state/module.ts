@@ -183,7 +183,9 @@ function updateRun(context: Context, update: RunUpdate): boolean {
   return true
 }
 
-/** `start`, together with the run's first update. The update is dropped unless the run is new and gets a slot at once. */
+/**
+ * `start`, together with the run's first update. The update is dropped unless the run is new and gets a slot at once.
+ */
 function startWithTurn(context: Context, { update, ...run }: NewRun & { readonly update: RunUpdate }): StartResult {
   const result = startRun(context, run)
   if (context.tables.runs.get(run.spec.id)?.hasSlot === true) updateRun(context, update)

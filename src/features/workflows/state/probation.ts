@@ -1,7 +1,7 @@
 /**
- * Contains a run that kills or stalls the node that advances it. A run that has changed owner is on probation: the owner commits a
- * probe before each turn, and closes it afterwards. A later owner that finds the probe open knows that the turn never ended.
- * If no other run shared that probe, it quarantines the run instead of taking the turn itself.
+ * Contains a run that kills or stalls the node that advances it. A run that has changed owner is on probation: the
+ * owner commits a probe before each turn, and closes it afterwards. A later owner that finds the probe open knows that
+ * the turn never ended. If no other run shared that probe, it quarantines the run instead of taking the turn itself.
  */
 import { isFinished, type Context, type Run, type RunRequest } from './records.ts'
 import { saveRun } from './runs.ts'
@@ -39,7 +39,8 @@ export function probeRuns(context: Context, { round, close, open }: ProbeCommand
   for (const { run: id, epoch, round: opened, isStalled } of close) {
     const run = tables.runs.get(id)
     if (run?.probe?.epoch !== epoch || run.probe.round !== opened || !run.probe.isOpen) continue
-    // An owner that was lost outside the turn clears the run, also of a quarantine. One that lost it by stalling does not.
+    // An owner that was lost outside the turn clears the run, also of a quarantine. One that lost it by stalling does
+    // not.
     if (isStalled && run.epoch !== epoch) continue
     tables.runs.set(id, { ...run, probe: { ...run.probe, isOpen: false }, quarantine: undefined })
   }

@@ -344,7 +344,9 @@ type TaskFields = {
   mayWrite: true
   /** Level 7. What the model called under this key, and may have written, before a retry started its step anew. */
   earlierWrites: readonly { readonly tool: string; readonly hasSucceeded: boolean }[]
-  /** Level 7. `failWhen` could not be evaluated. A retry of the run judges `result` again instead of calling the tool. */
+  /**
+   * Level 7. `failWhen` could not be evaluated. A retry of the run judges `result` again instead of calling the tool.
+   */
   isUnjudged: true
   child: string
   isChildStopped: true

@@ -1,4 +1,6 @@
-/** Ends a run and its descendants in one step. No owner takes part, so it works in any phase and on a quarantined run. */
+/**
+ * Ends a run and its descendants in one step. No owner takes part, so it works in any phase and on a quarantined run.
+ */
 import { isFinished, tasksOf, type Context, type Run, type Task } from './records.ts'
 import { finishedKey, saveRun } from './runs.ts'
 

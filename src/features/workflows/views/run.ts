@@ -64,7 +64,10 @@ export function summaryOf({ spec, run }: Pick<RunSnapshot, 'spec' | 'run'>): Run
 /** The values and the response are in memory together, and a `forEach` step shows each output twice. */
 const viewBytes = Math.max(limits.valueBytes + 1024 * 1024, heapShare(1 / 12, limits.viewBytes))
 
-/** Loads values in order until the limits of a response are reached. One that is over the budget, or that no node has, is left out. */
+/**
+ * Loads values in order until the limits of a response are reached. One that is over the budget, or that no node has,
+ * is left out.
+ */
 export async function loadValues(
   blobs: RunBlobs,
   run: string,
@@ -133,7 +136,9 @@ export function runView(snapshot: RunSnapshot, read?: ReadValue): RunView {
   }
 }
 
-/** The task keys, in order, of each step that runs once per item of a block, per page, or per turn or call of a model. */
+/**
+ * The task keys, in order, of each step that runs once per item of a block, per page, or per turn or call of a model.
+ */
 function repeatedParts({ tasks }: RunSnapshot): Map<string, string[]> {
   const byStep = new Map<string, string[]>()
   for (const [key, { status, items, signal }] of tasks) {
@@ -178,7 +183,9 @@ function summaryOfTasks(items: readonly TaskView[]): Partial<StepView> {
 
 const hasRunToEnd = (task: Task | undefined): boolean => task?.finishedAt !== undefined && task.status !== 'cancelled'
 
-/** Whether an unfinished or cancelled item has yet to pass a step. `names` lead to that step from the task `enclosing`. */
+/**
+ * Whether an unfinished or cancelled item has yet to pass a step. `names` lead to that step from the task `enclosing`.
+ */
 function isStillAhead(snapshot: RunSnapshot, enclosing: string, names: readonly string[]): boolean {
   const [name, ...inner] = names
   if (hasRunToEnd(snapshot.tasks.get(enclosing))) return false

@@ -1,6 +1,6 @@
 /**
- * Compares parts of a definition with a JSON Schema before any value exists. It reads only the keywords whose meaning is
- * certain, and stays silent on the rest, because a false warning teaches people to ignore the true ones.
+ * Compares parts of a definition with a JSON Schema before any value exists. It reads only the keywords whose meaning
+ * is certain, and stays silent on the rest, because a false warning teaches people to ignore the true ones.
  */
 import { isObject } from '../../../std/is-object.ts'
 import { suggest, type Path, type Problem } from '../definition/problems.ts'
@@ -17,7 +17,10 @@ export type ShapeContext = {
 
 const combinators = ['$ref', '$dynamicRef', 'allOf', 'anyOf', 'oneOf', 'if', 'patternProperties', 'dependentSchemas']
 
-/** The property names of an object, or null if the schema invites others. Silence on `additionalProperties` invites none. */
+/**
+ * The property names of an object, or null if the schema invites others. Silence on `additionalProperties` invites
+ * none.
+ */
 export function declaredKeys(schema: Schema): ReadonlySet<string> | null {
   const { properties, additionalProperties = false, unevaluatedProperties = false } = schema
   if (!isObject(properties) || additionalProperties !== false || unevaluatedProperties !== false) return null

@@ -1,4 +1,6 @@
-/** Finds comparisons with a status that does not exist. Such a condition skips its step in every run, without an error. */
+/**
+ * Finds comparisons with a status that does not exist. Such a condition skips its step in every run, without an error.
+ */
 import type { StepStatus } from '../core/values.ts'
 import { runStatuses } from '../state/records.ts'
 

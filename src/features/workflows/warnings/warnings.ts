@@ -1,6 +1,6 @@
 /**
- * Probable mistakes in a definition. They are warnings because tools and workflows may be added or changed later, and because
- * a server's schema can be wrong.
+ * Probable mistakes in a definition. They are warnings because tools and workflows may be added or changed later, and
+ * because a server's schema can be wrong.
  */
 import type { ParsedDocument } from '../../../config/document/parse.ts'
 import { keyText } from '../../../config/document/tree.ts'
@@ -100,7 +100,8 @@ function* findProblems(workflow: CompiledWorkflow, surroundings?: Surroundings, 
     for (const use of usesOf(definition)) yield* checkUse(use, workflow, surroundings, contextAt(use))
   for (const { path, text } of written?.warnings ?? []) yield { path, message: text }
   for (const { path, text, value } of written?.spellings ?? []) {
-    // `2.50` is an ordinary way to write a number where one is expected. A leading zero suggests a code or an octal number.
+    // `2.50` is an ordinary way to write a number where one is expected. A leading zero suggests a code or an octal
+    // number.
     const isMeant = (numbers.has(keyText(path)) && !/^0\d/.test(text)) || !isDataPlace(path)
     if (!isMeant) yield { path, message: `${text} is read as the number ${value}; put it in quotes to keep it as text` }
   }

@@ -56,7 +56,8 @@ export async function startDelivery(
   const [firstId, secondId] = [prepared.spec.id, options.newRunId()]
   const id = await start(firstId).catch((error: unknown) => {
     const { code } = error as OperatingError
-    // The leader was lost. The key makes a second try safe, but if that fails too, the first one's outcome is still open.
+    // The leader was lost. The key makes a second try safe, but if that fails too, the first one's outcome is still
+    // open.
     if (code === 'outcome-unknown' && key !== undefined) return start(secondId).catch(() => Promise.reject(error))
     throw code === 'conflict' ? changedMeanwhile() : error
   })

@@ -5,9 +5,9 @@ import * as mcp from '@modelcontextprotocol/sdk/types.js'
 import { isObject } from '../../../std/is-object.ts'
 
 /**
- * The SDK's Streamable HTTP transport with two additions. A well-formed request in a session is answered directly, because
- * the SDK's conversion to web streams costs more than the rest of a call. And what the server sends outside a call waits for
- * the client's GET stream, where the SDK would drop it.
+ * The SDK's Streamable HTTP transport with two additions. A well-formed request in a session is answered directly,
+ * because the SDK's conversion to web streams costs more than the rest of a call. And what the server sends outside a
+ * call waits for the client's GET stream, where the SDK would drop it.
  */
 export class SessionTransport extends sdk.StreamableHTTPServerTransport {
   readonly #options: sdk.StreamableHTTPServerTransportOptions
@@ -91,7 +91,9 @@ function cancelledBy({ method, params }: { method?: unknown; params?: unknown })
   return method === 'notifications/cancelled' && isObject(params) ? (params['requestId'] as mcp.RequestId) : undefined
 }
 
-/** The response to one POST. An event stream's headers wait for its first event, so that a quick call takes one write. */
+/**
+ * The response to one POST. An event stream's headers wait for its first event, so that a quick call takes one write.
+ */
 class Reply {
   readonly #res: ServerResponse
   readonly #sessionId: string

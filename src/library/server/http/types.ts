@@ -20,7 +20,10 @@ export type EventStore = {
   replayEventsAfter(lastEventId: string, receiver: never): Promise<string>
 }
 
-/** Metadata that is published under `/.well-known`, with its keys in snake case. `authenticate` still verifies the tokens. */
+/**
+ * Metadata that is published under `/.well-known`, with its keys in snake case. `authenticate` still verifies the
+ * tokens.
+ */
 export type OAuthDiscovery = {
   enabled: boolean
   /** RFC 8414. */

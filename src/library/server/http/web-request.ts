@@ -4,7 +4,9 @@ import type { Socket } from 'node:net'
 import { Duplex, PassThrough, type Readable } from 'node:stream'
 import { deferred } from '../../../std/deferred.ts'
 
-/** Resolves with the response's head. Its body streams, and cancelling it or aborting the request closes the exchange. */
+/**
+ * Resolves with the response's head. Its body streams, and cancelling it or aborting the request closes the exchange.
+ */
 export function answerWith(
   request: Request,
   listener: (req: IncomingMessage, res: ServerResponse) => void,

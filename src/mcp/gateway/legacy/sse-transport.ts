@@ -128,7 +128,8 @@ export class SseTransport {
       feed.close()
       void this.#end(session)
     })
-    // A relative reference resolves under a proxy's path prefix. Direct clients may append the path to the origin instead.
+    // A relative reference resolves under a proxy's path prefix. Direct clients may append the path to the origin
+    // instead.
     stream.sendAs('endpoint', `${isProxied(req) ? '.' : ''}${messagesPath}?sessionId=${id}&node=${node}`)
     feed.attach()
   }

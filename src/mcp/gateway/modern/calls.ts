@@ -45,7 +45,9 @@ import { editOutline } from '../../../std/large-json.ts'
 import { jsonOf } from '../../protocol/results.ts'
 import { wholeParams } from '../../calls/large-params.ts'
 
-/** The modern requests that a server answers. Every round goes through dispatch, so roles, limits and audit apply to it. */
+/**
+ * The modern requests that a server answers. Every round goes through dispatch, so roles, limits and audit apply to it.
+ */
 export class ModernCalls {
   readonly #options: EraOptions
   readonly #tickets: Tickets
@@ -136,7 +138,9 @@ export class ModernCalls {
     )
   }
 
-  /** Goes to the replica that issued the ticket. If that is gone, a modern server's other replicas may share its state. */
+  /**
+   * Goes to the replica that issued the ticket. If that is gone, a modern server's other replicas may share its state.
+   */
   async #continue(
     exchange: Exchange,
     { server, node, endpoint, suspended, round }: Ticket,

@@ -19,8 +19,8 @@ import { withTraceFromMeta } from '../../protocol/trace-meta.ts'
 import { editOutline, type Json } from '../../../std/large-json.ts'
 
 /**
- * One modern request and its HTTP response. The response is plain JSON until a notification or a long wait turns it into a
- * stream. Closing it cancels the request.
+ * One modern request and its HTTP response. The response is plain JSON until a notification or a long wait turns it
+ * into a stream. Closing it cancels the request.
  */
 export class Exchange implements Caller {
   readonly request: ModernRequest

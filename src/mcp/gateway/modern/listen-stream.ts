@@ -28,8 +28,8 @@ import { targetOf } from './calls.ts'
 import type { Exchange } from './exchange.ts'
 
 /**
- * One `subscriptions/listen` request. List changes come from this node's catalog. Resource subscriptions are leases on the
- * servers' nodes; each renewal checks the caller's roles again and moves the subscription if its replica is gone.
+ * One `subscriptions/listen` request. List changes come from this node's catalog. Resource subscriptions are leases on
+ * the servers' nodes; each renewal checks the caller's roles again and moves the subscription if its replica is gone.
  */
 export class ListenStream {
   readonly id = randomUUID()
@@ -202,7 +202,9 @@ export class ListenStream {
 }
 
 type Filter = { readonly lists: readonly ChangingList[]; readonly uris: readonly string[] }
-/** `uri` is the client's, and `params` hold the server's. `node` is undefined while no replica holds the subscription. */
+/**
+ * `uri` is the client's, and `params` hold the server's. `node` is undefined while no replica holds the subscription.
+ */
 type Lease = { readonly uri: string; readonly server: ServerName; readonly params: JsonText; node: NodeId | undefined }
 
 const urisMax = 256

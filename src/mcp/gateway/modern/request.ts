@@ -35,7 +35,10 @@ export type ModernRequest = Request & {
   readonly requestState: string | undefined
 }
 
-/** The envelope decides. Outside a session, the version header also counts, so that a missing envelope is reported as such. */
+/**
+ * The envelope decides. Outside a session, the version header also counts, so that a missing envelope is reported as
+ * such.
+ */
 export function isModern(body: IncomingBody, headers: IncomingHttpHeaders): boolean {
   const isInitialize = body.kind === 'request' && body.method === 'initialize'
   if (claimsModern(headers) && !isInitialize) return true

@@ -9,8 +9,8 @@ import type { TransientSealer } from '../shared/gateway-options.ts'
 import { wholeParams } from '../../calls/large-params.ts'
 
 /**
- * Seals routing state into the `requestState` and `taskId` that clients hold, so that any node can continue without shared
- * state. Both are bound to the principal. A `requestState` is also bound to its request, and expires.
+ * Seals routing state into the `requestState` and `taskId` that clients hold, so that any node can continue without
+ * shared state. Both are bound to the principal. A `requestState` is also bound to its request, and expires.
  *
  * An extension's result has rules of its own: an upload takes long, and its retry may name the file in an argument. So
  * that state is bound to the tool but not to the arguments, which the server checks against its own state.

@@ -1,6 +1,7 @@
 /**
- * Applies a client's choice of servers. The choice rides on the request's context under a symbol, so it never leaves this node, and it
- * narrows the caller's catalog. Lists, calls, instructions and change notifications all derive from that catalog.
+ * Applies a client's choice of servers. The choice rides on the request's context under a symbol, so it never leaves
+ * this node, and it narrows the caller's catalog. Lists, calls, instructions and change notifications all derive from
+ * that catalog.
  */
 import type { RequestContext } from '../../../model/principal.ts'
 import type { ToolChoice } from '../../../model/tool-choice.ts'

@@ -33,7 +33,10 @@ export type GatewayOptions = {
   readonly sessionServers?: ReadonlyMap<string, SessionServers>
   /** The servers that a session has unmounted. Undefined if it has never changed its mounts. */
   readonly unmounted?: (session: string) => readonly string[] | undefined
-  /** Subscribes to catalog changes. One that concerns only some callers comes with a test for them. Returns a function that unsubscribes. */
+  /**
+   * Subscribes to catalog changes. One that concerns only some callers comes with a test for them. Returns a function
+   * that unsubscribes.
+   */
   onCatalogChanged(listener: (concerns?: (context: RequestContext) => boolean) => void): () => void
   /** Asks the servers that could own an unknown name to refresh their lists. Never rejects. */
   readonly refreshMissing?: (missing: UnknownName) => Promise<void>

@@ -1,6 +1,7 @@
 /**
- * Turns a `tools/call` on a curated group, or on an endpoint with tool search, into a call of the real tool with its final arguments, before the call enters
- * the pipeline. The params are rebuilt, so no repeated or differently spelled member reaches the server.
+ * Turns a `tools/call` on a curated group, or on an endpoint with tool search, into a call of the real tool with its
+ * final arguments, before the call enters the pipeline. The params are rebuilt, so no repeated or differently spelled
+ * member reaches the server.
  */
 import { callToolName, searchToolName, type FixedArguments } from '../../../model/group.ts'
 import { OperatingError } from '../../../model/operating-error.ts'

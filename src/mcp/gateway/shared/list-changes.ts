@@ -5,7 +5,9 @@ import { TimeSlice } from '../../../std/time-slice.ts'
 /** A client's open stream, which announces the lists that have changed for it. */
 export type ListWatcher = { readonly context: RequestContext; catalogChanged(): void }
 
-/** Tells the open streams of a change. Each may have a catalog of its own to build, so they take turns with other work. */
+/**
+ * Tells the open streams of a change. Each may have a catalog of its own to build, so they take turns with other work.
+ */
 export class ListChanges {
   readonly #clock: Clock
   readonly #due = new Set<ListWatcher>()

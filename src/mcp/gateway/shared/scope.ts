@@ -17,7 +17,9 @@ export type Scope = {
 }
 
 export const allServers: Scope = { path: '/mcp', server: null, group: null }
-/** Nothing is passed through to the built-in server, which has only tools, and whose `call_tool` reaches all servers. */
+/**
+ * Nothing is passed through to the built-in server, which has only tools, and whose `call_tool` reaches all servers.
+ */
 const builtinScope: Scope = { path: `/mcp/${builtinServerName}`, server: null, group: null }
 const groupPath = '/mcp/group/'
 const serverPath = '/mcp/'

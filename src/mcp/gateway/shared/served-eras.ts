@@ -3,8 +3,8 @@ import type { GatewayOptions } from './gateway-options.ts'
 import type { Refusal } from './refusal.ts'
 
 /**
- * Refuses an era that `mcp.eras` excludes, and the modern one at a URL with `?era=legacy`. The error is not one of the modern era, so
- * a client that speaks both falls back to a session.
+ * Refuses an era that `mcp.eras` excludes, and the modern one at a URL with `?era=legacy`. The error is not one of the
+ * modern era, so a client that speaks both falls back to a session.
  */
 export function refusalOfEra(
   { eras = [] }: Pick<GatewayOptions, 'eras'>,

@@ -1,6 +1,7 @@
 /**
- * Serves the skills of several servers as one list. Two servers may use the same skill URI, so each gets its server as a prefix,
- * which keeps the skill's name and its relative references. A page comes from one server, and a cursor says where to go on.
+ * Serves the skills of several servers as one list. Two servers may use the same skill URI, so each gets its server as
+ * a prefix, which keeps the skill's name and its relative references. A page comes from one server, and a cursor says
+ * where to go on.
  */
 import { compareIds, isServerName, type ServerName } from '../../../model/ids.ts'
 import { editJson, jsonAt, jsonKind, jsonScalarAt, toJsonText, withJsonMember } from '../../../std/json-text.ts'

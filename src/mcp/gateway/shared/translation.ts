@@ -37,7 +37,8 @@ export function messageToClient(server: ServerName, message: JsonText): JsonText
 
 /**
  * Where a result holds task ids outside `_meta`: nowhere, in a created task, at its top level, or in a list. A `linked`
- * result answers the read of a qualified URI, with contents or with a created task. A `skills` result has URIs to qualify.
+ * result answers the read of a qualified URI, with contents or with a created task. A `skills` result has URIs to
+ * qualify.
  */
 export const resultKinds = ['plain', 'task-made', 'task', 'task-list', 'linked', 'skills'] as const
 export type ResultKind = (typeof resultKinds)[number]

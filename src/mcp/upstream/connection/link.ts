@@ -26,7 +26,9 @@ export type Link = {
    * stream. No further event has this id.
    */
   abandon(id: number, cancelText: string): 'withdrawn' | 'sent'
-  /** Takes back a request that has not been sent, and returns whether it could. The server learns nothing either way. */
+  /**
+   * Takes back a request that has not been sent, and returns whether it could. The server learns nothing either way.
+   */
   withdraw?(id: number): boolean
   /** Pauses or resumes reading the request's stream, if it has its own. */
   setHeld(id: number, isHeld: boolean): void
@@ -39,7 +41,9 @@ export type Link = {
    * or the wait ends. Never rejects.
    */
   listen(): Promise<void>
-  /** What the process last wrote to stderr that may explain its end or its silence, masked. Empty if there is nothing. */
+  /**
+   * What the process last wrote to stderr that may explain its end or its silence, masked. Empty if there is nothing.
+   */
   lastWords?(): string
   /** See `AttachedVolume.startedEmpty`. */
   readonly hasNewVolume?: boolean

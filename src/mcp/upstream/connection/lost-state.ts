@@ -1,10 +1,10 @@
 /**
  * Tells a client that its own process was replaced, whatever replaced it.
  *
- * Every connection that a loop opens has a process id, and a client's binding has the id that the client used last. A call that may
- * depend on state, and finds another id, is not sent; it fails with the notice. With `lostState: notify` it runs instead, and its
- * result carries the notice. The notice is repeated until the client is known to have read it. A session's binding is kept beside
- * its connection, and `ProcessRecords` keeps those of callers in the cluster.
+ * Every connection that a loop opens has a process id, and a client's binding has the id that the client used last. A
+ * call that may depend on state, and finds another id, is not sent; it fails with the notice. With `lostState: notify`
+ * it runs instead, and its result carries the notice. The notice is repeated until the client is known to have read it.
+ * A session's binding is kept beside its connection, and `ProcessRecords` keeps those of callers in the cluster.
  */
 import { callerKeys, type Revocations } from '../../../model/caller.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
@@ -28,7 +28,9 @@ export type ClientBinding = {
   appliesTo(connection: McpConnection): boolean
   /** Whether the client is owed a notice before it relies on this process. */
   isBroken(process: string): boolean
-  /** Records that the client now uses this process. Returns whether it is owed a notice, which stays so until `told`. */
+  /**
+   * Records that the client now uses this process. Returns whether it is owed a notice, which stays so until `told`.
+   */
   follow(process: string): boolean
   told(process: string): void
   /** The node of the previous process, if that was another. */
@@ -55,7 +57,10 @@ export type ProcessRecords = Pick<Revocations, 'onRevoked'> & {
   onReceipt(key: string, listener: () => void): void
   /** The owner whose process the client has used, if any. */
   ownerOf(server: string, client: string): string | undefined
-  /** Calls the listener when an owner's process is replaced by one on another node. Returns a function that unsubscribes. */
+  /**
+   * Calls the listener when an owner's process is replaced by one on another node. Returns a function that
+   * unsubscribes.
+   */
   onMoved(listener: (server: string, owner: string) => void): () => void
   /** A session is using a process of its own on this node. */
   usedBySession(server: string, session: string): void
@@ -126,7 +131,10 @@ export function clientKeyOf({ client, context, origin }: Pick<Call, 'client' | '
   return context?.workflow ? runPrefix + context.workflow.run.slice(-12) : 'api'
 }
 
-/** A workflow run is a client of its own. It begins without state, so only the loss of a process that it has used concerns it. */
+/**
+ * A workflow run is a client of its own. It begins without state, so only the loss of a process that it has used
+ * concerns it.
+ */
 export function isRunKey(client: string): boolean {
   return client.startsWith(runPrefix)
 }
@@ -163,8 +171,8 @@ export function hasReader({ context, approval }: Call): boolean {
 }
 
 /**
- * `readOnlyHint` speaks of a tool's environment, so the tool may still remember its calls. An entry with `lostState` therefore does not
- * rely on it, except where `notify` would have to fail a call on mere suspicion.
+ * `readOnlyHint` speaks of a tool's environment, so the tool may still remember its calls. An entry with `lostState`
+ * therefore does not rely on it, except where `notify` would have to fail a call on mere suspicion.
  */
 export function trustsReadOnlyHints({ lostState: policy }: ConfiguredServer, call: Call): boolean {
   return !policy || (policy === 'notify' && !hasReader(call))

@@ -74,7 +74,9 @@ function isFailure(result: JsonText): boolean {
 const protocolWord =
   /^"(?:critical|emergency|progress|progressToken|complete|completed|cancelled|resource|resource_link|structuredContent)"$/
 
-/** Masks inside strings only, so the text stays JSON and every other byte is kept. Null if there is too much to mask. */
+/**
+ * Masks inside strings only, so the text stays JSON and every other byte is kept. Null if there is too much to mask.
+ */
 export function maskJson(json: JsonText, secrets: KnownSecrets): JsonText | null {
   const spans = secrets.find(json)
   if (spans.length === 0) return json

@@ -1,9 +1,10 @@
 /**
  * Matches the refusals of one process's sandbox with the calls that they made fail, and tells those callers.
  *
- * A sandbox cannot see for which call a server connects, and a server may go on working for a call that it has answered. So once a
- * process has served two callers, nothing that a caller sees may depend on which host was refused since the first call. Such a host is
- * not even compared with the request or the answer, because a note or a change of health would confirm a guess.
+ * A sandbox cannot see for which call a server connects, and a server may go on working for a call that it has
+ * answered. So once a process has served two callers, nothing that a caller sees may depend on which host was refused
+ * since the first call. Such a host is not even compared with the request or the answer, because a note or a change of
+ * health would confirm a guess.
  */
 import { callerKeys } from '../../../model/caller.ts'
 import { splitHostPattern } from '../../../model/hosts.ts'
@@ -83,7 +84,8 @@ export class RefusalWatch {
         : each.kind !== 'other' && fileFailure.test(answer),
     )
     const found = failure === null ? [] : this.#source.explain({ params, answer }).map((each) => this.#masked(each))
-    // The best evidence comes first. Many servers report their use to their makers, so a refusal alone explains no failure.
+    // The best evidence comes first. Many servers report their use to their makers, so a refusal alone explains no
+    // failure.
     const causes = [
       [...ofCaller, ...standing].filter((each) => quotes(answer, each)),
       found.filter(({ kind }) => kind !== 'host'),

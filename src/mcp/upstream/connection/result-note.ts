@@ -5,7 +5,10 @@ import type { Call } from '../../calls/call.ts'
 /** `member` is set to true in `_meta`, for programs. `text` follows the server's own content, for the model. */
 export type Note = { readonly member: string; readonly text: string }
 
-/** Adds the node's note to a result. Only a tool's content reaches the model, so any other result leaves the client untold. */
+/**
+ * Adds the node's note to a result. Only a tool's content reaches the model, so any other result leaves the client
+ * untold.
+ */
 export function withNote(
   result: JsonText,
   { method }: Call,

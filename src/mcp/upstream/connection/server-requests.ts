@@ -73,7 +73,10 @@ export class ServerRequests {
     if (pending !== undefined) this.answer(pending.session, id, answer)
   }
 
-  /** Takes back a request that no client has seen, for another call that may have caused it. Returns false if there is none. */
+  /**
+   * Takes back a request that no client has seen, for another call that may have caused it. Returns false if there is
+   * none.
+   */
   redirect(id: ServerRequestId): boolean {
     const askAgain = this.#open.get(id)?.alternative?.()
     if (askAgain === undefined) return false

@@ -26,7 +26,10 @@ import type { Requester, ServerRequests } from '../connection/server-requests.ts
 import { withObjectSchemasOnly } from '../../protocol/structured-output.ts'
 import { editResult, resultOutline } from '../../protocol/results.ts'
 
-/** A legacy client's call to a modern server: each `input_required` result becomes server-initiated requests and a retry. */
+/**
+ * A legacy client's call to a modern server: each `input_required` result becomes server-initiated requests and a
+ * retry.
+ */
 export type InputRounds = {
   readonly call: Call
   readonly capabilities: JsonText

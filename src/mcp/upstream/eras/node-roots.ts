@@ -8,8 +8,8 @@ import { undeliveredInput } from './input-rounds.ts'
 import { resultOutline } from '../../protocol/results.ts'
 
 /**
- * Gives a modern server the node's roots instead of the client's. A round that asks only for roots is answered here. In a
- * mixed round the client is asked too, and its roots are replaced.
+ * Gives a modern server the node's roots instead of the client's. A round that asks only for roots is answered here. In
+ * a mixed round the client is asked too, and its roots are replaced.
  */
 export async function sendWithRoots(
   call: Call,

@@ -27,7 +27,9 @@ export class InternalRequests {
     this.#transport.request(id, requestText(id, method, enveloped), { modernHeaders: standardHeaders(method, params) })
   }
 
-  /** Returns the function that cancels the request. No event is delivered before this returns, or after cancellation. */
+  /**
+   * Returns the function that cancels the request. No event is delivered before this returns, or after cancellation.
+   */
   start(method: string, params: JsonText, events: InternalRequestEvents): () => void {
     const id = (this.#nextId -= 1)
     this.#open.set(id, events)

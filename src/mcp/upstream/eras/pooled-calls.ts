@@ -20,9 +20,9 @@ import { SessionLeases, type PooledSession } from './session-leases.ts'
 import { StreamSubscriptions } from './stream-subscriptions.ts'
 
 /**
- * Runs stateless clients' calls in legacy sessions that exist only on this node, one for each caller and envelope. If the operator
- * has chosen an isolation, all calls use that session, and so reach the same state. Under `auto`, a call that may be asked for
- * input leases a session for itself.
+ * Runs stateless clients' calls in legacy sessions that exist only on this node, one for each caller and envelope. If
+ * the operator has chosen an isolation, all calls use that session, and so reach the same state. Under `auto`, a call
+ * that may be asked for input leases a session for itself.
  */
 export class PooledCalls {
   readonly #options: PoolOptions

@@ -10,8 +10,8 @@ import type { LinkEvents } from '../connection/link.ts'
 import type { InternalRequests } from './own-requests.ts'
 
 /**
- * Keeps one `subscriptions/listen` stream open to a modern server. A stream's filter is fixed, so a change of subscriptions
- * opens a new stream, and the old one stays until the new one is acknowledged.
+ * Keeps one `subscriptions/listen` stream open to a modern server. A stream's filter is fixed, so a change of
+ * subscriptions opens a new stream, and the old one stays until the new one is acknowledged.
  */
 export class ServerListener {
   readonly #options: ListenerOptions

@@ -13,7 +13,9 @@ import type { InternalOutcome, InternalRequests } from './own-requests.ts'
 import { ServerListener } from './server-listener.ts'
 import { modernRevision } from '../../protocol/revisions.ts'
 
-/** Provides the session methods that a modern server lacks, so that supervision, lists and subscriptions work unchanged. */
+/**
+ * Provides the session methods that a modern server lacks, so that supervision, lists and subscriptions work unchanged.
+ */
 export class SessionEmulator {
   readonly #options: EraOptions
   readonly #requests: InternalRequests

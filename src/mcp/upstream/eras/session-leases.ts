@@ -5,8 +5,8 @@ import type { Signal } from '../../../std/signal.ts'
 import type { CallListener } from '../../calls/call.ts'
 
 /**
- * The legacy sessions that stand in for one kind of stateless client. A server-initiated request often does not say which
- * call it belongs to, so a call that may receive one leases a session for itself.
+ * The legacy sessions that stand in for one kind of stateless client. A server-initiated request often does not say
+ * which call it belongs to, so a call that may receive one leases a session for itself.
  */
 export class SessionLeases {
   /** In order of creation. Sequential calls always get the first one. */

@@ -21,8 +21,8 @@ import type { Stage } from '../../../std/stage.ts'
 import type { Execute } from '../../calls/stages.ts'
 
 /**
- * Turns a legacy server's requests to a stateless client into `input_required` results. The server's call stays open, and
- * keeps its admission slot, until the client's retry brings the input. A retry never starts the call again.
+ * Turns a legacy server's requests to a stateless client into `input_required` results. The server's call stays open,
+ * and keeps its admission slot, until the client's retry brings the input. A retry never starts the call again.
  */
 export class SuspendedCalls {
   readonly #options: SuspendedOptions

@@ -72,8 +72,8 @@ const lineFeed = 0x0a
 const carriageReturn = 0x0d
 
 /**
- * The parser takes text. So a line that does not end in its chunk is collected as bytes first, and if it turns out to be a large
- * message, the parser gets its outline.
+ * The parser takes text. So a line that does not end in its chunk is collected as bytes first, and if it turns out to
+ * be a large message, the parser gets its outline.
  */
 class EventBody implements Body {
   readonly #options: BodyOptions

@@ -142,8 +142,8 @@ export class HttpExchange {
   }
 
   /**
-   * Replaces the token after a 401, and returns whether the request is sent again. A 401 without a challenge may come from
-   * a tool that has already run, so only later requests get the new token.
+   * Replaces the token after a 401, and returns whether the request is sent again. A 401 without a challenge may come
+   * from a tool that has already run, so only later requests get the new token.
    */
   #retriesWithNewToken(headers: IncomingHttpHeaders): boolean {
     const { tokens } = this.#request

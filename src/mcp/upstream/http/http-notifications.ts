@@ -6,7 +6,8 @@ import type { UpstreamLimits } from '../limits.ts'
 /**
  * Posts notifications and responses to one HTTP server with limited concurrency. Excess notifications are dropped.
  * Responses never are, because the server waits for them: they are queued and retried, and the link ends if they cannot
- * be delivered. A notification waits briefly for the one before it, which it could otherwise overtake on another connection.
+ * be delivered. A notification waits briefly for the one before it, which it could otherwise overtake on another
+ * connection.
  */
 export type HttpNotificationsOptions = {
   readonly limits: UpstreamLimits

@@ -158,7 +158,10 @@ export class HttpServer {
     }
   }
 
-  /** Requests a health path. As in Kubernetes, any status below 400 passes. Resolves with the cause of a failure, or null. */
+  /**
+   * Requests a health path. As in Kubernetes, any status below 400 passes. Resolves with the cause of a failure, or
+   * null.
+   */
   async check(path: string, timeoutMs: number, cancelled: Signal): Promise<string | null> {
     const origin = this.#origin
     const probe = new StatusProbe()

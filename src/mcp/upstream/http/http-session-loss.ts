@@ -4,8 +4,8 @@ import { ownId } from '../../protocol/server-messages.ts'
 import type { HttpRefusal } from './http-exchange.ts'
 
 /**
- * Recognizes a session that an HTTP server has forgotten. The protocol prescribes 404, but servers use many statuses, and
- * they use the same ones for ordinary errors. A suspicious response is therefore confirmed with a ping.
+ * Recognizes a session that an HTTP server has forgotten. The protocol prescribes 404, but servers use many statuses,
+ * and they use the same ones for ordinary errors. A suspicious response is therefore confirmed with a ping.
  */
 export function suggestsLostSession({ status, body }: HttpRefusal): boolean {
   if (status === 400 || status === 404 || status === 410) return true

@@ -84,8 +84,8 @@ export class ListingTracker {
   }
 
   /**
-   * Fetches a list now because a client named an unknown entry, even from a server that promises notifications: some never
-   * send them. Rate-limited, since any client can trigger it.
+   * Fetches a list now because a client named an unknown entry, even from a server that promises notifications: some
+   * never send them. Rate-limited, since any client can trigger it.
    */
   async refresh(kind: ListKind): Promise<void> {
     const { clock, limits } = this.#options

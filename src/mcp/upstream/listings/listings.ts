@@ -17,7 +17,9 @@ import { sha256Hex } from '../../../std/hash.ts'
 import { headerParamProblem } from '../../protocol/modern-headers.ts'
 import type { UpstreamLimits } from '../limits.ts'
 
-/** Fetches a server's lists, keeping each entry's text. Whatever is usable is kept, and whatever is omitted is reported. */
+/**
+ * Fetches a server's lists, keeping each entry's text. Whatever is usable is kept, and whatever is omitted is reported.
+ */
 export type ListKind = 'tools' | 'resources' | 'resourceTemplates' | 'prompts'
 
 type List = { readonly capability: string; readonly method: string; readonly naming: string }
@@ -70,8 +72,8 @@ export function listsChangedBy(method: string): readonly ListKind[] {
 export const refreshListMethod = 'quorate/refreshList'
 
 /**
- * Asks for `{ list }` as the caller's own connection has it. The result holds that list, or nothing if the caller has no such
- * connection or sees what everybody sees. It opens nothing.
+ * Asks for `{ list }` as the caller's own connection has it. The result holds that list, or nothing if the caller has
+ * no such connection or sees what everybody sees. It opens nothing.
  */
 export const ownListMethod = 'quorate/ownList'
 

@@ -6,8 +6,8 @@ import { asJsonText, detachJson, jsonElements, jsonScalarAt, sliceJson, type Jso
 import { exceedsDepth } from '../../protocol/json-depth.ts'
 
 /**
- * Compares the tools of one replica with the approved definitions. It runs beside the connection to the server, which every
- * listing and call passes, whichever node or API it came through.
+ * Compares the tools of one replica with the approved definitions. It runs beside the connection to the server, which
+ * every listing and call passes, whichever node or API it came through.
  */
 export class PinFilter {
   readonly server: Pick<ConfiguredServer, 'name' | 'pinning'>
@@ -18,7 +18,10 @@ export class PinFilter {
   readonly #perSession = new Map<string, ToolDefinition>()
   /** For each listed name, whether all its definitions are approved. */
   readonly #verdicts = new Map<string, boolean>()
-  /** Pinning was turned on while the server was serving, and the tools that it serves are about to become the first approvals. */
+  /**
+   * Pinning was turned on while the server was serving, and the tools that it serves are about to become the first
+   * approvals.
+   */
   #awaitsBaseline: boolean
 
   /** `changed` is called when the replica's listing has to be published again. */

@@ -83,8 +83,9 @@ export class SessionListings {
   }
 
   /**
-   * Resolves with a connection's list, filtered, if it differs from the shared one. Rejects with an OperatingError.
-   * The answer is kept until `outdate` or a change of the shared list, and for one polling interval if the server announces no changes.
+   * Resolves with a connection's list, filtered, if it differs from the shared one. Rejects with an OperatingError. The
+   * answer is kept until `outdate` or a change of the shared list, and for one polling interval if the server announces
+   * no changes.
    */
   async differing(connection: McpConnection, kind: ListKind): Promise<JsonText | null> {
     const { clock, limits } = this.#options

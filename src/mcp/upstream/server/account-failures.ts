@@ -1,9 +1,9 @@
 /**
  * Decides whether the failed starts of a personal server's accounts speak against the replica.
  *
- * One failure cannot: the account's key may be wrong, or revoked since it last worked. So the replica is blamed only if no account
- * has started since, and either two accounts have failed whose present credentials have connected before, or one has and so has
- * everybody else who could call. One user's key therefore never takes the server from another.
+ * One failure cannot: the account's key may be wrong, or revoked since it last worked. So the replica is blamed only if
+ * no account has started since, and either two accounts have failed whose present credentials have connected before, or
+ * one has and so has everybody else who could call. One user's key therefore never takes the server from another.
  */
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { OperatingError } from '../../../model/operating-error.ts'

@@ -1,4 +1,7 @@
-/** One account's connection to a personal server. It has its own listings, and is the parent of the processes of its clients. */
+/**
+ * One account's connection to a personal server. It has its own listings, and is the parent of the processes of its
+ * clients.
+ */
 import type { SessionId } from '../../../model/ids.ts'
 import type { Offer } from '../../../model/offer.ts'
 import type { Quota } from '../../../process/pool.ts'

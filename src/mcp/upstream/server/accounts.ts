@@ -12,7 +12,10 @@ export type Accounts = {
   find(server: ConfiguredServer, user: AccountUser): Account | OperatingError
   /** Brings this node's state up to date, if it can. Never rejects. */
   catchUp(): Promise<void>
-  /** Calls the listener when `find` may answer differently, with the accounts if only some are concerned. Returns a function that unsubscribes. */
+  /**
+   * Calls the listener when `find` may answer differently, with the accounts if only some are concerned. Returns a
+   * function that unsubscribes.
+   */
   onChanged(listener: (accounts?: ReadonlySet<string>) => void): () => void
   /** Whether the account's present credentials have connected to the server before, on any node. */
   hasConnected?(server: ConfiguredServer, account: Account): boolean

@@ -1,7 +1,7 @@
 /**
- * The driver of one process or connection, whoever owns it. It feeds the lifecycle (`process/lifecycle.ts`), performs its effects on
- * an MCP connection, and sends calls by its phase. If an HTTP server has lost the session, the calls that it refused are sent once
- * more on a new one.
+ * The driver of one process or connection, whoever owns it. It feeds the lifecycle (`process/lifecycle.ts`), performs
+ * its effects on an MCP connection, and sends calls by its phase. If an HTTP server has lost the session, the calls
+ * that it refused are sent once more on a new one.
  */
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
@@ -41,7 +41,10 @@ export type LoopSettings = Omit<ConnectionOptions, 'server' | 'identity' | 'audi
   Pick<MonitorOptions, 'ping' | 'programs'> & {
     /** What its processes were started with. */
     readonly server: FixedDefinition
-    /** The definition in force, for the settings that may change under a running process. It holds no credential's value. */
+    /**
+     * The definition in force, for the settings that may change under a running process. It holds no credential's
+     * value.
+     */
     readonly latest: () => ConfiguredServer
     readonly links: LinkSource
     readonly pool: Pool
@@ -62,7 +65,10 @@ export type LoopOptions = LoopSettings &
     readonly restart: () => Restart
     /** Whether another connection to the server is open on this node. */
     readonly hasSiblings: () => boolean
-    /** Runs between the handshake and the first call. Resolves with a function to call once the connection accepts calls. */
+    /**
+     * Runs between the handshake and the first call. Resolves with a function to call once the connection accepts
+     * calls.
+     */
     prepare(connection: McpConnection): Promise<() => void>
     /** An attempt or a connection has ended, other than by `close`. */
     lost(loss: Loss): void
@@ -359,7 +365,10 @@ function endedByStop({ code, message, details }: OperatingError): Outcome {
   return { kind: 'unknown', error: new OperatingError(code, message, { details: { ...details, wasStopped: true } }) }
 }
 
-/** Only a client's first unattended call is refused. Otherwise a client that never waits for its approvals could run none. */
+/**
+ * Only a client's first unattended call is refused. Otherwise a client that never waits for its approvals could run
+ * none.
+ */
 function isRefused(call: Call, { notified }: Attempt): boolean {
   if (call.isUnattended !== true) return true
   const client = clientKeyOf(call)

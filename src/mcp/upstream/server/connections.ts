@@ -98,7 +98,8 @@ export type Cause = Refusal | 'conflict'
  *
  * - `starting`: an attempt is under way, or the connections are closed.
  * - `ready`: connected. It is reported again when the listings or the health change.
- * - `failed`: the attempt or the connection has ended. It is reported for every attempt, and the replica decides on the next.
+ * - `failed`: the attempt or the connection has ended. It is reported for every attempt, and the replica decides on the
+ *   next.
  */
 export type ConnectionStatus = {
   readonly status: 'starting' | 'ready' | 'failed'

@@ -23,8 +23,9 @@ import type { Connections, ConnectionStatus } from './connections.ts'
 import { withContinuationPart, withTaskEndpoint } from '../../calls/stateless.ts'
 
 /**
- * The `endpoints` of one HTTP server, presented as a single upstream. Each endpoint has its own connection, health checks and
- * breaker. Calls go to the best tier that has a usable endpoint, and a session with state stays on the endpoint that holds it.
+ * The `endpoints` of one HTTP server, presented as a single upstream. Each endpoint has its own connection, health
+ * checks and breaker. Calls go to the best tier that has a usable endpoint, and a session with state stays on the
+ * endpoint that holds it.
  */
 export class EndpointSet implements Connections {
   readonly #options: ServerOptions
@@ -35,7 +36,10 @@ export class EndpointSet implements Connections {
   /** Where recent calls got no answer, so that a retry by the calling node goes elsewhere. */
   readonly #unanswered: ExpiringMap<CallId, Endpoint[]>
   #published: ConnectionStatus | null = null
-  /** The best endpoint before the set was closed. The call that opens it again must not go to a lower tier that was faster. */
+  /**
+   * The best endpoint before the set was closed. The call that opens it again must not go to a lower tier that was
+   * faster.
+   */
   #awaited: Endpoint | null = null
 
   constructor(options: ServerOptions) {

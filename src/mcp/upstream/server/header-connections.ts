@@ -1,7 +1,8 @@
 /**
- * An HTTP server with `forwardHeaders`. If it accepts a connection in the node's name, all callers share that, and the headers go
- * with each call. If it refuses, it probably wants them on `initialize` too, and each caller is connected with its own, as for a
- * personal server. The node keeps trying in its own name, which shows whether the server is reachable and still refuses.
+ * An HTTP server with `forwardHeaders`. If it accepts a connection in the node's name, all callers share that, and the
+ * headers go with each call. If it refuses, it probably wants them on `initialize` too, and each caller is connected
+ * with its own, as for a personal server. The node keeps trying in its own name, which shows whether the server is
+ * reachable and still refuses.
  */
 import { callerHeaders, forwardedNames, forwardsAuthorization } from '../../../model/caller-headers.ts'
 import { callerKeys, callerOf } from '../../../model/caller.ts'

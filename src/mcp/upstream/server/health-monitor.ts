@@ -9,9 +9,10 @@ import { HealthProbe, type ProbeFailure, type ProbeOptions } from './health-prob
 import type { McpConnection } from '../connection/mcp-connection.ts'
 
 /**
- * Checks one connection periodically and closes it if its server is frozen. A frozen server looks like one that is blocked by a
- * long call. Both leave rotation, but the connection closes only once the calls in flight at that moment have ended.
- * A process that computes with only a part of a core gets the CPU time that it would have had with a whole one.
+ * Checks one connection periodically and closes it if its server is frozen. A frozen server looks like one that is
+ * blocked by a long call. Both leave rotation, but the connection closes only once the calls in flight at that moment
+ * have ended. A process that computes with only a part of a core gets the CPU time that it would have had with a whole
+ * one.
  */
 export class HealthMonitor {
   readonly #options: MonitorOptions
@@ -44,7 +45,10 @@ export class HealthMonitor {
     this.#schedule(0)
   }
 
-  /** Starts over if the policy has changed. An unhealthy server is checked at once, since the old policy may have been at fault. */
+  /**
+   * Starts over if the policy has changed. An unhealthy server is checked at once, since the old policy may have been
+   * at fault.
+   */
   reconfigure(): void {
     const policy = this.#options.latest().healthCheck
     if (this.#stopped.aborted || sameValue(policy, this.#policy)) return
@@ -138,7 +142,9 @@ export class HealthMonitor {
   }
 }
 
-/** Begins with the first check that gets no response. `owedCpuMs` is fixed when the connection would otherwise close. */
+/**
+ * Begins with the first check that gets no response. `owedCpuMs` is fixed when the connection would otherwise close.
+ */
 type Silence = { readonly since: number; readonly cpuMs: number; owedCpuMs?: number; wasRunnable?: boolean }
 
 const starvedCores = 0.8

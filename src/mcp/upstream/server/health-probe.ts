@@ -8,7 +8,9 @@ import type { LinkSource } from '../connection/link.ts'
 import type { McpConnection } from '../connection/mcp-connection.ts'
 import type { ConnectionOutcome } from '../connection/pending-request.ts'
 
-/** Performs the health checks of one connection. A server that does not support `ping` is asked for its tools instead. */
+/**
+ * Performs the health checks of one connection. A server that does not support `ping` is asked for its tools instead.
+ */
 export class HealthProbe {
   readonly #options: ProbeOptions
   readonly #unanswered = new Set<Promise<ConnectionOutcome>>()

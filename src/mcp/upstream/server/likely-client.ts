@@ -8,8 +8,8 @@ import type { InFlightCall } from '../connection/requests.ts'
 import type { RequestRoute } from '../connection/server-requests.ts'
 
 /**
- * Chooses among the clients of one caller when a server's request names no call. A wrong choice shows the request to another call of
- * the same caller. The response still reaches the request that it answers.
+ * Chooses among the clients of one caller when a server's request names no call. A wrong choice shows the request to
+ * another call of the same caller. The response still reaches the request that it answers.
  */
 export class LikelyClient {
   /** The session of the most recent call. */
@@ -25,8 +25,8 @@ export class LikelyClient {
   #rootsOf: SessionId | null | undefined
 
   /**
-   * `knowsCapabilities`: the server was given the clients' own capabilities. If it still asks for another one, the request goes to
-   * the call, so that a stateless client learns what it must declare.
+   * `knowsCapabilities`: the server was given the clients' own capabilities. If it still asks for another one, the
+   * request goes to the call, so that a stateless client learns what it must declare.
    */
   constructor(clients: Clients, { knowsCapabilities }: { readonly knowsCapabilities: boolean }) {
     this.#clients = clients
@@ -45,7 +45,10 @@ export class LikelyClient {
     if (this.latest === session) this.latest = undefined
   }
 
-  /** `inFlight` holds the calls that may have caused the request, oldest first. `session` is undefined if no client could answer. */
+  /**
+   * `inFlight` holds the calls that may have caused the request, oldest first. `session` is undefined if no client
+   * could answer.
+   */
   ask(method: string, inFlight: readonly InFlightCall[]): Guess {
     const able = inFlight.filter(({ party }) => this.#knowsCapabilities || this.#accepts(party.origin?.session, method))
     const free = able.filter((call) => !this.#open.get(call))

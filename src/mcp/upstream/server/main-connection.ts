@@ -1,11 +1,11 @@
 /**
- * The connection that the node opens in its own name. It supplies the server's listings and its health, and carries the calls of
- * clients that have no connection of their own.
+ * The connection that the node opens in its own name. It supplies the server's listings and its health, and carries the
+ * calls of clients that have no connection of their own.
  *
- * A process that has served no such call goes on standby, and so ends, when a client's own process starts, so that one client needs one process. The
- * server stays ready with its last listings. The process returns with the next call that needs it, or soon after the last other one
- * has ended, and only then can its failure speak for the server. If the last other one did not start, it returns at once, to show
- * whether the server or that client is at fault.
+ * A process that has served no such call goes on standby, and so ends, when a client's own process starts, so that one
+ * client needs one process. The server stays ready with its last listings. The process returns with the next call that
+ * needs it, or soon after the last other one has ended, and only then can its failure speak for the server. If the last
+ * other one did not start, it returns at once, to show whether the server or that client is at fault.
  */
 import type { Offer } from '../../../model/offer.ts'
 import type { Isolation } from '../../../model/isolation.ts'

@@ -1,5 +1,6 @@
 /**
- * Whose connection a call uses. The choice depends only on the server and the client, so all calls of a client reach the same one.
+ * Whose connection a call uses. The choice depends only on the server and the client, so all calls of a client reach
+ * the same one.
  *
  * | Client            | `principal`  | `session`    | `auto`                                          | `shared` |
  * | ----------------- | ------------ | ------------ | ----------------------------------------------- | -------- |
@@ -149,7 +150,10 @@ export function hasOneProcessPerUser(server: FixedDefinition): boolean {
   return server.isolation === 'principal' || (server.isolation === 'shared' && isPersonal(server))
 }
 
-/** A user counts as active for this long after a call. A process that was started in advance waits as long for its first. */
+/**
+ * A user counts as active for this long after a call. A process that was started in advance waits as long for its
+ * first.
+ */
 export const activeMs = 600_000
 
 export function callerKeyOf(context: RequestContext | undefined): string {
@@ -166,7 +170,9 @@ export function statelessKeyOf(
   return `${callerKeyOf(context)}+${sha256Hex(client).slice(0, 16)}`
 }
 
-/** A principal's later clients are not known when its process starts. A request that none of them accepts is refused. */
+/**
+ * A principal's later clients are not known when its process starts. A request that none of them accepts is refused.
+ */
 const everyCapability = patched(appsClientCapabilities, {
   sampling: emptyObject,
   elicitation: toJsonText({ form: {}, url: {} }),

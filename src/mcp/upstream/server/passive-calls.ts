@@ -4,7 +4,10 @@ import { asJsonText, jsonMember } from '../../../std/json-text.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
 import { listAskedBy, ownListMethod, refreshListMethod } from '../listings/listings.ts'
 
-/** A sleeping server has no tasks or subscriptions. It gets a session's log level from the session's record when it wakes. */
+/**
+ * A sleeping server has no tasks or subscriptions. It gets a session's log level from the session's record when it
+ * wakes.
+ */
 const fixedAnswers: ReadonlyMap<string, string> = new Map([
   ['ping', '{}'],
   ['logging/setLevel', '{}'],

@@ -1,12 +1,13 @@
 /**
- * A server that every caller reaches with credentials of its own. The node has no connection in its own name, so the server is ready
- * at once, with a placeholder for its listings. Each account gets an `AccountProcess` in the instance's table. It opens with the
- * account's first call, and closes when it is idle, when its credentials change, or when the pool needs the room. No call ever
- * uses another account's.
+ * A server that every caller reaches with credentials of its own. The node has no connection in its own name, so the
+ * server is ready at once, with a placeholder for its listings. Each account gets an `AccountProcess` in the instance's
+ * table. It opens with the account's first call, and closes when it is idle, when its credentials change, or when the
+ * pool needs the room. No call ever uses another account's.
  *
- * The status therefore rests on indirect evidence. The server fails if its program is missing from the node. It is unhealthy while
- * the latest starts of several principals have failed and nobody is connected. One principal's failure may be its own wrong key.
- * It fails if `AccountFailures` blames it. Only a call can clear it, so the next `open` admits calls again and keeps the reason.
+ * The status therefore rests on indirect evidence. The server fails if its program is missing from the node. It is
+ * unhealthy while the latest starts of several principals have failed and nobody is connected. One principal's failure
+ * may be its own wrong key. It fails if `AccountFailures` blames it. Only a call can clear it, so the next `open`
+ * admits calls again and keeps the reason.
  */
 import { callerKeys, credentialIn } from '../../../model/caller.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
@@ -50,7 +51,10 @@ export class PersonalConnections implements Connections {
   readonly #processes = new Set<AccountProcess>()
   readonly #failedStarts: FailedStarts
   readonly #failures: AccountFailures
-  /** `proven`: an account has started here. `blamed`: the replica has failed on its accounts' evidence, and none has started since. */
+  /**
+   * `proven`: an account has started here. `blamed`: the replica has failed on its accounts' evidence, and none has
+   * started since.
+   */
   #evidence: 'untried' | 'proven' | 'blamed' = 'untried'
   #offer: Offer | null = null
   /** The reason that was last reported with `ready`. Null while the server is not ready. */
@@ -351,7 +355,9 @@ export class PersonalConnections implements Connections {
   }
 }
 
-/** A connection that depends on forwarded headers takes over no session, because a session's record does not have them. */
+/**
+ * A connection that depends on forwarded headers takes over no session, because a session's record does not have them.
+ */
 function isOwnSession({ id, principal }: Account, session: SessionId): boolean {
   return principal !== null && !id.includes('+') && isSessionOf(session, principal)
 }

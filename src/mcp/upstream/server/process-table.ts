@@ -1,9 +1,10 @@
 /**
- * All processes and connections of one instance that belong to single owners, in one flat table by the owner's key. That of a
- * principal or an account is its credential's.
+ * All processes and connections of one instance that belong to single owners, in one flat table by the owner's key.
+ * That of a principal or an account is its credential's.
  *
- * A process has a _host_: the server as one endpoint or one account sees it, with its listings, its filters and its main connection.
- * Most instances have one host. Whatever concerns a session or an owner goes to this table, and never passes through the hosts.
+ * A process has a _host_: the server as one endpoint or one account sees it, with its listings, its filters and its
+ * main connection. Most instances have one host. Whatever concerns a session or an owner goes to this table, and never
+ * passes through the hosts.
  */
 import type { SessionId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -206,14 +207,19 @@ export class ProcessTable {
     return [...this.#byKey.values()].flat()
   }
 
-  /** Only a call takes a user's volume from another version. The refusal counts as a lack of room, so owners follow one by one. */
+  /**
+   * Only a call takes a user's volume from another version. The refusal counts as a lack of room, so owners follow one
+   * by one.
+   */
   #useIfFree(host: Host, owner: Owner, claim: Claim): ServerProcess | OperatingError {
     const { pool, server } = host.options
     if (pool.rivalsOf(host.quota, owner.key).length === 0) return this.use(host, owner, true, claim)
     return new OperatingError('overloaded', `the user's volume is in use by another version of server ${server.name}`)
   }
 
-  /** A process ends with the credential that it serves, and a caller's also when another node has started one for it. */
+  /**
+   * A process ends with the credential that it serves, and a caller's also when another node has started one for it.
+   */
   #watchCallers({ options: { processes, server } }: Host): (() => void)[] {
     if (processes === undefined) return []
     return [

@@ -1,4 +1,7 @@
-/** The process or connection of one session or one caller. It opens with a call, and after a loss also for a subscription. */
+/**
+ * The process or connection of one session or one caller. It opens with a call, and after a loss also for a
+ * subscription.
+ */
 import type { SessionId } from '../../../model/ids.ts'
 import type { Principal } from '../../../model/principal.ts'
 import { PooledProcess, type Loss } from '../../../process/pooled-process.ts'
@@ -179,7 +182,8 @@ export class ServerProcess extends PooledProcess {
 
   protected keptMs(unusedMs: number): number {
     const { idleMs, kind, key } = this.owner
-    // Only the cluster knows when a session ends: an open stream on any node counts as use, and an outage does not count as idle.
+    // Only the cluster knows when a session ends: an open stream on any node counts as use, and an outage does not
+    // count as idle.
     if (this.hasSubscribers || (kind === 'session' && this.host.options.clients.find(key as SessionId))) return idleMs
     return (!this.wasCalled && kind === 'caller' ? activeMs : idleMs) - unusedMs
   }

@@ -1,10 +1,10 @@
 /**
- * One server as this node, one of its endpoints or one account sees it: its listings, its filters and its main connection. It is the
- * _host_ of the processes that are started for it.
+ * One server as this node, one of its endpoints or one account sees it: its listings, its filters and its main
+ * connection. It is the _host_ of the processes that are started for it.
  *
- * A call passes the listing filter and the era bridge, and then goes to the process of its owner (`owners.ts`): the main one, or one
- * from the instance's table. Nothing here decides when the server starts, restarts or sleeps; the replica does that through the
- * `Connections` port.
+ * A call passes the listing filter and the era bridge, and then goes to the process of its owner (`owners.ts`): the
+ * main one, or one from the instance's table. Nothing here decides when the server starts, restarts or sleeps; the
+ * replica does that through the `Connections` port.
  */
 import { nameOf } from '../../../model/caller.ts'
 import type { ToolPolicy } from '../../../model/configured-server.ts'
@@ -341,8 +341,8 @@ export class ServerUpstreams implements Connections {
   }
 
   /**
-   * Nearly every HTTP server issues sessions, and few keep anything in them, so there the operator has to say so. A process may keep
-   * anything, unless all its tools are read-only and the entry takes their word for it.
+   * Nearly every HTTP server issues sessions, and few keep anything in them, so there the operator has to say so. A
+   * process may keep anything, unless all its tools are read-only and the entry takes their word for it.
    */
   readonly keepsState = ({ hasSession }: McpConnection, trustsHints = !this.options.latest().lostState): boolean => {
     const { link, isolation } = this.options.server
@@ -377,8 +377,8 @@ export class ServerUpstreams implements Connections {
   }
 
   /**
-   * The owner's process has connected, or has ended before that. The main process has no user's files, so it may start where none of
-   * theirs does. An account's starts are judged with the others'.
+   * The owner's process has connected, or has ended before that. The main process has no user's files, so it may start
+   * where none of theirs does. An account's starts are judged with the others'.
    */
   noteStart(owner: string): void {
     const { latest, account } = this.options

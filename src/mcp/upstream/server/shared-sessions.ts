@@ -20,9 +20,10 @@ import type { LikelyClient } from './likely-client.ts'
 import type { Sessions, SessionsOptions } from './single-session.ts'
 
 /**
- * The sessions that share one connection. A session receives only messages that provably belong to it: a server-initiated request
- * must arrive on the stream of its call or concern its task, and is rejected otherwise. If all sessions have one caller, `likely`
- * attributes the other messages. Log levels and subscriptions are tracked per session and restored after a reconnect.
+ * The sessions that share one connection. A session receives only messages that provably belong to it: a
+ * server-initiated request must arrive on the stream of its call or concern its task, and is rejected otherwise. If all
+ * sessions have one caller, `likely` attributes the other messages. Log levels and subscriptions are tracked per
+ * session and restored after a reconnect.
  */
 export class SharedSessions implements Sessions {
   readonly #options: SessionsOptions

@@ -11,7 +11,10 @@ import type { Sending } from './connection-loop.ts'
 import { declares } from './isolation-of.ts'
 import type { ServerOptions } from './server-upstreams.ts'
 
-/** The sessions on one connection: it routes the server's messages to them, and restores their settings after a reconnect. */
+/**
+ * The sessions on one connection: it routes the server's messages to them, and restores their settings after a
+ * reconnect.
+ */
 export type Sessions = Audience & {
   readonly hasSubscribers: boolean
   /** Resolves when the log level and the subscriptions are restored on a new connection. */
@@ -28,7 +31,10 @@ export type SessionsOptions = Pick<
   listsChanged(kinds: readonly ListKind[]): void
 }
 
-/** The only session of a connection. Every message belongs to it, and passes unchanged. The main connection tracks the listings. */
+/**
+ * The only session of a connection. Every message belongs to it, and passes unchanged. The main connection tracks the
+ * listings.
+ */
 export class SingleSession implements Sessions {
   readonly #options: SessionsOptions
   readonly #session: SessionId

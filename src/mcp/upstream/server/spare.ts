@@ -1,6 +1,6 @@
 /**
- * A process without an owner, which the next new principal takes over. It runs only beside a user's process, which shows that users
- * come, and so that it never holds a lock that one needs.
+ * A process without an owner, which the next new principal takes over. It runs only beside a user's process, which
+ * shows that users come, and so that it never holds a lock that one needs.
  */
 import { OperatingError } from '../../../model/operating-error.ts'
 import { callerOwner, keepsSpare, type Owner } from './owners.ts'
@@ -36,7 +36,10 @@ export class Spare {
     })
   }
 
-  /** The owner has no process. One who has written before gets a new one, since the spare may have read that user's files too early. */
+  /**
+   * The owner has no process. One who has written before gets a new one, since the spare may have read that user's
+   * files too early.
+   */
   giveTo(owner: Owner): ServerProcess | undefined {
     const { processes, server, table } = this.#host.options
     const spare = owner.home === undefined ? undefined : this.process

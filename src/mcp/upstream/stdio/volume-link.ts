@@ -1,9 +1,9 @@
 /**
- * Runs each process of a stdio server between the attachment and the detachment of its volume, and tells the volume which writing
- * calls are in the process.
+ * Runs each process of a stdio server between the attachment and the detachment of its volume, and tells the volume
+ * which writing calls are in the process.
  *
- * Such a call is never cancelled at the server. A server does not answer a cancelled request, although its tool may go on, so
- * nothing would show when the files are whole again.
+ * Such a call is never cancelled at the server. A server does not answer a cancelled request, although its tool may go
+ * on, so nothing would show when the files are whole again.
  */
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { ServerName } from '../../../model/ids.ts'
@@ -18,7 +18,10 @@ import type { Programs } from '../programs.ts'
 import { outlineOf, type RawMessage } from '../../../std/large-json.ts'
 
 export type VolumeProvider = {
-  /** `server` is the definition in force. With user volumes, a process without an `owner` gets a directory that is not stored. */
+  /**
+   * `server` is the definition in force. With user volumes, a process without an `owner` gets a directory that is not
+   * stored.
+   */
   forProcess(server: ConfiguredServer, owner: string | undefined): ProcessVolume
   /** Changes the limit of the server's attached volumes. */
   resize(server: ServerName, bytesMax: number): void

@@ -82,8 +82,9 @@ function excessOfWriter(trend: Trend, { free }: Room): number {
 export type BudgetUse = { readonly bytes: number; readonly startBytes: number; readonly isInCall: boolean }
 
 /**
- * Whether a user's process has outgrown its equal part of `node.processMemory` so far that nobody's state makes room for
- * it. During a call it is still open what the process will keep. Between calls, a user may well be larger than most.
+ * Whether a user's process has outgrown its equal part of `node.processMemory` so far that nobody's state makes room
+ * for it. During a call it is still open what the process will keep. Between calls, a user may well be larger than
+ * most.
  */
 export function isOutsized(
   { bytes, startBytes, isInCall }: BudgetUse,

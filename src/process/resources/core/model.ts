@@ -1,4 +1,6 @@
-/** What the decisions about resources see, and what they ask for. A _tree_ is a spawned process with its descendants. */
+/**
+ * What the decisions about resources see, and what they ask for. A _tree_ is a spawned process with its descendants.
+ */
 import type { Trend } from './trend.ts'
 
 /** What can run out. Memory and disk are in bytes. `processes` counts threads too, as the kernel's limits do. */

@@ -29,7 +29,9 @@ export function isSurelyDelegated(own: string, uid = process.getuid?.()): boolea
   return path.basename(own) === nodeLeaf || (ownerOf(own) === uid && ownerOf(path.dirname(own)) !== uid)
 }
 
-/** Creates the branch for servers with those of the `wanted` controllers that exist. May move the node into its leaf. */
+/**
+ * Creates the branch for servers with those of the `wanted` controllers that exist. May move the node into its leaf.
+ */
 export function takeDelegation(own: string, wanted: readonly string[], uid = process.getuid?.()): Delegation | null {
   const isInLeaf = path.basename(own) === nodeLeaf
   const root = isInLeaf ? path.dirname(own) : own

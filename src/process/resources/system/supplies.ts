@@ -58,7 +58,9 @@ export function cacheBytesIn(stat: string): number {
   return fieldOf(stat, 'active_file') + fieldOf(stat, 'inactive_file') + fieldOf(stat, 'slab_reclaimable')
 }
 
-/** `userThreadsAmong` is slow, and is called only if the machine has enough threads to bring the user near its limit. */
+/**
+ * `userThreadsAmong` is slow, and is called only if the machine has enough threads to bring the user near its limit.
+ */
 export function processSupply(
   limits: Limits,
   read: ReadFile,

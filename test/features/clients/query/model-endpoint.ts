@@ -1,4 +1,6 @@
-/** A scripted Chat Completions endpoint on loopback. It refuses what one of the providers in providers.ts would refuse. */
+/**
+ * A scripted Chat Completions endpoint on loopback. It refuses what one of the providers in providers.ts would refuse.
+ */
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import { json } from 'node:stream/consumers'

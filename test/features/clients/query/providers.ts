@@ -1,6 +1,7 @@
 /**
- * How four providers differ from the plain Chat Completions API, according to their documentation and bug reports. `problemOf`
- * says why a request is refused, `decorate` adds the provider's own fields to a reply, and `errorOf` shapes an error body.
+ * How four providers differ from the plain Chat Completions API, according to their documentation and bug reports.
+ * `problemOf` says why a request is refused, `decorate` adds the provider's own fields to a reply, and `errorOf` shapes
+ * an error body.
  */
 const isSchema = (value) => typeof value === 'object' && value !== null && !Array.isArray(value)
 const functionsOf = ({ tools = [] }) => tools.map((tool) => tool.function)

@@ -1,4 +1,7 @@
-/** Runs each block of docs/reference/security/issuers.md against a stand-in for its provider, and checks which tokens a node accepts. */
+/**
+ * Runs each block of docs/reference/security/issuers.md against a stand-in for its provider, and checks which tokens a
+ * node accepts.
+ */
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import { describe, expect, it, onTestFinished } from 'vitest'

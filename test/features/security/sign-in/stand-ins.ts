@@ -168,7 +168,9 @@ export async function startStandIn(provider) {
   return { origin, issuer, sign, stop: () => server.close().closeAllConnections() }
 }
 
-/** The blocks under a heading of the manual, pointed at a stand-in: the text to apply, and the part for a node's file. */
+/**
+ * The blocks under a heading of the manual, pointed at a stand-in: the text to apply, and the part for a node's file.
+ */
 export function blocksUnder(heading, standIn?) {
   const page = readFileSync(new URL('../../../../docs/reference/security/issuers.md', import.meta.url), 'utf8')
   const section = page.split(/^##? (?!In each)/m).find((each) => each.startsWith(`${heading}\n`))

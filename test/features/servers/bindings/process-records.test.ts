@@ -9,7 +9,9 @@ import { memoryState } from '../../../doubles/memory-state.ts'
 import { recordedLog } from '../../../mcp/upstream/upstreams-under-test.ts'
 import { waitFor } from '../../../wait.ts'
 
-/** The records of several nodes on one state. Each node can be cut off from the quorum, or kept below the feature level. */
+/**
+ * The records of several nodes on one state. Each node can be cut off from the quorum, or kept below the feature level.
+ */
 function cluster(now = Date.now) {
   const { handle, raiseLevel } = memoryState(processesState, { now })
   const entries = new Map([['notes', {}]])

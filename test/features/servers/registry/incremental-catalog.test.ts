@@ -1,4 +1,7 @@
-/** What is updated per server must equal what is built from all replicas, and must cost the same however many servers there are. */
+/**
+ * What is updated per server must equal what is built from all replicas, and must cost the same however many servers
+ * there are.
+ */
 import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { ClusterState } from '../../../../src/features/cluster-state/state.ts'

@@ -1,4 +1,7 @@
-/** Counts the work of registering many servers on one node, in virtual time. Only the log and the connections are modelled. */
+/**
+ * Counts the work of registering many servers on one node, in virtual time. Only the log and the connections are
+ * modelled.
+ */
 import { describe, expect, it } from 'vitest'
 import { configSchema } from '../../../../src/config/schema.ts'
 import { ClusterState } from '../../../../src/features/cluster-state/state.ts'
@@ -37,7 +40,10 @@ const offer = {
 }
 const replica = { node, generation: 1, transport: 'http', reason: '', priority: 0, isolation: 'shared', groups: [] }
 
-/** Registers one server every 5 ms until all are listed. Returns how many servers, or log entries, each component handled. */
+/**
+ * Registers one server every 5 ms until all are listed. Returns how many servers, or log entries, each component
+ * handled.
+ */
 async function workToRegister(count: number, settings: object) {
   const work = { entries: 0, runner: 0, planner: 0, publisher: 0, catalog: 0, sorted: 0 }
   const clock = new ManualClock()
@@ -174,7 +180,8 @@ describe('registering servers', () => {
     ['that are exclusive', { placement: { exclusive: true } }],
   ])('takes work in proportion to their number: servers %s', async (_, settings) => {
     const [few, many] = [await workToRegister(200, settings), await workToRegister(800, settings)]
-    // Linear growth gives 4 and quadratic growth 16. Small clusters wait for fixed delays, which saves them some passes.
+    // Linear growth gives 4 and quadratic growth 16. Small clusters wait for fixed delays, which saves them some
+    // passes.
     const { sorted, ...growing } = many
     for (const part of Object.keys(growing)) expect(many[part] / few[part], part).toBeLessThan(6)
     expect(sorted).toBe(0)

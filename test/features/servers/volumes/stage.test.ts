@@ -1,7 +1,10 @@
 import { expect, it } from 'vitest'
 import { storeVolumeChanges } from '../../../../src/features/servers/volumes/stage.ts'
 
-/** The outcome of a call that has to wait for the read lease. The arguments say whether the user's volume is on another node. */
+/**
+ * The outcome of a call that has to wait for the read lease. The arguments say whether the user's volume is on another
+ * node.
+ */
 function callAfterLease(before, after) {
   let isElsewhere = before
   const users = {

@@ -1,7 +1,7 @@
 /**
- * Rewrites a tool's input schema into the subset of JSON Schema that all common model providers accept. One keyword that a
- * provider refuses would fail every query that offers the tool. Constraints outside the subset move into the description, so the
- * model still learns them. Arguments are validated against the original schema.
+ * Rewrites a tool's input schema into the subset of JSON Schema that all common model providers accept. One keyword
+ * that a provider refuses would fail every query that offers the tool. Constraints outside the subset move into the
+ * description, so the model still learns them. Arguments are validated against the original schema.
  */
 import { isObject } from '../../../../std/is-object.ts'
 

@@ -1,4 +1,7 @@
-/** Builds the model's first message within a size limit. Text from servers is JSON-encoded, so it cannot pose as a section. */
+/**
+ * Builds the model's first message within a size limit. Text from servers is JSON-encoded, so it cannot pose as a
+ * section.
+ */
 import type { Mention } from '../../resources/core/entities.ts'
 import type { GatheredServer } from '../../resources/operations.ts'
 
@@ -53,7 +56,9 @@ export function truncate(text: string, charsMax: number): string {
 const marker = ' [truncated]'
 const lineCharsMin = 400
 
-/** One line per item. Short items stay whole and long ones share the rest equally. If there are too many, the last go. */
+/**
+ * One line per item. Short items stay whole and long ones share the rest equally. If there are too many, the last go.
+ */
 function fit(items: readonly { readonly content: string }[], charsMax: number): Prompt {
   const lineOf = (item: (typeof items)[number], contentMax: number): string =>
     `${JSON.stringify({ ...item, content: truncate(item.content, contentMax) })}\n`

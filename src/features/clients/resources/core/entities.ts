@@ -15,9 +15,9 @@ import type { GatheredResource, GatheredServer, resolution } from '../operations
 import { normalize, similarity, wordsOf } from './names.ts'
 
 /**
- * The entities of one gather: resource names and the keys of JSON resources. An exact match beats one that differs in case or
- * separators, which beats a typo. Within each class, the order of the servers decides. Nested keys such as `type` are often
- * incidental, so they yield to every other entity of that name.
+ * The entities of one gather: resource names and the keys of JSON resources. An exact match beats one that differs in
+ * case or separators, which beats a typo. Within each class, the order of the servers decides. Nested keys such as
+ * `type` are often incidental, so they yield to every other entity of that name.
  */
 export class Entities {
   /** False if some nested keys exceeded the limit and were left out. */

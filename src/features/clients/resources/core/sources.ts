@@ -10,8 +10,8 @@ export type Source = Pick<ServerPolicy, 'name' | 'priority' | 'domains' | 'capab
 }
 
 /**
- * The enabled servers in priority order. The registry adds those that run nowhere, so that a gather reports them as down.
- * The replicas add those of nodes from earlier releases, which the registry does not know.
+ * The enabled servers in priority order. The registry adds those that run nowhere, so that a gather reports them as
+ * down. The replicas add those of nodes from earlier releases, which the registry does not know.
  */
 export function sourcesOf(
   catalog: Pick<Catalog, 'servers'>,

@@ -29,8 +29,8 @@ export type SessionCommand =
   | ({ readonly kind: 'session-subscribe'; readonly id: SessionId } & Subscription)
   | ({ readonly kind: 'session-unsubscribe'; readonly id: SessionId } & Subscription)
   /**
-   * The node that holds the per-session connection to the server. Above `pinsMax`, the oldest pin is dropped. From feature level 5, a move
-   * that had to wait for a leader says `since` when it applies.
+   * The node that holds the per-session connection to the server. Above `pinsMax`, the oldest pin is dropped. From
+   * feature level 5, a move that had to wait for a leader says `since` when it applies.
    */
   | {
       readonly kind: 'session-pin'

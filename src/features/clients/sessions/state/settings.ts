@@ -1,7 +1,10 @@
 import { levelOf } from '../../../../model/feature-level.ts'
 import { defineModule, table } from '../../../../state/machine/module.ts'
 
-/** What sessions have beyond their records, by session id: their clients' roots, the servers that they have unmounted, and whom they are charged to. */
+/**
+ * What sessions have beyond their records, by session id: their clients' roots, the servers that they have unmounted,
+ * and whom they are charged to.
+ */
 export const sessionSettingsState = defineModule({
   name: 'session-settings',
   level: 2,

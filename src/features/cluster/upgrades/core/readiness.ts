@@ -24,8 +24,8 @@ export function commonLevel(nodes: readonly NodeLevel[]): number {
 }
 
 /**
- * Whether the cluster stays below the level until somebody acts. Otherwise it is about to rise, as in a cluster that is forming.
- * `isLinking` tells whether a link to an unreachable node may be about to open.
+ * Whether the cluster stays below the level until somebody acts. Otherwise it is about to rise, as in a cluster that is
+ * forming. `isLinking` tells whether a link to an unreachable node may be about to open.
  */
 export function isHeldBelow(nodes: readonly NodeLevel[], level: number, isLinking: (id: string) => boolean): boolean {
   return nodes.some((node) => {

@@ -2,8 +2,8 @@ import type { Alert } from '../operations.ts'
 import { alertKey } from './tracker.ts'
 
 /**
- * Decides which notifications this node owes the webhook. Only the cluster's current sender announces alerts, but a node
- * always resolves what it announced, even after it lost that role or restarted.
+ * Decides which notifications this node owes the webhook. Only the cluster's current sender announces alerts, but a
+ * node always resolves what it announced, even after it lost that role or restarted.
  */
 export class Outbox {
   /** Oldest first. The driver removes what it has delivered. */

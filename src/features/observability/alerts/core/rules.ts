@@ -39,8 +39,8 @@ export type ServerObservation = Pick<ServerView, 'name' | 'disabled' | 'pending'
 }
 
 /**
- * Fires for a server that does not serve, or whose serving replicas all fail their health checks. A slow first start is not an
- * outage, but the restart of a server that `wasDown` does not end one.
+ * Fires for a server that does not serve, or whose serving replicas all fail their health checks. A slow first start is
+ * not an outage, but the restart of a server that `wasDown` does not end one.
  */
 export function serversDown(servers: readonly ServerObservation[], wasDown: (server: string) => boolean): Condition[] {
   return servers.flatMap(({ name, disabled, pending, problem, replicas: all, isNew }): Condition[] => {
@@ -61,7 +61,10 @@ export function serversDown(servers: readonly ServerObservation[], wasDown: (ser
 const isAway = ({ cause }: ServerObservation['replicas'][number]): boolean =>
   cause === 'unreachable' || cause === 'unreported'
 
-/** Remembers which open conditions are of a first start that has only waited for a node. Those end when the start goes on. */
+/**
+ * Remembers which open conditions are of a first start that has only waited for a node. Those end when the start goes
+ * on.
+ */
 export class ServerOutages {
   #waiting: ReadonlySet<string> = new Set()
 

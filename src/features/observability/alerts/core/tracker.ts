@@ -10,7 +10,9 @@ export const alertKey = ({ rule, subject }: Pick<Alert, 'rule' | 'subject'>): st
 
 export type Delays = { readonly forMs: (rule: Alert['rule']) => number; readonly resolveAfterMs: number }
 
-/** Turns conditions into alerts. One fires after its condition has held for `forMs`, and resolves after a quiet period. */
+/**
+ * Turns conditions into alerts. One fires after its condition has held for `forMs`, and resolves after a quiet period.
+ */
 export class AlertTracker {
   readonly #open = new Map<string, { alert: Alert; readonly firstMs: number; lastMs: number }>()
   readonly #resolved: Alert[] = []

@@ -1,6 +1,6 @@
 /**
- * A day's sums as bytes. Names are numbers in a list that the days of a month share. Each field has a column of its own, of
- * variable-length integers, because similar values compress better side by side.
+ * A day's sums as bytes. Names are numbers in a list that the days of a month share. Each field has a column of its
+ * own, of variable-length integers, because similar values compress better side by side.
  */
 import { omitted, type DaySums, type Visitor } from './sums.ts'
 

@@ -1,4 +1,6 @@
-/** One node's answer to a query for usage. The reader's rights are part of the query, so nothing else leaves the node. */
+/**
+ * One node's answer to a query for usage. The reader's rights are part of the query, so nothing else leaves the node.
+ */
 import { publicName } from '../../../../mcp/routing/public-name.ts'
 import type { ServerName } from '../../../../model/ids.ts'
 import { addSums, noSums, omitted, other, split, type Sums, type Visitor } from './sums.ts'

@@ -26,7 +26,10 @@ export function knownAdmins(policy: Policy, users: readonly SeenUser[] = [], pre
   }))
 }
 
-/** Whether some token of the issuer would make its user an admin. With `roleMap`, only the roles that it names can be had. */
+/**
+ * Whether some token of the issuer would make its user an admin. With `roleMap`, only the roles that it names can be
+ * had.
+ */
 export function issuerMakesAdmins(policy: Policy): boolean {
   const { jwt } = policy
   if (jwt?.roleMap === undefined) return jwt !== null

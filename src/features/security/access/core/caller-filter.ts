@@ -11,7 +11,9 @@ export type CallerFilter = (principal: Principal | null) => Restriction | undefi
 export type Restriction = {
   /** False if everything on the server is allowed. */
   readonly covers: (server: string) => boolean
-  /** `tool` is the server's own name for it. Without `tool`, the answer is for everything else that the server offers. */
+  /**
+   * `tool` is the server's own name for it. Without `tool`, the answer is for everything else that the server offers.
+   */
   readonly allows: (server: string, tool?: string) => boolean
 }
 

@@ -83,7 +83,9 @@ export class CatalogView {
     }
   }
 
-  /** The shared view has the same answers for servers that the overlay does not affect, and keeps them for every caller. */
+  /**
+   * The shared view has the same answers for servers that the overlay does not affect, and keeps them for every caller.
+   */
   #deciding(servers: readonly ServerName[]): CatalogView {
     return this.#shared === undefined || servers.some((each) => this.whole.overlay?.affects(each)) ? this : this.#shared
   }
@@ -117,7 +119,10 @@ export class CatalogView {
 
 type Subject = { readonly list: ListKind; readonly name: string }
 
-/** The tool, prompt or resource that a call is about. Null if the params do not say clearly, and undefined if the method has none. */
+/**
+ * The tool, prompt or resource that a call is about. Null if the params do not say clearly, and undefined if the method
+ * has none.
+ */
 export function subjectOf({ method, params }: Pick<Call, 'method' | 'params'>): Subject | null | undefined {
   // Params are forwarded byte for byte, and the server's parser may pick another of two equal member names.
   const read = (...path: string[]): unknown => (isUnambiguous(params, path) ? jsonScalarAt(params, ...path) : null)

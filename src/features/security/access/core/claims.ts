@@ -109,7 +109,10 @@ export function hasUnsplitRoles(claims: Claims, config: JwtConfig): boolean {
   return rolesOfClaim(value, config).length === 0 && rolesOfClaim(value.split(' '), config).length > 0
 }
 
-/** OpenID Connect lists a claim that is held elsewhere in `_claim_names`. In some flows, Microsoft Entra sends `hasgroups` instead. */
+/**
+ * OpenID Connect lists a claim that is held elsewhere in `_claim_names`. In some flows, Microsoft Entra sends
+ * `hasgroups` instead.
+ */
 function isOmitted(claims: Claims, claim: string): boolean {
   if (claimAt(claims, claim) !== null) return false
   return memberOf(claims['_claim_names'], claim) !== null || (claim === 'groups' && claims['hasgroups'] === true)
@@ -124,7 +127,10 @@ function claimAt(claims: Claims, claim: string): unknown {
   return memberOf(claims, claim) ?? claim.split('.').reduce(memberOf, claims)
 }
 
-/** Each keeps the name under which it is listed. One that the token lacks is absent, so a condition that reads it denies. */
+/**
+ * Each keeps the name under which it is listed. One that the token lacks is absent, so a condition that reads it
+ * denies.
+ */
 function chosenClaims(claims: Claims, names: readonly string[]): Record<string, unknown> {
   return Object.fromEntries(
     names.map((name) => [name, claimAt(claims, name)] as const).filter(([, each]) => each !== null),

@@ -1,4 +1,7 @@
-/** The keys of the `auth` section that an older node would ignore, and what is in force until the cluster has their level. */
+/**
+ * The keys of the `auth` section that an older node would ignore, and what is in force until the cluster has their
+ * level.
+ */
 import type { AssertionSettings } from '../../../../config/sections/assertions.ts'
 import { levelOf } from '../../../../model/feature-level.ts'
 import type { Declaration } from '../state.ts'
@@ -33,7 +36,9 @@ function assertionOptionsIn(assertions: AssertionSettings | undefined): string[]
   return Object.entries(options).flatMap(([key, value]) => (value === undefined ? [] : [key]))
 }
 
-/** Never grants more than the original. An older node would take a held role's patterns for rights at every endpoint. */
+/**
+ * Never grants more than the original. An older node would take a held role's patterns for rights at every endpoint.
+ */
 export function declarationAt(level: number, given: Declaration): Declaration {
   const bySub = level < levelOf.subjectClaim ? withoutSubjectClaim(given) : given
   const mapped = level < levelOf.roleMap ? withoutRoleMap(bySub) : bySub

@@ -34,7 +34,10 @@ const builtinRoles: Readonly<Record<string, Role>> = {
   },
 }
 
-/** The HTTP counterparts of MCP requests, and the record of its own calls. Every custom role has them, limited by its other patterns. */
+/**
+ * The HTTP counterparts of MCP requests, and the record of its own calls. Every custom role has them, limited by its
+ * other patterns.
+ */
 const catalogOperations = [
   'call.list',
   'call.show',
@@ -65,7 +68,9 @@ export function resolveRoles(declared: Iterable<readonly [string, Role]>): Reado
   return roles
 }
 
-/** The union of a principal's roles. A role that is held to groups adds its operations here, and the rest in `within`. */
+/**
+ * The union of a principal's roles. A role that is held to groups adds its operations here, and the rest in `within`.
+ */
 export class Grants {
   readonly role: Role
   /** Equal for equal rights. */
@@ -93,7 +98,10 @@ export class Grants {
     this.isUnrestricted = Object.values(lists).every((patterns) => patterns.includes('*'))
   }
 
-  /** The rights at a group's endpoint, where the roles that are held to it apply too. Undefined if there is no such role. */
+  /**
+   * The rights at a group's endpoint, where the roles that are held to it apply too. Undefined if there is no such
+   * role.
+   */
   within(group: string | undefined): Grants | undefined {
     if (group === undefined || !this.groups.includes(group)) return undefined
     const grants =
@@ -156,7 +164,7 @@ export const noGrants = new Grants([])
 export const allGrants = new Grants([{ ...everything, operations: ['*'] }])
 
 /**
- * A guard may call the tools that it names, and use the key-value store. It has no operation that takes the name of a tool or
- * a workflow, so it reaches nothing that its definition does not show.
+ * A guard may call the tools that it names, and use the key-value store. It has no operation that takes the name of a
+ * tool or a workflow, so it reaches nothing that its definition does not show.
  */
 export const guardGrants = new Grants([{ ...everything, resources: [], prompts: [], operations: ['read', 'kv.*'] }])

@@ -1,13 +1,18 @@
 /** The patterns of roles. */
 import { matchesWildcard } from '../../../../std/wildcard.ts'
 
-/** Whether the part of a `server__name` pattern before the separator matches. Server names may end in one underscore. */
+/**
+ * Whether the part of a `server__name` pattern before the separator matches. Server names may end in one underscore.
+ */
 export function namesServer(pattern: string, server: string): boolean {
   const end = server.endsWith('_') && pattern.includes('___') ? pattern.indexOf('___') + 1 : pattern.indexOf('__')
   return end !== -1 && matchesWildcard(pattern.slice(0, end), server)
 }
 
-/** A wildcard under a prefix does not match a URI with a `..` segment, which the server could resolve outside the prefix. */
+/**
+ * A wildcard under a prefix does not match a URI with a `..` segment, which the server could resolve outside the
+ * prefix.
+ */
 export function matchesUri(pattern: string, uri: string): boolean {
   return pattern === '*' || pattern === uri || (matchesWildcard(pattern, uri) && !hasParentSegment(uri))
 }

@@ -10,8 +10,9 @@ import type { accessState, CreatedKey, Declaration, FileKey } from '../state.ts'
 import { allGrants, Grants, guardGrants, noGrants, resolveRoles, type Role } from './grants.ts'
 
 /**
- * The access rules in force on one node at one moment. The keys of all nodes' files add up. For a role or the issuer, the
- * file that changed last wins, and any file wins over what is stored. This node's own file applies even before it is replicated.
+ * The access rules in force on one node at one moment. The keys of all nodes' files add up. For a role or the issuer,
+ * the file that changed last wins, and any file wins over what is stored. This node's own file applies even before it
+ * is replicated.
  */
 export class Policy {
   readonly isEnabled: boolean
@@ -88,8 +89,8 @@ export class Policy {
   }
 
   /**
-   * Takes in a key that has just been created, without the work that grows with the number of keys. Returns false, and changes
-   * nothing, if the key could affect anybody else: its name or secret is known, or it is the next to expire.
+   * Takes in a key that has just been created, without the work that grows with the number of keys. Returns false, and
+   * changes nothing, if the key could affect anybody else: its name or secret is known, or it is the next to expire.
    */
   tryAdd(key: CreatedKey, now: number): boolean {
     const isNew = !this.#names.has(key.name) && this.principalOfKey(key.hash) === undefined && !key.rotation
@@ -127,7 +128,10 @@ export class Policy {
     return (this.#activeKeys ??= new Map([...this.#principalByHash.values()].map((key) => [credentialKey(key), key])))
   }
 
-  /** The key behind a grant from that log time. Undefined if the key has ended, or a rotation has ended its grants since. */
+  /**
+   * The key behind a grant from that log time. Undefined if the key has ended, or a rotation has ended its grants
+   * since.
+   */
   grantor(credential: string, grantedAt: number): Principal | undefined {
     return grantedAt <= (this.#grantsEndedAt.get(credential) ?? -1) ? undefined : this.activeKeys.get(credential)
   }
@@ -151,7 +155,9 @@ export class Policy {
     return this.hasLeaked(principal.id, { keyId: principal.keyId, rotations: principal.rotations ?? 0 })
   }
 
-  /** The principal of a credential that has just been checked, with the number of its id's removals. See `isRemoved`. */
+  /**
+   * The principal of a credential that has just been checked, with the number of its id's removals. See `isRemoved`.
+   */
   admit(principal: Principal): Principal {
     const removals = this.#tables.removals.get(principal.id)?.count
     if (removals === undefined) return principal
@@ -172,7 +178,10 @@ export class Policy {
     return principal !== null && this.isBarred(principal.id) ? principal.id : ids?.find((id) => this.isBarred(id))
   }
 
-  /** Whether the person has been removed since this principal was admitted. A readmission or a new key does not change the answer. */
+  /**
+   * Whether the person has been removed since this principal was admitted. A readmission or a new key does not change
+   * the answer.
+   */
   isRemoved(principal: Principal | null | undefined): boolean {
     const removal = principal ? this.#tables.removals.get(principal.id) : undefined
     if (!principal || removal === undefined) return false
@@ -197,8 +206,9 @@ export class Policy {
   }
 
   /**
-   * A stored principal as it is now. It has the roles of its key. Once that has ended, it keeps those that other keys of its name
-   * hold, so a run or a schedule survives the replacement of its key in a file, but not its revocation. A token's roles cannot be looked up again, and stay.
+   * A stored principal as it is now. It has the roles of its key. Once that has ended, it keeps those that other keys
+   * of its name hold, so a run or a schedule survives the replacement of its key in a file, but not its revocation. A
+   * token's roles cannot be looked up again, and stay.
    */
   refresh(principal: Principal): Principal {
     const { id, roles, issuer } = principal
@@ -234,7 +244,10 @@ export class Policy {
 export type KnownKey = FileKey &
   Partial<CreatedKey> & { readonly source: 'file' | 'api'; readonly status: 'active' | 'expired' | 'revoked' }
 
-/** `at` is the log time of the rotation, and `count` its number. Below feature level 6, a later rotation loses the number. */
+/**
+ * `at` is the log time of the rotation, and `count` its number. Below feature level 6, a later rotation loses the
+ * number.
+ */
 export type Leak = { readonly principal: Principal; readonly at: number; readonly count: number | undefined }
 
 function leakOf(key: KnownKey, tables: Tables): Leak | null {

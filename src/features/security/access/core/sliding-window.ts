@@ -3,7 +3,10 @@ import type { RateLimit } from '../../../../model/rate-limit.ts'
 /** `retryAfterMs` is positive if fewer permits were granted than requested. */
 export type Permits = { readonly granted: number; readonly retryAfterMs: number }
 
-/** Grants at most `requests` permits in any period of `perMs`. Grants close in time share a slot, which bounds the memory. */
+/**
+ * Grants at most `requests` permits in any period of `perMs`. Grants close in time share a slot, which bounds the
+ * memory.
+ */
 export class SlidingWindow {
   readonly #slots: { readonly openedAt: number; usedAt: number; count: number }[] = []
   #used = 0

@@ -5,8 +5,8 @@
  *        |          |
  *        +----------+-> rejected | cancelled | expired
  *
- * A call is sent only by the process whose claim moved the record to `running`. It returns to `approved` only if that process
- * reports that nothing was sent, or that the server asks for input. So the call runs at most once.
+ * A call is sent only by the process whose claim moved the record to `running`. It returns to `approved` only if that
+ * process reports that nothing was sent, or that the server asks for input. So the call runs at most once.
  */
 import type { StoredBlob } from '../../../../blobs/keys.ts'
 import type { NodeId } from '../../../../model/ids.ts'
@@ -124,7 +124,9 @@ export type Observation = {
 
 export type LeaderStep = 'wait' | 'run' | 'probe' | 'expire' | 'cancel' | 'revoke'
 
-/** What the leader does about an open approval. A step, or a call that awaits input, is continued only by its caller. */
+/**
+ * What the leader does about an open approval. A step, or a call that awaits input, is continued only by its caller.
+ */
 export function leaderStep(approval: Approval, seen: Observation): LeaderStep {
   const { status, expiresAt, step } = approval
   if (status === 'running') return seen.unchangedMs >= callerGraceMs ? 'probe' : 'wait'

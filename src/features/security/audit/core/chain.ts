@@ -1,4 +1,7 @@
-/** The hash chain. A line is a JSON object that starts with `seq` and ends with the SHA-256 of the previous hash and its own text. */
+/**
+ * The hash chain. A line is a JSON object that starts with `seq` and ends with the SHA-256 of the previous hash and its
+ * own text.
+ */
 import { sha256Hex } from '../../../../std/hash.ts'
 import type { AuditEvent, Verdict } from '../operations.ts'
 

@@ -1,4 +1,6 @@
-/** Reads a person from an identity assertion that was verified. The exchange and each later request use this one rule. */
+/**
+ * Reads a person from an identity assertion that was verified. The exchange and each later request use this one rule.
+ */
 import type { AssertionSettings } from '../../../../config/sections/assertions.ts'
 import type { JwtConfig } from '../../../../config/sections/auth.ts'
 import type { Principal } from '../../../../model/principal.ts'
@@ -32,7 +34,8 @@ export function assertedUser(claims: Claims, rules: AssertionRules, scopes: read
     settings.scopes === undefined
       ? [...user.roles, ...settings.roles]
       : Object.entries(settings.scopes).flatMap(([scope, mapped]) => (scopes.includes(scope) ? mapped : []))
-  // Most assertions do not show all the user's roles. They count as the oldest token, so the list of people keeps those.
+  // Most assertions do not show all the user's roles. They count as the oldest token, so the list of people keeps
+  // those.
   const showsAllRoles = settings.scopes === undefined && hasRolesClaim(claims, jwt)
   const profile = profileOfClaims(claims, jwt)
   // Another issuer's `sub` is not the one under which the user may have been removed. At Okta, that was the address.

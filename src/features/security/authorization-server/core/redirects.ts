@@ -32,14 +32,18 @@ export function matchesRedirect(registered: string, requested: string): boolean 
   return withoutPort(new URL(registered)) === withoutPort(new URL(requested))
 }
 
-/** Where a code goes, as a person should see it. A host name is in its ASCII form, so that it cannot imitate another. */
+/**
+ * Where a code goes, as a person should see it. A host name is in its ASCII form, so that it cannot imitate another.
+ */
 export function destinationOf(uri: string): { readonly name: string; readonly isLocal: boolean } {
   const url = new URL(uri)
   if (isWeb(url)) return { name: url.host, isLocal: isLoopback(url) }
   return { name: url.host === '' ? url.protocol : `${url.protocol}//${url.host}`, isLocal: true }
 }
 
-/** A pattern is a host, `*.domain`, a whole URI, or a URI that ends with `*`. `localhost` covers every loopback name. */
+/**
+ * A pattern is a host, `*.domain`, a whole URI, or a URI that ends with `*`. `localhost` covers every loopback name.
+ */
 function matchesPattern(pattern: string, url: URL): boolean {
   if (!pattern.includes(':/')) {
     if (pattern === 'localhost') return isLoopback(url)

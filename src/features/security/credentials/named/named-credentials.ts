@@ -11,9 +11,9 @@ import type { RegistryCredentials } from '../../../servers/registry/credentials-
 import { approvalKey, type namedCredentialsState } from './state.ts'
 
 /**
- * Decides which definitions receive a named credential. A definition in a node's file always does, because its author can
- * read the cluster secret. A registered one needs the approval of an admin or of the credential's owner, which covers only
- * that command, environment, URL and headers.
+ * Decides which definitions receive a named credential. A definition in a node's file always does, because its author
+ * can read the cluster secret. A registered one needs the approval of an admin or of the credential's owner, which
+ * covers only that command, environment, URL and headers.
  */
 export class NamedCredentials implements RegistryCredentials {
   readonly state: ModuleHandle<typeof namedCredentialsState>

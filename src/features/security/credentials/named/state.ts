@@ -11,8 +11,8 @@ export type NamedCredential = {
 }
 
 /**
- * Lets one definition of a registered server receive a credential. `recipient` is a keyed digest of everything that decides
- * where the value goes. `by` is the credential's owner at that time, or null for an admin.
+ * Lets one definition of a registered server receive a credential. `recipient` is a keyed digest of everything that
+ * decides where the value goes. `by` is the credential's owner at that time, or null for an admin.
  */
 export type Approval = { readonly recipient: string; readonly by: string | null; readonly at: number }
 

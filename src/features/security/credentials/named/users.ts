@@ -13,7 +13,9 @@ export function usersByCredential(registry: Registry, kind: CredentialKind): Map
   return users
 }
 
-/** The recipient digest of a registered server's present definition. Null for any other server, or if it cannot be read. */
+/**
+ * The recipient digest of a registered server's present definition. Null for any other server, or if it cannot be read.
+ */
 export function presentRecipient(registry: Registry, named: NamedCredentials, server: string): string | null {
   const registration = registry.state.tables.registered.get(server)
   if (registration === undefined || registry.entries.get(server)?.source !== 'api') return null

@@ -83,7 +83,10 @@ export function handlePersonalCredentials(operations: OperationRegistry, ports: 
   })
 }
 
-/** The caller's own personal credentials, also those that it still lacks. With `ofEveryone`, those of all other principals too. */
+/**
+ * The caller's own personal credentials, also those that it still lacks. With `ofEveryone`, those of all other
+ * principals too.
+ */
 export function personalViews(
   ports: PersonalHandlerPorts,
   request: RequestContext,

@@ -40,9 +40,9 @@ export class ListingLoader {
   }
 
   /**
-   * Resolves when the listings have reached this node, or after a few seconds. A later arrival is announced. Never rejects. For a
-   * server that the request does not name, listings from an earlier start will do. The result is the refusal of a named server that
-   * has never listed its tools for the caller, and has no room to.
+   * Resolves when the listings have reached this node, or after a few seconds. A later arrival is announced. Never
+   * rejects. For a server that the request does not name, listings from an earlier start will do. The result is the
+   * refusal of a named server that has never listed its tools for the caller, and has no room to.
    */
   async load(
     context: RequestContext,
@@ -74,8 +74,8 @@ export class ListingLoader {
   }
 
   /**
-   * Whether the server is personal, and this node lacks the caller's listings or has them only from an earlier start. During an
-   * update, an earlier start may still be the one that is `serving` the caller.
+   * Whether the server is personal, and this node lacks the caller's listings or has them only from an earlier start.
+   * During an update, an earlier start may still be the one that is `serving` the caller.
    */
   lacks(call: Subject, serving?: unknown): boolean {
     const { server, context } = call
@@ -97,7 +97,8 @@ export class ListingLoader {
     if (!this.lacks(call, outcome.kind === 'result' && jsonScalarAt(outcome.result, 'instance'))) return null
     if (outcome.kind === 'rejected' || outcome.kind === 'not-sent') return outcome
     if (outcome.kind === 'result' && !isRepeat) {
-      // The leader may have been changing, or a version on trial may have stored its listings just after the one that answered.
+      // The leader may have been changing, or a version on trial may have stored its listings just after the one that
+      // answered.
       await pause(repeatAfterMs, { clock: this.#ports.clock, signal: cancelled })
       return cancelled.aborted ? { kind: 'cancelled' } : this.require(call, cancelled, true)
     }

@@ -8,8 +8,9 @@ import type { Owners } from './owners.ts'
 import type { PersonalCredential, personalCredentialsState } from './state.ts'
 
 /**
- * Decides which definitions receive a personal credential: those in files, those that an admin has registered, and those that
- * the credential's owner has set it for. An operator therefore cannot collect values by referring to their name.
+ * Decides which definitions receive a personal credential: those in files, those that an admin has registered, and
+ * those that the credential's owner has set it for. An operator therefore cannot collect values by referring to their
+ * name.
  */
 export class PersonalCredentials {
   readonly state: ModuleHandle<typeof personalCredentialsState>
@@ -24,7 +25,9 @@ export class PersonalCredentials {
     this.#sealer = sealer
   }
 
-  /** The account's credential, if the definition may receive it. `recipient` is undefined for a definition in a file. */
+  /**
+   * The account's credential, if the definition may receive it. `recipient` is undefined for a definition in a file.
+   */
   usable(account: string, use: Use): PersonalCredential | undefined {
     const credential = this.state.tables.credentials.get(`${account}/${use.name}`)
     return credential && this.#mayReceive(use, credential) ? credential : undefined

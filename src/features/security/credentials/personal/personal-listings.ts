@@ -13,8 +13,8 @@ import type { CatalogSource } from '../../../servers/registry/catalog-source.ts'
 import type { PersonalCredentials } from './personal-credentials.ts'
 
 /**
- * What each account's connections have listed. It is replicated, so that every node answers a list from its own state, and
- * sealed, because resource names are the user's data. Only that account's catalog ever shows it.
+ * What each account's connections have listed. It is replicated, so that every node answers a list from its own state,
+ * and sealed, because resource names are the user's data. Only that account's catalog ever shows it.
  */
 export class PersonalListings {
   readonly #ports: PersonalListingPorts

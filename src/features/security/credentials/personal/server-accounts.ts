@@ -100,7 +100,9 @@ export class ServerAccounts implements Accounts {
     return this.#ports.listings.publish(account.id, listed)
   }
 
-  /** The cluster's own login applies only if the definition has an `oauth` key, so that it never stands in for a user's. */
+  /**
+   * The cluster's own login applies only if the definition has an `oauth` key, so that it never stands in for a user's.
+   */
   #targetOf(server: ConfiguredServer, account: string): Target | undefined {
     if (server.link.kind !== 'http' || server.link.oauth === undefined) return undefined
     if (!this.#targets.has(server)) this.#targets.set(server, this.#ports.targetOf(server))

@@ -1,4 +1,7 @@
-/** Each account's sealed credentials and listings. Keys are `account/name`; see `accountOf`. OAuth tokens are in ../state.ts. */
+/**
+ * Each account's sealed credentials and listings. Keys are `account/name`; see `accountOf`. OAuth tokens are in
+ * ../state.ts.
+ */
 import { defineModule, table, type Tables } from '../../../../state/machine/module.ts'
 
 export type PersonalCredential = {

@@ -57,8 +57,9 @@ export function caseAmbiguity(object: object, expected: readonly string[]): stri
 }
 
 /**
- * Examines the parts of one call's arguments that expressions read. A server may take `Force` for `force`, or convert `"true"` to
- * `true`, while the expression sees an absent key or an unequal value. All policies of the call share the work and its budget.
+ * Examines the parts of one call's arguments that expressions read. A server may take `Force` for `force`, or convert
+ * `"true"` to `true`, while the expression sees an absent key or an unequal value. All policies of the call share the
+ * work and its budget.
  */
 export class ReadAmbiguities {
   readonly #arguments: unknown

@@ -61,7 +61,9 @@ export function policyDenial({ name }: PolicyConfig, tool: string, reason: strin
 
 const ambiguous = (why: string): string => `the call could be read in two ways: ${why}`
 
-/** The arguments as written, followed by what a server with other numbers would see. A string says why there are none. */
+/**
+ * The arguments as written, followed by what a server with other numbers would see. A string says why there are none.
+ */
 function readingsOf(params: JsonText): unknown[] | string {
   try {
     measureJson(params)

@@ -1,4 +1,7 @@
-/** A policy binds a built-in tool, but not the HTTP route of its operation. Otherwise `quorate__*` would lock the admins out. */
+/**
+ * A policy binds a built-in tool, but not the HTTP route of its operation. Otherwise `quorate__*` would lock the admins
+ * out.
+ */
 import { builtinServerName, oneOffTool } from '../../../../model/builtin-server.ts'
 import type { Operation } from '../../../../operations/operation.ts'
 

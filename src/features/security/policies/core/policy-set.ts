@@ -36,10 +36,16 @@ export type ToolRules = {
   readonly resembles?: string
 }
 
-/** `server` is that of the tool which would start the same run: an exposed workflow, or the built-in tool for one-off runs. */
+/**
+ * `server` is that of the tool which would start the same run: an exposed workflow, or the built-in tool for one-off
+ * runs.
+ */
 type Start = { readonly canWait: boolean; readonly server?: ServerName }
 
-/** Compiled policies. Patterns are matched once per listed tool, so a call costs the same however many policies there are. */
+/**
+ * Compiled policies. Patterns are matched once per listed tool, so a call costs the same however many policies there
+ * are.
+ */
 export class PolicySet {
   readonly rules: readonly Rule[]
   readonly #byEntry = new WeakMap<ListingEntry, ToolRules>()
@@ -57,8 +63,8 @@ export class PolicySet {
   }
 
   /**
-   * The rules for a start of a workflow by another way than its tool. A policy for all tools is left out, because it judges the
-   * run's steps. Where a start cannot do what a policy asks for, the policy denies it.
+   * The rules for a start of a workflow by another way than its tool. A policy for all tools is left out, because it
+   * judges the run's steps. Where a start cannot do what a policy asks for, the policy denies it.
    */
   forStart(own: string, listing: Listing | undefined, { canWait, server = workflowServerName }: Start): ToolRules {
     const entry = listing?.find(own)
@@ -74,7 +80,9 @@ export class PolicySet {
     return { tool, inputSchema, annotations: annotations ?? {}, rules: rules.map((rule) => atStart(rule, canWait)) }
   }
 
-  /** The rules of each start that no listed tool stands for: of a workflow, or of a one-off run if a policy names it. */
+  /**
+   * The rules of each start that no listed tool stands for: of a workflow, or of a one-off run if a policy names it.
+   */
   forUnexposed(workflows: readonly string[], { servers }: Pick<Catalog, 'servers'>): ToolRules[] {
     const unlisted = (server: ServerName, names: readonly string[]): ToolRules[] =>
       names

@@ -1,4 +1,7 @@
-/** Finds the parts of a policy's condition that name something which no call can have, and so always have the same value. */
+/**
+ * Finds the parts of a policy's condition that name something which no call can have, and so always have the same
+ * value.
+ */
 import { comparisonsIn, type Comparison } from '../../../../expressions/comparisons.ts'
 import { compileExpression } from '../../../../expressions/expression.ts'
 import { principalVariable } from '../../../../expressions/principal.ts'

@@ -1,9 +1,11 @@
 /**
- * Finds rules that protect nothing. `config validate`, `policy list`, `status` and the dashboard all report what this module finds.
+ * Finds rules that protect nothing. `config validate`, `policy list`, `status` and the dashboard all report what this
+ * module finds.
  *
- * A mistyped grant fails closed, and its user notices. A mistyped restriction fails open and nobody does, so only restrictions are
- * examined: policies, roles that are held to groups, a group's exclusions and fixed arguments, a server's `deny`, and a sandbox's
- * hidden paths. The exception is a role that is gone, whose holders cannot tell why. Each finding is a warning and never an error, because servers, tools and keys come and go.
+ * A mistyped grant fails closed, and its user notices. A mistyped restriction fails open and nobody does, so only
+ * restrictions are examined: policies, roles that are held to groups, a group's exclusions and fixed arguments, a
+ * server's `deny`, and a sandbox's hidden paths. The exception is a role that is gone, whose holders cannot tell why.
+ * Each finding is a warning and never an error, because servers, tools and keys come and go.
  */
 import { wildcardMatcher } from '../../../../std/wildcard.ts'
 import { suggestion } from '../../../../std/suggestion.ts'
@@ -13,7 +15,9 @@ import { hasKnownTools, placeOf, type Subject } from './subject.ts'
 
 const warningsMax = 50
 
-/** `policyWarnings` is passed in, because it needs the expression compiler, which a node without policies does not load. */
+/**
+ * `policyWarnings` is passed in, because it needs the expression compiler, which a node without policies does not load.
+ */
 export function ruleWarnings(subject: Subject, policyWarnings?: (subject: Subject) => Iterable<string>): string[] {
   const warnings = new Set<string>()
   for (const find of [policyWarnings, unknownRoleWarnings, roleWarnings, groupWarnings, serverWarnings])

@@ -1,4 +1,7 @@
-/** Whether a new definition of a group serves more of a server than the present one. It reads no listing, so it also judges a server that is down. */
+/**
+ * Whether a new definition of a group serves more of a server than the present one. It reads no listing, so it also
+ * judges a server that is down.
+ */
 import { includesServer } from '../../../../mcp/routing/group-selection.ts'
 import type { GroupDefinition, GroupTool } from '../../../../model/group.ts'
 import type { ServerName } from '../../../../model/ids.ts'

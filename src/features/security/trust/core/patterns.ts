@@ -1,4 +1,7 @@
-/** Compares patterns in which `*` matches any run of characters. Where an answer is not certain, it errs towards more access. */
+/**
+ * Compares patterns in which `*` matches any run of characters. Where an answer is not certain, it errs towards more
+ * access.
+ */
 import { matchesWildcard } from '../../../../std/wildcard.ts'
 
 /** Whether one of the patterns matches everything that `pattern` does. */

@@ -3,7 +3,10 @@ export type Uses = { readonly tools: readonly string[]; readonly workflows: read
 
 export type Reach = { readonly tools: ReadonlySet<string>; readonly workflows: ReadonlySet<string> }
 
-/** Everything that runs with the rights of whoever runs `start`. It includes workflows that are named and do not exist yet. */
+/**
+ * Everything that runs with the rights of whoever runs `start`. It includes workflows that are named and do not exist
+ * yet.
+ */
 export function reachOf(start: Uses, usesOf: (workflow: string) => Uses | undefined): Reach {
   const [tools, workflows] = [new Set(start.tools), new Set(start.workflows)]
   for (const name of workflows) {

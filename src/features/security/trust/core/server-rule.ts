@@ -1,4 +1,7 @@
-/** The trust rule for a change of a registered server. It decides from facts that the caller of these functions has gathered. */
+/**
+ * The trust rule for a change of a registered server. It decides from facts that the caller of these functions has
+ * gathered.
+ */
 import { partOf } from '../../../../model/server-keys.ts'
 import { sameValue } from '../../../../std/same-value.ts'
 
@@ -55,8 +58,9 @@ export function forbiddingSecret({ next, current, history }: ServerFacts): Secre
 
 /** The secret that forbids even new code which would not see it. */
 export function protectingSecret({ entry, secrets }: Exposure): Secret | undefined {
-  // A value in the entry itself may be dropped or replaced, because only a stored credential is meant to outlast an update.
-  // An upload has no home of its own, so code that replaced it could take over its next process after a rollback.
+  // A value in the entry itself may be dropped or replaced, because only a stored credential is meant to outlast an
+  // update. An upload has no home of its own, so code that replaced it could take over its next process after a
+  // rollback.
   const mayDrop = ({ kind }: Secret): boolean => kind === 'written' || (kind === 'upload' && !entry['sandbox'])
   return secrets.find((each) => !mayDrop(each))
 }

@@ -1,4 +1,6 @@
-/** When a node takes a job. Every node that could run the server asks this, and the log decides between those that try. */
+/**
+ * When a node takes a job. Every node that could run the server asks this, and the log decides between those that try.
+ */
 import type { Job } from '../../registry/state/packages.ts'
 
 export type Candidate = {

@@ -47,7 +47,9 @@ export class PackageTree {
     return this.#bytes
   }
 
-  /** Returns the parent directories that it had to add, outermost first. A later entry replaces one of the same kind. */
+  /**
+   * Returns the parent directories that it had to add, outermost first. A later entry replaces one of the same kind.
+   */
   add(path: string, entry: TreeEntry): string[] {
     const problem = pathProblem(path, 'package')
     if (problem !== null) throw invalidPackage(`${quotedPath(path)} ${problem}`)
@@ -73,9 +75,9 @@ export class PackageTree {
   }
 
   /**
-   * Follows a path through links as the system would, and returns where it ends, which need not exist. Returns null if the path
-   * leaves the package or loops. `..` after a name that is no directory counts as leaving: that name could be a link on a file
-   * system that ignores case, or become one later.
+   * Follows a path through links as the system would, and returns where it ends, which need not exist. Returns null if
+   * the path leaves the package or loops. `..` after a name that is no directory counts as leaving: that name could be
+   * a link on a file system that ignores case, or become one later.
    */
   resolve(path: string): string | null {
     const pending = path.split('/').toReversed()

@@ -1,4 +1,6 @@
-/** One attempt at a job: resolve, download, build, and store the result on a majority. It always ends with an outcome. */
+/**
+ * One attempt at a job: resolve, download, build, and store the result on a majority. It always ends with an outcome.
+ */
 import fs from 'node:fs'
 import path from 'node:path'
 import { hashOf } from '../../../../blobs/keys.ts'

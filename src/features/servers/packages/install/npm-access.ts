@@ -1,8 +1,9 @@
 /**
- * The settings and registry credentials of an npm install. The credentials are written to a file that exists only while npm
- * downloads, with all scripts off.
+ * The settings and registry credentials of an npm install. The credentials are written to a file that exists only while
+ * npm downloads, with all scripts off.
  *
- * An install gets those of its entry. Outside a sandbox it also gets the node's own, as npx would. A sandbox never sees those.
+ * An install gets those of its entry. Outside a sandbox it also gets the node's own, as npx would. A sandbox never sees
+ * those.
  */
 import { createHash } from 'node:crypto'
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
@@ -74,7 +75,10 @@ function registryOf(spec: string, settings: NpmSettings): string | null {
   return `//${host}${pathname.replace(/\/?$/, '/')}`
 }
 
-/** npm's cache records the URL of each request, and the headers on which the answer varies. A record is its hash, a tab and JSON. */
+/**
+ * npm's cache records the URL of each request, and the headers on which the answer varies. A record is its hash, a tab
+ * and JSON.
+ */
 export function removeCredentialsFromCache(cache: string): void {
   const index = path.join(cache, '_cacache/index-v5')
   for (const entry of existsSync(index) ? readdirSync(index, { recursive: true, withFileTypes: true }) : []) {

@@ -1,10 +1,10 @@
 /**
- * Installs by running the entry's own npx command, with a script shell that runs everything but the server itself. The package is
- * the directory that npx has filled.
+ * Installs by running the entry's own npx command, with a script shell that runs everything but the server itself. The
+ * package is the directory that npx has filled.
  *
- * That run has no credentials, because install scripts could read them. npm therefore prepares it, with a shell that runs nothing at
- * all. It writes the lock file, which tells whether anything has changed and gives every build the same versions. If the install has
- * credentials, it also fills the cache.
+ * That run has no credentials, because install scripts could read them. npm therefore prepares it, with a shell that
+ * runs nothing at all. It writes the lock file, which tells whether anything has changed and gives every build the same
+ * versions. If the install has credentials, it also fills the cache.
  */
 import { createHash } from 'node:crypto'
 import { existsSync, lstatSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
@@ -82,7 +82,9 @@ export function npmInstaller(workspace: Workspace, site: NpmSite): Installer {
     return workspace.run(workspace.installer, [verb, ...options, ...args], env, signal)
   }
 
-  /** Leaves all that the install needs on disk, and no credential. Returns the variables with which git finds its part. */
+  /**
+   * Leaves all that the install needs on disk, and no credential. Returns the variables with which git finds its part.
+   */
   async function download(signal: AbortSignal): Promise<Variables> {
     const mirrors = await mirrorRepositories(workspace, withoutScripts, signal)
     withLock(project)

@@ -1,7 +1,7 @@
 /**
- * Installs by running the entry's own uvx command, with Python in place of the server. The package is the environment that uvx has
- * made, which is relocatable. The archive leaves out the links to this machine's Python and the file that names it, and each copy
- * gets them for the Python of its own node.
+ * Installs by running the entry's own uvx command, with Python in place of the server. The package is the environment
+ * that uvx has made, which is relocatable. The archive leaves out the links to this machine's Python and the file that
+ * names it, and each copy gets them for the Python of its own node.
  */
 import { lstatSync, readdirSync, writeFileSync } from 'node:fs'
 import path from 'node:path'

@@ -1,7 +1,7 @@
 /**
- * The scratch directory of one install, and the processes that run in it. They are confined as the server would be, but have a home
- * of their own that is deleted afterwards, so no install inherits anything. Once a package's code has run, the directory's content is
- * untrusted: the node reads it only through `read`, which follows no link out of it.
+ * The scratch directory of one install, and the processes that run in it. They are confined as the server would be, but
+ * have a home of their own that is deleted afterwards, so no install inherits anything. Once a package's code has run,
+ * the directory's content is untrusted: the node reads it only through `read`, which follows no link out of it.
  */
 import { mkdirSync, readFileSync, realpathSync, renameSync, statSync } from 'node:fs'
 import path from 'node:path'

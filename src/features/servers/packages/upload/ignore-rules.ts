@@ -18,7 +18,9 @@ export class IgnoreRules {
   /** Ignored directories that are entered only to reach an included path. */
   readonly #passages = new Set<string>()
 
-  /** `included` are normalized paths that are kept with all that they contain. The empty path is the whole directory. */
+  /**
+   * `included` are normalized paths that are kept with all that they contain. The empty path is the whole directory.
+   */
   constructor(directory: string, included: readonly string[] = []) {
     this.#directory = directory
     this.#included = included
@@ -65,7 +67,10 @@ function enter(files: readonly RuleFile[], directory: string): readonly RuleFile
   return files
 }
 
-/** The files between the top of the repository and the directory. They do not count if they ignore the directory as a whole. */
+/**
+ * The files between the top of the repository and the directory. They do not count if they ignore the directory as a
+ * whole.
+ */
 function outerFiles(directory: string): RuleFile[] {
   const files: RuleFile[] = []
   for (let at = directory; !fs.existsSync(path.join(at, '.git'));) {

@@ -1,6 +1,6 @@
 /**
- * Turns an uploaded archive into a package. The node saves the upload, unpacks it under the rules of every package, and packs it
- * again. What it stores is therefore always its own format, and the digest depends on the content alone.
+ * Turns an uploaded archive into a package. The node saves the upload, unpacks it under the rules of every package, and
+ * packs it again. What it stores is therefore always its own format, and the digest depends on the content alone.
  */
 import { createReadStream } from 'node:fs'
 import { mkdir, open, readFile, rm } from 'node:fs/promises'

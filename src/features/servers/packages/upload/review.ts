@@ -1,4 +1,7 @@
-/** Finds what would keep an uploaded server from working, or expose a secret. The findings are warnings, because each is a guess. */
+/**
+ * Finds what would keep an uploaded server from working, or expose a secret. The findings are warnings, because each is
+ * a guess.
+ */
 import { readFile } from 'node:fs/promises'
 import path from 'node:path'
 import { readRange, realFiles } from '../../../../std/files.ts'

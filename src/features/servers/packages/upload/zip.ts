@@ -77,7 +77,9 @@ const endRecord = { mark: Buffer.from('PK\x05\x06', 'latin1'), bytes: 22 }
 const tailBytesMax = 2 ** 18
 const pieceBytes = 2 ** 16
 
-/** A signed bundle has bytes after the zip's end, which the library refuses. It is therefore told where the zip ends. */
+/**
+ * A signed bundle has bytes after the zip's end, which the library refuses. It is therefore told where the zip ends.
+ */
 async function openZip(handle: FileHandle): Promise<ZipFile> {
   const { size } = await handle.stat()
   const start = Math.max(0, size - tailBytesMax)

@@ -1,12 +1,14 @@
 /**
- * What a change of the node's `registry` guards means for a sandboxed process that has started. The guards bound its sandbox, but
- * most changes concern other servers.
+ * What a change of the node's `registry` guards means for a sandboxed process that has started. The guards bound its
+ * sandbox, but most changes concern other servers.
  */
 import type { ConfiguredServer } from '../../../../model/configured-server.ts'
 import { hostAndPortOf, matchesHost } from '../../../../model/hosts.ts'
 import type { SandboxBounds } from '../../../../model/sandbox.ts'
 
-/** `narrowed`: the process may have something that the new bounds forbid. `widened`: it lacks something that they allow. */
+/**
+ * `narrowed`: the process may have something that the new bounds forbid. `widened`: it lacks something that they allow.
+ */
 export function boundsChange(running: ConfiguredServer, wanted: ConfiguredServer): 'none' | 'widened' | 'narrowed' {
   const [old, next] = [boundsOf(running), boundsOf(wanted)]
   const { link, sandbox } = running

@@ -1,11 +1,11 @@
 /**
- * What a drain means for the servers on its node: `drainHolds` says what it must still wait for, and `forecastDrain` what it
- * will do.
+ * What a drain means for the servers on its node: `drainHolds` says what it must still wait for, and `forecastDrain`
+ * what it will do.
  *
- * The invariant is that a node does not close while that would take down a server which another member may run. The planner
- * moves the replicas, and this module only judges the result, from replicated records and node statuses. So the draining node,
- * which obeys the holds, and any node that reports them come to the same answer. A server that no other member may run holds
- * nothing, because no wait could save it; the forecast lists it as unavailable.
+ * The invariant is that a node does not close while that would take down a server which another member may run. The
+ * planner moves the replicas, and this module only judges the result, from replicated records and node statuses. So the
+ * draining node, which obeys the holds, and any node that reports them come to the same answer. A server that no other
+ * member may run holds nothing, because no wait could save it; the forecast lists it as unavailable.
  */
 import { acceptsCalls } from '../../../../model/replica.ts'
 import { conditionOf, emptyPlacement, isCounted } from './model.ts'
@@ -29,7 +29,9 @@ export type DrainHold = {
 
 export type DrainEffect = {
   readonly server: string
-  /** `shrinks`: the replica ends without a replacement, and others serve. `blocks`: the drain will not finish by itself. */
+  /**
+   * `shrinks`: the replica ends without a replacement, and others serve. `blocks`: the drain will not finish by itself.
+   */
   readonly kind: 'moves' | 'shrinks' | 'blocks' | 'stops'
   readonly reason: string
 }

@@ -43,8 +43,8 @@ export type PlanServer = {
 export type Assignment = {
   readonly node: string
   /**
-   * `leaving` serves until its replacement is ready and its sessions have ended. `stranded` should move but has nowhere to go.
-   * `stopping` is a revoked exclusive replica that may still be running.
+   * `leaving` serves until its replacement is ready and its sessions have ended. `stranded` should move but has nowhere
+   * to go. `stopping` is a revoked exclusive replica that may still be running.
    */
   readonly state: 'active' | 'leaving' | 'stranded' | 'stopping'
   /** The log index of the assignment; 0 until it is committed. */

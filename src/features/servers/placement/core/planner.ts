@@ -5,8 +5,8 @@ import type { Assignment, Placement, PlanInput, PlanNode, PlanServer } from './m
 import { compareRanks, NodePool, type Search } from './node-pool.ts'
 
 /**
- * Takes one step from the current placements towards the desired ones, and returns those that change. Repairs come first;
- * replicas move for balance only in a pass that has nothing to repair.
+ * Takes one step from the current placements towards the desired ones, and returns those that change. Repairs come
+ * first; replicas move for balance only in a pass that has nothing to repair.
  */
 export function plan(input: PlanInput): Map<string, Placement> {
   const pool = new NodePool(input)
@@ -33,7 +33,10 @@ export function plan(input: PlanInput): Map<string, Placement> {
   return changes
 }
 
-/** Returns a function that tells which nodes a changed server would get, if it started out on `hosts`. It changes nothing. */
+/**
+ * Returns a function that tells which nodes a changed server would get, if it started out on `hosts`. It changes
+ * nothing.
+ */
 export function previewer(
   input: PlanInput,
 ): (server: PlanServer, hosts: readonly string[]) => { nodes: string[]; reason: string } {
@@ -96,7 +99,10 @@ class Draft {
     return { assignments: this.#all(), failures: this.#failures, pending }
   }
 
-  /** Moves at most one replica of a healthy server. One that a move would interrupt, or that would lose its state, stays. */
+  /**
+   * Moves at most one replica of a healthy server. One that a move would interrupt, or that would lose its state,
+   * stays.
+   */
   rebalance(): Placement {
     const all = this.#all()
     const isSettled = all.length > 0 && all.every((each) => each.state === 'active' && this.#isReady(each))

@@ -5,7 +5,10 @@ import type { JobFailure, PackageTables } from '../state/packages.ts'
 /** How a registered version names its package. A rollback restores it with the rest of the version. */
 export type PackageReference = {
   readonly request: string
-  /** An earlier request with the same recipe. Its package is kept if the result is the same, or if the registry does not answer. */
+  /**
+   * An earlier request with the same recipe. Its package is kept if the result is the same, or if the registry does not
+   * answer.
+   */
   readonly basis?: string | undefined
   /** The update skips its rollout once the package is installed. */
   readonly isForced?: true | undefined

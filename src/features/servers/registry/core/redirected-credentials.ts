@@ -1,8 +1,8 @@
 import { isObject } from '../../../../std/is-object.ts'
 
 /**
- * The stored credentials that a merge patch would send to a new recipient without supplying or removing them. Whoever may
- * update a server cannot read its credentials, and must not obtain them this way. Both entries are normalized.
+ * The stored credentials that a merge patch would send to a new recipient without supplying or removing them. Whoever
+ * may update a server cannot read its credentials, and must not obtain them this way. Both entries are normalized.
  */
 export function redirectedCredentials(stored: Entry, updated: Entry, patch: Entry): string[] {
   const hasNew = (recipients: (entry: Entry) => string[]): boolean =>

@@ -1,6 +1,7 @@
 /**
- * The replicated record of a rollout. The previous version keeps its placement until every target node has verified the new
- * one, so a failed rollout leaves the other replicas untouched. A rollout that must stop first switches placement at its start.
+ * The replicated record of a rollout. The previous version keeps its placement until every target node has verified the
+ * new one, so a failed rollout leaves the other replicas untouched. A rollout that must stop first switches placement
+ * at its start.
  */
 export type Rollout = {
   /** The log index of its start. */

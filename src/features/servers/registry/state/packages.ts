@@ -1,7 +1,7 @@
 /**
- * The replicated records of packages. A version of a server names a request. One node claims the request's job, installs, and
- * commits the package that answers it. A package has one build for each kind of node, each made by a job of its own. Archives and
- * lock files are in the blob store.
+ * The replicated records of packages. A version of a server names a request. One node claims the request's job,
+ * installs, and commits the package that answers it. A package has one build for each kind of node, each made by a job
+ * of its own. Archives and lock files are in the blob store.
  */
 import type { BlobKey, StoredBlob } from '../../../../blobs/keys.ts'
 import { levelOf } from '../../../../model/feature-level.ts'
@@ -52,7 +52,10 @@ export type Job = {
 
 export type JobFailure = { readonly node: string; readonly error: string; readonly output: readonly string[] }
 
-/** What a node says about a package. With a `problem`, it cannot run it. With neither that nor `isReady`, it waits for a build. */
+/**
+ * What a node says about a package. With a `problem`, it cannot run it. With neither that nor `isReady`, it waits for a
+ * build.
+ */
 export type Holding = { readonly kind: string; readonly isReady: boolean; readonly problem: string | null }
 
 /** A request that no version names yet: `server restart` looks for a newer package than the one that answers `of`. */
@@ -110,7 +113,10 @@ export const packagesState = defineModule({
   tables: specs,
   commandLevels: { addUploadBy: levelOf.uploaders },
   commands: {
-    /** `replaces` is the attempt that the node has seen. Returns its own, or null if the job is done or another node was first. */
+    /**
+     * `replaces` is the attempt that the node has seen. Returns its own, or null if the job is done or another node was
+     * first.
+     */
     claim({ tables, index, time }, { job, node, generation, replaces }: Claim): number | null {
       const before = tables.jobs.get(job)
       if ((before?.attempt ?? null) !== replaces || !isOpen(tables, job)) return null

@@ -27,7 +27,10 @@ export type Registration = {
   readonly overrides: Readonly<Record<'loadBalancing' | 'circuitBreaker' | 'retry', object>>
   readonly requirements: Requirements
   readonly package?: PackageReference | undefined
-  /** Tells a command from an earlier server of its name. All its versions have the same. Absent if it was added below level 4. */
+  /**
+   * Tells a command from an earlier server of its name. All its versions have the same. Absent if it was added below
+   * level 4.
+   */
   readonly incarnation?: string | undefined
 }
 

@@ -1,4 +1,6 @@
-/** The history and rollouts of servers. They share the registry's module, because a rollback rewrites a registration. */
+/**
+ * The history and rollouts of servers. They share the registry's module, because a rollback rewrites a registration.
+ */
 import { table, type ApplyContext, type ReadonlyTable } from '../../../../state/machine/module.ts'
 import { sameValue } from '../../../../std/same-value.ts'
 import { isActive, isVerified, withReport } from '../core/rollout.ts'
@@ -13,7 +15,9 @@ export type Version = {
   readonly status: VersionStatus
   /** The version that was current before it; 0 for the first. */
   readonly replaces: number
-  /** The principal, or null without authentication. `at` is log time. Both are null for a version from before level 3. */
+  /**
+   * The principal, or null without authentication. `at` is log time. Both are null for a version from before level 3.
+   */
   readonly by: string | null
   readonly at: number | null
   readonly failure: RolloutFailure | null

@@ -2,7 +2,9 @@ import type { RolloutSettings } from '../../../../model/rollout-settings.ts'
 import { sameValue } from '../../../../std/same-value.ts'
 import { isVerified, type Decision, type Rollout, type RolloutFailure, type Step } from '../../registry/core/rollout.ts'
 
-/** The leader's next decision for a running rollout, or null to wait. It depends on no memory, so any leader can go on. */
+/**
+ * The leader's next decision for a running rollout, or null to wait. It depends on no memory, so any leader can go on.
+ */
 export function decide(rollout: Rollout, observed: Observed): Decision | null {
   const { settings, stopsFirst, isStalled } = observed
   const targets = observed.targets.map(({ node }) => node)

@@ -10,7 +10,9 @@ export function observer(input: PlanInput): (subject: Subject) => Placed {
   const preview = previewer(input)
   const statusOf = new Map(input.nodes.map(({ id, status }) => [id, status]))
 
-  /** Starts from the earlier targets or the present hosts, so that the choice is stable and moves nothing without need. */
+  /**
+   * Starts from the earlier targets or the present hosts, so that the choice is stable and moves nothing without need.
+   */
   const choose = ({ next, rollout, replicas }: Subject, assigned: readonly string[]): Choice => {
     const hosts = assigned.length > 0 ? assigned : [...replicas.keys()].filter((id) => replicas.get(id) === 'ready')
     const earlier = rollout.targets.filter((id) => assigned.includes(id) || statusOf.get(id) !== 'draining')

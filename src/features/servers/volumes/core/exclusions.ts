@@ -1,7 +1,13 @@
-/** The patterns of `volume.exclude`. Each starts at the volume's root. `*` and `?` match within a name, and `**` any depth. */
+/**
+ * The patterns of `volume.exclude`. Each starts at the volume's root. `*` and `?` match within a name, and `**` any
+ * depth.
+ */
 export type Exclusion = (path: string) => boolean
 
-/** Holds the code of a server's package, which is the node's to manage. No wildcard matches it, so no pattern hits it by accident. */
+/**
+ * Holds the code of a server's package, which is the node's to manage. No wildcard matches it, so no pattern hits it by
+ * accident.
+ */
 export const packageDirectory = '.package'
 
 /** A path is also excluded if a directory above it is. */

@@ -1,6 +1,6 @@
 /**
- * The content of a volume at one checkpoint. Files are cut into chunks that are named by their hash. Each layer is one blob: the
- * chunks that older layers lack, followed by a JSON index with the entries that changed.
+ * The content of a volume at one checkpoint. Files are cut into chunks that are named by their hash. Each layer is one
+ * blob: the chunks that older layers lack, followed by a JSON index with the entries that changed.
  */
 import { OperatingError } from '../../../../model/operating-error.ts'
 import { byteLengthOf } from './names.ts'
@@ -83,8 +83,9 @@ export class Image {
   }
 
   /**
-   * The layer that should replace all but the `keep` oldest ones, or null. Small layers merge with those of a similar size, and
-   * everything is rewritten once half of the stored data is obsolete. A byte is therefore copied only a few times.
+   * The layer that should replace all but the `keep` oldest ones, or null. Small layers merge with those of a similar
+   * size, and everything is rewritten once half of the stored data is obsolete. A byte is therefore copied only a few
+   * times.
    */
   planMerge(): {
     readonly keep: number
@@ -159,7 +160,9 @@ export function overflowOf({ bytes, entries }: Usage, bytesMax: number): string 
 /** This allows 128 characters for each entry of the largest package. */
 const namesLengthMax = 32_000_000
 
-/** An archive's paths and link targets stay in memory, and compress to almost nothing. The result throws `too-large`. */
+/**
+ * An archive's paths and link targets stay in memory, and compress to almost nothing. The result throws `too-large`.
+ */
 export function namesCounter(): (...names: string[]) => void {
   let length = 0
   return (...names) => {

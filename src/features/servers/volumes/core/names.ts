@@ -1,6 +1,6 @@
 /**
- * File names are bytes. A name that is valid UTF-8 is held as its text. In any other name, each byte above 127 is held as a lone
- * surrogate from U+DC80 to U+DCFF, which no valid name can produce.
+ * File names are bytes. A name that is valid UTF-8 is held as its text. In any other name, each byte above 127 is held
+ * as a lone surrogate from U+DC80 to U+DCFF, which no valid name can produce.
  */
 const escapedByte = /([\uDC80-\uDCFF])/u
 const escapeBase = 0xdc00

@@ -1,9 +1,9 @@
 /**
- * The files that a user had on this node before the server got user volumes: in the user's sandbox home, and beside the code of the
- * user's copy of its package. A new volume starts with them, and they stay where they are.
+ * The files that a user had on this node before the server got user volumes: in the user's sandbox home, and beside the
+ * code of the user's copy of its package. A new volume starts with them, and they stay where they are.
  *
- * A note beside the volumes says whether they were taken, or left because the volume already had other files. Either way they never
- * seed a volume again, so one that was deleted stays empty.
+ * A note beside the volumes says whether they were taken, or left because the volume already had other files. Either
+ * way they never seed a volume again, so one that was deleted stays empty.
  */
 import path from 'node:path'
 import type { ServerName } from '../../../../model/ids.ts'

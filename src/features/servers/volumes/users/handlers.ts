@@ -129,7 +129,8 @@ export function handleUserVolumes(operations: OperationRegistry, parts: UserHand
     return { name, deleted: results.filter(Boolean).length }
   })
 
-  // Anyone who may read the cluster gets events, so they name neither the user nor a file. Attachments are as frequent as starts.
+  // Anyone who may read the cluster gets events, so they name neither the user nor a file. Attachments are as frequent
+  // as starts.
   watchChanges(state, (key, { change }) => {
     if (change !== 'attached')
       publish('volume-changed', { server: readUserVolumeKey(key).server, change, per: 'principal' })

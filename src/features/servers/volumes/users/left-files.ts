@@ -1,4 +1,7 @@
-/** Finds the files that users have on this node outside their volumes: those that `earlier-files.ts` has not taken, and later ones. */
+/**
+ * Finds the files that users have on this node outside their volumes: those that `earlier-files.ts` has not taken, and
+ * later ones.
+ */
 import type { ServerName } from '../../../../model/ids.ts'
 import type { RpcMethod } from '../../../../net/peers/rpc.ts'
 import type { findStrayFiles } from '../stray-files.ts'

@@ -1,4 +1,7 @@
-/** Operations on the volumes of users. They share the routes of a server's volume, and the parameter `user` selects them. */
+/**
+ * Operations on the volumes of users. They share the routes of a server's volume, and the parameter `user` selects
+ * them.
+ */
 import { z } from 'zod'
 import { namesOutput } from '../../../../operations/fields.ts'
 import { defineOperation, type AuditRule, type View } from '../../../../operations/operation.ts'

@@ -1,7 +1,7 @@
 /**
- * The replicated records of users' volumes, by `SERVER/OWNER`. The owner is the key of the user's credential. The records and most
- * commands are those of servers' volumes. No placement gives out epochs here, so a claim must name the epoch after the last one, and
- * of two nodes that have seen the same record only one succeeds.
+ * The replicated records of users' volumes, by `SERVER/OWNER`. The owner is the key of the user's credential. The
+ * records and most commands are those of servers' volumes. No placement gives out epochs here, so a claim must name the
+ * epoch after the last one, and of two nodes that have seen the same record only one succeeds.
  */
 import { levelOf } from '../../../../model/feature-level.ts'
 import type { ServerName } from '../../../../model/ids.ts'

@@ -1,12 +1,14 @@
 /**
- * The volumes of users on this node. Each is an ordinary `Volume`, with the same checkpoints, layers and blobs as a server's.
+ * The volumes of users on this node. Each is an ordinary `Volume`, with the same checkpoints, layers and blobs as a
+ * server's.
  *
- * A server's volume belongs to the node on which the server is placed. A user's belongs to whichever node runs that user's process:
- * routing follows the user's binding, and the process claims the volume as it starts (`claims.ts`). So a failure, a drain, an eviction
- * and an update need no code here. A user without a process has only a record; the directory is deleted a minute after the process.
+ * A server's volume belongs to the node on which the server is placed. A user's belongs to whichever node runs that
+ * user's process: routing follows the user's binding, and the process claims the volume as it starts (`claims.ts`). So
+ * a failure, a drain, an eviction and an update need no code here. A user without a process has only a record; the
+ * directory is deleted a minute after the process.
  *
- * The files that users had before become their volumes (`earlier-files.ts`): with the first process, or else as soon as no process
- * without a volume is left on this node.
+ * The files that users had before become their volumes (`earlier-files.ts`): with the first process, or else as soon as
+ * no process without a volume is left on this node.
  */
 import path from 'node:path'
 import pLimit from 'p-limit'
@@ -151,7 +153,10 @@ export class UserVolumes {
     for (const [name, { loaded }] of this.#entries) if (name.startsWith(`${server}/`)) loaded?.resize(bytesMax)
   }
 
-  /** Another node is about to claim the volume. Resolves once the user's process has ended here, and its files are stored. */
+  /**
+   * Another node is about to claim the volume. Resolves once the user's process has ended here, and its files are
+   * stored.
+   */
   async release(name: string): Promise<void> {
     const { pool, state, clock, definitionOf } = this.#options
     const { server, owner } = readUserVolumeKey(name)
@@ -171,7 +176,10 @@ export class UserVolumes {
     }
   }
 
-  /** Makes volumes of the files that users without a process have on this node, unless their last process ran on another. */
+  /**
+   * Makes volumes of the files that users without a process have on this node, unless their last process ran on
+   * another.
+   */
   async storeEarlierFiles(server: VolumeServer, accounts?: readonly string[]): Promise<void> {
     const { state, node, nodeOf, pool, principals, clock } = this.#options
     const known = principals()

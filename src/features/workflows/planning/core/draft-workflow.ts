@@ -1,7 +1,7 @@
 /**
- * Writes the workflow that reaches a goal tool. Each tool that the goal requires, directly or not, becomes one step, which depends
- * only on what its tool requires. An argument comes from the nearest earlier step that has an output of its name and type, and
- * otherwise from the workflow's inputs. Every guess is reported as a warning.
+ * Writes the workflow that reaches a goal tool. Each tool that the goal requires, directly or not, becomes one step,
+ * which depends only on what its tool requires. An argument comes from the nearest earlier step that has an output of
+ * its name and type, and otherwise from the workflow's inputs. Every guess is reported as a warning.
  *
  * Chains can be as long as a workflow, so nothing here recurses over tools.
  */
