@@ -9,8 +9,6 @@ x-node: &node
   # The paths in cluster.yaml start here.
   working_dir: /etc/quorate/node
   command: [start, --config, /etc/quorate/node/cluster.yaml, --data-dir, /var/lib/quorate/data]
-  environment: &environment
-    HOME: /tmp
   restart: unless-stopped
   stop_grace_period: 45s
   cap_drop: [ALL]
@@ -32,14 +30,14 @@ x-node: &node
     start_period: 60s
 
 # PUBLIC_HOST is the name under which clients reach this machine, and BIND_ADDRESS is where it accepts them. Invitations
-# name the advertised addresses. Without PUBLIC_HOST, those are n1:6270 and so on, which only containers can reach.
+# name the advertised addresses. Without PUBLIC_HOST, the variable below lacks its prefix, and cluster.yaml decides.
 services:
   n1:
     <<: *node
     ports: ['${BIND_ADDRESS:-127.0.0.1}:6270:6270']
     environment:
-      <<: *environment
-      QUORATE_ADVERTISE_HTTP: '${PUBLIC_HOST:-n1:6270}${PUBLIC_HOST:+:6270}'
+      - HOME=/tmp
+      - ${PUBLIC_HOST:+QUORATE_}ADVERTISE_HTTP=${PUBLIC_HOST:-}:6270
     volumes:
       - n1:/var/lib/quorate
       - ./quorate-cluster/n1:/etc/quorate/node:ro
@@ -48,8 +46,8 @@ services:
     <<: *node
     ports: ['${BIND_ADDRESS:-127.0.0.1}:6280:6270']
     environment:
-      <<: *environment
-      QUORATE_ADVERTISE_HTTP: '${PUBLIC_HOST:-n2:6270}${PUBLIC_HOST:+:6280}'
+      - HOME=/tmp
+      - ${PUBLIC_HOST:+QUORATE_}ADVERTISE_HTTP=${PUBLIC_HOST:-}:6280
     volumes:
       - n2:/var/lib/quorate
       - ./quorate-cluster/n2:/etc/quorate/node:ro
@@ -58,8 +56,8 @@ services:
     <<: *node
     ports: ['${BIND_ADDRESS:-127.0.0.1}:6290:6270']
     environment:
-      <<: *environment
-      QUORATE_ADVERTISE_HTTP: '${PUBLIC_HOST:-n3:6270}${PUBLIC_HOST:+:6290}'
+      - HOME=/tmp
+      - ${PUBLIC_HOST:+QUORATE_}ADVERTISE_HTTP=${PUBLIC_HOST:-}:6290
     volumes:
       - n3:/var/lib/quorate
       - ./quorate-cluster/n3:/etc/quorate/node:ro

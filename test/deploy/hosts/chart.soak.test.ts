@@ -57,6 +57,7 @@ describe("an install of the last release's chart", () => {
     // Orphaning its pods would need the garbage collector.
     await sh('kubectl delete statefulset quorate')
     expect(await upgrade()).not.toContain('WARNING')
+    expect(await upgrade('--set storage.size=20480Mi')).not.toContain('storage.size')
     expect(await sh('kubectl get statefulset quorate --output yaml')).toContain('storage: 20Gi')
   })
 

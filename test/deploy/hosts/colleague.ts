@@ -26,7 +26,11 @@ export async function inviteColleague(admin: Shell, addresses = 3): Promise<Clie
 }
 
 /** No call may fail, the client repeats none, and the server's volume must hold every write afterwards. */
-export async function upgradeUnderCalls(admin: Shell, client: Client, upgrade: () => Promise<unknown>): Promise<void> {
+export async function expectUpgradeUnderCalls(
+  admin: Shell,
+  client: Client,
+  upgrade: () => Promise<unknown>,
+): Promise<void> {
   const level = async (): Promise<number> => JSON.parse(await admin('quorate upgrade status --json')).featureLevel
   expect(await level()).toBe(lastRelease.featureLevel)
   const written: string[] = []

@@ -2,7 +2,7 @@
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { repositoryRoot } from '../../../scripts/lib/node-process.ts'
-import { addMemory, inviteColleague, upgradeUnderCalls } from './colleague.ts'
+import { addMemory, inviteColleague, expectUpgradeUnderCalls } from './colleague.ts'
 import { bootHost, forContainers, type Host } from './host.ts'
 import { cache, mirrorUrl } from './places.ts'
 import { guide, withVariables, type Shell } from './shell.ts'
@@ -14,12 +14,12 @@ const steps = guide('PUBLIC_HOST').replace('mcp.example.org', address)
 const askTime = `get_current_time --args '{"timezone": "UTC"}'`
 
 let host: Host
-const inExample: Shell = (script) => host.sh(`cd ${example}\n${script}`)
-const admin = withVariables(inExample, steps)
+const inFolder: Shell = (script) => host.sh(`cd cluster\n${script}`)
+const admin = withVariables(inFolder, steps)
 const buildIn = (folder: string): Promise<string> => host.sh(`cd ${folder}\n${guide('docker build')}`)
 
 async function removeCluster(): Promise<void> {
-  await host.sh(`docker compose --project-name quorate down --volumes --timeout 0; rm -rf ${example}/quorate-cluster`)
+  await host.sh(`docker compose --project-name quorate down --volumes --timeout 0; rm -rf cluster/quorate-cluster`)
 }
 
 beforeAll(async () => {
@@ -32,6 +32,7 @@ beforeAll(async () => {
   await host.sh(`systemctl start docker
     docker image inspect ${baseImage} ||
       docker import --change 'ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin' /mnt/base.tar ${baseImage}
+    mkdir cluster && cp ${example}/compose.yaml cluster/
     npm install -g /srv/current/quorate-*.tgz`)
   // An interrupted run may have left one.
   await removeCluster()
@@ -46,16 +47,17 @@ afterAll(async () => {
 describe('a new cluster, with an image from the clone', () => {
   beforeAll(async () => {
     await buildIn('/mnt/clone')
-    await inExample(steps)
+    await inFolder(steps)
   })
   afterAll(removeCluster)
 
   it('serves a colleague on another machine', async () => {
     console.log(
-      await inExample('for each in node python3 uv git bwrap; do docker compose exec n1 $each --version; done'),
+      await inFolder('for each in node python3 uv git bwrap; do docker compose exec n1 $each --version; done'),
     )
     await admin(addMemory)
     await inviteColleague(admin)
+    expect(await admin('quorate invite --list')).toMatch(/ada.*accepted/)
   })
 
   it.each([
@@ -75,12 +77,12 @@ describe('a new cluster, with an image from the clone', () => {
   })
 
   it('takes renewed certificates', async () => {
-    await inExample('quorate init --renew')
-    await expect.poll(() => inExample('docker compose logs n1')).toContain('certificate-reloaded')
+    await inFolder('quorate init --renew')
+    await expect.poll(() => inFolder('docker compose logs n1')).toContain('certificate-reloaded')
   })
 
   it("warns of a link with the containers' own names", async () => {
-    await inExample('sed -i /PUBLIC_HOST/d .env; docker compose up --detach --wait n1')
+    await inFolder('sed -i /PUBLIC_HOST/d .env; docker compose up --detach --wait n1')
     const invite = 'quorate invite bob --role client --url https://localhost:6270 2>&1'
     expect(await admin(invite)).toContain('warning: the link names the host n1')
   })
@@ -89,10 +91,10 @@ describe('a new cluster, with an image from the clone', () => {
 it('upgrades the last release to an image from the package, without a failed call', async () => {
   onTestFinished(removeCluster)
   // The release's own Dockerfile cannot build from a package.
-  await inExample('cp Dockerfile* /srv/released/package/examples/deploy/docker/')
+  await host.sh(`cp ${example}/Dockerfile* /srv/released/package/examples/deploy/docker/`)
   await buildIn('/srv/released/package')
-  await inExample(`docker tag quorate:local quorate:released\n${steps}`)
+  await inFolder(steps)
   await admin(addMemory)
   await buildIn('/srv/current/package')
-  await upgradeUnderCalls(admin, await inviteColleague(admin), () => inExample(guide('--force-recreate')))
+  await expectUpgradeUnderCalls(admin, await inviteColleague(admin), () => inFolder(guide('--force-recreate')))
 })

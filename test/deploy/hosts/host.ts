@@ -62,12 +62,14 @@ export async function bootHost(address: string, nspawnOptions: readonly string[]
   for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => (output += chunk))
   const hasBooted = (): boolean => {
     if (child.exitCode !== null) throw new Error(`this machine cannot boot a host:\n${output}`)
-    return /Reached target.*multi-user/i.test(output)
+    // Later targets may go unreported, because the login prompt takes over the console.
+    return /Reached target.*basic\.target/.test(output)
   }
   await waitFor(() => `the boot of ${address}:\n${output}`, hasBooted, 180_000, 250)
 
   const init = descendantsOf(child.pid).find(({ pid }) => readFileSync(`/proc/${pid}/comm`, 'utf8') === 'systemd\n')
   const sh = shellOf(['nsenter', '--all', `--target=${init.pid}`], env)
+  await sh('systemctl start multi-user.target')
   await sh(`${allowSandboxes}\necho '127.0.0.1 localhost' >/etc/hosts\napt-get update`)
   return {
     sh,

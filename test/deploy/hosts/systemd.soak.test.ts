@@ -1,7 +1,7 @@
 /** The guide's steps for systemd, on three hosts. */
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
-import { addMemory, inviteColleague, upgradeUnderCalls } from './colleague.ts'
+import { addMemory, inviteColleague, expectUpgradeUnderCalls } from './colleague.ts'
 import { bootHost, type Host } from './host.ts'
 import type { Build } from './places.ts'
 import { guide, newLaptop, withVariables, type Shell } from './shell.ts'
@@ -96,7 +96,7 @@ describe('a new cluster', () => {
 it('upgrades the last release, and its unit, without a failed call', async () => {
   onTestFinished(async () => void (await stopHosts()))
   await deploy('released')
-  await upgradeUnderCalls(admin, await inviteColleague(admin), async () => {
+  await expectUpgradeUnderCalls(admin, await inviteColleague(admin), async () => {
     for (const { sh } of hosts) await sh(`cd /srv/current\n${guide('systemctl daemon-reload')}`)
   })
   expect(await property('Type')).toBe('notify')

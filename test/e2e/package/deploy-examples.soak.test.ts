@@ -11,6 +11,7 @@ import { parse, parseAllDocuments } from 'yaml'
 import { freePorts } from '../../../scripts/lib/free-ports.ts'
 import { checkStart } from '../../../src/config/check.ts'
 import { loadConfig } from '../../../src/config/load.ts'
+import { runAgainst } from '../../cli/fake-node.ts'
 import { waitFor } from '../../wait.ts'
 
 // Runs what the examples embed, as a single node on loopback with its paths moved into a temporary directory.
@@ -71,6 +72,32 @@ it("starts, reloads and stops with the systemd unit's command, and passes the Co
   node.child.kill('SIGTERM')
   expect(await node.exited).toEqual([0, null])
   await expect(check()).rejects.toThrow('ECONNREFUSED')
+})
+
+it('reloads for a SIGHUP that arrives while the program is loading', async () => {
+  const preload = path.join(dir, 'early-hangup.cjs')
+  writeFileSync(
+    preload,
+    `const fs = require('node:fs')
+    const { existsSync } = fs
+    fs.existsSync = (file) => {
+      if (String(file).endsWith('program.script')) process.kill(process.pid, 'SIGHUP')
+      return existsSync(file)
+    }`,
+  )
+  const env = { QUORATE_NODE_ON_SIGHUP: 'reload', NODE_OPTIONS: `--require ${preload}` }
+  const node = await start(['start', '--data-dir', 'early'], env, path.join(dir, 'n1'))
+  await expect.poll(node.log).toContain('config-reloaded')
+})
+
+it('advises installing a launcher that the machine lacks', async () => {
+  const env = { PATH: dir, QUORATE_REGISTRY_ALLOW_COMMANDS: 'true' }
+  const { port } = await start(['start', '--data-dir', 'bare'], env, path.join(dir, 'n1'))
+  const { stderr } = await runAgainst(`https://127.0.0.1:${port}`, ['server', 'add', 'time', '--', 'uvx', 'time'], {
+    env: { QUORATE_CA_FILE: path.join(dir, 'ca.pem'), QUORATE_API_KEY: generated('admin.key') },
+  })
+  expect(stderr).toContain('install uvx on the nodes, or in their image')
+  expect(stderr).not.toContain('use --no-package')
 })
 
 it("refuses to start the systemd unit without the data of the node's earlier runs", async () => {

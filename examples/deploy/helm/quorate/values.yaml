@@ -27,7 +27,8 @@ envFrom: []
 extraEnv: []
 
 # Before each install and upgrade, a Job validates the configuration with the new image, Secrets and variables. Turn it
-# off if the configuration names a file on the nodes' own volumes, or if a second pod cannot mount your extraVolumes.
+# off if the Job cannot get what the nodes get: Secrets or a service account that the same release creates, as in an
+# umbrella chart; files from a sidecar or from the nodes' own volumes; or extraVolumes that a second pod cannot mount.
 configCheck:
   enabled: true
 

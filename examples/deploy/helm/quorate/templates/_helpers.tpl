@@ -134,3 +134,10 @@ hostUsers: false
 {{- end }}
 {{- end }}
 {{- end }}
+
+{{/* A quantity as a number, because the API server respells quantities: 1.5Gi becomes 1536Mi. */}}
+{{- define "quorate.bytes" -}}
+{{- $unit := regexFind "[A-Za-z]*$" . }}
+{{- $factors := dict "m" 1e-3 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "Ki" 0x1p10 "Mi" 0x1p20 "Gi" 0x1p30 "Ti" 0x1p40 "Pi" 0x1p50 }}
+{{- mulf (trimSuffix $unit .) (get $factors $unit | default 1) | ceil | int64 }}
+{{- end }}

@@ -15,7 +15,7 @@ spec:
     metadata:
       {{- /* The Services must not select this pod, and a sidecar would keep it from ending. */}}
       labels: {{ merge (dict "app.kubernetes.io/name" $name "sidecar.istio.io/inject" "false") (.Values.podLabels | default dict) | toJson }}
-      annotations: {{ merge (dict "linkerd.io/inject" "disabled") (.Values.podAnnotations | default dict) | toJson }}
+      annotations: { linkerd.io/inject: disabled }
     spec:
       restartPolicy: Never
       {{- with .Values.serviceAccountName }}
