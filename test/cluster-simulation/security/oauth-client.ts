@@ -42,6 +42,7 @@ export async function signIn(cluster, key: string, more = {}) {
   const exchange = async (fields) => JSON.parse((await post('/oauth/token', { client_id, ...fields })).text)
   const code = new URL(headers['location']).searchParams.get('code')
   return {
+    clientId: client_id,
     tokens: await exchange({ grant_type: 'authorization_code', code, code_verifier: verifier }),
     refresh: ({ refresh_token }) => exchange({ grant_type: 'refresh_token', refresh_token }),
   }

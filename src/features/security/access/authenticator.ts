@@ -3,6 +3,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { Principal } from '../../../model/principal.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { sameValue } from '../../../std/same-value.ts'
+import { catchUpFor } from './catch-up.ts'
 import type { Profile } from './core/claims.ts'
 import { askHook, type Authenticate } from './hook.ts'
 import { JwtVerifier, type VerifiedToken } from './jwt.ts'
@@ -80,11 +81,9 @@ export class Authenticator {
     const { policies, hook, clock, log } = this.#options
     const verifier = credential.startsWith(createdKeyPrefix) ? null : this.#verifier
     if (credential.startsWith(createdKeyPrefix)) {
-      // Another node may have created the key a moment ago.
-      const isBehind = await policies.state.barrier().then(() => false, isSlowRead)
+      await catchUpFor('API key', policies.state.barrier(), () => this.#key(hash) !== undefined)
       const identity = this.#key(hash)
       if (identity !== undefined) return identity
-      if (isBehind) throw new OperatingError('no-leader', behind, { retry: 'elsewhere' })
     } else if (verifier !== null && credential.split('.').length === 3) {
       try {
         const token = await verifier.verify(credential, hash)
@@ -142,14 +141,6 @@ export const createdKeyPrefix = 'qk1.'
 const nobody: Identity = { principal: null }
 const missing =
   'authentication is required: send a key or token in the Authorization or X-API-Key header; the CLI reads QUORATE_API_KEY'
-
-const behind = 'this node is too far behind the cluster to check the API key; try again, or use another node'
-
-/** A node without a leader is refused its read, and judges by its last rules. One that times out is only slow. */
-function isSlowRead(error: unknown): boolean {
-  if (!(error instanceof OperatingError)) throw error
-  return error.code === 'no-quorum'
-}
 
 export function removedUser(id: string): OperatingError {
   const advice = 'an admin can let them in again with "quorate person readmit"'

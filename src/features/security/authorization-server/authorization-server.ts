@@ -11,7 +11,6 @@
  * grant, at one endpoint. Clients never see the user's key or the issuer's tokens.
  */
 import type { AuthorizationServerConfig } from '../../../config/sections/authorization-server.ts'
-import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
 import { credentialKey } from '../../../model/caller.ts'
 import { endpointsInstead } from '../../../model/group.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -34,6 +33,7 @@ import { IssuerLogins } from './issuer-logins.ts'
 import { grantsMax } from './state.ts'
 import { TokenRequests } from './token-requests.ts'
 import { grantIdOf, newHandle, signerOf, signToken } from './tokens.ts'
+import { catchUpFor } from '../access/catch-up.ts'
 
 export class AuthorizationServer {
   readonly clients: Clients
@@ -69,10 +69,11 @@ export class AuthorizationServer {
   /** Returns the code. */
   async allowWithKey(request: AuthorizationRequest, key: string, address: string): Promise<string> {
     const { policies, state } = this.#ports
+    const find = (): Principal | undefined => policies.current.principalOfKey(sha256Hex(key))
     // Another node may have created or revoked the key a moment ago.
-    if (key.startsWith(createdKeyPrefix)) await ignoreRefusal(state.barrier())
+    if (key.startsWith(createdKeyPrefix)) await catchUpFor('API key', state.barrier(), () => find() !== undefined)
     const holder = (): Principal => {
-      const principal = policies.current.principalOfKey(sha256Hex(key))
+      const principal = find()
       if (principal !== undefined && !policies.current.isLeaked(principal)) return principal
       throw new OperatingError('unauthenticated', 'this API key is unknown, expired or revoked')
     }

@@ -9,12 +9,12 @@ import {
   InvalidClientMetadataError,
 } from '@modelcontextprotocol/sdk/server/auth/errors.js'
 import { z } from 'zod'
-import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import type { ClientDocuments } from './client-documents.ts'
 import { redirectProblem } from './core/redirects.ts'
 import type { GrantPorts } from './grant-holders.ts'
 import type { GrantClient } from './state.ts'
+import { catchUpFor } from '../access/catch-up.ts'
 
 export type Client = GrantClient & { readonly redirectUris: readonly string[] }
 export type DocumentSetting = { readonly clientDocuments?: boolean | undefined }
@@ -96,7 +96,7 @@ export class Clients {
   async #open(id: string): Promise<Signed> {
     const { sealer, state } = this.#ports
     // Another node may have created the data key a moment ago.
-    if (!sealer.hasKey) await ignoreRefusal(state.barrier())
+    if (!sealer.hasKey) await catchUpFor('client ID', state.barrier(), () => sealer.hasKey)
     const [text, signature] = [id.slice(0, id.lastIndexOf('.')), id.slice(id.lastIndexOf('.') + 1)]
     if (!id.startsWith(idPrefix) || !sealer.verify(signature, text, idContext))
       throw new InvalidClientError('this cluster did not issue the client ID; the client must register again')

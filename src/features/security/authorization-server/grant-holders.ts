@@ -1,5 +1,4 @@
 import type { IncomingMessage } from 'node:http'
-import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { realmOf } from '../../../model/realm.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
@@ -14,6 +13,7 @@ import { endpointOfPath } from './core/endpoints.ts'
 import type { authorizationState, StoredGrant } from './state.ts'
 import { grantIdOf, readToken, signerOf, tokenPrefixes, type Token } from './tokens.ts'
 import type { Random } from '../../../std/random.ts'
+import { catchUpFor } from '../access/catch-up.ts'
 
 /**
  * Says who is behind a grant or an access token, from this node's copy of the state alone. A token names only its
@@ -96,10 +96,11 @@ export class GrantHolders implements IssuedTokens {
   /** Only a node that is behind the token's issuer waits for the log. */
   async #checkAgain(request: IncomingMessage, text: string, hash: string): Promise<Identity> {
     const { state, sealer } = this.#ports
-    if (!sealer.hasKey) await ignoreRefusal(state.barrier(catchUpMs))
+    if (!sealer.hasKey) await catchUpFor('access token', state.barrier(catchUpMs), () => sealer.hasKey)
     if (sealer.isLocked) throw sealer.lockedError()
     const token = this.#tokens.get(hash) ?? this.#read(text, hash)
-    if (token !== null && state.appliedIndex < token.index) await state.barrier(catchUpMs).catch(refuseAsBehind)
+    const hasGrant = (): boolean => token === null || state.appliedIndex >= token.index
+    if (!hasGrant()) await catchUpFor('access token', state.barrier(catchUpMs), hasGrant)
     const found = this.#check(request, text, hash)
     if (typeof found === 'string') throw new OperatingError('unauthenticated', `invalid access token: ${found}`)
     return found
@@ -179,10 +180,4 @@ function userOf({ issuer: realm, token, assertion }: IssuerLogin, policy: Policy
 
 function loginContext(id: string): string {
   return `authorization-server/login/${id}`
-}
-
-/** A 401 would make the client discard a token that other nodes accept. */
-function refuseAsBehind(cause: unknown): never {
-  const message = 'this node has not caught up with the grant of this access token; use another node'
-  throw new OperatingError('no-leader', message, { retry: 'elsewhere', cause })
 }
