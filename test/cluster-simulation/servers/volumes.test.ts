@@ -70,7 +70,7 @@ async function withVolume(cluster, limits) {
       const endedAt = Math.min(cluster.time.elapsed, process.closedAt)
       const isIdle = writing === 0 && endedAt > answeredAt + 2 && process.node.state === 'running'
       if (record.node === machine.id && record.writer === writer && isIdle)
-        world.saved = { node: machine.id, number: lastWrite }
+        world.saved = { node: machine.id, number: lastWrite, process }
     }
     async function append() {
       const seen = [...list, ++lastWrite]
@@ -90,7 +90,11 @@ async function withVolume(cluster, limits) {
       world.onAnswer?.(machine)
       return { content: [], structuredContent: { list: seen } }
     }
-    return { tools: { append }, onStop: process.save }
+    // The node cannot tell an exit that crosses a call from a crash in that call, which may have torn a file.
+    function onUnread(method) {
+      if (method === 'tools/call' && world.saved?.process === process) world.saved = null
+    }
+    return { tools: { append }, onStop: process.save, onUnread }
   }
 
   const epochs = new Map()

@@ -30,6 +30,8 @@ export type Behavior = {
   stopMs?: number
   /** Runs just before it exits, if it was asked to. */
   onStop?: () => void
+  /** The node has sent a request after the exit, which it had not noticed yet. */
+  onUnread?: (method: string) => void
 }
 
 /** One request, as the link got it. */
@@ -178,7 +180,8 @@ export class ScriptedProcess implements Link {
   }
 
   async #serve(behavior: Behavior, { id, method, params }, request: Received): Promise<void> {
-    if (!this.isAlive || this.isHung) return
+    if (!this.isAlive) return behavior.onUnread?.(method)
+    if (this.isHung) return
     const handler = behavior.methods?.[method] ?? standardMethods[method]
     const notFound = { rpcError: { code: -32601, message: 'Method not found' } }
     const result = handler === undefined ? notFound : await handler(params, behavior, request)
