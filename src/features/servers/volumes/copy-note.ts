@@ -34,7 +34,7 @@ export class NoteFile {
     this.#file = path.join(path.dirname(directory), `.${path.basename(directory)}.note`)
   }
 
-  read(): Note | null {
+  read(): Stored | null {
     try {
       const note = JSON.parse(String(this.#files.readFileSync(this.#file)).split('\n')[0] ?? '') as Stored | null
       return note !== null && (note.isSynced || (note.bootId !== '' && note.bootId === this.#bootId)) ? note : null

@@ -110,7 +110,8 @@ export class WorkingCopy {
   /** Takes the directory as an earlier run has left it. Its first checkpoint reads every file. */
   static async adopt(options: CopyOptions, record: VolumeRecord): Promise<WorkingCopy> {
     const copy = new WorkingCopy(options, record, await loadImage(options.blobs, record.layers))
-    copy.#noted = 'unsynced'
+    // Until a process starts, a synced directory must outlive a power cut, because that checkpoint may fail too.
+    copy.#noted = options.notes.read()?.isSynced === true ? 'synced' : 'unsynced'
     return copy
   }
 

@@ -4,6 +4,7 @@ import fs from 'node:fs'
 import path from 'node:path'
 import { expect, it, vi } from 'vitest'
 import { awaitHandOver, serveHandOver } from '../../../../src/features/servers/volumes/hand-over.ts'
+import { OperatingError } from '../../../../src/model/operating-error.ts'
 import { deferred } from '../../../../src/std/deferred.ts'
 import { LightSignal } from '../../../../src/std/signal.ts'
 import { MiB, setUp } from './volume-harness.ts'
@@ -43,6 +44,34 @@ it.each(['handOver', 'removeDirectory'])('stores it on %s, if the server is now 
   down.clear()
   await restarted.volume[step]()
   expect((await moved()).a).toMatch(/ saved$/)
+})
+
+it.each([
+  ['a start', (server) => server.attach()],
+  ['a hand-over', (server) => server.volume.handOver()],
+])('keeps it through a restart of the machine after %s has failed to commit it', async (_, attempt) => {
+  const { server, boot, down, state } = await stoppedTogether()
+  down.clear()
+  const propose = state.propose.bind(state)
+  const failing = vi
+    .spyOn(state, 'propose')
+    .mockImplementation((name, input) =>
+      name === 'commit'
+        ? Promise.reject(new OperatingError('cancelled', 'the node is stopping'))
+        : propose(name, input),
+    )
+  await expect(attempt(boot(0, server.dir))).rejects.toThrow('the node is stopping')
+  failing.mockRestore()
+  restartMachine(server)
+  expect(textOf(await boot(0, server.dir).attach())).toBe('saved')
+})
+
+it('no longer trusts a kept directory after a power cut, once a process has run in it', async () => {
+  const { server, boot, down } = await stoppedTogether()
+  down.clear()
+  fs.writeFileSync((await boot(0, server.dir).attach()).file('a'), 'torn')
+  restartMachine(server)
+  expect(textOf(await boot(0, server.dir).attach())).toBe('saved')
 })
 
 it.each([
