@@ -186,6 +186,7 @@ describe('a response', () => {
       '\xe9',
       'Content-Length: 1\r\n',
     ]
+    const heads = /^(?:HTTP\/1\.\d 1[^]*?\r\n\r\n)*[^]*?\r\n\r\n/
     let accepted = 0
     for (let round = 0; round < bySuite(500, 20_000); round += 1) {
       text = pick([ok + sized, `${ok}A: b\r\n${sized}`, valid.trailers, valid['several codings'], valid['early hints']])
@@ -197,7 +198,7 @@ describe('a response', () => {
       if (error !== undefined) continue
       accepted += 1
       // node:http refuses a folded header.
-      text = text.replace(/^[^]*\r\n\r\n(?=hi$|2)/, (head) => head.replaceAll(/\r\n +/g, ' '))
+      text = text.replace(heads, (all) => all.replaceAll(/\r\n +/g, ' '))
       expect.soft({ status, body }, JSON.stringify(text)).toEqual(await readWithNode(origin))
     }
     expect(accepted).toBeGreaterThan(50)
