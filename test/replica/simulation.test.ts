@@ -2,6 +2,7 @@
  * One seed chooses a series of commands, crashes, calls and sessions for one replica. The invariants must hold after
  * each.
  */
+import { setImmediate } from 'node:timers/promises'
 import { expect, it } from 'vitest'
 import { acceptsCalls } from '../../src/model/replica.ts'
 import { bySuite } from '../suite.ts'
@@ -64,6 +65,8 @@ it.each(seeds)('does what it publishes (seed %i)', async (seed) => {
     ])(round)
     for (let step = random.below(8); step >= 0; step -= 1) {
       if (random.below(3) === 0) call()
+      // A refusal settles before any time passes.
+      await setImmediate()
       await t.pass(1, pick([20, 20, 150, 150, 700, 4000]))
       if (isExclusive && processes.alive.size > 1) faults.push(`${t.commands().join(' and ')} run together`)
       if (state.published?.status !== 'ready' && state.published?.reason === '') faults.push('no reason is given')
@@ -73,7 +76,8 @@ it.each(seeds)('does what it publishes (seed %i)', async (seed) => {
 
   // Whatever came before, a good definition ends up as the only process, and a shutdown leaves nothing.
   t.run('last', { epoch, gate: { healthyMs: 400, rollout: 0 }, server })
-  await t.pass(10_000, 200)
+  // The update may first wait 10 s for a slow start, behind which calls are queued.
+  await t.pass(20_000, 200)
   expect([t.commands(), t.published.at(-1), open, faults]).toEqual([['last'], 'ready', 0, []])
   const stopped = t.replicas.stop()
   await t.pass(100)

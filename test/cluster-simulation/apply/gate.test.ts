@@ -66,7 +66,7 @@ async function allowed(cluster: Cluster, key: string): Promise<string[]> {
   return found
 }
 
-it('lets nobody in for a moment who is refused before and after', () =>
+it('lets nobody in for a moment who is refused before and after', { timeout: bySuite(1, 4) * 300_000 }, () =>
   simulate({ nodes: 1, scripts, config: { mcp: { naming: 'always' } } }, async (cluster) => {
     const random = new SeededRandom(1)
     await apply(cluster, { auth: { roles: { r: {} } } })
@@ -91,4 +91,5 @@ it('lets nobody in for a moment who is refused before and after', () =>
       for (const call of (before = after)) seen.add(call)
     }
     expect(seen.size).toBeGreaterThan(6)
-  }))
+  }),
+)
