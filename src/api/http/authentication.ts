@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto'
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
 import type { Authenticator, Identity } from '../../features/security/access/authenticator.ts'
 import type { Authorizer } from '../../features/security/access/authorizer.ts'
+import { UncheckedCredential } from '../../features/security/access/catch-up.ts'
 import { denial } from '../../features/security/access/enforcement.ts'
 import type { OpenResponses } from '../../features/security/access/open-responses.ts'
 import type { StartGate } from '../../features/security/access/start-gate.ts'
@@ -132,7 +133,7 @@ function refuse(res: ServerResponse, cause: unknown, options: AuthenticationOpti
   // Nothing has been done yet, so an unreachable issuer or hook is a 503.
   const status = code === 'server-unavailable' ? 503 : answer.status
   const isDenial = status === 401 || status === 403
-  if (isDenial)
+  if (isDenial || error instanceof UncheckedCredential)
     onRefused({ ...contextOf(req), address: req.socket.remoteAddress ?? '' }, `${req.method} ${path}`, code, traceId)
   if (res.destroyed) return
   for (const [name, value] of Object.entries(headers)) res.setHeader(name, value)

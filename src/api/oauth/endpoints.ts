@@ -8,6 +8,7 @@ import {
   type OAuthError,
 } from '@modelcontextprotocol/sdk/server/auth/errors.js'
 import type { OAuthMetadata } from '@modelcontextprotocol/sdk/shared/auth.js'
+import { UncheckedCredential } from '../../features/security/access/catch-up.ts'
 import { signatureAlgorithms } from '../../features/security/access/signer-keys.ts'
 import { assertionGrantType, assertionProfile } from '../../features/security/authorization-server/assertions.ts'
 import { errorFields, parameter } from '../../features/security/authorization-server/authorization-request.ts'
@@ -35,12 +36,13 @@ export function makeOAuthEndpoints(ports: AuthorizationServerPorts, log: Log): S
   const report = ({ req, address }: Exchange, cause: unknown): OAuthError => {
     const error = asOAuthError(cause)
     const request = `${req.method} ${req.url?.split('?', 1)[0]}`
-    if (statusOf(error) < 500)
+    const isUnchecked = cause instanceof UncheckedCredential
+    if (isUnchecked || statusOf(error) < 500)
       ports.audit.denied(
         { principal: null, address },
         'authenticate',
         `${request} ${error.errorCode}`,
-        'unauthenticated',
+        isUnchecked ? cause.code : 'unauthenticated',
       )
     else log[statusOf(error) === 500 ? 'error' : 'warn']('authorization-server-failed', { request, error: cause })
     return error

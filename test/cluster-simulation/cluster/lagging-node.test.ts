@@ -18,6 +18,8 @@ it.each([
     machine.slowSyncMs = () => syncMs
     const { key } = await cluster.admin('POST /keys', { name: 'ada', roles: ['client'] }, { machine: leader })
     expect(await statusFor(key)).toBe(status)
+    // Any later write would leave a slow node behind again.
+    machine.slowSyncMs = () => 0
     await cluster.time.sleep(30_000)
     expect([await statusFor(key), await statusFor(`${key}x`)]).toEqual([200, 401])
   }),
@@ -48,10 +50,14 @@ it('sends new credentials elsewhere while it is cut off, and accepts those that 
     })
     expect(await statuses()).toEqual({ key: 503, token: 503, client: 503 })
     expect([await statusFor(known), await statusFor('no-created-key')]).toEqual([200, 401])
+    expect((await authorize(through(machine), 'no-issued-id')).status).toBe(400)
 
     repair()
     await cluster.waitFor('the new key', async () => (await statusFor(key)) === 200)
     // The token passes, and its request lacks a session.
     expect(await statuses()).toEqual({ key: 200, token: 400, client: 200 })
     expect(await statusFor(`${key}x`)).toBe(401)
+    const { records } = await cluster.admin('GET /audit?kind=denial', undefined, { machine })
+    const unchecked = new Set(records.filter(({ code }) => code === 'no-leader').map(({ target }) => target))
+    expect(unchecked).toEqual(new Set(['GET /v1/tools', 'DELETE /mcp', 'GET /oauth/authorize temporarily_unavailable']))
   }))

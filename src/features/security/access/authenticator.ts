@@ -3,7 +3,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { Principal } from '../../../model/principal.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { sameValue } from '../../../std/same-value.ts'
-import { catchUpFor } from './catch-up.ts'
+import { catchUpFor, UncheckedCredential } from './catch-up.ts'
 import type { Profile } from './core/claims.ts'
 import { askHook, type Authenticate } from './hook.ts'
 import { JwtVerifier, type VerifiedToken } from './jwt.ts'
@@ -81,7 +81,13 @@ export class Authenticator {
     const { policies, hook, clock, log } = this.#options
     const verifier = credential.startsWith(createdKeyPrefix) ? null : this.#verifier
     if (credential.startsWith(createdKeyPrefix)) {
-      await catchUpFor('API key', policies.state.barrier(), () => this.#key(hash) !== undefined)
+      try {
+        await catchUpFor('API key', policies.state.barrier(), () => this.#key(hash) !== undefined)
+      } catch (error) {
+        if (hook === undefined || !(error instanceof UncheckedCredential)) throw error
+        // The hook may know the caller by something else, but its refusal says nothing about the key.
+        return { principal: await askHook(hook, request, clock, log).catch(() => Promise.reject(error)) }
+      }
       const identity = this.#key(hash)
       if (identity !== undefined) return identity
     } else if (verifier !== null && credential.split('.').length === 3) {

@@ -1,12 +1,22 @@
 import { OperatingError } from '../../../model/operating-error.ts'
 
+type CredentialKind = 'API key' | 'access token' | 'client ID'
+
+/** The credential may be new, or wrong. So the client is told to try again, and the audit log gets a denial. */
+export class UncheckedCredential extends OperatingError {
+  constructor(credential: CredentialKind, cause: unknown) {
+    const message = `this node does not know the ${credential}, and is too far behind the cluster to tell whether it is new; if it is valid, try again or use another node`
+    super('no-leader', message, { retry: 'elsewhere', cause })
+  }
+}
+
 /**
  * Waits for a read of the cluster. Only a node that has caught up may call a credential unknown: another node may have
  * issued it since, and a client that is told so discards it. If the read fails, and `isKnown` still does not hold, the
  * client is sent to another node instead.
  */
 export async function catchUpFor(
-  credential: 'API key' | 'access token' | 'client ID',
+  credential: CredentialKind,
   read: Promise<void>,
   isKnown: () => boolean,
 ): Promise<void> {
@@ -14,8 +24,6 @@ export async function catchUpFor(
     await read
   } catch (cause) {
     if (!(cause instanceof OperatingError)) throw cause
-    if (isKnown()) return
-    const message = `this node cannot check the ${credential} until it has caught up with the cluster; try again, or use another node`
-    throw new OperatingError('no-leader', message, { retry: 'elsewhere', cause })
+    if (!isKnown()) throw new UncheckedCredential(credential, cause)
   }
 }

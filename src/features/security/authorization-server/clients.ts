@@ -96,7 +96,7 @@ export class Clients {
   async #open(id: string): Promise<Signed> {
     const { sealer, state } = this.#ports
     // Another node may have created the data key a moment ago.
-    if (!sealer.hasKey) await catchUpFor('client ID', state.barrier(), () => sealer.hasKey)
+    if (id.startsWith(idPrefix) && !sealer.hasKey) await catchUpFor('client ID', state.barrier(), () => sealer.hasKey)
     const [text, signature] = [id.slice(0, id.lastIndexOf('.')), id.slice(id.lastIndexOf('.') + 1)]
     if (!id.startsWith(idPrefix) || !sealer.verify(signature, text, idContext))
       throw new InvalidClientError('this cluster did not issue the client ID; the client must register again')

@@ -3,6 +3,8 @@ import { askHook } from '../../../../src/features/security/access/hook.ts'
 import { defineServer } from '../../../../src/index.ts'
 import { realClock } from '../../../../src/std/clock.ts'
 import { recordedLog } from '../../../mcp/upstream/upstreams-under-test.ts'
+import { Authenticator } from '../../../../src/features/security/access/authenticator.ts'
+import { OperatingError } from '../../../../src/model/operating-error.ts'
 
 function brokenHook({ headers }) {
   throw new TypeError(`cannot look up ${headers.authorization.split(' ')[1]} with ${headers.cookie?.split('=')[1]}`)
@@ -24,4 +26,19 @@ it('logs the stack on a standalone server too', async () => {
   onTestFinished(() => server.stop())
   expect((await fetch(server.url, { headers: { authorization: 'Bearer k3y' } })).status).toBe(401)
   expect(write.mock.calls.join('')).toMatch(/authenticate-failed.*TypeError: cannot look up \[redacted\].*brokenHook/)
+})
+
+it('is asked without a leader, but its refusal does not condemn a key that may be new', async () => {
+  const authenticator = new Authenticator({
+    policies: {
+      current: { isEnabled: true, jwt: null, principalOfKey() {}, barredIdOf() {}, admit: (each) => each },
+      state: { barrier: () => Promise.reject(new OperatingError('no-leader', 'no leader is known')) },
+      onChanged() {},
+    },
+    hook: ({ headers }) => headers.cookie && { id: 'ada' },
+    clock: realClock,
+  })
+  const identify = (cookie) => authenticator.identify({ headers: { authorization: 'Bearer qk1.unknown', cookie } })
+  expect((await identify('session=1')).principal.id).toContain('ada')
+  await expect(identify(undefined)).rejects.toMatchObject({ code: 'no-leader' })
 })
