@@ -2,7 +2,7 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
-import { releasedBuild } from '../../scripts/lib/released-build.ts'
+import { lastRelease, releasedBuild, thirdRelease } from '../../scripts/lib/released-build.ts'
 import { chart, helm } from './helm.ts'
 import { Kube } from './kube/kube.ts'
 import {
@@ -145,11 +145,16 @@ it('runs an added command in a sandbox with sandbox.enabled', async () => {
   expect(result.structuredContent.value).toEqual([true, false])
 })
 
-it('upgrades a release of the last chart with its values, and then restarts and scales it under calls', async () => {
-  const { dir } = await releasedBuild()
+const releasedCharts = [
+  { ...thirdRelease, canScale: false },
+  { ...lastRelease, canScale: true },
+]
+
+it.each(releasedCharts)('upgrades the chart of $version, and restarts and scales it under calls', async (release) => {
+  const { dir } = await releasedBuild(release)
   const kube = await startKube()
   kube.images['quorate:released'] = dir
-  // That chart has no extra volumes, so the server's code is an argument.
+  // The older chart has no extra volumes, so the server's code is an argument.
   const code = readFileSync('test/fixtures/volume-server.mjs', 'utf8')
   const notes = {
     command: 'node',
@@ -179,7 +184,8 @@ it('upgrades a release of the last chart with its values, and then restarts and 
     }),
   )
   const dryRun = ['template', 'quorate', chart, '--dry-run=server', '--kubeconfig', kubeconfig]
-  await expect(helm(dryRun, { replicas: 1 })).rejects.toThrow('upgrade with replicas=3')
+  const answer = await helm(dryRun, { replicas: 1 }).catch(String)
+  expect(answer.includes('upgrade with replicas=3'), answer).toBe(!release.canScale)
 
   // The released nodes refuse a few calls as they stop, so only their data is checked across the upgrade.
   await underCalls(kube, 'before', () => undefined)
