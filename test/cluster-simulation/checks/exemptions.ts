@@ -98,7 +98,12 @@ export const exemptions = {
       sentence: 'Until then, each node can also repeat a notice once.',
       applies(history, { call, before, earlier }) {
         const changedAt = history.networkChanges.findLast((at) => at <= call.ended)
-        if (earlier.some(({ via, began }) => via === call.via && began > changedAt)) return false
+        // If the process that a notice has started is stopped too, the next notice is of another loss.
+        const isOutdated = ({ began, ended }): boolean =>
+          history.processes
+            .filter(({ server, openedAt }) => server === call.client.server && began <= openedAt && openedAt <= ended)
+            .some(({ closedAt }) => ended < closedAt && closedAt <= call.ended)
+        if (earlier.some((each) => each.via === call.via && each.began > changedAt && !isOutdated(each))) return false
         const hosts = history.processes
           .filter(({ server, openedAt }) => server === call.client.server && openedAt < call.ended)
           .flatMap(({ node, exitedAt }) => (exitedAt > changedAt ? node : []))
