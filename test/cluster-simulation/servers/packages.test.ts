@@ -153,7 +153,9 @@ it.each(seeds)('runs the package of its version through crashes, lost disks and 
     await settle()
     for (let round = 0; round < 6; round += 1) {
       npm.latest += random.below(2)
-      if (random.below(4) === 0 && !versions().includes(String(npm.latest))) npm.broken.add(String(npm.latest))
+      // A release that was installed once is stored, and a rollback rightly returns to it.
+      const wasInstalled = [...answers.values()].includes(String(npm.latest))
+      if (random.below(4) === 0 && !wasInstalled) npm.broken.add(String(npm.latest))
       losses.percent = 4
       const patch = { env: { ROUND: String(round) }, force: random.below(4) === 0 }
       const rollback = () => world.request('POST /servers/s/rollback')
