@@ -62,13 +62,13 @@ async function withVolume(cluster, limits) {
     world.counts.starts += 1
     const { writer } = tables().volumes.get('s')
     const finished = []
-    let [writing, answeredAt] = [0, 0]
+    let [writing, answerReadAt] = [0, 0]
     process.save = () => {
       files.write('at-exit', String(++lastWrite))
       const record = tables().volumes.get('s')
       // The node reads no answer once it has begun to stop the process.
       const endedAt = Math.min(cluster.time.elapsed, process.closedAt)
-      const isIdle = writing === 0 && endedAt > answeredAt + 2 && process.node.state === 'running'
+      const isIdle = writing === 0 && endedAt > answerReadAt + 1 && process.node.state === 'running'
       if (record.node === machine.id && record.writer === writer && isIdle)
         world.saved = { node: machine.id, number: lastWrite, process }
     }
@@ -86,7 +86,9 @@ async function withVolume(cluster, limits) {
       if (--writing > 0) await new Promise((resolve) => finished.push(resolve))
       else files.write('list', JSON.stringify(list))
       for (const answer of writing === 0 ? finished.splice(0) : []) answer()
-      answeredAt = cluster.time.elapsed
+      // The node reads the answer a millisecond later, or when it thaws.
+      answerReadAt = cluster.time.elapsed + 1
+      process.node.later(1, () => (answerReadAt = Math.max(answerReadAt, cluster.time.elapsed)))
       world.onAnswer?.(machine)
       return { content: [], structuredContent: { list: seen } }
     }
