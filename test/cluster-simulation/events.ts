@@ -131,8 +131,11 @@ const planned = {
       const { rollout } = (await stage.insist(adminKey, `GET /servers/${server.name}`)).body
       const mend = async () => {
         stage.versions.set(server.name, null)
-        const { body } = await stage.insist(adminKey, `PATCH /servers/${server.name}`, patchOf(server, 'mended'))
-        await rolloutOf(stage, server, body.rolloutId)
+        const [route, repair] = [`PATCH /servers/${server.name}`, patchOf(server, 'mended')]
+        const { body } = await stage.insist(adminKey, route, repair)
+        // A server that crashes at random can fail the trial of its repair, which brings the bad version back.
+        if ((await rolloutOf(stage, server, body.rolloutId))?.status === 'rolled-back' && server.flaw === 'crashes')
+          await stage.insist(adminKey, `${route}?force=true`, repair)
       }
       const hadNoGate = rollout.status === 'none' && stage.troubles.hasBegun(outages)
       if (hadNoGate || (server.credential === 'personal' && rollout.status !== 'rolled-back'))
