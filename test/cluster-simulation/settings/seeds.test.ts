@@ -72,7 +72,10 @@ it.each(seeds)('loses no setting and lets nobody in, with seed %i', (seed) =>
         adopt: ({ id }) => cluster.send(adminKey, 'POST /settings/adopt', { node: id }),
       }
       await faults[random.pick(['replace', 'restore'])](cluster.machine('n1'))
-      for (let step = 0; step < 4; step += 1) await random.pick(Object.values(faults))(random.pick(cluster.machines))
+      // Some faults take almost no time, so more follow until the users have done enough.
+      const hasEnough = () => Math.min(refusals, acknowledged.length) > 3
+      for (let step = 0; step < (hasEnough() ? 4 : 20); step += 1)
+        await random.pick(Object.values(faults))(random.pick(cluster.machines))
       end.abort()
       await Promise.all(users)
 
