@@ -114,7 +114,7 @@ export class HeldCalls {
     const { waiting, waiters, clock } = this.#options
     const { call } = hold
     return waiting.during(call, caller, async (cancelled) => {
-      const approval = await this.#open(hold, delivery).catch((error: unknown) => refusalOf(error))
+      const approval = await this.#open(hold, delivery, { cancelled, left: caller.left }).catch((error: unknown) => refusalOf(error))
       if (approval === null || 'kind' in approval) return approval
       // The workflow engine does the waiting, so that a held step survives its node.
       if (approval.step !== null && approval.status === 'pending') return stillHeld(approval, 'the step waits for it')
@@ -137,14 +137,15 @@ export class HeldCalls {
     return id === null ? null : this.#serveTask(id, call, caller).catch((error: unknown) => refusalOf(error))
   }
 
-  async #open(hold: Hold, delivery: Pick<Delivery, 'only'>): Promise<Approval | null> {
-    const { state, sealer, open, clock } = this.#options
+  async #open(hold: Hold, delivery: Pick<Delivery, 'only'>, caller: Pick<Caller, 'cancelled' | 'left'>): Promise<Approval | null> {
+    const { state, sealer, open, waiters, clock } = this.#options
     const { call, original, tool, approvals } = hold
     const identities = identitiesOf(original, tool, delivery)
     if (identities instanceof OperatingError) throw identities
     const identity = this.#choose(identities, call)
     const isNeeded = approvals.length > 0
-    if (!isNeeded && open.earlierOf(identity, clock.now())?.isCollected !== false) return null
+    const earlier = open.earlierOf(identity, clock.now())
+    if (!isNeeded && earlier?.isCollected !== false) return null
     if (isNeeded && Buffer.byteLength(call.params) > approvalLimits.argumentBytes) throw tooLarge
     await state.requireLevel(levelOf.approvals, 'holding a call for approval')
     const id = this.#options.random.bytes(6).toString('hex')
@@ -162,7 +163,11 @@ export class HeldCalls {
       recordsCaller
         ? state.propose('holdFor', { ...request, caller: callerKeys.heldCall(callerOf(call)) })
         : state.propose('hold', request)
-    const held = await acrossElection(propose, { clock })
+    const held = await acrossElection(propose, { clock }).catch((error: unknown) => {
+      const ids = earlier?.fingerprint === identity.fingerprint ? [earlier.id, id] : [id]
+      for (const each of ids) void waiters.unconfirmed(each, call, caller)
+      throw error
+    })
     if (held === 'none') return null
     if (typeof held === 'string') throw holdErrors[held]
     if (held.id === id) hold.onHeld()
@@ -171,7 +176,7 @@ export class HeldCalls {
     // Another caller of the same name came first, and this node has only now learned of it.
     if (identity === identities.byName && !isCallOf(sealer, approval, callerOf(call))) {
       if (this.#choose(identities, call) === identity) throw gone(held.id)
-      return this.#open(hold, delivery)
+      return this.#open(hold, delivery, caller)
     }
     return approval
   }

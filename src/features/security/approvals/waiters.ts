@@ -5,6 +5,7 @@ import type { WaitingCalls } from '../../../mcp/calls/waiting-calls.ts'
 import type { RpcMethod } from '../../../net/peers/rpc.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Clock } from '../../../std/clock.ts'
+import { pause } from '../../../std/pause.ts'
 import { LightSignal, type Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import { awaitsInput, isOpen, type Approval } from './core/approval.ts'
@@ -25,6 +26,8 @@ export type WaitersOptions = {
 /** How long a client counts as waiting after it has polled its task. */
 const pollerMs = 30_000
 const withdrawalRetryMs = 500
+/** How long the node watches for a record whose proposal had no outcome. */
+const unconfirmedMs = 60_000
 const recheckMs = 3_600_000
 
 /**
@@ -84,6 +87,24 @@ export class Waiters {
     })
     if (this.#disconnected.get(id) === replaced) this.#disconnected.delete(id)
     if (isWithdrawn) await this.withdraw(approval)
+  }
+
+  /**
+   * The node could not confirm that the request is held under `id`. The record may exist nevertheless, or appear later,
+   * and a cancellation must then withdraw it.
+   */
+  async unconfirmed(id: string, call: Call, caller: Pick<Caller, 'cancelled' | 'left'>): Promise<void> {
+    const { state, waiting, stopped, clock } = this.#options
+    if (!isExplicitCancellation(caller.cancelled) && !caller.left?.aborted) return
+    await waiting.during(call, caller, async (cancelled) => {
+      const untilMs = clock.monotonic() + unconfirmedMs
+      while (!stopped.aborted && !state.tables.approvals.has(id) && clock.monotonic() < untilMs)
+        await pause(withdrawalRetryMs, { clock, signal: stopped })
+      const approval = this.#withdrawable(id)
+      if (approval === undefined) return
+      if (withdraws(approval, cancelled)) await this.withdraw(approval)
+      else if (caller.left?.aborted) await this.disconnected(approval, call)
+    })
   }
 
   /** Persists through a lost quorum, and through a claim that ends without sending the call. */
