@@ -133,8 +133,9 @@ const planned = {
         stage.versions.set(server.name, null)
         const [route, repair] = [`PATCH /servers/${server.name}`, patchOf(server, 'mended')]
         const { body } = await stage.insist(adminKey, route, repair)
-        // A server that crashes at random can fail the trial of its repair, which brings the bad version back.
-        if ((await rolloutOf(stage, server, body.rolloutId))?.status === 'rolled-back' && server.flaw === 'crashes')
+        // The repair of an exclusive server can have a trial, in which a random crash brings the bad version back.
+        const mayFail = server.flaw === 'crashes' && (server.exclusive || server.volume)
+        if ((await rolloutOf(stage, server, body.rolloutId))?.status === 'rolled-back' && mayFail)
           await stage.insist(adminKey, `${route}?force=true`, repair)
       }
       const hadNoGate = rollout.status === 'none' && stage.troubles.hasBegun(outages)
