@@ -16,54 +16,106 @@ async function openSession(cluster, machine) {
   return post
 }
 
-const refund = (id, amount) => {
-  const params = { name: 'pay__refund', arguments: { amount }, _meta: { 'quorate/idempotencyKey': 'k' } }
-  return { id, method: 'tools/call', params }
+const keyed = { 'quorate/idempotencyKey': 'k' }
+const refund = (id, { amount = 1, _meta = keyed } = {}) => {
+  return { id, method: 'tools/call', params: { name: 'pay__refund', arguments: { amount }, _meta } }
 }
+const cancel = (requestId, reason = 'user') => ({ method: 'notifications/cancelled', params: { requestId, reason } })
 
-/** The status of each approval, well after the cancellation. */
-const statusesAfter = ({ isRetry, fault, disconnects = false, reason = 'user', amount = 1 }) =>
+/** The status of each approval, oldest first. `post` reaches n1, and `disturb` loses or delays proposals for a while. */
+const statusesAfter = (scenario, settleMs = 25_000) =>
   simulate({ config: { policies } }, async (cluster) => {
     const { time } = cluster
-    const machine = cluster.machine('n1')
     cluster.scripts.pay = () => ({ tools: { refund: () => 'done' } })
     await cluster.admin('POST /servers', { name: 'pay', url: 'http://pay/mcp' })
     await cluster.serverWhen('pay', ({ isServing }) => isServing)
-    const post = await openSession(cluster, machine)
-    if (isRetry) await post(refund(1, 1), 1000)
-
-    const faultEndsAt = time.elapsed + 10_000
-    if (fault === 'cut off') time.after(10_000, isolate(cluster, machine.id))
-    else
+    function disturb(fault, ms) {
+      if (fault === 'cut off') return void time.after(ms, isolate(cluster, 'n1'))
+      const endsAt = time.elapsed + ms
       onEveryRun(cluster, ({ consensus: { started } }) => {
         const { propose } = started.consensus
         started.consensus.propose = (...proposal) => {
-          if (time.elapsed >= faultEndsAt) propose(...proposal)
-          else if (fault === 'late') time.after(faultEndsAt - time.elapsed, () => propose(...proposal))
+          if (time.elapsed >= endsAt) propose(...proposal)
+          else if (fault === 'late') time.after(endsAt - time.elapsed, () => propose(...proposal))
         }
       })
-    void post(refund(2, amount), disconnects ? 500 : undefined)
-    // After a lost connection, the cancellation may come when the node has given the request up.
-    await time.sleep(disconnects ? 8000 : 500)
-    await post({ method: 'notifications/cancelled', params: { requestId: 2, reason } })
-    await time.sleep(25_000)
+    }
+    await scenario({ cluster, time, disturb, post: await openSession(cluster, cluster.machine('n1')) })
+    await time.sleep(settleMs)
     const { approvals } = newestParts(cluster)().cluster.module(approvalsState).tables
-    return approvals.values().map(({ status }) => status)
+    return approvals
+      .values()
+      .toSorted((a, b) => a.createdAt - b.createdAt)
+      .map(({ status }) => status)
   })
 
+const cancelledRequest =
+  ({
+    isRetry = true,
+    fault = 'lost',
+    faultMs = 10_000,
+    disconnects = false,
+    reason = 'user',
+    amount = 1,
+    _meta = keyed,
+  }) =>
+  async ({ time, disturb, post }) => {
+    if (isRetry) await post(refund(1, { _meta }), 1000)
+    disturb(fault, faultMs)
+    void post(refund(2, { amount, _meta }), disconnects ? 500 : undefined)
+    // After a lost connection, the cancellation may come when the node has given the request up.
+    await time.sleep(disconnects ? 8000 : 500)
+    await post(cancel(2, reason))
+  }
+
 it.each([
-  { isRetry: true, fault: 'lost' },
-  { isRetry: true, fault: 'lost', disconnects: true },
-  { isRetry: true, fault: 'cut off' },
-  { isRetry: false, fault: 'late' },
-  { isRetry: false, fault: 'late', disconnects: true },
-])('withdraws the call (%j)', async (scenario) => {
-  expect(await statusesAfter(scenario)).toEqual(['cancelled'])
+  { fault: 'lost' },
+  { fault: 'lost', disconnects: true },
+  { fault: 'cut off' },
+  { fault: 'late', isRetry: false },
+  { fault: 'late', isRetry: false, disconnects: true },
+])('withdraws the call (%j)', async (options) => {
+  expect(await statusesAfter(cancelledRequest(options))).toEqual(['cancelled'])
+})
+
+it('withdraws the call without waiting for the lost proposal', async () => {
+  expect(await statusesAfter(cancelledRequest({ faultMs: 200 }), 200)).toEqual(['cancelled'])
+})
+
+it('withdraws a call that was held elsewhere while the node was cut off', async () => {
+  const statuses = await statusesAfter(async (world) => {
+    const elsewhere = await openSession(world.cluster, world.cluster.machine('n2'))
+    world.disturb('cut off', 15_000)
+    await world.time.sleep(3000)
+    await elsewhere(refund(1), 1000)
+    await cancelledRequest({ isRetry: false, faultMs: 0 })(world)
+  })
+  expect(statuses).toEqual(['cancelled'])
+})
+
+it('hears the cancellation of a retry that has overtaken an unconfirmed one', async () => {
+  const statuses = await statusesAfter(async ({ time, disturb, post }) => {
+    await post(refund(1), 1000)
+    disturb('lost', 200)
+    for (const id of [2, 3]) await post(refund(id), 500)
+    await time.sleep(10_000)
+    await post(cancel(3))
+  })
+  expect(statuses).toEqual(['cancelled'])
+})
+
+it('keeps a later call with the same arguments', async () => {
+  const statuses = await statusesAfter(async (world) => {
+    await cancelledRequest({ faultMs: 200, _meta: {} })(world)
+    await world.time.sleep(1000)
+    await world.post(refund(3, { _meta: {} }), 1000)
+  })
+  expect(statuses).toEqual(['cancelled', 'pending'])
 })
 
 it.each([
   ['the client has only timed out', { reason: 'Request timed out', disconnects: true }],
   ['another call with the same key was cancelled', { amount: 2 }],
-])('keeps the call if %s', async (_, scenario) => {
-  expect(await statusesAfter({ isRetry: true, fault: 'lost', ...scenario })).toEqual(['pending'])
+])('keeps the call if %s', async (_, options) => {
+  expect(await statusesAfter(cancelledRequest(options))).toEqual(['pending'])
 })

@@ -114,7 +114,7 @@ export class HeldCalls {
     const { waiting, waiters, clock } = this.#options
     const { call } = hold
     return waiting.during(call, caller, async (cancelled) => {
-      const approval = await this.#open(hold, delivery, { cancelled, left: caller.left }).catch((error: unknown) => refusalOf(error))
+      const approval = await this.#open(hold, delivery, { cancelled, left: caller.left }).catch(refusalOf)
       if (approval === null || 'kind' in approval) return approval
       // The workflow engine does the waiting, so that a held step survives its node.
       if (approval.step !== null && approval.status === 'pending') return stillHeld(approval, 'the step waits for it')
@@ -137,15 +137,18 @@ export class HeldCalls {
     return id === null ? null : this.#serveTask(id, call, caller).catch((error: unknown) => refusalOf(error))
   }
 
-  async #open(hold: Hold, delivery: Pick<Delivery, 'only'>, caller: Pick<Caller, 'cancelled' | 'left'>): Promise<Approval | null> {
+  async #open(
+    hold: Hold,
+    delivery: Pick<Delivery, 'only'>,
+    caller: Pick<Caller, 'cancelled' | 'left'>,
+  ): Promise<Approval | null> {
     const { state, sealer, open, waiters, clock } = this.#options
     const { call, original, tool, approvals } = hold
     const identities = identitiesOf(original, tool, delivery)
     if (identities instanceof OperatingError) throw identities
     const identity = this.#choose(identities, call)
     const isNeeded = approvals.length > 0
-    const earlier = open.earlierOf(identity, clock.now())
-    if (!isNeeded && earlier?.isCollected !== false) return null
+    if (!isNeeded && open.earlierOf(identity, clock.now())?.isCollected !== false) return null
     if (isNeeded && Buffer.byteLength(call.params) > approvalLimits.argumentBytes) throw tooLarge
     await state.requireLevel(levelOf.approvals, 'holding a call for approval')
     const id = this.#options.random.bytes(6).toString('hex')
@@ -163,11 +166,9 @@ export class HeldCalls {
       recordsCaller
         ? state.propose('holdFor', { ...request, caller: callerKeys.heldCall(callerOf(call)) })
         : state.propose('hold', request)
-    const held = await acrossElection(propose, { clock }).catch((error: unknown) => {
-      const ids = earlier?.fingerprint === identity.fingerprint ? [earlier.id, id] : [id]
-      for (const each of ids) void waiters.unconfirmed(each, call, caller)
-      throw error
-    })
+    const proposal = acrossElection(propose, { clock })
+    void waiters.watchUnconfirmed(proposal, { call, caller, find: this.#finderOf(id, identity, call) })
+    const held = await proposal
     if (held === 'none') return null
     if (typeof held === 'string') throw holdErrors[held]
     if (held.id === id) hold.onHeld()
@@ -179,6 +180,22 @@ export class HeldCalls {
       return this.#open(hold, delivery, caller)
     }
     return approval
+  }
+
+  /** Finds the record that a request opens as `id`, and that of an earlier attempt, but not that of a later call. */
+  #finderOf(id: string, identity: CallIdentity, call: Call): () => Approval[] {
+    const { state, open, sealer, clock } = this.#options
+    const requestedAt = clock.now()
+    const known = open.earlierOf(identity, requestedAt)
+    return () => {
+      const latest = open.earlierOf(identity, requestedAt)
+      const isEarlier = latest !== undefined && (latest.id === known?.id || latest.createdAt <= requestedAt)
+      return (isEarlier ? [latest.id, id] : [id])
+        .flatMap((each) => state.tables.approvals.get(each) ?? [])
+        .filter(
+          (each) => isOpen(each) && each.fingerprint === identity.fingerprint && isCallOf(sealer, each, callerOf(call)),
+        )
+    }
   }
 
   /**

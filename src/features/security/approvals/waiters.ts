@@ -23,10 +23,16 @@ export type WaitersOptions = {
   readonly clock: Clock
 }
 
+type Unconfirmed = {
+  readonly call: Call
+  readonly caller: Pick<Caller, 'cancelled' | 'left'>
+  readonly find: () => readonly Approval[]
+}
+
 /** How long a client counts as waiting after it has polled its task. */
 const pollerMs = 30_000
 const withdrawalRetryMs = 500
-/** How long the node watches for a record whose proposal had no outcome. */
+/** How long a request can still be cancelled after the proposal to hold it has failed. */
 const unconfirmedMs = 60_000
 const recheckMs = 3_600_000
 
@@ -45,6 +51,7 @@ export class Waiters {
   readonly #polled = new Map<string, number>()
   /** By approval. Aborting one stops listening for the cancellation of a disconnected request. */
   readonly #disconnected = new Map<string, LightSignal>()
+  readonly #withdrawals = new Map<string, Promise<void>>()
 
   constructor(options: WaitersOptions) {
     this.#options = options
@@ -90,25 +97,34 @@ export class Waiters {
   }
 
   /**
-   * The node could not confirm that the request is held under `id`. The record may exist nevertheless, or appear later,
-   * and a cancellation must then withdraw it.
+   * Acts on a request's cancellation until `proposal` has told it which record is its own. `find` returns the records
+   * that may be. A proposal that has failed can still commit, so the watch then goes on for a while.
    */
-  async unconfirmed(id: string, call: Call, caller: Pick<Caller, 'cancelled' | 'left'>): Promise<void> {
-    const { state, waiting, stopped, clock } = this.#options
-    if (!isExplicitCancellation(caller.cancelled) && !caller.left?.aborted) return
-    await waiting.during(call, caller, async (cancelled) => {
-      const untilMs = clock.monotonic() + unconfirmedMs
-      while (!stopped.aborted && !state.tables.approvals.has(id) && clock.monotonic() < untilMs)
-        await pause(withdrawalRetryMs, { clock, signal: stopped })
-      const approval = this.#withdrawable(id)
-      if (approval === undefined) return
-      if (withdraws(approval, cancelled)) await this.withdraw(approval)
-      else if (caller.left?.aborted) await this.disconnected(approval, call)
+  watchUnconfirmed(proposal: Promise<unknown>, { call, caller, find }: Unconfirmed): Promise<void> {
+    const { waiting, stopped, clock } = this.#options
+    const ended = proposal
+      .catch(async () => {
+        if (caller.cancelled.aborted || caller.left?.aborted) await pause(unconfirmedMs, { clock, signal: stopped })
+      })
+      .then(() => 'ended')
+    return waiting.during(call, caller, async (cancelled) => {
+      await within(ended, { clock, ms: recheckMs, cancelled })
+      while (isExplicitCancellation(cancelled) && !stopped.aborted) {
+        for (const approval of find()) if (withdraws(approval, cancelled)) void this.withdraw(approval)
+        if ((await within(ended, { clock, ms: withdrawalRetryMs, cancelled: stopped })) !== 'late') return
+      }
     })
   }
 
   /** Persists through a lost quorum, and through a claim that ends without sending the call. */
-  async withdraw({ id, principal: by }: Approval): Promise<void> {
+  withdraw(approval: Approval): Promise<void> {
+    const { id } = approval
+    const withdrawal = this.#withdrawals.get(id) ?? this.#withdraw(approval).finally(() => this.#withdrawals.delete(id))
+    this.#withdrawals.set(id, withdrawal)
+    return withdrawal
+  }
+
+  async #withdraw({ id, principal: by }: Approval): Promise<void> {
     const { state, open, stopped, clock } = this.#options
     const decision = { id, verdict: 'cancel', by, comment: 'the client cancelled the call', policies: [] } as const
     while (!stopped.aborted && this.#withdrawable(id) !== undefined) {
