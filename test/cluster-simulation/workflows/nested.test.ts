@@ -47,10 +47,12 @@ it.each(seeds)('loses and doubles no page, item or call of a model while owners 
   })
 
   const isPaused = () => [...tasksOf(tables, id).values()].some(({ status }) => status === 'unknown')
+  let killsWhileListing = 0
   for (let killAt = 2 + random.below(4); tables.unfinished.has(id);) {
     await cluster.until(() => !tables.unfinished.has(id) || effects.length >= killAt || isPaused())
     if (effects.length >= killAt) {
       await cluster.advance(random.below(250))
+      if (tables.tasks.get(`${id}/list`).status !== 'succeeded') killsWhileListing += 1
       cluster.restart(tables.runs.get(id).owner.node)
       killAt = effects.length + 6 + random.below(8)
     }
@@ -64,7 +66,7 @@ it.each(seeds)('loses and doubles no page, item or call of a model while owners 
   const rowsOf = (name) => effects.flatMap(({ tool, args }) => (tool === name ? [args.row] : [])).sort((a, b) => a - b)
   expect(await cluster.reach(id)).toMatchObject({ error: undefined, outputs: rows })
   expect([rowsOf('notify'), rowsOf('write'), rowsOf('delete'), repeatedTurns]).toEqual([rows, rows, [], []])
-  // Seven pages, and the one in flight at the first kill.
-  expect(rowsOf('next').length).toBeLessThanOrEqual(8)
+  // Seven pages, and the one in flight at each kill.
+  expect(rowsOf('next').length).toBeLessThanOrEqual(7 + killsWhileListing)
   expect(tables.runs.get(id).epoch).toBeGreaterThan(2)
 })
