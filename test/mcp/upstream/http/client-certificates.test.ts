@@ -15,6 +15,10 @@ import { waitFor } from '../../../wait.ts'
 import { listen, readMessage, sendEvent } from '../raw-http-server.ts'
 import { resultOf, startUpstreams } from '../upstreams-under-test.ts'
 
+// Requests to 127.0.0.1 always bypass a proxy, and macOS has no other loopback address.
+const canProxy = process.platform !== 'darwin'
+const host = canProxy ? '127.0.0.2' : '127.0.0.1'
+
 const [corp, stranger] = [await createAuthority('corp', Date.now()), await createAuthority('stranger', Date.now())]
 const directory = mkdtempSync(`${tmpdir()}/quorate-tls-`)
 afterAll(() => rmSync(directory, { recursive: true }))
@@ -47,7 +51,7 @@ function filesOf(texts: Record<string, string | Buffer>, set = (sets += 1)) {
 /** Speaks both transports, and tells each caller the name in its certificate. */
 async function serve(options = {}) {
   let stream
-  const tls = { ...(await corp.issue('erp', ['127.0.0.2'])), ca: corp.cert, requestCert: true, ...options }
+  const tls = { ...(await corp.issue('erp', [host])), ca: corp.cert, requestCert: true, ...options }
   const server = createServer(tls, (request, response) => void answer(request, response))
   async function answer(request, response) {
     const name = request.socket.getPeerCertificate().subject?.CN ?? 'nobody'
@@ -64,9 +68,9 @@ async function serve(options = {}) {
     if (!response.headersSent) response.writeHead(request.method === 'POST' ? 202 : 405)
     response.end()
   }
-  await once(server.listen(0, '127.0.0.2'), 'listening')
+  await once(server.listen(0, host), 'listening')
   onTestFinished(() => server.close().closeAllConnections())
-  return `https://127.0.0.2:${server.address().port}`
+  return `https://${host}:${server.address().port}`
 }
 
 const definitionOf = (entry, name = 'erp') => parseServerEntry(name, entry, { mayNameFiles: true }).server
@@ -80,12 +84,11 @@ async function start(...servers) {
   return { who, failure, log: test.log, statuses: test.statuses }
 }
 
-async function useProxy() {
+async function useProxy(skip) {
+  skip(!canProxy)
   const [proxy, tunnels] = [await listen(() => undefined), []]
   proxy.server.on('connect', (request, socket) => {
-    const target = connect(Number(request.url.split(':')[1]), '127.0.0.2', () =>
-      socket.write('HTTP/1.1 200 OK\r\n\r\n'),
-    )
+    const target = connect(Number(request.url.split(':')[1]), host, () => socket.write('HTTP/1.1 200 OK\r\n\r\n'))
     for (const [from, to] of [
       [socket, target],
       [target, socket],
@@ -102,13 +105,13 @@ async function useProxy() {
 const ann = { ...(await clientOf('ann')), ca: corp.cert }
 const bob = { ...(await clientOf('bob')), ca: corp.cert }
 
-it.each([
+it.for([
   ['/mcp', 'http', false],
   ['/moved', 'http', false],
   ['/sse', 'sse', false],
   ['/mcp', 'http', true],
-])('presents the certificate at %s over %s, with a proxy: %s', async (path, type, isProxied) => {
-  const tunnels = isProxied ? await useProxy() : []
+])('presents the certificate at %s over %s, with a proxy: %s', async ([path, type, isProxied], { skip }) => {
+  const tunnels = isProxied ? await useProxy(skip) : []
   const { who } = await start(definitionOf({ url: (await serve()) + path, type, tls: filesOf(ann) }))
   expect([await who(), tunnels.length > 0]).toEqual(['ann', isProxied])
 })
@@ -161,13 +164,16 @@ const failures = [
   ['another name', ann, await corp.issue('other', ['other.test']), 'use a host name that its certificate lists'],
 ].flatMap((row) => [false, true].map((isProxied) => [row[0], isProxied, ...row.slice(1)]))
 
-it.each(failures)('names the cause with %s, with a proxy: %s', async (_, isProxied, texts, options, reason) => {
-  if (isProxied) await useProxy()
-  const { failure } = await start(
-    definitionOf({ url: `${await serve(options)}/mcp`, tls: texts ? filesOf(texts) : null }),
-  )
-  expect(await failure()).toContain(reason)
-})
+it.for(failures)(
+  'names the cause with %s, with a proxy: %s',
+  async ([, isProxied, texts, options, reason], { skip }) => {
+    if (isProxied) await useProxy(skip)
+    const { failure } = await start(
+      definitionOf({ url: `${await serve(options)}/mcp`, tls: texts ? filesOf(texts) : null }),
+    )
+    expect(await failure()).toContain(reason)
+  },
+)
 
 it('presents the certificate only to the OAuth endpoints that the entry names', async () => {
   const [own, issuer, other] = await Promise.all([1, 2, 3].map(() => serve({ rejectUnauthorized: false })))
