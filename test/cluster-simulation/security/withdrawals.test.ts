@@ -1,4 +1,4 @@
-/** A client cancels a held call while its node cannot confirm that the call is held. */
+/** A client cancels a held call before its node has confirmed that the call is held. */
 import { expect, it } from 'vitest'
 import { adminKey, approvalsState, isolate, newestParts, onEveryRun, simulate } from '../world/cluster.ts'
 
@@ -23,8 +23,8 @@ const refund = (id, { amount = 1, _meta = keyed } = {}) => {
 const cancel = (requestId, reason = 'user') => ({ method: 'notifications/cancelled', params: { requestId, reason } })
 
 /** The status of each approval, oldest first. `post` reaches n1, and `disturb` loses or delays proposals for a while. */
-const statusesAfter = (scenario, settleMs = 25_000) =>
-  simulate({ config: { policies } }, async (cluster) => {
+const statusesAfter = (scenario, { settleMs = 25_000, checks = [] } = {}) =>
+  simulate({ config: { policies: [...policies, ...checks] } }, async (cluster) => {
     const { time } = cluster
     cluster.scripts.pay = () => ({ tools: { refund: () => 'done' } })
     await cluster.admin('POST /servers', { name: 'pay', url: 'http://pay/mcp' })
@@ -79,7 +79,7 @@ it.each([
 })
 
 it('withdraws the call without waiting for the lost proposal', async () => {
-  expect(await statusesAfter(cancelledRequest({ faultMs: 200 }), 200)).toEqual(['cancelled'])
+  expect(await statusesAfter(cancelledRequest({ faultMs: 200 }), { settleMs: 200 })).toEqual(['cancelled'])
 })
 
 it('withdraws a call that was held elsewhere while the node was cut off', async () => {
@@ -118,4 +118,24 @@ it.each([
   ['another call with the same key was cancelled', { amount: 2 }],
 ])('keeps the call if %s', async (_, options) => {
   expect(await statusesAfter(cancelledRequest(options))).toEqual(['pending'])
+})
+
+it.each([
+  { status: 'cancelled' },
+  { status: 'cancelled', _meta: {} },
+  { status: 'pending', reason: 'Request timed out' },
+  { status: 'pending', amount: 2 },
+])('acts on the cancellation of a retry that waits for a guard (%j)', async ({ status, reason, amount, _meta }) => {
+  const checks = [{ name: 'scan', tools: ['pay__*'], check: { tool: 'guard__scan', on: 'arguments' } }]
+  async function scenario({ cluster, time, post }) {
+    const scan = () => time.sleep(1000).then(() => ({ content: [], structuredContent: { decision: 'allow' } }))
+    cluster.scripts.guard = () => ({ tools: { scan } })
+    await cluster.admin('POST /servers', { name: 'guard', url: 'http://guard/mcp' })
+    await cluster.serverWhen('guard', ({ isServing }) => isServing)
+    await post(refund(1, { _meta }), 3000)
+    void post(refund(2, { amount, _meta }))
+    await time.sleep(300)
+    await post(cancel(2, reason))
+  }
+  expect(await statusesAfter(scenario, { checks })).toEqual([status])
 })

@@ -131,6 +131,14 @@ export class HeldCalls {
     })
   }
 
+  /** For a request that was cancelled before it reached `hold`: it may be the retry of a held call. */
+  withdrawEarlier(call: Call, tool: string, delivery: Pick<Delivery, 'only'>, cancelled: Signal): void {
+    const identities = identitiesOf(call, tool, delivery)
+    if (identities instanceof OperatingError) return
+    for (const approval of this.#finderOf(null, this.#choose(identities, call), call)())
+      if (withdraws(approval, cancelled)) void this.#options.waiters.withdraw(approval)
+  }
+
   /** Returns null if the request is about a server's own task. */
   serveTask(call: Call, caller: Caller): Promise<Outcome> | null {
     const id = approvalIdOf(call)
@@ -183,14 +191,15 @@ export class HeldCalls {
   }
 
   /** Finds the record that a request opens as `id`, and that of an earlier attempt, but not that of a later call. */
-  #finderOf(id: string, identity: CallIdentity, call: Call): () => Approval[] {
+  #finderOf(id: string | null, identity: CallIdentity, call: Call): () => Approval[] {
     const { state, open, sealer, clock } = this.#options
     const requestedAt = clock.now()
     const known = open.earlierOf(identity, requestedAt)
     return () => {
       const latest = open.earlierOf(identity, requestedAt)
       const isEarlier = latest !== undefined && (latest.id === known?.id || latest.createdAt <= requestedAt)
-      return (isEarlier ? [latest.id, id] : [id])
+      return [isEarlier ? latest.id : null, id]
+        .filter((each) => each !== null)
         .flatMap((each) => state.tables.approvals.get(each) ?? [])
         .filter(
           (each) => isOpen(each) && each.fingerprint === identity.fingerprint && isCallOf(sealer, each, callerOf(call)),

@@ -35,7 +35,7 @@ export type EnforcerOptions = {
   readonly catalog: (context: Call['context']) => Catalog
   readonly listingLoader: Pick<ListingLoader, 'lacks' | 'require'>
   readonly guards: Pick<Guards, 'ask'>
-  readonly held: Pick<HeldCalls, 'hold' | 'hasUncollected' | 'covers' | 'serveTask'>
+  readonly held: Pick<HeldCalls, 'hold' | 'hasUncollected' | 'covers' | 'serveTask' | 'withdrawEarlier'>
   readonly resumableCalls: Pick<ResumableCalls, 'call'>
   readonly waiting: WaitingCalls
   readonly onDecision: (decision: PolicyDecision) => void
@@ -68,8 +68,8 @@ export class Enforcer {
 
   /** Annotations, argument types and similar names all come from the caller's list. */
   async #judgeOnceListed(next: Receive, call: Call, caller: Caller, delivery: Delivery): Promise<Outcome> {
-    const { listingLoader, waiting } = this.#options
-    const refusal = await waiting.during(call, caller, (signal) => listingLoader.require(call, signal))
+    const { listingLoader } = this.#options
+    const refusal = await this.#waitBeforeHold(call, caller, delivery, (signal) => listingLoader.require(call, signal))
     return refusal ?? this.#judge(next, call, caller, delivery)
   }
 
@@ -123,8 +123,10 @@ export class Enforcer {
   }
 
   async #proceed(next: Receive, first: Judged, caller: Caller, delivery: Delivery): Promise<Outcome> {
-    const { held, waiting, onDecision } = this.#options
-    const judged = await waiting.during(first.call, caller, (signal) => this.#checkArguments(first, signal))
+    const { held, onDecision } = this.#options
+    const judged = await this.#waitBeforeHold(first.call, caller, delivery, (signal) =>
+      this.#checkArguments(first, signal),
+    )
     if ('kind' in judged) return judged
     const { call, rules, findings } = judged
     const { tool, inputSchema } = rules
@@ -142,6 +144,20 @@ export class Enforcer {
     const checks = resultChecks(findings)
     if (checks.length === 0) return next(call, caller, delivery)
     return this.#callAndCheck({ call, tool }, checks, caller, (...inner) => next(...inner, delivery))
+  }
+
+  /** Cancelling the retry of a held call withdraws that call, even if the retry has not found its record yet. */
+  #waitBeforeHold<T>(call: Call, caller: Caller, delivery: Delivery, wait: (signal: Signal) => Promise<T>): Promise<T> {
+    const { held, waiting } = this.#options
+    const mayBeRetry = call.approval === undefined && call.fallbackFor === undefined
+    return waiting.during(call, caller, async (signal) => {
+      const result = await wait(signal)
+      if (!signal.aborted || !mayBeRetry) return result
+      const rules = this.#rulesOf(call)
+      if (!(rules instanceof OperatingError) && held.hasUncollected(rules.tool))
+        held.withdrawEarlier(withWholeParams(call), rules.tool, delivery, signal)
+      return result
+    })
   }
 
   /** The policies may have changed while the call was held. */
