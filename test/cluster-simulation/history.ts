@@ -49,6 +49,8 @@ export class History {
   readonly sights: { mark: string; text: string }[] = []
   readonly writes: StoreWrite[] = []
   readonly reads: StoreRead[] = []
+  /** The workflows that somebody has started without the right to their tools. */
+  readonly forbiddenWorkflows = new Set<string>()
   /** Requests that must be refused. One with `since` is forbidden by a change that was acknowledged at that time. */
   readonly forbidden: { what: string; word?: string; status?: number; since?: number; via?: string; began?: number }[] =
     []

@@ -71,6 +71,7 @@ export async function overstep({ stage, random, meet }: EventContext): Promise<v
   const calls = random.pick(plan.users).clients.map(({ server, kind }) => {
     const person = { key: outsiderKey, tokens: { [stage.mcpPath(server)]: outsiderKey } }
     const client = { person, server, kind, index: 'outsider' }
+    if (kind === 'workflow') stage.forbiddenWorkflows.add(`${server}-put`)
     return tryToWrite(stage, client, random, 'a role without the tool')
   })
   const user = stage.people[random.pick(plan.users).name]

@@ -117,7 +117,7 @@ const alertCauses = {
   processes_evicted: (stage, server) => stage.server(server)?.room === 'tight',
   reload_failed: mayFailReload,
   approval_pending: (stage) => stage.hasApprovals,
-  run_failed: mayStopRun,
+  run_failed: (stage, workflow) => mayStopRun(stage) || stage.forbiddenWorkflows.has(workflow),
   run_stuck: mayStopRun,
 }
 
