@@ -34,6 +34,19 @@ it('keeps the old process when a reloaded file cannot start, and replaces it whe
     expect((await call('filed__read', 'n3')).env).toHaveProperty('FIXED')
   }))
 
+it.each([0, 500])('completes the restart of an exclusive server whose node is drained after %i ms', (delayMs) =>
+  onThreeNodes(async ({ cluster, api, add, drain, serverWhen, call }) => {
+    const [host] = await add('lone', { env: { START_MS: '2000' }, placement: { replicas: 1, exclusive: true } })
+    const other = cluster.machines.find(({ id }) => id !== host).id
+    const { rolloutId } = (await api('POST /servers/lone/restart', { rolling: true })).body
+    await cluster.time.sleep(delayMs)
+    await drain(host)
+    const hasEnded = ({ rollout }) => rollout.id === rolloutId && rollout.status !== 'running'
+    expect((await serverWhen('lone', hasEnded, other)).rollout).toMatchObject({ status: 'complete' })
+    expect((await call('lone__read', other)).node).not.toBe(host)
+  }),
+)
+
 describe('sessions', () => {
   async function session(connect, name) {
     const client = await connect()

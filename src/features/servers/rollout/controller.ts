@@ -10,7 +10,7 @@ import type { ReplicaIndex } from '../../../model/replica-table.ts'
 import type { Decided } from '../registry/state/versions.ts'
 import { decide } from './core/decide.ts'
 import { isActive, type Decision, type Rollout } from '../registry/core/rollout.ts'
-import { observer, type Subject } from './core/observe.ts'
+import { observer, type Placed, type Subject } from './core/observe.ts'
 import { stopsFirst } from '../registry/during-update.ts'
 import { startTimeoutsMax } from '../../../process/start-turns.ts'
 
@@ -43,8 +43,7 @@ export class RolloutController {
       const key = `${entry.name}/${rollout.revision}`
       const seenAt = seenBefore.get(key) ?? clock.monotonic()
       this.#seenAt.set(key, seenAt)
-      const patienceMs =
-        placed.targets.length === 0 && placed.hasSuspect ? seenAt + suspectWaitMs - clock.monotonic() : 0
+      const patienceMs = seenAt + targetWaitMs(entry, placed) - clock.monotonic()
       if (patienceMs > 0) {
         recheckInMs = Math.min(recheckInMs, patienceMs)
         return null
@@ -87,6 +86,12 @@ export function subjectOf(next: RegistryEntry, rollout: Subject['rollout'], repl
 function obstacleTo({ disabled, update }: RegistryEntry, { kind }: Rollout): string | null {
   if (disabled) return 'the server was disabled'
   return kind === 'update' && update === undefined ? "a node's file now defines the server" : null
+}
+
+/** How long a rollout waits for a target before it fails for lack of one. */
+function targetWaitMs(entry: RegistryEntry, { targets, isMoving, hasSuspect }: Placed): number {
+  if (isMoving) return stepLimitMs(entry)
+  return targets.length === 0 && hasSuspect ? suspectWaitMs : 0
 }
 
 /** A node reports a failed start by itself. This limit is for one that reports nothing. */

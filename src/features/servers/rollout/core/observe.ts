@@ -47,6 +47,7 @@ export function observer(input: PlanInput): (subject: Subject) => Placed {
       }),
       whyNoTarget: reason,
       hasSuspect: input.nodes.some((node) => node.status === 'suspect' && next.exclusion(node) === null),
+      isMoving: isRestart && !isEverywhere && nodes.length === 0 && preview(next, []).nodes.length > 0,
       isSettled: isRestart || (isAssigned && others.length === 0),
     }
   }
@@ -64,5 +65,7 @@ export type Subject = {
 export type Placed = Pick<Observed, 'targets' | 'whyNoTarget' | 'isSettled'> & {
   /** An eligible node is neither up nor down yet, as just after its start. */
   readonly hasSuspect: boolean
+  /** No replica is assigned, but one will be, as when an exclusive server has to stop before it moves. */
+  readonly isMoving: boolean
 }
 type Choice = { readonly nodes: readonly string[]; readonly reason: string }
