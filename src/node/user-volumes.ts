@@ -13,7 +13,7 @@ import { ReconcileLoop } from '../state/reconcile-loop.ts'
 import type { Parts } from './parts.ts'
 
 export type UserVolumeParts = Parts<
-  'access' | 'blobs' | 'cluster' | 'consensus' | 'peers' | 'people' | 'programs' | 'servers'
+  'access' | 'blobs' | 'cluster' | 'consensus' | 'dataOwners' | 'peers' | 'people' | 'programs' | 'servers'
 >
 
 export type UserPackages = EarlierFileParts['packages'] & {
@@ -73,6 +73,7 @@ async function start(parts: UserVolumeParts, packages: UserPackages): Promise<Us
       !peers.gossip.members().some((member) => member.node === other),
     definitionOf,
     principals: () => principalsOf(parts),
+    isGone: (owner) => parts.dataOwners.isGone(owner),
     nodeOf: (server, owner) => bindings.processes.nodeOf(server, owner),
     homeOf: (owner) => programs.homeOf(owner),
     packages,

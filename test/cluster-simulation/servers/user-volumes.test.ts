@@ -316,6 +316,24 @@ describe("a volume is its user's own", () => {
       expect(await (await hire('ada')).call('read')).toBe('')
     }))
 
+  it.each(['keys/', 'people/key:'])('is not created again by a call that was queued during DELETE /%sada', (path) =>
+    scenario({ concurrencyMax: 1 }, async ({ cluster, hire, owners }) => {
+      const ada = await hire('ada')
+      await ada.add('note')
+      void ada.call('add', { note: 'slow', ms: 3000 })
+      await cluster.time.sleep(200)
+      const queued = ['one', 'two', 'three'].map((note) => ada.send('add', { note }))
+      await cluster.time.sleep(500)
+      await cluster.admin(`DELETE /${path}ada`)
+      const answers = await Promise.all(queued)
+      expect(owners()).toEqual([])
+      expect(answers.filter(({ error }) => error === undefined)).toEqual([])
+      const { replicas } = await cluster.admin('GET /servers/s')
+      expect(replicas.map(({ isServing }) => isServing)).toEqual([true, true, true])
+      expect(await (await hire('bob')).add('own')).toBe('own')
+    }),
+  )
+
   it('keeps an operator from running other code on it, also under the name of a removed server', () =>
     scenario({}, async ({ cluster, hire }) => {
       const { key } = await hire('olga', { roles: ['operator'] })

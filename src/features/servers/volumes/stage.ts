@@ -71,7 +71,7 @@ export function storeVolumeChanges(parts: StageParts): Stage<Execute> {
       // A node that was frozen reads calls that their clients have long given up. They must not take the volume back.
       if (!isCurrent || (wasHere && users.isElsewhere(call.server, principal))) return mayHaveMoved(call, cancelled)
     }
-    return users.call(call.server, principal, gated(call, server, attempt), run)
+    return users.call(call, principal, gated(call, server, attempt), run)
   }
 
   return (next) => {

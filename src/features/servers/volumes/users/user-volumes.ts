@@ -12,7 +12,7 @@
  */
 import path from 'node:path'
 import pLimit from 'p-limit'
-import type { Outcome } from '../../../../mcp/calls/call.ts'
+import type { Call, Outcome } from '../../../../mcp/calls/call.ts'
 import type { AttachedVolume } from '../../../../mcp/upstream/stdio/volume-link.ts'
 import { credentialKey } from '../../../../model/caller.ts'
 import { serverOfFolder, type ServerName } from '../../../../model/ids.ts'
@@ -20,6 +20,7 @@ import { OperatingError } from '../../../../model/operating-error.ts'
 import type { Principal } from '../../../../model/principal.ts'
 import type { VolumeSettings } from '../../../../model/volume.ts'
 import type { Pool } from '../../../../process/pool.ts'
+import { acrossElection } from '../../../../state/across-election.ts'
 import type { Timer } from '../../../../std/clock.ts'
 import type { Log } from '../../../../std/log/log.ts'
 import { pause } from '../../../../std/pause.ts'
@@ -45,6 +46,8 @@ export type UserVolumesOptions = Omit<LocalVolumesOptions, 'placement' | 'restar
     readonly definitionOf: (server: ServerName) => VolumeServer | undefined
     /** The id of each known user, by the key of their credential. */
     readonly principals: () => ReadonlyMap<string, string>
+    /** Whether the credential has ended and its data is not kept. A key that this node does not know yet counts. */
+    readonly isGone: (owner: string) => boolean
     /** The node of the user's last process. */
     readonly nodeOf: (server: ServerName, owner: string) => string | undefined
   }
@@ -56,6 +59,8 @@ type Entry = {
   holds: number
   removal: Timer | null
   principal: string | undefined
+  /** The last call was a workflow's step, which may outlive the key that started it. */
+  servesStep: boolean
   /** Until then, the node that has asked for the volume has the next claim. */
   yieldsUntil: number
 }
@@ -129,13 +134,14 @@ export class UserVolumes {
 
   /** Holds the result of a call until the user's volume is stored. */
   async call(
-    server: ServerName,
+    { server, context }: Pick<Call, 'server' | 'context'>,
     principal: Principal,
     call: GatedCall | null,
     run: GatedCall['run'],
   ): Promise<Outcome> {
     const { entry, release } = this.#hold(userVolumeKey(server, credentialKey(principal)))
     entry.principal = principal.id
+    entry.servesStep = context?.workflow !== undefined
     try {
       return await (call === null ? run() : (entry.loaded ?? (await entry.volume)).call(call))
     } finally {
@@ -231,16 +237,29 @@ export class UserVolumes {
       restart: () => pool.ownedBy(server, owner).forEach((process) => void process.remove({ now: true })),
       log: withoutPaths(log.child({ server, caller: owner.slice(0, 8) })),
     }).then((loaded) => (entry.loaded = loaded))
-    const entry: Entry = { volume, loaded: null, holds: 0, removal: null, principal: undefined, yieldsUntil: 0 }
+    const entry: Entry = {
+      volume,
+      loaded: null,
+      holds: 0,
+      removal: null,
+      principal: undefined,
+      servesStep: false,
+      yieldsUntil: 0,
+    }
     this.#entries.set(name, entry)
     return entry
   }
 
   async #claim(name: string, entry: Entry, cancelled: Signal): Promise<number | null> {
-    const { state, principals, nodeOf, clock } = this.#options
+    const { state, principals, isGone, nodeOf, clock } = this.#options
     const { server, owner } = readUserVolumeKey(name)
     const yieldsMs = entry.yieldsUntil - clock.monotonic()
     if (yieldsMs > 0) return pause(yieldsMs, { clock }).then(() => null)
+    // A call that has waited since before a revocation must not replace the deleted volume with an empty one.
+    if (!state.tables.volumes.has(name) && !entry.servesStep && isGone(owner)) {
+      await acrossElection(() => state.barrier(), { clock, isIdempotent: true })
+      if (isGone(owner)) throw new OperatingError('denied', "the caller's access has been revoked")
+    }
     const isNew = !state.tables.volumes.has(name)
     const principal = isNew ? (entry.principal ?? principals().get(owner)) : undefined
     return this.claims.claim({ name, principal, formerNode: nodeOf(server, owner), cancelled })
