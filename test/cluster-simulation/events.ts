@@ -122,6 +122,7 @@ const planned = {
    */
   async 'bad-update'(context: EventContext) {
     const { stage } = context
+    const beganAt = stage.cluster.time.elapsed
     await changeServers(context, {
       kind: 'bad-update',
       request: patch((server) => patchOf(server, badVersionOf(context, server))),
@@ -138,7 +139,9 @@ const planned = {
         if ((await rolloutOf(stage, server, body.rolloutId))?.status === 'rolled-back' && mayFail)
           await stage.insist(adminKey, `${route}?force=true`, repair)
       }
-      const hadNoGate = rollout.status === 'none' && stage.troubles.hasBegun(outages)
+      // A node that is cut off still shows an earlier rollout, so the answer to the update counts too.
+      const answer = stage.badRollouts.find((each) => each.server === server.name && each.began >= beganAt)
+      const hadNoGate = [rollout.status, answer?.status].includes('none') && stage.troubles.hasBegun(outages)
       if (hadNoGate || (server.credential === 'personal' && rollout.status !== 'rolled-back'))
         await stage.withNewRelease(() => stage.troubles.during('unproven', [server.name], mend))
     }
