@@ -59,6 +59,15 @@ const tales: Partial<Record<keyof typeof checks, Record<string, Tale>>> = {
       story.call({ tool: 'repeat', first, error: { code: isWrong ? 'bad-request' : 'no-leader' } })
     },
   },
+  'own-writes': {
+    'a read on the other side of a partition, without a return to the first process'(story, isWrong) {
+      const { process } = story.put(story.start('n1'))
+      story.partition()
+      const other = story.get(story.start('n2')).process
+      healPartition(story, { isKnown: true })
+      story.get(isWrong ? other : process, { text: 'w' })
+    },
+  },
   notice: {
     'a second false notice through one node in one partition'(story, isWrong) {
       const { process } = story.put(story.start())

@@ -64,6 +64,19 @@ export const exemptions = {
         return nodes.length > 0 && !change.later.some(isOverdue)
       },
     },
+    'read-elsewhere': {
+      sentence: 'A client only reads through a node that is cut off, and then returns to its own process.',
+      applies(history, change) {
+        const { served, next, later } = change
+        const returnsAt = later.findIndex(({ process, tool }) => process === served[0].process && tool !== 'repeat')
+        const elsewhere = [next, ...later.slice(0, returnsAt)].filter(
+          ({ process, tool }) => process && tool !== 'repeat',
+        )
+        const isCutOffRead = (call): boolean =>
+          call.tool === 'get' && callsOutOfTouch(history, { served, next: call }).length > 0
+        return returnsAt !== -1 && elsewhere.every(isCutOffRead)
+      },
+    },
     'never-recorded': {
       sentence: 'A node serves a caller, and stops before it next reaches a majority.',
       applies: (history, change) =>
