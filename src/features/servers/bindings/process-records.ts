@@ -274,6 +274,10 @@ export class StoredProcessRecords implements ProcessRecords {
     this.#unsent.delete(key)
     if (result !== 'full') this.#local.delete(key)
     this.#announce(key)
+    // The other node took its process for the caller's first, so it has told nobody of losing this one.
+    const wasUnknown = result === 'replaced' && sent?.from === null && this.#recordOf(key)?.since === undefined
+    if (wasUnknown && latest !== undefined)
+      this.#servedLate.set(key, [...latest.record.current, ...latest.record.behind])
   }
 }
 

@@ -90,6 +90,20 @@ it('tells a client that went back to the old process before the new one could be
   expect([b.call('api', 'p2'), b.call('api', 'p2')]).toEqual([true, false])
 })
 
+it("tells a client whose first process was on a cut-off node, if another node's is recorded as the first", async () => {
+  let now = Date.now()
+  const { node, stored, handle } = cluster(() => now)
+  const [a, b] = [node('a'), node('b')]
+  a.link.isUp = false
+  a.call('api', 'p1')
+  now += 5000
+  expect([b.call('api', 'p2'), b.call('editor', 'p2')]).toEqual([false, false])
+  await stored('p2')
+  a.link.isUp = true
+  await waitFor('the mark', () => handle.tables.records.get('notes/ada').behind.includes('api'))
+  expect([b.call('api', 'p2'), b.call('api', 'p2'), b.call('editor', 'p2')]).toEqual([true, false, false])
+})
+
 it.each(['a b', 'b a'])(
   'tells a client that used two nodes without a quorum, if their records are committed in the order %s',
   async (order) => {
