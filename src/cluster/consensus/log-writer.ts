@@ -116,14 +116,14 @@ export class LogWriter {
   }
 
   async #timed(isSynced: boolean, write: (store: LogStore) => Promise<void>): Promise<void> {
-    const { store, clock, counters } = this.#options
-    const startMs = clock.monotonic()
+    const { store, clock, counters, pausedMs = () => 0 } = this.#options
+    const [startMs, pausedBeforeMs] = [clock.monotonic(), pausedMs()]
     this.#inFlightSinceMs ??= startMs
     await write(store)
     counters.persistBatches += 1
     if (!isSynced) return
     counters.persistSyncs += 1
-    counters.persistMs += this.#syncTimes.add(startMs)
+    counters.persistMs += this.#syncTimes.add(startMs, pausedMs() - pausedBeforeMs)
   }
 }
 
@@ -133,6 +133,8 @@ export type LogWriterOptions = {
   readonly store: LogStore
   readonly clock: Clock
   readonly counters: MutableCounters
+  /** The total time for which the process was paused, which says nothing about the disk. */
+  readonly pausedMs?: () => number
   /** Called once for each batch, in `seq` order. */
   readonly durable: (persists: readonly Persist[]) => void
   /** Called at most once. Nothing becomes durable afterwards. */

@@ -78,6 +78,7 @@ export class ConsensusLoop implements Consensus {
     const { awaitsAdmission = false } = options
     this.#denials = new Denials(() => this.#fail(removedError(self)), awaitsAdmission)
     this.#writer = new LogWriter({
+      pausedMs: () => this.#ticker.pausedMs,
       store,
       clock,
       counters: this.#counters,

@@ -12,10 +12,10 @@ export class SyncTimes {
     this.#clock = clock
   }
 
-  /** Records a write that has just finished, and returns its duration in ms. */
-  add(startedAtMs: number): number {
+  /** Records a write that has just finished, and returns its duration in ms, less the process's pauses. */
+  add(startedAtMs: number, pausedMs = 0): number {
     const endedAtMs = this.#clock.monotonic()
-    const tookMs = endedAtMs - startedAtMs
+    const tookMs = Math.max(0, endedAtMs - startedAtMs - pausedMs)
     this.#endedAtMs[this.#next] = endedAtMs
     this.#tookMs[this.#next] = tookMs
     this.#next = (this.#next + 1) % syncTimesMax

@@ -11,6 +11,7 @@ export class Ticker {
   #dueMs = 0
   #hasMissed = false
   #lateMs = 0
+  #pausedMs = 0
   #running = false
 
   constructor(options: TickerOptions) {
@@ -43,6 +44,11 @@ export class Ticker {
     return lateMs
   }
 
+  /** The total time for which this thread has not run, counting only delays of a tick or more. */
+  get pausedMs(): number {
+    return this.#pausedMs + (this.#running && this.#isLate ? this.#options.clock.monotonic() - this.#dueMs : 0)
+  }
+
   get #isLate(): boolean {
     return this.#options.clock.monotonic() - this.#dueMs >= this.#options.tickMs
   }
@@ -71,6 +77,7 @@ export class Ticker {
     if (!this.#running) return
     const nowMs = this.#options.clock.monotonic()
     this.#lateMs = Math.max(this.#lateMs, nowMs - this.#dueMs)
+    this.#pausedMs = this.pausedMs
     // After a late tick, restart the schedule from now.
     if (this.#isLate) this.#dueMs = nowMs
     this.#options.tick()

@@ -91,3 +91,17 @@ it.each([700, 3000])('hands over for a drain in one election with syncs of %i ms
     expect(raftOf(leaderOf(cluster)).term).toBe(term + 1)
   }),
 )
+
+it('does not blame the disk for a pause of the process', () =>
+  simulate({}, async (cluster) => {
+    const machine = cluster.machines.find((each) => each !== leaderOf(cluster))
+    const syncTimes = []
+    // Some of these pauses begin during the write.
+    for (let delayMs = 1; delayMs <= 12; delayMs += 1) {
+      cluster.time.after(delayMs, () => cluster.time.after(800, machine.freeze()))
+      await write(cluster, leaderOf(cluster))
+      await cluster.time.sleep(3000)
+      syncTimes.push(machine.parts.consensus.status().counters.syncP99Ms)
+    }
+    expect(Math.max(...syncTimes)).toBeLessThan(200)
+  }))
