@@ -334,6 +334,20 @@ describe("a volume is its user's own", () => {
     }),
   )
 
+  it('is not created again by a queued step of a one-off run', () =>
+    scenario({ concurrencyMax: 1 }, async ({ cluster, hire, owners }) => {
+      const ada = await hire('ada', { roles: ['admin'] })
+      await ada.add('note')
+      void ada.call('add', { note: 'slow', ms: 3000 })
+      await cluster.time.sleep(200)
+      const definition = { name: 'w', steps: { add: { tool: 's__add', arguments: { note: 'late' } } } }
+      for (let count = 0; count < 4; count += 1) await cluster.must(ada.key, 'POST /runs', { definition })
+      await cluster.time.sleep(500)
+      await cluster.admin('DELETE /keys/ada')
+      await cluster.time.sleep(20_000)
+      expect(owners()).toEqual([])
+    }))
+
   it('keeps an operator from running other code on it, also under the name of a removed server', () =>
     scenario({}, async ({ cluster, hire }) => {
       const { key } = await hire('olga', { roles: ['operator'] })

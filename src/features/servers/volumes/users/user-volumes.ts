@@ -59,7 +59,7 @@ type Entry = {
   holds: number
   removal: Timer | null
   principal: string | undefined
-  /** The last call was a workflow's step, which may outlive the key that started it. */
+  /** The last call was a step of a stored workflow, whose run may outlive the key that started it. */
   servesStep: boolean
   /** Until then, the node that has asked for the volume has the next claim. */
   yieldsUntil: number
@@ -141,7 +141,7 @@ export class UserVolumes {
   ): Promise<Outcome> {
     const { entry, release } = this.#hold(userVolumeKey(server, credentialKey(principal)))
     entry.principal = principal.id
-    entry.servesStep = context?.workflow !== undefined
+    entry.servesStep = context?.workflow !== undefined && context.isOneOff !== true
     try {
       return await (call === null ? run() : (entry.loaded ?? (await entry.volume)).call(call))
     } finally {
