@@ -141,7 +141,8 @@ const planned = {
       }
       // A node that is cut off still shows an earlier rollout, so the answer to the update counts too.
       const answer = stage.badRollouts.find((each) => each.server === server.name && each.began >= beganAt)
-      const hadNoGate = [rollout.status, answer?.status].includes('none') && stage.troubles.hasBegun(outages)
+      const mayHaveBeenDown = stage.troubles.hasBegun(outages) || (stage.areFlawsOn && server.flaw === 'crashes')
+      const hadNoGate = [rollout.status, answer?.status].includes('none') && mayHaveBeenDown
       if (hadNoGate || (server.credential === 'personal' && rollout.status !== 'rolled-back'))
         await stage.withNewRelease(() => stage.troubles.during('unproven', [server.name], mend))
     }

@@ -10,6 +10,7 @@ import { changes, moves, outages, replacements } from '../troubles.ts'
 import {
   hadCaughtUp,
   hadExchangedNews,
+  nextContact,
   nodesOf,
   recordedAt,
   stoppedBeforeContact,
@@ -54,14 +55,22 @@ export const exemptions = {
       sentence: 'If a node has served the client while cut off, the notice comes only after that node reconnects.',
       applies(history, change) {
         const nodes = callsOutOfTouch(history, change).flatMap(nodesOf)
-        const toldAt = change.later.find((call) => isLossNotice(call) || isUnanswered(call))?.ended ?? Infinity
-        const isOverdue = (call): boolean =>
-          call.process !== undefined &&
-          call.tool !== 'repeat' &&
-          !trustsHint(history, call) &&
-          call.ended < toldAt &&
-          hadExchangedNews(history, [...nodes, ...nodesOf(call)], call.began, call.ended)
-        return nodes.length > 0 && !change.later.some(isOverdue)
+        return nodes.length > 0 && !isNoticeOverdue(history, change, nodes)
+      },
+    },
+    'returned-session': {
+      sentence:
+        'If a session went back to its old process after a notice, it is told again only once both nodes have reconnected.',
+      applies(history, change) {
+        const { served, next } = change
+        const isFirstNotice = (call): boolean =>
+          call.client === next.client &&
+          isLossNotice(call) &&
+          call.began <= next.process.openedAt &&
+          next.process.openedAt <= call.ended &&
+          served[0].process.openedAt < call.began
+        if (next.client.state !== 'client' || !history.calls.some(isFirstNotice)) return false
+        return !isNoticeOverdue(history, { later: [next, ...change.later] }, [served[0], next].flatMap(nodesOf))
       },
     },
     'read-elsewhere': {
@@ -111,16 +120,35 @@ export const exemptions = {
       sentence: 'Until then, each node can also repeat a notice once.',
       applies(history, { call, before, earlier }) {
         const changedAt = history.networkChanges.findLast((at) => at <= call.ended)
-        // If the process that a notice has started is stopped too, the next notice is of another loss.
+        // If the process that a notice has started is stopped or drained too, the next notice is of another loss.
         const isOutdated = ({ began, ended }): boolean =>
           history.processes
             .filter(({ server, openedAt }) => server === call.client.server && began <= openedAt && openedAt <= ended)
-            .some(({ closedAt }) => ended < closedAt && closedAt <= call.ended)
+            .some(
+              ({ node, closedAt }) =>
+                ended < closedAt &&
+                (closedAt <= call.ended || history.troubles.between(ended, call.ended, moves, node)),
+            )
         if (earlier.some((each) => each.via === call.via && each.began > changedAt && !isOutdated(each))) return false
         const hosts = history.processes
           .filter(({ server, openedAt }) => server === call.client.server && openedAt < call.ended)
           .flatMap(({ node, exitedAt }) => (exitedAt > changedAt ? node : []))
         return wereApart(history, [before.via, call.via, ...hosts], before.began, call.ended)
+      },
+    },
+    'late-report': {
+      sentence:
+        'A node that served the client while cut off reports that after it reconnects, which can repeat the notice once more.',
+      applies(history, { call, before, earlier }) {
+        const changedAt = history.networkChanges.findLast((at) => at <= call.ended)
+        const other = history.calls.findLast(
+          (each) =>
+            each.client === call.client && each.process && each.process !== before.process && each.ended < before.began,
+        )
+        if (other === undefined || earlier.some(({ began }) => began > changedAt)) return false
+        // The report is retried on a timer, so it can follow the node's first write.
+        const reconnectedAt = nextContact(history, other.process.node, other.ended)
+        return recordedAt(history, other) === Infinity && before.began < reconnectedAt + 1000
       },
     },
   },
@@ -155,10 +183,17 @@ export const exemptions = {
       sentence: 'A repeat can fail, without running, if its node is stopping or cannot reach the stored answer.',
       applies(history, call) {
         const { first, via, error, ended } = call
-        if (!outageCodes.has(error.code) || isLossNotice(call)) return false
+        const isOutage = outageCodes.has(error.code) || error.message === 'this node is stopping'
+        if (!isOutage || isLossNotice(call)) return false
         const isStopping = history.troubles.between(first.began, ended, [...moves, 'down'], via)
         return isStopping || wereApart(history, [first.via, via], first.began, ended)
       },
+    },
+    'expired-by-clocks': {
+      sentence: 'If several clocks are ahead within a few seconds of each other, a key can be refused as expired.',
+      applies: ({ troubles }, { error, began, ended }) =>
+        error.code === 'unauthenticated' &&
+        troubles.all(['clock']).filter(({ from, to }) => from <= ended && to >= began - 5000).length >= 2,
     },
   },
 
@@ -434,6 +469,19 @@ const lacksProgram = (history: History, server: string): boolean =>
 
 function wasBelow({ plan, troubles }: History, level: number, at: number): boolean {
   return beginsBelow(plan, level) && !troubles.all(['upgrade']).some(({ to }) => to < at)
+}
+
+/** Whether one of the `later` calls was answered without a notice, although these nodes had heard from each other. */
+function isNoticeOverdue(history: History, { later }, nodes: readonly string[]): boolean {
+  const toldAt = later.find((call) => isLossNotice(call) || isUnanswered(call))?.ended ?? Infinity
+  return later.some(
+    (call) =>
+      call.process !== undefined &&
+      call.tool !== 'repeat' &&
+      !trustsHint(history, call) &&
+      call.ended < toldAt &&
+      hadExchangedNews(history, [...nodes, ...nodesOf(call)], call.began, call.ended),
+  )
 }
 
 /** The calls that kept the new process's node from knowing of the old process. Empty if it must have known. */
