@@ -130,7 +130,7 @@ export class PersonalConnections implements Connections {
         table.accountOf(callerKeys.account(call.context) ?? '')?.upstream.call(call, listener, cancelled) ?? emptyResult
       )
     // A ping follows a change of credentials at once. The old connection would publish the old account's listings.
-    if (isListingPing(call)) await accounts.catchUp()
+    if (isListingPing(call)) await this.#catchUpFor(call)
     // The credential may have been set through another node a moment ago.
     let account = accounts.find(server, call)
     if (account instanceof OperatingError) account = await accounts.catchUp().then(() => accounts.find(server, call))
@@ -149,6 +149,13 @@ export class PersonalConnections implements Connections {
   adopt(session: SessionId): void {
     for (const { account, upstream } of this.#options.table.accounts)
       if (isOwnSession(account, session)) upstream.adopt(session)
+  }
+
+  /** The account counts as busy meanwhile, or an update could end its connection just before the call needs it. */
+  #catchUpFor(call: Call): Promise<unknown> {
+    const { accounts, table } = this.#options
+    const own = table.accountOf(callerKeyOf(call.context))
+    return own === undefined ? accounts.catchUp() : own.during(() => accounts.catchUp())
   }
 
   #keyOf(call: Call): string {
