@@ -103,11 +103,18 @@ function mayBeDown(stage: Stage, server: string): boolean {
   return hasSlowGaps || callsOf(stage, server).some((call) => isServerFailure(stage, call))
 }
 
+/** If the node that admits a new member dies before it answers, that member is listed before it runs. */
+function wasJoinDelayed({ cluster, troubles }: Stage, id: string): boolean {
+  const timeOf = (name: string) => cluster.lines.find(({ node, event }) => node === id && event === name)?.at
+  const joinedAt = timeOf('joining')
+  return joinedAt !== undefined && troubles.between(joinedAt, timeOf('node-started') ?? Infinity, outages)
+}
+
 /** What must have happened before each alert. An alert that is not listed has no cause in these seeds. */
 const alertCauses = {
   no_quorum: after(...outages),
-  node_down: ({ troubles }, subject, observer) =>
-    troubles.hasBegun(outages, subject) || troubles.hasBegun(outages, observer),
+  node_down: (stage, subject, observer) =>
+    [subject, observer].some((node) => stage.troubles.hasBegun(outages, node)) || wasJoinDelayed(stage, subject),
   data_at_risk: after(...outages, 'members'),
   clock_skew: after('clock'),
   server_down: mayBeDown,
