@@ -1,6 +1,7 @@
 /** One delivery to the alert webhook. */
 import { addAbortSignal, type Readable } from 'node:stream'
 import type { AlertsConfig } from '../../../config/sections/alerts.ts'
+import { requestedWaitMs } from '../../../model/requested-wait.ts'
 import { redactText } from '../../../model/secrets.ts'
 import type { AddressGuard } from '../../../std/address-guard.ts'
 import { KnownSecrets } from '../../../std/log/known-secrets.ts'
@@ -36,7 +37,7 @@ export async function postWebhook(
     response.body.on('error', () => undefined)
     const status = response.statusCode
     if (status < 300) return null
-    const retryAfterMs = Number(response.headers['retry-after']) * 1000 || 0
+    const retryAfterMs = requestedWaitMs(response, Date.now()) ?? 0
     const explanation = await explanationOf(response.body, webhook)
     const reason = `HTTP ${status}${explanation === '' ? '' : `: ${explanation}`}`
     return { reason, isPermanent: bodyRefusals.includes(status), retryAfterMs }

@@ -1,0 +1,50 @@
+/** Reads how long an HTTP response asks its client to wait. The wait travels on as the `retryAfterMs` of an error. */
+import { isObject } from '../std/is-object.ts'
+
+/** A longer wait is shortened to this, so that one wrong header cannot stop work for days. */
+export const requestedWaitMaxMs = 3_600_000
+
+export type WaitSources = {
+  /** With lowercase names. */
+  readonly headers: Readonly<Record<string, string | readonly string[] | undefined>>
+  /** The parsed body, if it is JSON. */
+  readonly json?: unknown
+}
+
+/** Returns whole milliseconds, or undefined if the response names no wait in a known form. `now` is wall time. */
+export function requestedWaitMs({ headers, json }: WaitSources, now: number): number | undefined {
+  const header = (name: string): string => [headers[name]].flat()[0]?.trim() ?? ''
+  const until = timeOf(header('retry-after'))
+  const waitMs =
+    durationMs(header('retry-after-ms'), 1) ??
+    durationMs(header('x-ms-retry-after-ms'), 1) ??
+    durationMs(header('retry-after'), 1000) ??
+    // The server's clock may differ from ours.
+    (until === undefined ? retryInfoMs(json) : until - (timeOf(header('date')) ?? now))
+  return waitMs === undefined ? undefined : Math.min(requestedWaitMaxMs, Math.max(0, Math.ceil(waitMs)))
+}
+
+/** A proxy may join repeated headers with commas. */
+function durationMs(text: string, unitMs: number): number | undefined {
+  const count = /^(\d+(?:\.\d*)?|\.\d+)(?:, .*)?$/.exec(text)?.[1]
+  return count === undefined ? undefined : Number(count) * unitMs
+}
+
+/** Reads the three date formats of HTTP, and RFC 3339. */
+function timeOf(text: string): number | undefined {
+  const isAsctime = /^\w{3} \w{3} [ \d]\d \d\d:\d\d:\d\d \d{4}$/.test(text)
+  const hasZone = /\d\d:\d\d:\d\d(?:\.\d+)? ?(?:GMT|UTC|Z|[+-]\d\d:?\d\d)$/.test(text)
+  if (!isAsctime && !hasZone) return undefined
+  const time = Date.parse(isAsctime ? `${text} GMT` : text)
+  return Number.isNaN(time) ? undefined : time
+}
+
+/** Google's APIs put a `google.rpc.RetryInfo` among an error's details. Gemini wraps the body in an array. */
+function retryInfoMs(json: unknown): number | undefined {
+  const body: unknown = Array.isArray(json) ? json[0] : json
+  const details = isObject(body) && isObject(body['error']) ? body['error']['details'] : undefined
+  if (!Array.isArray(details)) return undefined
+  const info = details.filter(isObject).find((detail) => detail['@type'] === 'type.googleapis.com/google.rpc.RetryInfo')
+  const delay = info?.['retryDelay']
+  return typeof delay === 'string' && delay.endsWith('s') ? durationMs(delay.slice(0, -1), 1000) : undefined
+}
