@@ -2,9 +2,7 @@
 import { Environment, type ASTNode } from '@marcbachmann/cel-js'
 import { ValueError } from './budget.ts'
 import { instrument, meter, testedField, usedAsOptional, type Evaluator } from './evaluator.ts'
-import { sortByKeys } from './functions/collections.ts'
-import { groupByKeys, indexByKeys } from './functions/grouping.ts'
-import { Namespace, namespaces, overloads } from './functions/table.ts'
+import { keyedMacros, Namespace, namespaces, overloads, type KeyedMacro } from './functions/table.ts'
 import { withOperands } from './met-values.ts'
 
 type Type = { readonly name: string; readonly kind: string }
@@ -75,6 +73,14 @@ const libraryTypes: Record<string, string> = {
   ...Object.fromEntries(namespaces.map((name) => [name, 'Namespace'])),
 }
 
+/** The type of a checked node, as a signature names it. */
+export function checkedTypeOf(node: ASTNode): string {
+  const { checkedType: type } = node as { checkedType?: Type }
+  if (type === undefined || type.kind === 'param') return 'dyn'
+  if (type.name === 'Namespace') return namespaces.find((name) => name === node.args) ?? 'dyn'
+  return Object.keys(libraryTypes).find((name) => libraryTypes[name] === type.name) ?? type.name.replace(/<.*/, '')
+}
+
 /**
  * Tells the checker about the functions that the library lacks. The evaluator calls them, and gets here only on a
  * mismatch.
@@ -95,10 +101,7 @@ function declareFunctions(target: Environment): void {
 
 type MacroCall = { readonly receiver: ASTNode; readonly args: [ASTNode, ASTNode] }
 
-/** The macros of the form `list.NAME(element, key)`. */
-const keyedMacros = { sortBy: sortByKeys, groupBy: groupByKeys, indexBy: indexByKeys }
-
-function keyedMacro(name: keyof typeof keyedMacros, { receiver, args: [variable, key] }: MacroCall): object {
+function keyedMacro(name: string, { run }: KeyedMacro, { receiver, args: [variable, key] }: MacroCall): object {
   if (variable.op !== 'id') throw new ValueError(`${name}() takes a variable and a key, as in ${name}(row, row.name)`)
   let scope: Scope
   return {
@@ -113,7 +116,7 @@ function keyedMacro(name: keyof typeof keyedMacros, { receiver, args: [variable,
       const list = evaluator.run(receiver, context)
       if (!Array.isArray(list)) throw withOperands(new ValueError(`${name}() takes a list`), [list])
       const keys = list.map((element) => evaluator.run(key, scope.reuse(context).setIterValue(element, evaluator)))
-      return keyedMacros[name](meter.budget, name, list, keys)
+      return run(meter.budget, name, list, keys)
     },
   }
 }
@@ -131,8 +134,8 @@ function createEnvironment(): Environment {
   created.registerType('Namespace', Namespace)
   for (const name of namespaces) created.registerConstant(name, 'Namespace', new Namespace(name))
   declareFunctions(created)
-  for (const name of ['sortBy', 'groupBy', 'indexBy'] as const)
-    created.registerFunction(`list.${name}(ast, ast): dyn`, (call: MacroCall) => keyedMacro(name, call))
+  for (const [name, macro] of keyedMacros)
+    created.registerFunction(`list.${name}(ast, ast): dyn`, (call: MacroCall) => keyedMacro(name, macro, call))
   // A macro is the library's public way to reach its checker and evaluator.
   const adapted = new Set<object>()
   const once = <Part extends object>(part: Part, adapt: (part: Part) => void): void => {

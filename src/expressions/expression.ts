@@ -5,9 +5,10 @@
 import type { ASTNode } from '@marcbachmann/cel-js'
 import { isObject } from '../std/is-object.ts'
 import { CostBudget, DeliberateFailure, ValueError } from './budget.ts'
-import { checkProgram, environment } from './environment.ts'
+import { checkedTypeOf, checkProgram, environment } from './environment.ts'
 import { meter } from './evaluator.ts'
-import { namespaces } from './functions/table.ts'
+import type { SyntaxLevel } from './functions/definition.ts'
+import { keyedMacros, levelOfCall, namespaces } from './functions/table.ts'
 import { metValues, withoutQuotedValue } from './met-values.ts'
 import { toJson } from './value.ts'
 
@@ -16,10 +17,8 @@ export type Variables = Readonly<Record<string, unknown>>
 export type Expression = {
   /** The variables that it reads. The caller checks that they exist. */
   readonly variables: ReadonlySet<string>
-  /**
-   * The names of the functions that it calls. A conversion of a known type is also listed with it, as in `int(uint)`.
-   */
-  readonly calls: ReadonlySet<string>
+  /** The functions that it calls, such as `size` or `math.round`, and the feature level that each needs. */
+  readonly calls: ReadonlyMap<string, SyntaxLevel>
   /** Returns a JSON value, which may share parts with the variables. Throws ValueError. */
   evaluate(variables: Variables, budget?: CostBudget): unknown
 }
@@ -48,7 +47,7 @@ export function compileExpression(source: string, checkReference?: ReferenceChec
     const releaseVariables = checkProgram(program)
     return {
       variables,
-      calls: callsOf(program.ast, new Set()),
+      calls: callsOf(program.ast, new Map()),
       evaluate(given, budget = new CostBudget()) {
         const outer = meter.budget
         meter.budget = budget
@@ -74,25 +73,21 @@ const quote = (source: string): string => `"${source.trim().slice(0, 200)}"`
 const summaryOf = (error: unknown): string =>
   ((error as { summary?: string }).summary ?? (error as Error).message).slice(0, summaryLengthMax)
 
-function callsOf(tree: unknown, calls: Set<string>): Set<string> {
+function callsOf(tree: unknown, calls: Map<string, SyntaxLevel>): Map<string, SyntaxLevel> {
   if (Array.isArray(tree)) for (const child of tree) callsOf(child, calls)
   if (!isObject(tree)) return calls
   const node = tree as unknown as ASTNode
-  if (node.op === 'call' || node.op === 'rcall') calls.add(node.args[0])
-  if (node.op === 'rcall' && isRegexCall(node)) calls.add(`regex.${node.args[0]}`)
-  const operand = node.op === 'call' ? (node.args[1][0] as { checkedType?: { name: string } } | undefined) : undefined
-  if (node.op === 'call' && operand?.checkedType) calls.add(`${node.args[0]}(${operand.checkedType.name})`)
+  if (node.op === 'call' || node.op === 'rcall') {
+    const types = (node.op === 'call' ? node.args[1] : [node.args[1], ...node.args[2]]).map(checkedTypeOf)
+    const level = levelOfCall(node.args[0], node.op === 'rcall', types)
+    const isInNamespace = node.op === 'rcall' && namespaces.includes(types[0] ?? '')
+    const name = isInNamespace ? `${types[0]}.${node.args[0]}` : node.args[0]
+    if (level > (calls.get(name) ?? 0)) calls.set(name, level)
+  }
   return node.op === 'value' ? calls : callsOf(node.args, calls)
 }
 
-/**
- * An expression of an earlier release may have bound the name `regex` to a text, whose `replace` takes two arguments.
- */
-function isRegexCall({ args: [name, receiver, operands] }: ASTNode & { op: 'rcall' }): boolean {
-  return receiver.op === 'id' && receiver.args === 'regex' && (name !== 'replace' || operands.length > 2)
-}
-
-const bindingMacros = new Set(['map', 'filter', 'all', 'exists', 'exists_one', 'sortBy', 'groupBy', 'indexBy', 'bind'])
+const bindingMacros = new Set(['map', 'filter', 'all', 'exists', 'exists_one', 'bind', ...keyedMacros.keys()])
 export const builtinNames: ReadonlySet<string> = new Set([
   ...'cel optional google int uint double string bool bytes list map type null_type'.split(' '),
   ...namespaces,

@@ -40,8 +40,8 @@ export const levelOf = {
   toolTasks: 3,
   /** A workflow is changed only if it has a given digest. */
   conditionalDefine: 3,
-  /** The workflow syntax that `level3Uses` lists. */
-  extendedWorkflows: 3,
+  /** The functions that the expressions of policies and groups may call. */
+  ruleFunctions: 3,
   /** A retry names the steps that it repeats. */
   plannedRetry: 3,
 
@@ -183,7 +183,7 @@ export const levelOf = {
   webhooks: 7,
   /** A run records that it was cancelled together with its tool call. */
   cancelledCalls: 7,
-  /** The workflow syntax that `level7Uses` lists, the tasks within other tasks, and the sessions of single runs. */
+  /** The tasks within other tasks, and the sessions of single runs. */
   nestedWorkflows: 7,
 } as const
 

@@ -123,19 +123,19 @@ function merge(budget: CostBudget, left: CelMap, right: CelMap): CelMap {
 const copying = (list: unknown[]): number => list.length * costPerElement
 
 export const collectionFunctions = [
-  define(['size(map): int', 'map.size(): int'], 0, (budget, map: CelMap) =>
+  define(2, ['size(map): int', 'map.size(): int'], 0, (budget, map: CelMap) =>
     BigInt(map instanceof Map ? map.size : keysOf(map, budget).length),
   ),
-  define('list.sum(): dyn', copying, sum),
-  define('list.min(): dyn', 1, (budget, list: unknown[]) => extreme(budget, 'min', -1, list)),
-  define('list.max(): dyn', 1, (budget, list: unknown[]) => extreme(budget, 'max', 1, list)),
-  define('list.sort(): list', 1, (budget, list: unknown[]) => sortByKeys(budget, 'sort', list, list)),
-  define('list.reverse(): list', copying, (_, list: unknown[]) => list.toReversed()),
-  define('list.distinct(): list', (list: unknown[]) => 1 + 4 * list.length, distinct),
-  define(['list.flatten(): list', 'list.flatten(int): list'], 1, flatten),
-  define(['list.slice(int): list', 'list.slice(int, int): list'], 1, slice),
-  define('list.first(): dyn', 0, (_, list: unknown[]) => Optional.of(list[0])),
-  define('list.last(): dyn', 0, (_, list: unknown[]) => Optional.of(list.at(-1))),
-  define('lists.range(int): list', 1, range),
-  define('map.merge(map): map', 1, merge),
+  define(3, 'list.sum(): dyn', copying, sum),
+  define(3, 'list.min(): dyn', 1, (budget, list: unknown[]) => extreme(budget, 'min', -1, list)),
+  define(3, 'list.max(): dyn', 1, (budget, list: unknown[]) => extreme(budget, 'max', 1, list)),
+  define(3, 'list.sort(): list', 1, (budget, list: unknown[]) => sortByKeys(budget, 'sort', list, list)),
+  define(3, 'list.reverse(): list', copying, (_, list: unknown[]) => list.toReversed()),
+  define(3, 'list.distinct(): list', (list: unknown[]) => 1 + 4 * list.length, distinct),
+  define(3, ['list.flatten(): list', 'list.flatten(int): list'], 1, flatten),
+  define(3, ['list.slice(int): list', 'list.slice(int, int): list'], 1, slice),
+  define(3, 'list.first(): dyn', 0, (_, list: unknown[]) => Optional.of(list[0])),
+  define(3, 'list.last(): dyn', 0, (_, list: unknown[]) => Optional.of(list.at(-1))),
+  define(3, 'lists.range(int): list', 1, range),
+  define(3, 'map.merge(map): map', 1, merge),
 ].flat()

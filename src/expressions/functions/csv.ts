@@ -158,6 +158,11 @@ function toCsv(budget: CostBudget, rows: unknown[], chosen?: unknown[]): string 
 }
 
 export const csvFunctions = [
-  define(['fromCsv(string): list', 'fromCsv(string, string): list'], (text: string) => 100 + text.length / 16, fromCsv),
-  define(['toCsv(list): string', 'toCsv(list, list): string'], 4, toCsv),
+  define(
+    7,
+    ['fromCsv(string): list', 'fromCsv(string, string): list'],
+    (text: string) => 100 + text.length / 16,
+    fromCsv,
+  ),
+  define(7, ['toCsv(list): string', 'toCsv(list, list): string'], 4, toCsv),
 ].flat()

@@ -4,7 +4,12 @@
  */
 import type { CostBudget } from '../budget.ts'
 
+/** The feature levels that added to the syntax of expressions and workflows. New syntax takes the newest. */
+export type SyntaxLevel = 2 | 3 | 7 | 8
+
 export type CelFunction = {
+  /** The feature level of the first release that had this overload. */
+  readonly level: SyntaxLevel
   /**
    * `name(TYPES): TYPE`, `TYPE.name(TYPES): TYPE` or `namespace.name(TYPES): TYPE`. The types are `string`, `bytes`,
    * `bool`, `int`, `uint`, `double`, `list`, `map`, `timestamp`, `duration` and `dyn`. JSON has one kind of number, so
@@ -21,10 +26,11 @@ export type CelFunction = {
 export type Numeric = number | bigint
 
 export function define(
+  level: SyntaxLevel,
   signatures: string | readonly string[],
   cost: number | CelFunction['cost'],
   run: CelFunction['run'],
 ): CelFunction[] {
   const costOf = typeof cost === 'number' ? () => cost : cost
-  return [signatures].flat().map((signature) => ({ signature, cost: costOf, run }))
+  return [signatures].flat().map((signature) => ({ level, signature, cost: costOf, run }))
 }

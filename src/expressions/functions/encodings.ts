@@ -26,9 +26,9 @@ function decode(_: CostBudget, text: string): Uint8Array {
 const reading = (data: string | Uint8Array): number => 4 + 2 * data.length * costPerCharacter
 
 export const encodingFunctions = [
-  define('fromJson(string): dyn', reading, fromJson),
-  define('bytes.json(): map', reading, (budget, data: Uint8Array) => fromJson(budget, Buffer.from(data).toString())),
-  define('toJson(dyn): string', 8, (budget, value: unknown) => {
+  define(2, 'fromJson(string): dyn', reading, fromJson),
+  define(2, 'bytes.json(): map', reading, (budget, data: Uint8Array) => fromJson(budget, Buffer.from(data).toString())),
+  define(2, 'toJson(dyn): string', 8, (budget, value: unknown) => {
     const before = budget.spent
     const json = toJson(value, budget)
     // Checking and measuring walk the value twice more, and printing is slow for numbers.
@@ -38,6 +38,6 @@ export const encodingFunctions = [
     budget.charge(typeof json === 'string' ? 0 : Math.min(text.length / 16, 2 * walk))
     return text
   }),
-  define(['base64.encode(bytes): string', 'base64.encode(string): string'], reading, encode),
-  define('base64.decode(string): bytes', reading, decode),
+  define(3, ['base64.encode(bytes): string', 'base64.encode(string): string'], reading, encode),
+  define(3, 'base64.decode(string): bytes', reading, decode),
 ].flat()

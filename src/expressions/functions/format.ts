@@ -46,4 +46,9 @@ function format(budget: CostBudget, template: string, values: unknown[]): string
   return joinText(budget, [...parts, template.slice(position)])
 }
 
-export const formatFunctions = define('string.format(list): string', (template: string) => template.length / 32, format)
+export const formatFunctions = define(
+  3,
+  'string.format(list): string',
+  (template: string) => template.length / 32,
+  format,
+)

@@ -49,7 +49,7 @@ function chunk(budget: CostBudget, list: unknown[], given: Numeric): unknown[][]
 }
 
 export const groupingFunctions = [
-  define('list.chunk(int): list', 1, chunk),
-  define('map.keys(): list', 2, (budget, map: CelMap) => keysOf(map, budget)),
-  define('map.values(): list', 2, (budget, map: CelMap) => keysOf(map, budget).map((key) => valueAt(map, key))),
+  define(7, 'list.chunk(int): list', 1, chunk),
+  define(7, 'map.keys(): list', 2, (budget, map: CelMap) => keysOf(map, budget)),
+  define(7, 'map.values(): list', 2, (budget, map: CelMap) => keysOf(map, budget).map((key) => valueAt(map, key))),
 ].flat()

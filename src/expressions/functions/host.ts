@@ -7,16 +7,18 @@ function unavailable(name: string): never {
 }
 
 export const hostFunctions = [
-  ...define('fail(string): dyn', 1, (_, message: string) => {
+  ...define(7, 'fail(string): dyn', 1, (_, message: string) => {
     throw new DeliberateFailure(message)
   }),
-  ...define('now(): timestamp', 1, ({ host }) => new Date(host.now?.() ?? unavailable('now'))),
+  ...define(3, 'now(): timestamp', 1, ({ host }) => new Date(host.now?.() ?? unavailable('now'))),
   ...define(
+    3,
     'signalUrl(string): string',
     100,
     ({ host }, step: string) => host.signalUrl?.(step) ?? unavailable('signalUrl'),
   ),
   ...define(
+    3,
     'signalUrl(string, int): string',
     100,
     ({ host }, step: string, item: Numeric) => host.signalUrl?.(`${step}[${item}]`) ?? unavailable('signalUrl'),

@@ -45,6 +45,7 @@ function fromMarkdownTable(budget: CostBudget, text: string): CelMap[] {
 }
 
 export const markdownFunctions = define(
+  7,
   'fromMarkdownTable(string): list',
   (text: string) => 10 + text.length / 2,
   fromMarkdownTable,

@@ -1,5 +1,4 @@
 /** CEL's math extension. */
-import type { UnsignedInt } from '@marcbachmann/cel-js/evaluator'
 import { ValueError, type CostBudget } from '../budget.ts'
 import { isLargeInteger } from '../value.ts'
 import { extreme } from './collections.ts'
@@ -23,8 +22,9 @@ function round(_: CostBudget, value: Numeric, digits: Numeric = 0): Numeric {
 
 const extremes = (name: string, sign: 1 | -1): ReturnType<typeof define> =>
   [
-    define(`math.${name}(list): dyn`, 1, (budget, list: unknown[]) => extreme(budget, `math.${name}`, sign, list)),
+    define(3, `math.${name}(list): dyn`, 1, (budget, list: unknown[]) => extreme(budget, `math.${name}`, sign, list)),
     define(
+      3,
       Array.from({ length: 7 }, (_, more) => `math.${name}(dyn, dyn${', dyn'.repeat(more)}): dyn`),
       2,
       (budget, ...values: unknown[]) => extreme(budget, `math.${name}`, sign, values),
@@ -32,17 +32,13 @@ const extremes = (name: string, sign: 1 | -1): ReturnType<typeof define> =>
   ].flat()
 
 export const mathFunctions = [
-  define(['math.round(double): double', 'math.round(double, int): double'], 12, round),
+  define(3, ['math.round(double): double', 'math.round(double, int): double'], 12, round),
   ...(['floor', 'ceil', 'trunc', 'sqrt'] as const).map((name) =>
-    define(`math.${name}(double): double`, 0, (_, value: Numeric) =>
+    define(3, `math.${name}(double): double`, 0, (_, value: Numeric) =>
       name !== 'sqrt' && isLargeInteger(value) ? value : Math[name](Number(value)),
     ),
   ),
-  define('math.abs(double): dyn', 0, (_, value: Numeric) => (value < 0 ? -value : value)),
+  define(3, 'math.abs(double): dyn', 0, (_, value: Numeric) => (value < 0 ? -value : value)),
   extremes('least', -1),
   extremes('greatest', 1),
-  define('int(uint): int', 0, (_, { value }: UnsignedInt) => {
-    if (value === BigInt.asIntN(64, value)) return value
-    throw new ValueError('the number is too large for an int')
-  }),
 ].flat()

@@ -39,13 +39,14 @@ function replace(budget: CostBudget, text: string, pattern: string, replacement:
 }
 
 export const patternFunctions = [
-  define('regex.extract(string, string): dyn', 1, (budget, text: string, pattern: string) =>
+  define(7, 'regex.extract(string, string): dyn', 1, (budget, text: string, pattern: string) =>
     Optional.of(extracted(budget, text, pattern).next().value),
   ),
-  define('regex.extractAll(string, string): list', 1, (budget, text: string, pattern: string) =>
+  define(7, 'regex.extractAll(string, string): list', 1, (budget, text: string, pattern: string) =>
     [...extracted(budget, text, pattern)].filter((part) => part !== undefined),
   ),
   define(
+    7,
     ['regex.replace(string, string, string): string', 'regex.replace(string, string, string, int): string'],
     1,
     replace,

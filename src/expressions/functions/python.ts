@@ -108,6 +108,7 @@ class LiteralReader {
 }
 
 export const pythonFunctions = define(
+  7,
   'fromPython(string): dyn',
   (text: string) => 4 + text.length / 4,
   (budget, text: string) => new LiteralReader(text, budget).read(),

@@ -40,6 +40,6 @@ function urlEncode(budget: CostBudget, value: unknown): string {
 }
 
 export const quotingFunctions = [
-  define(['sqlQuote(dyn): string', 'sqlQuote(dyn, string): string'], 2, sqlQuote),
-  define('urlEncode(dyn): string', 4, urlEncode),
+  define(7, ['sqlQuote(dyn): string', 'sqlQuote(dyn, string): string'], 2, sqlQuote),
+  define(7, 'urlEncode(dyn): string', 4, urlEncode),
 ].flat()

@@ -107,35 +107,41 @@ const reading = (text: string): number => text.length * costPerCharacter
 const searching = (text: string, part: string): number => 1 + (text.length + 2 * part.length) * 2 * costPerCharacter
 
 export const stringFunctions = [
-  define(['size(string): int', 'string.size(): int'], reading, (_, text: string) => toPosition(text, text.length)),
-  define('string.contains(string): bool', searching, (_, text: string, part: string) => {
+  define(2, ['size(string): int', 'string.size(): int'], reading, (_, text: string) => toPosition(text, text.length)),
+  define(2, 'string.contains(string): bool', searching, (_, text: string, part: string) => {
     return firstOffset(text, part, 0) !== -1
   }),
   define(
+    2,
     ['string.indexOf(string): int', 'string.indexOf(string, int): int'],
     searching,
     (_, text: string, part: string, from: Numeric = 0) =>
       toPosition(text, firstOffset(text, part, offsetOf(text, from))),
   ),
   define(
+    2,
     ['string.lastIndexOf(string): int', 'string.lastIndexOf(string, int): int'],
     searching,
     (_, text: string, part: string, upTo: Numeric = Infinity) =>
       toPosition(text, lastOffset(text, part, offsetOf(text, upTo))),
   ),
   define(
+    2,
     ['string.substring(int): string', 'string.substring(int, int): string'],
     (text: string) => 2 * reading(text),
     (_, text: string, start: Numeric, end: Numeric = Infinity) =>
       text.slice(offsetOf(text, start), offsetOf(text, end)),
   ),
-  define(['string.split(string): list', 'string.split(string, int): list'], searching, split),
-  define('string.replace(string, string): string', searching, (budget, text: string, part: string, by: string) => {
+  define(2, ['string.split(string): list', 'string.split(string, int): list'], searching, split),
+  define(2, 'string.replace(string, string): string', searching, (budget, text: string, part: string, by: string) => {
     if (part === '') throw new ValueError('replace() needs a non-empty text to search for')
     return joinText(budget, split(budget, text, part), by)
   }),
-  define('string.matches(string): bool', 0, (budget, text: string, pattern: string) => matches(text, pattern, budget)),
+  define(2, 'string.matches(string): bool', 0, (budget, text: string, pattern: string) =>
+    matches(text, pattern, budget),
+  ),
   define(
+    2,
     ['list.join(): string', 'list.join(string): string'],
     (list: unknown[]) => list.length * costPerElement,
     (budget, list: unknown[], separator: string = '') =>

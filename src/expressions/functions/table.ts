@@ -1,12 +1,13 @@
 /** Every function that an expression can call, with its cost. A test checks that none of the library's is missing. */
-import { costPerCharacter } from '../budget.ts'
+import { costPerCharacter, type CostBudget } from '../budget.ts'
 import { isNumber, kindOf } from '../value.ts'
-import { collectionFunctions } from './collections.ts'
+import { collectionFunctions, sortByKeys } from './collections.ts'
+import { conversionFunctions } from './conversions.ts'
 import { csvFunctions } from './csv.ts'
-import type { CelFunction } from './definition.ts'
+import type { CelFunction, SyntaxLevel } from './definition.ts'
 import { encodingFunctions } from './encodings.ts'
 import { formatFunctions } from './format.ts'
-import { groupingFunctions } from './grouping.ts'
+import { groupByKeys, groupingFunctions, indexByKeys } from './grouping.ts'
 import { hostFunctions } from './host.ts'
 import { markdownFunctions } from './markdown.ts'
 import { mathFunctions } from './math.ts'
@@ -56,6 +57,7 @@ export const overloads: readonly Overload[] = [
   ...formatFunctions,
   ...encodingFunctions,
   ...collectionFunctions,
+  ...conversionFunctions,
   ...mathFunctions,
   ...timeFunctions,
   ...hostFunctions,
@@ -73,22 +75,17 @@ export const overloads: readonly Overload[] = [
   return { ...definition, name, receiver, parameters: list === '' ? [] : list.split(', '), result }
 })
 
-/** Frozen. A function of `overloads` that is not listed here needs feature level 7. */
-const namesUpToLevel6 = new Set(
-  `size contains indexOf lastIndexOf substring split replace matches join format fromJson json toJson encode decode
-  sum min max sort reverse distinct flatten slice first last range merge round floor ceil trunc sqrt abs least greatest
-  int string timestamp duration now signalUrl getFullYear getMonth getDayOfYear getDayOfMonth getDate getDayOfWeek
-  getHours getMinutes getSeconds getMilliseconds`.split(/\s+/),
-)
-
-/** By their names in `Expression.calls`. */
-export const level7Calls: ReadonlySet<string> = new Set([
-  'groupBy',
-  'indexBy',
-  ...overloads
-    .map(({ name, receiver }) => (receiver === 'regex' ? `regex.${name}` : name))
-    .filter((name) => !namesUpToLevel6.has(name)),
+/** The macros of the form `list.NAME(element, key)`. */
+export const keyedMacros: ReadonlyMap<string, KeyedMacro> = new Map([
+  ['sortBy', { level: 3, run: sortByKeys }],
+  ['groupBy', { level: 7, run: groupByKeys }],
+  ['indexBy', { level: 7, run: indexByKeys }],
 ])
+
+export type KeyedMacro = {
+  readonly level: SyntaxLevel
+  readonly run: (budget: CostBudget, name: string, list: readonly unknown[], keys: readonly unknown[]) => unknown
+}
 
 const byName = new Map<string, { overload: Overload; types: readonly string[] }[]>()
 for (const overload of overloads) {
@@ -113,4 +110,23 @@ export function findOverload(name: string, isMethod: boolean, operands: readonly
         types.length === operands.length &&
         types.every((type, index) => isOfType(operands[index], type)),
     )?.overload
+}
+
+/** The library's own functions came with the first release that had expressions. */
+const libraryLevel = 2
+
+/**
+ * The level at which a call compiles: the lowest among the overloads that its operands may select. `given` holds their
+ * types as in a signature, with `dyn` for one that is known only at run time.
+ */
+export function levelOfCall(name: string, isMethod: boolean, given: readonly string[]): SyntaxLevel {
+  const isNumeric = (type = ''): boolean => type === 'int' || type === 'double'
+  const mayFit = (type: string, index: number): boolean =>
+    type === 'dyn' || given[index] === 'dyn' || given[index] === type || (isNumeric(type) && isNumeric(given[index]))
+  const named = (byName.get(name) ?? []).filter(
+    ({ overload, types }) => (overload.receiver !== undefined) === isMethod && types.length === given.length,
+  )
+  const fitting = named.filter(({ types }) => types.every(mayFit))
+  const levels = (fitting.length > 0 ? fitting : named).map(({ overload }) => overload.level)
+  return levels.sort((a, b) => a - b)[0] ?? keyedMacros.get(name)?.level ?? libraryLevel
 }

@@ -57,6 +57,7 @@ function formatTime(budget: CostBudget, given: unknown, pattern: string, zone = 
 }
 
 export const timeFormatFunctions = define(
+  7,
   ['formatTime(dyn, string): string', 'formatTime(dyn, string, string): string'],
   (_: unknown, pattern: string) => 20 + 2 * pattern.length,
   formatTime,

@@ -97,21 +97,25 @@ const fields: Record<string, (time: Date) => number> = {
 }
 
 export const timeFunctions = [
-  define('timestamp(string): timestamp', 15, timestampOfText),
-  define(['timestamp(int): timestamp', 'timestamp(double): timestamp'], 1, timestampOfSeconds),
-  define('timestamp(timestamp): timestamp', 0, (_, time: Date) => time),
-  define('string(timestamp): string', 6, (_, time: Date) => time.toISOString()),
-  define('int(timestamp): int', 1, (_, time: Date) => BigInt(Math.floor(time.getTime() / 1000))),
+  define(2, 'timestamp(string): timestamp', 15, timestampOfText),
+  define(2, ['timestamp(int): timestamp', 'timestamp(double): timestamp'], 1, timestampOfSeconds),
+  define(3, 'timestamp(timestamp): timestamp', 0, (_, time: Date) => time),
+  define(2, 'string(timestamp): string', 6, (_, time: Date) => time.toISOString()),
+  define(3, 'int(timestamp): int', 1, (_, time: Date) => BigInt(Math.floor(time.getTime() / 1000))),
   define(
+    2,
     'duration(string): duration',
     (text: string) => 5 + Math.min(200, 2 * text.length),
     (_, text: string) => parseDuration(text),
   ),
-  define('duration(duration): duration', 0, (_, duration: Duration) => duration),
-  define('string(duration): string', 6, (_, duration: Duration) => durationText(duration)),
+  define(3, 'duration(duration): duration', 0, (_, duration: Duration) => duration),
+  define(3, 'string(duration): string', 6, (_, duration: Duration) => durationText(duration)),
   ...Object.entries(fields).map(([name, read]) =>
-    define([`timestamp.${name}(): int`, `timestamp.${name}(string): int`], 4, (budget, time: Date, zone: string = '') =>
-      BigInt(read(wallClock(budget, time, zone))),
+    define(
+      2,
+      [`timestamp.${name}(): int`, `timestamp.${name}(string): int`],
+      4,
+      (budget, time: Date, zone: string = '') => BigInt(read(wallClock(budget, time, zone))),
     ),
   ),
 ].flat()

@@ -60,4 +60,4 @@ function fromYaml(budget: CostBudget, text: string): unknown {
   return valueOf(contents, 0)
 }
 
-export const yamlFunctions = define('fromYaml(string): dyn', (text: string) => 200 + 8 * text.length, fromYaml)
+export const yamlFunctions = define(7, 'fromYaml(string): dyn', (text: string) => 200 + 8 * text.length, fromYaml)

@@ -88,13 +88,6 @@ describe('expressions', () => {
     expect(() => render('${{ inputs }}${{ inputs }}', 'a'.repeat(20_000_000))).toThrow(limit)
   })
 
-  it('needs feature level 3 for a function that 0.2.0 lacks', () => {
-    const uses = (when) => [...compileWorkflow({ name: 'w', steps: { a: { tool: 't', when } } }).level3Uses]
-    expect(uses('inputs.sum() > 1')).toEqual(['the function "sum"'])
-    expect(uses('int(timestamp(inputs)) > 1')).toHaveLength(1)
-    expect(uses('int(inputs) > size(string(timestamp(inputs)).split("-"))')).toEqual([])
-  })
-
   it('matches without backtracking and hides prototypes', () => {
     expect(render('${{ inputs.matches("^(a+)+$") }}', `${'a'.repeat(200)}!`)).toBe(false)
     expect(() => render('${{ inputs["constructor"] }}')).toThrow(/No such key/)

@@ -75,7 +75,7 @@ function compileAt({ spec, workflow, tasks }: RunSnapshot, key: string, source: 
     const mayNeedStep = key === '' && /unknown (?:step|variable)/.test(message) && !message.includes('did you mean')
     throw new OperatingError('bad-request', `${message}${mayNeedStep ? '; to see what one step sees, add --step' : ''}`)
   }
-  const compile = templateCompiler(new Set(visible), refuse, { level3Uses: new Set(), level7Uses: new Set() })
+  const compile = templateCompiler(new Set(visible), refuse, new Map())
   return compile(source, [], [...variables])
 }
 

@@ -1,23 +1,20 @@
 /** Checks one step, fills in its defaults and finds the steps that it depends on. */
 import { ValueError } from '../../../expressions/budget.ts'
-import { level7Calls } from '../../../expressions/functions/table.ts'
 import { compileSchema, type SchemaCheck } from '../../../expressions/json-schema.ts'
 import { describeError } from '../../../model/operating-error.ts'
 import { amount } from '../../../config/keys.ts'
 import { compileFiles } from '../files/core/compile.ts'
 import { limits } from '../limits.ts'
 import { lineageOf, pathIn, type PartName } from '../state/task-key.ts'
-import { level3Calls } from './expression.ts'
+import { noteNeed, variableLevels, type LevelNeeds, type Variable } from './level-needs.ts'
 import { DefinitionError, suggest, type Path, type Report } from './problems.ts'
 import type { StepDefinition } from './schema.ts'
 import { checkItemName, checkOptions } from './step-options.ts'
 import type { Action, Common, InputAction, ModelAction, PagesAction, Step, ToolAction } from './step.ts'
 import { compileTemplate, type Template } from './template.ts'
 
-/** What a definition uses that needs a feature level, such as `the function "sum"`. */
-export type LevelUses = { readonly level3Uses: Set<string>; readonly level7Uses: Set<string> }
-
-export type StepContext = LevelUses & {
+export type StepContext = {
+  readonly needs: LevelNeeds
   readonly isFinally: boolean
   /** The local names of the steps in scope. A block adds its own while it is compiled. */
   readonly visible: Set<string>
@@ -61,16 +58,14 @@ export function compileStep(
     else reportHere(['dependsOn'], unknownStep(other, visible))
   }
 
-  const compile = templateCompiler(visible, reportHere, context)
+  const compile = templateCompiler(visible, reportHere, context.needs)
   function template(value: unknown, path: Path): Template {
     const hasResult = afterResult.includes(path[0])
-    const compiled = compile(value, path, [
-      ...(path[0] === 'forEach' ? outerVariables : itemVariables),
-      ...(hasResult ? ['output', 'result', 'text'] : []),
-      ...(path[0] === 'pages' ? ['page'] : []),
-      ...(path[0] === 'arguments' && source.tool !== undefined && source.pages === undefined ? ['step'] : []),
-      ...(path.at(-2) === 'retry' ? ['error', 'attempt'] : []),
-    ])
+    const extra: Variable[] = hasResult ? ['output', 'result', 'text'] : []
+    if (path[0] === 'pages') extra.push('page')
+    if (path[0] === 'arguments' && source.tool !== undefined && source.pages === undefined) extra.push('step')
+    if (path.at(-2) === 'retry') extra.push('error', 'attempt')
+    const compiled = compile(value, path, path[0] === 'forEach' ? outerVariables : itemVariables, extra)
     if (source.pages !== undefined && hasResult && compiled.steps.has(name))
       reportHere(path, `steps.${name} has no value before the last page; write output or text for the current page`)
     for (const other of compiled.steps) if (other !== name || !hasResult) dependencies.add(other)
@@ -237,21 +232,21 @@ export function compileStep(
 export function templateCompiler(
   visible: ReadonlySet<string>,
   report: Report,
-  { level3Uses, level7Uses }: LevelUses,
-): (value: unknown, path: Path, extraVariables: readonly string[]) => Template {
-  return (value, path, extraVariables) => {
-    const known = ['inputs', 'steps', 'run', ...extraVariables]
+  needs: LevelNeeds,
+): (value: unknown, path: Path, itemVariables: readonly string[], extra?: readonly Variable[]) => Template {
+  const everywhere: Variable[] = ['inputs', 'steps', 'run']
+  return (value, path, itemVariables, extra = []) => {
+    const known = [...everywhere, ...itemVariables, ...extra]
     // Only `value` takes plain text as a whole. Elsewhere a string is an expression even without the braces.
     const isBare = typeof value === 'string' && !value.includes('${{') && path[0] !== 'value'
     const source = isBare ? `\${{ ${value} }}` : value
     return compileTemplate(source, path, {
       stepNames: visible,
       report,
-      check({ steps, variables, calls, level3Fields, readsText }) {
-        if (readsText) level7Uses.add('the variable "text"')
-        for (const call of calls) if (level7Calls.has(call)) level7Uses.add(`the function "${call}"`)
-        for (const field of level3Fields) level3Uses.add(`the step field "${field}"`)
-        for (const call of calls) if (level3Calls.has(call)) level3Uses.add(`the function "${call}"`)
+      needs,
+      check({ steps, variables }) {
+        for (const name of [...everywhere, ...extra])
+          if (variables.has(name)) noteNeed(needs, `the variable "${name}"`, variableLevels[name])
         for (const step of steps) if (!visible.has(step)) throw new ValueError(unknownStep(step, visible))
         for (const variable of variables)
           if (!known.includes(variable))

@@ -1,13 +1,14 @@
 /** Checks a definition and turns it into steps with compiled expressions and dependencies. */
 import { ValueError } from '../../../expressions/budget.ts'
-import { level7Calls } from '../../../expressions/functions/table.ts'
+import type { SyntaxLevel } from '../../../expressions/functions/definition.ts'
 import { compileSchema, type SchemaCheck } from '../../../expressions/json-schema.ts'
 import { describeError } from '../../../model/operating-error.ts'
 import { limits } from '../limits.ts'
 import { pathIn } from '../state/task-key.ts'
-import { compileStep, templateCompiler, type LevelUses, type StepContext } from './compile-step.ts'
+import { compileStep, templateCompiler, type StepContext } from './compile-step.ts'
 import { findCycle, withRequirements, type Edges, type Requirements } from './graph.ts'
-import { keysOfLevel } from './key-levels.ts'
+import { needsOfKeys } from './key-levels.ts'
+import { noteNeed, type LevelNeeds } from './level-needs.ts'
 import { DefinitionError, schemaProblems, type Path, type Problem, type Report } from './problems.ts'
 import { hasOpenStep, nextFiring, scheduleOf } from './schedule.ts'
 import { definitionSchema, type Definition } from './schema.ts'
@@ -35,9 +36,8 @@ export type CompiledWorkflow = {
   readonly concurrencyKey: Template | null
   readonly checkInputs: SchemaCheck
   readonly webhook: CompiledWebhook | null
-  /** What the definition uses that needs feature level 3, such as `the function "sum"`. */
-  readonly level3Uses: ReadonlySet<string>
-  readonly level7Uses: ReadonlySet<string>
+  /** What the definition uses, such as `the function "sum"`, and the feature level of each. */
+  readonly needs: ReadonlyMap<string, SyntaxLevel>
 }
 
 /** Throws DefinitionError. */
@@ -55,10 +55,9 @@ export function compileWorkflow(value: unknown): CompiledWorkflow {
   if (mainNames.size === 0 || count > limits.steps)
     throw new DefinitionError([{ path: ['steps'], message: `expected 1 to ${limits.steps} steps, found ${count}` }])
 
-  const level3Uses = new Set(keysOfLevel(definition, 3))
-  const uses = { level3Uses, level7Uses: new Set(keysOfLevel(definition, 7)) }
+  const needs = needsOfKeys(definition)
   const schedule = scheduleOf(definition)
-  if (schedule !== null && hasOpenStep(schedule)) level3Uses.add(`the schedule "${schedule.cron}"`)
+  if (schedule !== null && hasOpenStep(schedule)) noteNeed(needs, `the schedule "${schedule.cron}"`, 3)
   const steps = new Map<string, Step>()
   const blocks = new Map<string, Map<string, string[]>>()
   const edges = { steps: new Map<string, string[]>(), finally: new Map<string, string[]>() }
@@ -72,7 +71,7 @@ export function compileWorkflow(value: unknown): CompiledWorkflow {
         report,
         blocks,
         path: [section],
-        ...uses,
+        needs,
       })
       for (const each of withParts(step)) steps.set(each.name, each)
       edges[section].set(
@@ -81,12 +80,12 @@ export function compileWorkflow(value: unknown): CompiledWorkflow {
       )
     }
 
-  if (usesSignalUrl({ level3Uses })) orderSignals({ definition, steps, edges, blocks }, report)
+  if (usesSignalUrl({ needs })) orderSignals({ definition, steps, edges, blocks }, report)
 
-  const outputs = templateCompiler(mainNames, report, uses)(definition.outputs ?? {}, ['outputs'], [])
-  const concurrencyKey = compileKey(definition, report, uses)
+  const outputs = templateCompiler(mainNames, report, needs)(definition.outputs ?? {}, ['outputs'], [])
+  const concurrencyKey = compileKey(definition, report, needs)
   const checkInputs = compileTriggers(definition, report)
-  const webhook = compileWebhook(definition, report)
+  const webhook = compileWebhook(definition, report, needs)
   problems.push(...cycleProblems({ edges, blocks }, 'dependency cycle'))
   if (problems.length > 0) throw new DefinitionError(problems)
   const all = [...steps.values()]
@@ -107,7 +106,7 @@ export function compileWorkflow(value: unknown): CompiledWorkflow {
     concurrencyKey,
     checkInputs,
     webhook,
-    ...uses,
+    needs,
   }
 }
 
@@ -131,23 +130,23 @@ export function applyRequirements(workflow: CompiledWorkflow, requirements: Requ
   return { ...workflow, edges, blocks }
 }
 
-function compileKey({ concurrency }: Definition, report: Report, { level7Uses }: LevelUses): Template | null {
+function compileKey({ concurrency }: Definition, report: Report, needs: LevelNeeds): Template | null {
   if (concurrency?.key === undefined) return null
   const path = ['concurrency', 'key']
   if (!concurrency.key.includes('${{')) report(path, 'expected an expression, such as "${{ inputs.customer }}"')
   return compileTemplate(concurrency.key, path, {
     stepNames: new Set(),
     report,
-    check({ steps, variables, calls }) {
-      for (const call of calls) if (level7Calls.has(call)) level7Uses.add(`the function "${call}"`)
+    needs,
+    check({ steps, variables }) {
       if (steps.size > 0 || [...variables].some((name) => name !== 'inputs'))
         throw new ValueError('the key can read only "inputs"')
     },
   })
 }
 
-export const usesSignalUrl = ({ level3Uses }: Pick<CompiledWorkflow, 'level3Uses'>): boolean =>
-  level3Uses.has('the function "signalUrl"')
+export const usesSignalUrl = ({ needs }: Pick<CompiledWorkflow, 'needs'>): boolean =>
+  needs.has('the function "signalUrl"')
 
 type Graphs = Pick<CompiledWorkflow, 'definition' | 'steps'> &
   Pick<StepContext, 'blocks'> & { readonly edges: Record<Section, Map<string, string[]>> }

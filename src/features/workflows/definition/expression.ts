@@ -1,61 +1,52 @@
 /** Parses one expression of a workflow and finds the steps that it reads. */
 import { ValueError } from '../../../expressions/budget.ts'
 import { compileExpression, type Expression as CelExpression } from '../../../expressions/expression.ts'
+import { stepFieldLevels, type LevelNeeds } from './level-needs.ts'
 
 export type Expression = CelExpression & {
   /** The steps that it reads through `steps.NAME`. `variables` leaves out `steps`. */
   readonly steps: ReadonlySet<string>
-  /** The fields of steps that it reads and that need feature level 3. */
-  readonly level3Fields: ReadonlySet<string>
-  /** Whether it reads `text` or `steps.NAME.text`, which need feature level 7. */
-  readonly readsText: boolean
+  /** The levels of its functions, and of the fields of steps that it reads. */
+  readonly needs: LevelNeeds
 }
-
-/** A node of feature level 2 cannot compile a definition that calls one of these. */
-export const level3Calls: ReadonlySet<string> = new Set([
-  ...'sum min max sort sortBy reverse distinct flatten slice first last range merge format encode decode'.split(' '),
-  ...'round floor ceil trunc sqrt abs least greatest now signalUrl int(uint)'.split(' '),
-  ...['int', 'timestamp'].map((name) => `${name}(google.protobuf.Timestamp)`),
-  ...['string', 'duration'].map((name) => `${name}(google.protobuf.Duration)`),
-])
-
-const stepFields = ['output', 'result', 'status', 'error', 'items', 'files', 'text']
 
 /** The error of a text function that got another kind of value. */
 const needsText =
   /no matching overload[^(]*\b(?:split|contains|matches|trim|replace|substring|\w+sWith|extract\w*|from[A-Z]\w+)\(/
 
-/** `NAME.text` or `NAME["text"]`, also in their optional forms. */
-const textOfName = /(?<![.\w])(\w+)\s*(?:\.\??\s*text\b|\[\??\s*["']text["'])/g
+/** `NAME.FIELD` or `NAME["FIELD"]`, also in their optional forms. */
+const fieldOfName = /(?<![.\w])(\w+)\s*(?:\.\??\s*(\w+)|\[\??\s*["'](\w+)["'])/g
 
 export function parseExpression(source: string): Expression {
   const steps = new Set<string>()
   const variables = new Set<string>()
-  const level3Fields = new Set<string>()
-  let readsText = false
+  const fields = new Set<string>()
   let readsWholeStep = false
   /** The `text` that belongs to an output which the expression uses as a whole. */
   let textOfOutput: string | undefined
   const expression = compileExpression(source, (variable, [step, field, member]) => {
-    readsText ||= variable === 'text' || (variable === 'steps' && field === 'text')
     if (variable === 'output' && step === undefined) textOfOutput ??= 'text'
     if (variable === 'steps' && field === 'output' && member === undefined) textOfOutput ??= `steps.${step}.text`
-    if (variable === 'step') {
-      if (step !== 'dir' && step !== 'url')
-        throw new ValueError('write step.dir or step.url; another step is steps.NAME')
-      level3Fields.add(step)
+    if (variable === 'step' && step !== 'dir' && step !== 'url')
+      throw new ValueError('write step.dir or step.url; another step is steps.NAME')
+    if (variable !== 'steps') {
+      variables.add(variable)
+      return
     }
-    if (variable !== 'steps') return void variables.add(variable)
     if (step === undefined) throw new ValueError('name the step, as in steps.NAME or steps["NAME"]')
-    if (field !== undefined && !stepFields.includes(field))
-      throw new ValueError(`a step has no field "${field}"; use ${stepFields.join(', ')}`)
+    if (field !== undefined && !stepFieldLevels.has(field))
+      throw new ValueError(`a step has no field "${field}"; use ${[...stepFieldLevels.keys()].join(', ')}`)
     steps.add(step)
     readsWholeStep ||= field === undefined
-    if (field === 'items' || field === 'files') level3Fields.add(field)
+    if (field !== undefined) fields.add(field)
   })
   // `cel.bind` or a macro can give a step another name.
-  const isBound = ([, name = '']: RegExpExecArray): boolean => !expression.variables.has(name)
-  readsText ||= readsWholeStep && [...source.matchAll(textOfName)].some(isBound)
+  if (readsWholeStep)
+    for (const [, name = '', dotted, quoted = ''] of source.matchAll(fieldOfName))
+      if (!expression.variables.has(name)) fields.add(dotted ?? quoted)
+  const needs: LevelNeeds = new Map()
+  for (const [field, level] of stepFieldLevels) if (fields.has(field)) needs.set(`the step field "${field}"`, level)
+  for (const [name, level] of expression.calls) needs.set(`the function "${name}"`, level)
   const evaluate: Expression['evaluate'] = (given, budget) => {
     try {
       return expression.evaluate(given, budget)
@@ -64,5 +55,5 @@ export function parseExpression(source: string): Expression {
       throw new ValueError(`${error.message}; for the text of a tool's result, write ${textOfOutput}`)
     }
   }
-  return { ...expression, evaluate, variables, steps, level3Fields, readsText }
+  return { ...expression, evaluate, variables, steps, needs }
 }

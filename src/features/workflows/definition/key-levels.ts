@@ -1,12 +1,12 @@
 /** The feature level that each key of a definition needs. A key that is missing here does not compile. */
+import type { SyntaxLevel } from '../../../expressions/functions/definition.ts'
 import { isObject } from '../../../std/is-object.ts'
+import { noteNeed, type LevelNeeds } from './level-needs.ts'
 import type { Definition, StepDefinition } from './schema.ts'
 import { stepsOf } from './uses.ts'
 
-type Level = 2 | 3 | 7
-
 /** A dot names a nested key that is newer than its parent. */
-const workflowKeys: Record<keyof Definition | `${string}.${string}`, Level> = {
+const workflowKeys: Record<keyof Definition | `${string}.${string}`, SyntaxLevel> = {
   $schema: 2,
   name: 2,
   description: 2,
@@ -24,7 +24,7 @@ const workflowKeys: Record<keyof Definition | `${string}.${string}`, Level> = {
   'expose.waitMs': 7,
 }
 
-const stepKeys: Record<keyof StepDefinition | `${string}.${string}`, Level> = {
+const stepKeys: Record<keyof StepDefinition | `${string}.${string}`, SyntaxLevel> = {
   tool: 2,
   arguments: 2,
   retry: 2,
@@ -61,11 +61,16 @@ const stepKeys: Record<keyof StepDefinition | `${string}.${string}`, Level> = {
   'approval.allowSelf': 7,
 }
 
-export function keysOfLevel(definition: Definition, level: Level): string[] {
-  const usedIn = (keys: Record<string, Level>, parts: readonly unknown[]): string[] =>
-    Object.keys(keys).filter((key) => keys[key] === level && parts.some((part) => has(part, key)))
+export function needsOfKeys(definition: Definition): LevelNeeds {
+  const needs: LevelNeeds = new Map()
+  function noteUsed(keys: Record<string, SyntaxLevel>, parts: readonly unknown[]): void {
+    for (const [key, level] of Object.entries(keys))
+      if (parts.some((part) => has(part, key))) noteNeed(needs, `the key "${key}"`, level)
+  }
   const steps = stepsOf(definition).map(({ call }) => call)
-  return [...usedIn(workflowKeys, [definition]), ...usedIn(stepKeys, steps)].map((key) => `the key "${key}"`)
+  noteUsed(workflowKeys, [definition])
+  noteUsed(stepKeys, steps)
+  return needs
 }
 
 function has(root: unknown, key: string): boolean {

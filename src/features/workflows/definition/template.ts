@@ -4,6 +4,7 @@ import type { Variables } from '../../../expressions/expression.ts'
 import { compileValue } from '../../../expressions/template.ts'
 import { limits } from '../limits.ts'
 import { parseExpression, type Expression } from './expression.ts'
+import { noteNeed, type LevelNeeds } from './level-needs.ts'
 import type { Path } from './problems.ts'
 
 export type Template = {
@@ -15,6 +16,8 @@ export type Template = {
 
 type TemplateChecks = {
   readonly stepNames: ReadonlySet<string>
+  /** Receives what the expressions need. */
+  readonly needs: LevelNeeds
   /** Throws ValueError if the expression reads something that is not available here. */
   check(expression: Expression): void
   report(path: Path, message: string): void
@@ -28,6 +31,7 @@ export function compileTemplate(root: unknown, rootPath: Path, checks: TemplateC
     expression(source) {
       const expression = parseExpression(quoteStepNames(source, checks.stepNames))
       checks.check(expression)
+      for (const [use, level] of expression.needs) noteNeed(checks.needs, use, level)
       for (const name of expression.steps) steps.add(name)
       for (const name of expression.variables) variables.add(name)
       return expression

@@ -9,6 +9,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { hashOf } from '../../../blobs/keys.ts'
 import { usesSignalUrl, type CompiledWorkflow } from '../definition/compile.ts'
+import { highestNeed } from '../definition/level-needs.ts'
 import type { Definition } from '../definition/schema.ts'
 import { parseWorkflow } from '../definition/parse.ts'
 import { printDefinition } from '../definition/print.ts'
@@ -101,10 +102,10 @@ export class WorkflowService {
   }
 
   /** Throws unless every node can compile the definition. */
-  async requireLevels({ level3Uses, level7Uses }: CompiledWorkflow, timeoutMs: number): Promise<void> {
-    const [use] = [...level7Uses, ...level3Uses]
-    const level = level7Uses.size > 0 ? levelOf.nestedWorkflows : levelOf.extendedWorkflows
-    if (use !== undefined) await this.#runtime.options.state.requireLevel(level, `a workflow with ${use}`, timeoutMs)
+  async requireLevels({ needs }: CompiledWorkflow, timeoutMs: number): Promise<void> {
+    const need = highestNeed(needs)
+    if (need !== null)
+      await this.#runtime.options.state.requireLevel(need.level, `a workflow with ${need.use}`, timeoutMs)
   }
 
   #refuseCollision(definition: Definition): void {
