@@ -185,6 +185,13 @@ export const levelOf = {
   cancelledCalls: 7,
   /** The tasks within other tasks, and the sessions of single runs. */
   nestedWorkflows: 7,
+
+  /** A retry continues kept steps inside a repeated block, and replaces a changed compensation. */
+  exactRetries: 8,
+  /** A task records that a cancellation interrupted its call. */
+  interruptedTasks: 8,
+  /** The history of a workflow records whether each version declared `schedule.paused`. */
+  pausedVersions: 8,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -41,7 +41,9 @@ export function handleAuthoring(
     const { runtime, workflows } = await servicesFor(context, [workflowApply])
     const { readVersion } = await import('./history.ts')
     const current = runtime.definitions.find(name)
-    const { version, yaml, hasWebhook } = await runtime.pacer.run(() => readVersion(runtime, name, wanted))
+    const { version, yaml, hasWebhook, scheduleWarnings } = await runtime.pacer.run(() =>
+      readVersion(runtime, name, wanted),
+    )
     const view = workflows.view(current)
     const ofWebhook = view.webhook?.hasSecret && !hasWebhook ? [lostWebhookWarning(name)] : []
     if (dryRun === true) {
@@ -49,7 +51,8 @@ export function handleAuthoring(
         problems: [problem],
         warnings,
       } = await workflows.validate(name, yaml, context.request)
-      if (problem === undefined) return { ...view, warnings: [...warnings, ...ofWebhook], restored: version }
+      if (problem === undefined)
+        return { ...view, warnings: [...warnings, ...ofWebhook, ...scheduleWarnings], restored: version }
       throw new OperatingError(
         'bad-request',
         `version ${version} is no longer valid: ${problem.path}: ${problem.message}`,
@@ -61,7 +64,7 @@ export function handleAuthoring(
       { name, definition: yaml, ifDigest: current.digest },
       context,
     )
-    return { ...applied, warnings: [...applied.warnings, ...ofWebhook], restored: version }
+    return { ...applied, warnings: [...applied.warnings, ...ofWebhook, ...scheduleWarnings], restored: version }
   })
 
   operations.register(runEval, async (input, context) => {

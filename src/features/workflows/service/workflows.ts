@@ -78,7 +78,7 @@ export class WorkflowService {
     this.#checkRoomFor(name, text)
     const ofWebhook = this.#webhookWarnings(definition, request)
     await this.#skipMissedFirings(name, timeoutMs)
-    const { history, historyWarnings } = planHistory(this.#runtime.options, workflow, request)
+    const { history, historyWarnings } = planHistory(this.#runtime.options, { ...workflow, isPaused }, request)
     const input = {
       workflow,
       text,

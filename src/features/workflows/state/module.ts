@@ -25,7 +25,7 @@ import { levelOf } from '../../../model/feature-level.ts'
 import { collidingWorkflow } from './result-tools.ts'
 import { defineWebhook, endWebhookSecret, pauseWebhook, setWebhookSecret } from './triggers.ts'
 import type { DeclaredWebhook, TriggerKind } from './triggers.ts'
-import { recordVersion, type HistoryChange } from './versions.ts'
+import { recordDeclaredPause, recordVersion, type HistoryChange } from './versions.ts'
 
 export const workflowState = defineModule({
   name: 'workflows',
@@ -97,10 +97,14 @@ function define(context: Context, { workflow, text, scheduledBy, webhook, histor
   const firedUntil = before?.digest === digest ? schedule.firedUntil : Math.max(time, schedule.firedUntil)
   if (scheduledBy === null) tables.schedules.delete(name)
   else tables.schedules.set(name, { ...schedule, firedUntil, context: scheduledBy })
-  if (before?.digest === digest) return before
+  if (before?.digest === digest) {
+    recordDeclaredPause(context, before, history)
+    return before
+  }
 
   const after = { ...workflow, version: (before?.version ?? 0) + 1, updatedAt: time }
   if (history !== undefined) recordVersion(context, after, history)
+  recordDeclaredPause(context, after, history)
   tables.workflows.set(name, after)
   tables.definitions.set(digest, text)
   countDefinitionUse(context, digest, 1)

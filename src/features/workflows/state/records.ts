@@ -68,6 +68,8 @@ export type Version = Pick<Workflow, 'version' | 'digest'> & {
   readonly by: string | null
   /** The definition as JSON. Absent while the version is current, because `definitions` has it. */
   readonly text?: string
+  /** Level 8. Whether it was last applied with `schedule.paused: true`, which is no part of `text`. */
+  readonly declaresPause?: boolean
 }
 
 export type ScheduleState = {
@@ -251,13 +253,15 @@ export type RunRequest = Control | { readonly kind: 'retry'; readonly plan?: Ret
 export type RetryPlan = {
   /** The epoch of the finished run that the plan was made for. */
   readonly epoch: number
-  /** Steps whose results are outdated. They start afresh. */
+  /** Steps whose results are outdated. They start afresh. From level 8, also the keys of changed compensations. */
   readonly stale: readonly string[]
   /** Steps that stay as they are, although they failed or are `finally` steps. */
   readonly settled: readonly string[]
   readonly removed: readonly string[]
   /** Level 7. Blocks that had succeeded, and in which something runs again. Their other steps keep their results. */
   readonly reopened?: readonly string[] | undefined
+  /** Level 8. Unfinished steps that keep their finished items and parts, although the block around them is stale. */
+  readonly continued?: readonly string[] | undefined
   readonly followsLatest?: true | undefined
   readonly definition?: Omit<RunSpec, 'context'> | undefined
 }
@@ -324,6 +328,8 @@ type TaskFields = {
   losses: number
   /** An earlier attempt may have taken effect. */
   isInDoubt: true
+  /** Level 8. A cancellation ended it while its call was in flight. */
+  isInterrupted: true
   /** It failed, but repeating it could duplicate an effect. Only an operator may retry it. */
   isUnrepeatable: true
   blockedSince: number
