@@ -12,6 +12,7 @@ import { nextCommands } from '../printers/run-hints.ts'
 import { leftUndoneLines, printReport, printRun, printRuns } from '../printers/run-printers.ts'
 import { addRunDownload } from './run-download.ts'
 import { fullRunId } from './run-id.ts'
+import { retry } from './run-retry.ts'
 import { rerun, startsRun } from './run-start.ts'
 import { watchRun } from './run-watch.ts'
 import { jsonArgument } from './workflow-inputs.ts'
@@ -25,7 +26,6 @@ type ListOptions = NodeOptions & {
   limit: string
   after?: string
 }
-type RetryOptions = NodeOptions & { latest?: true; keep?: string[]; dryRun?: true }
 type DecideOptions = NodeOptions & { comment?: string; data?: string }
 type ResolveOptions = NodeOptions & { outcome: 'succeeded' | 'failed' | 'retry'; output?: string; all?: true }
 type Target = { readonly id: string; readonly step: string | undefined }
@@ -92,6 +92,7 @@ export function addRun(program: Command, context: CommandContext): void {
       step,
     ])
     .option('--dry-run', 'only list the steps that would run again')
+    .option('--yes', 'do not ask before repeating a call that may have taken effect')
   startsRun(verb('rerun <id>', 'start a new run with the inputs of an earlier one', rerun))
   onRun('approve <id> [step]', about(operations.runApprove), changing(approve))
     .option('--comment <text>', 'recorded with the decision')
@@ -163,14 +164,6 @@ function printChanged(terminal: Terminal, changed: Changed): void {
   printRuns(terminal, [changed])
   for (const line of leftUndoneLines(changed)) say(terminal, line)
   if (changed.notice !== undefined) say(terminal, changed.notice)
-}
-
-async function retry({ terminal, client, options, report }: Invocation<RetryOptions>, { id }: Target): Promise<void> {
-  const { latest, keep, dryRun } = options
-  report(await client.call(operations.runRetry, { id, version: latest && 'latest', keep, dryRun }), (retried) => {
-    printChanged(terminal, retried)
-    say(terminal, `${dryRun ? 'would run' : 'running'} again: ${retried.rerun.join(', ') || 'no step'}`)
-  })
 }
 
 async function approve({ terminal, client, options }: Invocation<DecideOptions>, target: Target): Promise<Changed> {

@@ -1,14 +1,14 @@
 /** A principal's runs and triggers, and the workflows that it has stored. */
 import { nameOf } from '../../model/caller.ts'
 import { tablesOf, type Held, type HoldingPorts, type HoldingSource } from '../../state/holding-source.ts'
-import { hasResult, hasUnrecordedEffect } from './core/compensation.ts'
+import { effectOf, mayBeInPlace } from './core/effect.ts'
 import type { Definition } from './definition/schema.ts'
 import { sourceOf } from './definition/uses.ts'
 import { workflowApply } from './operations.ts'
 import { boundsOf, isStopping } from './run-owner.ts'
 import { workflowState } from './state/module.ts'
 import { tasksOf, type RunSpec, type WorkflowTables } from './state/records.ts'
-import { parseTaskKey, stepNameOf, taskKey } from './state/task-key.ts'
+import { parseTaskKey, stepNameOf } from './state/task-key.ts'
 import { triggerKinds } from './state/triggers.ts'
 import { holdersOfSecret } from './webhooks/secrets.ts'
 
@@ -78,7 +78,7 @@ function stepsToUndo(tables: WorkflowTables, { id, digest, isReversible, finally
     phase === 'steps' ||
     (stop !== undefined && (phase !== 'done' || isTerminated === true || status === 'compensation-failed'))
   const uncompensated = [...tasks].flatMap(([key, task]) => {
-    const { step, item, isCompensation } = parseTaskKey(key)
+    const { step, isCompensation } = parseTaskKey(key)
     if (
       !needsRollback ||
       isCompensation ||
@@ -86,9 +86,7 @@ function stepsToUndo(tables: WorkflowTables, { id, digest, isReversible, finally
       sourceOf({ steps }, stepNameOf(key))?.compensate === undefined
     )
       return []
-    const isUndone = ['succeeded', 'skipped'].includes(tasks.get(taskKey(step, item, true))?.status ?? '')
-    const mayHaveEffect = hasResult(task) || hasUnrecordedEffect(task) || task.status === 'running'
-    return mayHaveEffect && !isUndone ? [step] : []
+    return mayBeInPlace(effectOf(tasks, key)) ? [step] : []
   })
   const cleanups = finallySteps.filter((step) =>
     phase === 'done'

@@ -4,7 +4,7 @@ import { consistency, managingOwner } from '../../operations/fields.ts'
 import { defineOperation, type Operation } from '../../operations/operation.ts'
 import { pageInput, pageOutput } from '../../operations/paging.ts'
 import { limits } from './limits.ts'
-import { plan, report, run, runStatus, runSummary, taskDetail, validation, workflowSummary } from './schemas.ts'
+import { plan, repeat, report, run, runStatus, runSummary, taskDetail, validation, workflowSummary } from './schemas.ts'
 
 const name = z.string().max(256).describe('The name of the workflow.')
 const id = z.string().max(256).describe('The id of the run.')
@@ -271,7 +271,11 @@ const retryInput = z.strictObject({
 
 export const runRetry = defineOperation({
   ...control('retry', 'Retry a run from its failed step or failed compensation', retryInput),
-  output: run.extend({ rerun: z.array(z.string()).describe('The steps or compensations that run again.') }),
+  output: run.extend({
+    rerun: z.array(z.string()).describe('The steps or compensations that run again.'),
+    repeats: z.array(repeat).optional().describe('The writes that were not undone, and can be made a second time.'),
+    warnings: z.array(z.string()).optional().describe('The entries of `repeats`, as sentences.'),
+  }),
 })
 
 export const runApprove = control('approve', 'Approve a waiting step', z.strictObject({ id, step, comment, data }))

@@ -162,6 +162,15 @@ export const run = runSummary.extend({
     .describe('What a terminated run left to an operator, and the calls of a model that a rollback did not undo.'),
 })
 
+export const repeat = z.object({
+  step: z.string(),
+  tool: z.string(),
+  effect: z.enum(['certain', 'possible']).describe('Whether the earlier calls took effect.'),
+  calls: z.int(),
+  tasks: z.array(z.string()).describe('The first ten. `order/notify` is a step of the child run of `order`.'),
+  canKeep: z.boolean().describe('Naming the step in `keep` prevents the repetition.'),
+})
+
 const usage = z.object({
   calls: z.int(),
   retries: z.int(),
@@ -197,3 +206,4 @@ export type StepView = View<typeof step>
 export type RunSummary = View<typeof runSummary>
 export type RunView = View<typeof run>
 export type ReportView = View<typeof report>
+export type Repeat = View<typeof repeat>

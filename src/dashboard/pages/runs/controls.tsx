@@ -1,50 +1,28 @@
 /** The buttons that control a run, and the decisions that it waits for. */
 import type { VNode } from 'preact'
-import { ActionButton, Field, type FormValues } from '../../components/forms.tsx'
+import { ActionButton, DialogButton, Field, type FormValues } from '../../components/forms.tsx'
 import { Code } from '../../components/layout.tsx'
 import { Notice } from '../../components/status.tsx'
 import { parseField } from '../../core/json.ts'
 import { decisionOf, titleOf, type RunTask } from '../../core/tasks.ts'
 import type { Input, Run } from '../../client/operations.ts'
 import { route } from '../../client/router.ts'
+import { RetryDialog } from './retry.tsx'
 
 const decisionsShown = 5
 const undoneShown = 20
 
-export function RunControls({ run: { id, status, finishedAt, parent, version } }: { run: Run }): VNode {
+export function RunControls({ run }: { run: Run }): VNode {
+  const { id, status, finishedAt, parent } = run
   const input = (): { id: string } => ({ id })
-  const retryInput = (values: FormValues): Input<'run.retry'> => ({
-    id,
-    version: values.version === 'latest' ? 'latest' : undefined,
-    keep: values.keep?.match(/[^\s,]+/g) ?? undefined,
-  })
   const isActive = finishedAt === undefined
   const canRetry = parent === undefined && ['failed', 'compensated', 'compensation-failed'].includes(status)
   return (
     <>
       {canRetry && (
-        <ActionButton operation="run.retry" input={retryInput} label="Retry run" variant="primary" done="Retry started">
-          <p>
-            {status === 'compensation-failed'
-              ? 'The failed compensations run again.'
-              : 'Steps that failed or were rolled back run again, and so do the steps that depend on them.'}
-          </p>
-          <Field label="Definition">
-            <select name="version">
-              <option value="">Version {version}, which the run has used</option>
-              <option value="latest">The latest version</option>
-            </select>
-          </Field>
-          {status !== 'compensation-failed' && (
-            <Field
-              label="Steps to keep"
-              note="optional"
-              hint="Finished steps that must not run again, separated by commas."
-            >
-              <input name="keep" />
-            </Field>
-          )}
-        </ActionButton>
+        <DialogButton needs="run.retry" label="Retry run" variant="primary">
+          <RetryDialog run={run} />
+        </DialogButton>
       )}
       {status === 'paused' && (
         <ActionButton operation="run.resume" input={input} label="Resume run" done="Run resumed">

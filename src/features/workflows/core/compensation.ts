@@ -1,25 +1,12 @@
 /** Decides what a rollback must undo, including steps that did not succeed but may have taken effect. */
 import type { Failure, Progress, Task } from '../state/records.ts'
-import { localNameOf, parseTaskKey, pathIn, taskKey } from '../state/task-key.ts'
+import { localNameOf, pathIn, taskKey } from '../state/task-key.ts'
 import type { Draft, TaskRef } from './draft.ts'
-
-/**
- * A job that answered a poll exists, even if it never finished. So does the effect of a call whose files are
- * incomplete.
- */
-export const hasResult = ({ status, polls, result, files }: Task): boolean =>
-  status === 'succeeded' || files !== undefined || (polls !== undefined && result !== undefined)
-
-/** A request that is too large fails with the same code, but is repeatable because it was never sent. */
-const hadOversizedResult = (task: Task): boolean => task.isUnrepeatable === true && task.error?.code === 'too-large'
-
-export const hasUnrecordedEffect = (task: Task): boolean =>
-  !hasResult(task) && (task.isInDoubt ?? hadOversizedResult(task))
+import { effectOf, hasResult, mayBeInPlace } from './effect.ts'
 
 export function needsCompensation(draft: Draft, ref: Pick<TaskRef, 'step' | 'path'>, item: number | null): boolean {
   const key = taskKey(ref.path, item)
-  const task = draft.get(key)
-  const { items, child, startedAt } = task
+  const { items, child, startedAt } = draft.get(key)
   if (items !== undefined) return Array.from({ length: items }).some((_, index) => needsCompensation(draft, ref, index))
   if (ref.step.action.kind === 'block')
     return ref.step.parts.some((step) =>
@@ -27,7 +14,8 @@ export function needsCompensation(draft: Draft, ref: Pick<TaskRef, 'step' | 'pat
     )
   if (ref.step.compensate === null)
     return child !== undefined && startedAt !== undefined && draft.ports.needsRollback(child)
-  return hasResult(task) || hasUnrecordedEffect(task)
+  // A group whose members are undone already must still finish its own compensation.
+  return effectOf(draft.tasks, key) !== 'none'
 }
 
 /** Why the compensating call must not be made, or null if it may. */
@@ -42,7 +30,7 @@ export function compensationObstacle(draft: Draft, { key, path, item, action }: 
     }
   // Undoing a call that never happened or is still running can do harm, so an operator must ask for it.
   const isRetry = draft.tasks.has(key)
-  if (isRetry || hadOversizedResult(task)) return null
+  if (isRetry || effectOf(draft.tasks, taskKey(path, item)) === 'certain') return null
   return {
     code: 'outcome-unknown',
     message: `the step may have taken effect; retry the run to compensate it, or resolve "${key}" as succeeded if nothing is left to undo`,
@@ -54,8 +42,8 @@ export function isRunInDoubt({ status, stop }: Progress, tasks: ReadonlyMap<stri
   if (status === 'succeeded') return false
   // Without `stop`, only a `finally` step failed, and nothing was rolled back.
   if (status === 'compensation-failed' || stop === undefined) return true
-  return [...tasks].some(([key, task]) => {
-    const { step, item } = parseTaskKey(key)
-    return hasUnrecordedEffect(task) && tasks.get(taskKey(step, item, true))?.status !== 'succeeded'
-  })
+  // An interrupted call and an unreadable page have no compensation, so the rollback owes them nothing.
+  return [...tasks].some(
+    ([key, task]) => mayBeInPlace(effectOf(tasks, key)) && !hasResult(task) && (task.isInDoubt ?? task.isUnrepeatable),
+  )
 }

@@ -2,6 +2,7 @@
  * Groups decide when their member tasks open, and end their own task when all have ended. They live only in the owner's
  * memory.
  */
+import { InvariantError, unreachable } from '../../../std/assert.ts'
 import { reverseEdges, type Edges } from '../definition/graph.ts'
 import { localNameOf, pathIn, taskKey } from '../state/task-key.ts'
 import { isTolerable, type Draft, type TaskRef } from './draft.ts'
@@ -23,9 +24,23 @@ export function groupOf(draft: Draft, ref: TaskRef, open: Opener): Group {
   const { action } = ref
   const { items } = draft.get(ref.key)
   if (items !== undefined) return fanOut(draft, ref, items, open)
-  if (action.kind === 'pages') return sequence(readPages(draft, { ...ref, action }), open)
-  if (action.kind === 'model') return sequence(converse(draft, { ...ref, action }), open)
-  return new StepGraph(draft, ref, open)
+  switch (action.kind) {
+    case 'pages':
+      return sequence(readPages(draft, { ...ref, action }), open)
+    case 'model':
+      return sequence(converse(draft, { ...ref, action }), open)
+    case 'block':
+      return new StepGraph(draft, ref, open)
+    case 'tool':
+    case 'workflow':
+    case 'approval':
+    case 'signal':
+    case 'sleep':
+    case 'value':
+      throw new InvariantError(`a ${action.kind} step has no parts`)
+    default:
+      return unreachable(action)
+  }
 }
 
 /** How the members of a group have ended so far. */

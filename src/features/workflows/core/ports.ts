@@ -1,5 +1,6 @@
 /** What the run engine asks of its driver, and what the two tell each other. All ports are synchronous. */
 import type { Host } from '../../../expressions/budget.ts'
+import type { levelOf } from '../../../model/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { ToolAction } from '../definition/step.ts'
 import type {
@@ -25,6 +26,8 @@ export type StoredValues = {
 
 export type EnginePorts = StoredValues & {
   readonly host: Host
+  /** Whether the cluster has reached the feature's level. */
+  supports?(feature: keyof typeof levelOf): boolean
   /** The driver makes a blob durable before it commits an update that refers to it. Throws ValueError. */
   store(value: unknown): Payload
   /** The work of reading and storing since the last call. What is read between two calls shares one limit. */

@@ -4,14 +4,19 @@
  */
 import { canonicalize } from 'json-canonicalize'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { withParts, type Step } from '../definition/step.ts'
+import { canUndo, withParts, type Step } from '../definition/step.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
 import { sortTopologically, type Edges } from '../definition/graph.ts'
+import { hasSameEffect } from '../definition/key-effects.ts'
 import { suggest } from '../definition/problems.ts'
+import type { Definition } from '../definition/schema.ts'
 import { sourceOf } from '../definition/uses.ts'
-import { isGroup, type Progress, type RetryPlan, type Task } from '../state/records.ts'
-import { lineageOf, localNameOf, parseTaskKey, pathIn, stepNameOf, taskKey } from '../state/task-key.ts'
+import { isGroup, type Progress, type Task } from '../state/records.ts'
+import type { ResetPlan } from '../state/reset.ts'
+import { lineageOf, localNameOf, parseTaskKey, pathIn, stepNameOf } from '../state/task-key.ts'
 import { isTolerable } from './draft.ts'
+import { effectOf } from './effect.ts'
+import { checkKeptApprovals } from './kept-approvals.ts'
 import { goesBackToModel } from './model-task.ts'
 
 export type RetrySetup = {
@@ -22,19 +27,18 @@ export type RetrySetup = {
   /** The definition that it continues on. */
   readonly after: CompiledWorkflow
   readonly keep: readonly string[]
+  /** Whether the cluster has reached the level of `exactRetries`. */
+  readonly isExact: boolean
+  /** The current definition of a workflow, and those that the run's descendants have used. */
+  readonly definitionsOf: (workflow: string) => readonly Definition[]
 }
 
-/** `rerun` lists the steps, or the compensations, that had started and now run again. */
-export type PlannedRetry = Pick<RetryPlan, 'stale' | 'settled' | 'removed' | 'reopened'> & {
+export type PlannedRetry = ResetPlan & {
+  /** The steps, or the compensations, that had started and now run again. */
   readonly rerun: readonly string[]
+  /** The paths of the steps that would run afresh if they were not kept. */
+  readonly keptOutdated: ReadonlySet<string>
 }
-
-/** Options that cannot change the result of a step that has finished. */
-const neutralOptions = new Set(
-  'description retry timeoutMs concurrencyMax continueOnError compensate resources idempotent onUnknown failWhen'.split(
-    ' ',
-  ),
-)
 
 /** Throws `bad-request` or `conflict`. */
 export function planRetry(setup: RetrySetup): PlannedRetry {
@@ -49,6 +53,11 @@ export function planRetry(setup: RetrySetup): PlannedRetry {
   /** The part of `affected` that follows from a result being replaced, not from a failed call being repeated. */
   const renewed = new Set<string>()
 
+  /** The part of `affected` that follows from a step that really runs, and not from a change that is kept. */
+  const downstream = new Set<string>()
+  const kept = { outdated: new Set<string>(), running: new Set<string>() }
+  const keptOutdated = new Set<string>()
+  const continued: string[] = []
   const reopened = new Set<string>()
   const instances = instancesByPath(tasks)
 
@@ -65,7 +74,7 @@ export function planRetry(setup: RetrySetup): PlannedRetry {
     const task = tasks.get(path)
     const isKept = keep.has(step.name)
     const hasParts = step.parts.length > 0 && task !== undefined
-    const isUndone = tasks.has(taskKey(path, null, true))
+    const isUndone = effectOf(tasks, path) === 'undone'
     const isEdited = hasParts && !isKept && task.status !== 'skipped' && isEditedInside(setup, step)
     const isFinished = isSettled(setup, path) && !isUndone && !isEdited
     const isOutdated =
@@ -80,14 +89,27 @@ export function planRetry(setup: RetrySetup): PlannedRetry {
     // A retry at feature level 2 repeats these `finally` steps too, so the plan need not name them.
     const isRepeatedAnyway = step.isFinally && progress.stop !== undefined && before === after
     if (hasOutdatedState && !isKept && !isRepeatedAnyway) plan.stale.push(path)
+    const isDownstream = around.isDownstream || dependencies.some((other) => downstream.has(other))
+    if (isDownstream) downstream.add(path)
+    if (isDownstream && isKept) kept.outdated.add(path)
+    if (isOutdated && isKept) keptOutdated.add(path)
     if (isFinished && (isKept || !isOutdated)) {
       if (task?.status === 'failed' || step.isFinally || hasParts || (isKept && path.includes('.')))
         plan.settled.push(path)
       return
     }
+    downstream.add(path)
+    // The steps of a block that has not started are not visited.
+    for (const { name } of hasParts ? [step] : withParts(step)) kept.running.add(name)
+    if (isKept && around.isRepeated && path.includes('.') && setup.isExact) continued.push(path)
     if (task !== undefined && task.status !== 'pending') plan.rerun.push(path)
     if (isEdited) reopened.add(path)
-    const inside = { isRepeated: isOutdated && !isKept, isRenewed: isUpstreamRenewed && !isKept }
+    const inside = {
+      isRepeated: isOutdated && !isKept,
+      isRenewed: isUpstreamRenewed && !isKept,
+      // A changed list or condition gives the steps of a block other items.
+      isDownstream: isDownstream || (isOutdated && !isKept),
+    }
     for (const key of hasParts ? (instances.get(path) ?? []) : [])
       if ((key === path) === (step.forEach === null)) visitParts(step, key, inside, isEdited)
   }
@@ -99,7 +121,7 @@ export function planRetry(setup: RetrySetup): PlannedRetry {
     if (status === 'skipped') return
     if (edges !== undefined) {
       if ((visitAll(edges, key, around) || isEdited) && status === 'succeeded') reopened.add(key)
-    } else if (tasks.has(taskKey(key, null, true))) {
+    } else if (effectOf(tasks, key) === 'undone') {
       plan.stale.push(...step.parts.map(({ name }) => pathIn(key, localNameOf(name))))
     } else if (!around.isRepeated) {
       // An error that the model has been told of is part of its conversation.
@@ -113,20 +135,27 @@ export function planRetry(setup: RetrySetup): PlannedRetry {
   for (const name of keep) checkKept(setup, name, withResults)
   for (const section of ['steps', 'finally'] as const) {
     const isRepeated = section === 'finally' && (progress.stop !== undefined || affected.size > 0)
-    visitAll(after.edges[section], '', { isRepeated, isRenewed: false })
+    visitAll(after.edges[section], '', { isRepeated, isRenewed: false, isDownstream: isRepeated })
   }
+  checkKeptApprovals(setup, kept)
   const removed = [...before.steps.keys()].filter((name) => !after.steps.has(name))
   // Without a rollback these effects are still in place, and repeating or dropping the step would lose track of them.
   const inEffect = [...plan.stale, ...removed].find(
-    (name) => withResults.has(name) && canUndo(before.steps.get(stepNameOf(name))),
+    (name) => withResults.has(name) && canUndo(before.steps.get(stepNameOf(name)) as Step),
   )
   if (progress.stop === undefined && inEffect !== undefined)
     throw conflict(`step "${inEffect}" is still in effect and has changed or is gone; keep it, or start a new run`)
-  return { ...plan, removed, ...(reopened.size > 0 && { reopened: [...reopened] }) }
+  return {
+    ...plan,
+    removed,
+    keptOutdated,
+    ...(continued.length > 0 && { continued }),
+    ...(reopened.size > 0 && { reopened: [...reopened] }),
+  }
 }
 
 /** What a step inherits from its section or its block. */
-type Around = { readonly isRepeated: boolean; readonly isRenewed: boolean }
+type Around = { readonly isRepeated: boolean; readonly isRenewed: boolean; readonly isDownstream: boolean }
 
 /** The keys of each step and its items. */
 function instancesByPath(tasks: ReadonlyMap<string, Task>): Map<string, string[]> {
@@ -140,7 +169,7 @@ function instancesByPath(tasks: ReadonlyMap<string, Task>): Map<string, string[]
 }
 
 /** The rollback goes on where it failed, so every step that has run must keep its shape and its compensation. */
-function planRollback({ tasks, before, after, keep }: RetrySetup): PlannedRetry {
+function planRollback({ tasks, before, after, keep, isExact }: RetrySetup): PlannedRetry {
   if (keep.length > 0) throw conflict('this retry only repeats the failed compensations, so there is no step to keep')
   const rerun: string[] = []
   for (const [key, task] of tasks) {
@@ -152,7 +181,16 @@ function planRollback({ tasks, before, after, keep }: RetrySetup): PlannedRetry 
       )
     if (parseTaskKey(key).isCompensation && task.status === 'failed' && !isGroup(task)) rerun.push(key)
   }
-  return { stale: [], settled: [], removed: [], rerun }
+  // A result that is still to be judged says nothing about a call that has changed.
+  const stale = rerun.filter((key) => {
+    const [old, latest] = [before, after].map(({ definition }) => sourceOf(definition, stepNameOf(key))?.compensate)
+    return tasks.get(key)?.isUnjudged === true && !hasSameEffect(old, latest)
+  })
+  if (stale.length > 0 && !isExact)
+    throw conflict(
+      `"${stale[0]}" has been called, and has changed since; resolve it, or finish the cluster's upgrade first`,
+    )
+  return { stale, settled: [], removed: [], rerun, keptOutdated: new Set() }
 }
 
 /** The run went on after it. A failure counts only if both definitions continue on it. */
@@ -170,8 +208,8 @@ function isSettled({ tasks, before, after }: RetrySetup, key: string): boolean {
 function stepsWithResults(setup: RetrySetup): Set<string> {
   const steps = new Set<string>()
   for (const [key, { child, isUnjudged }] of setup.tasks) {
-    const { step, item, isCompensation } = parseTaskKey(key)
-    const isUndone = setup.tasks.has(taskKey(step, item, true))
+    const { isCompensation } = parseTaskKey(key)
+    const isUndone = effectOf(setup.tasks, key) === 'undone'
     if (!isCompensation && (child !== undefined || ((isUnjudged ?? isSettled(setup, key)) && !isUndone)))
       for (const each of lineageOf(key)) steps.add(parseTaskKey(each).step).add(stepNameOf(each))
   }
@@ -191,12 +229,10 @@ function checkKept({ before, after }: RetrySetup, name: string, withResults: Rea
 
 function hasChanged({ before, after }: RetrySetup, name: string): boolean {
   if (before === after) return false
-  const textOf = ({ definition }: CompiledWorkflow): string => {
-    const { steps: _steps, outputs: _outputs, ...own } = sourceOf(definition, name) ?? {}
-    const options = Object.entries(own)
-    return canonicalize(Object.fromEntries(options.filter(([key]) => !neutralOptions.has(key))))
-  }
-  return !isSameShape(before.steps.get(name), after.steps.get(name)) || textOf(before) !== textOf(after)
+  return (
+    !isSameShape(before.steps.get(name), after.steps.get(name)) ||
+    !hasSameEffect(sourceOf(before.definition, name), sourceOf(after.definition, name))
+  )
 }
 
 /** A change of a block's steps or outputs repeats only what it affects. */
@@ -216,10 +252,5 @@ function isSameShape(left: Step | undefined, right: Step | undefined): boolean {
   const isSameKind = left.action.kind === right.action.kind && left.isFinally === right.isFinally
   return isSameKind && (left.forEach === null) === (right.forEach === null)
 }
-
-const canUndo = (step: Step | undefined): boolean =>
-  step !== undefined &&
-  !step.isFinally &&
-  (step.compensate !== null || step.action.kind === 'workflow' || step.parts.some(canUndo))
 
 const conflict = (message: string): OperatingError => new OperatingError('conflict', message)

@@ -1,36 +1,56 @@
 /** Moves one task as far as it can go now. Calling this again without news changes nothing. */
 import { DeliberateFailure, ValueError } from '../../../expressions/budget.ts'
+import { unreachable } from '../../../std/assert.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { durationHint, durationOfText } from '../definition/duration.ts'
+import type { Action } from '../definition/step.ts'
 import { evaluateFileRequest, evaluateLocatedArguments, hasOtherInputs } from '../files/core/request.ts'
 import { limits, quota } from '../limits.ts'
-import { isGroup, type Failure, type FileRequest, type Payload } from '../state/records.ts'
-import { partKey, taskKey } from '../state/task-key.ts'
+import { isGroup, type Failure, type FileRequest, type Payload, type Task } from '../state/records.ts'
+import { partKey, taskKey, type PartName } from '../state/task-key.ts'
 import { ExactNumber, stringifyExact } from '../../../std/exact-json.ts'
 import { advanceChild, startChildRollback } from './child-task.ts'
 import { compensationObstacle, needsCompensation } from './compensation.ts'
 import type { Draft, TaskRef } from './draft.ts'
 import { evaluate, evaluateCondition, unexpected } from './evaluate.ts'
-import { advanceTool, judgeAgain } from './tool-task.ts'
+import { advanceTool, judgeAgain, type ToolRef } from './tool-task.ts'
 
 /** `succeeded` includes tasks that were skipped or had nothing to do. */
 export type Verdict = 'succeeded' | 'failed' | 'cancelled'
 
 /** Returns null while the task is open. */
 export function advanceTask(draft: Draft, ref: TaskRef): Verdict | null {
-  const { key, action } = ref
+  const { key } = ref
   if (draft.get(key).status === 'pending') {
     if (draft.isStopping) return 'cancelled'
     if (ref.isCompensation && !needsCompensation(draft, ref, ref.item)) return 'succeeded'
     if (draft.hold(key)) return null
     failOnBadValue(draft, ref, () => (ref.isCompensation ? startCompensation(draft, ref) : start(draft, ref)))
   }
-  if (verdictOf(draft, key) === null && !isGroup(draft.get(key))) {
-    if (action.kind === 'tool') advanceTool(draft, { ...ref, action })
-    else if (action.kind === 'workflow') failOnBadValue(draft, ref, () => advanceChild(draft, { ...ref, action }))
-    else advanceWait(draft, ref)
-  }
+  if (verdictOf(draft, key) === null && !isGroup(draft.get(key))) advanceAction(draft, ref)
   return verdictOf(draft, key)
+}
+
+function advanceAction(draft: Draft, ref: TaskRef): void {
+  const { action } = ref
+  switch (action.kind) {
+    case 'tool':
+      return advanceTool(draft, { ...ref, action })
+    case 'workflow':
+      return failOnBadValue(draft, ref, () => advanceChild(draft, { ...ref, action }))
+    case 'sleep':
+    case 'approval':
+    case 'signal':
+      return advanceWait(draft, ref)
+    // A value ends as it starts, and the others are advanced by their groups.
+    case 'value':
+    case 'block':
+    case 'pages':
+    case 'model':
+      return
+    default:
+      unreachable(action)
+  }
 }
 
 export function failOnBadValue(draft: Draft, ref: TaskRef, work: () => void): void {
@@ -65,7 +85,9 @@ function startCompensation(draft: Draft, ref: TaskRef): void {
 function start(draft: Draft, ref: TaskRef): void {
   const { step, item } = ref
   const condition = item === null ? step.when : step.whenItem
-  if (condition !== null && !evaluateCondition(draft, condition, ref)) return draft.finish(ref, 'skipped')
+  const isUnderWay = keepsInput(draft.get(ref.key), ref.action)
+  if (condition !== null && !isUnderWay && !evaluateCondition(draft, condition, ref))
+    return draft.finish(ref, 'skipped')
   if (step.forEach === null || item !== null) return startAction(draft, ref)
 
   const list = evaluate(draft, step.forEach, ref)
@@ -85,7 +107,9 @@ function checkFinishedItems(draft: Draft, { key, step }: TaskRef, list: readonly
   if (!Array.isArray(earlier)) return
   // An unfinished item keeps its finished parts.
   const isKept = (item: string): boolean =>
-    step.parts.length > 0 ? draft.tasks.has(item) : verdictOf(draft, item) === 'succeeded'
+    step.parts.length > 0
+      ? draft.tasks.has(item)
+      : verdictOf(draft, item) === 'succeeded' || keepsInput(draft.get(item), step.action)
   const changed = earlier.findIndex(
     (item, index) => isKept(taskKey(key, index)) && stringifyExact(item) !== stringifyExact(list[index]),
   )
@@ -93,51 +117,94 @@ function checkFinishedItems(draft: Draft, { key, step }: TaskRef, list: readonly
     throw new ValueError(`item ${changed} finished before the retry and has changed since; start a new run`)
 }
 
-function startAction(draft: Draft, ref: TaskRef): void {
-  const { now: startedAt } = draft
-  const { kind, timeoutMs } = ref.action
-  if (kind === 'block') return draft.update(ref, { status: 'running', hasParts: true, startedAt, attempts: 1 })
-  const files = ref.action.kind === 'tool' ? ref.action.files : null
-  const fileRequest = files === null ? undefined : evaluateFileRequest(draft, ref, files)
-  const given = files === null ? evaluate(draft, ref.action.input, ref) : evaluateLocatedArguments(draft, ref)
-  const value = kind === 'sleep' ? sleepMsOf(given) : given
-  if ((kind === 'tool' || kind === 'pages') && !isObject(value)) throw unexpected(draft, 'arguments', 'a map', value)
-  if (kind === 'sleep' && !(typeof value === 'number' && value >= 0 && value <= limits.durationMs))
-    throw unexpected(draft, 'sleepMs', `${durationHint}, from 0 to ${limits.durationMs}`, value)
-  const input = draft.ports.store(value)
-  if (kind === 'pages' || kind === 'model') {
-    // A retry of the run continues with the pages or the conversation that it has, and so with their input.
-    const { input: earlier = input, attempts = 0 } = draft.get(ref.key)
-    const isContinued = draft.get(partKey(ref.key, kind === 'pages' ? 'page' : 'turn', 0)).status === 'succeeded'
-    const tried = isContinued ? { input: earlier, attempts: attempts + 1 } : { input, attempts: 1 }
-    return draft.update(ref, { status: 'running', hasParts: true, startedAt, ...tried })
-  }
-  if (kind === 'value') return draft.finish(ref, 'succeeded', { result: input, startedAt, attempts: 1 })
-  const { signal } = draft.get(ref.key)
-  if (kind === 'signal' && signal !== undefined)
-    return draft.finish(ref, 'succeeded', { input, result: signal, signal: undefined, startedAt, attempts: 1 })
-  if (kind === 'sleep' || kind === 'approval' || kind === 'signal') {
-    const waitMs = Math.min(typeof value === 'number' ? value : Infinity, timeoutMs ?? Infinity)
-    const wakeAt = waitMs === Infinity ? undefined : startedAt + Math.ceil(waitMs)
-    return draft.update(ref, { status: 'waiting', input, startedAt, wakeAt, attempts: 1 })
-  }
-  queueRequest(draft, ref, input, fileRequest)
+/**
+ * Whether a retried task goes on with the input that it had. Otherwise an expression that reads the clock would make it
+ * another request, and repeat its effects. If its definition or an earlier result has changed, the retry has reset it.
+ */
+function keepsInput({ isUnjudged, child }: Task, { input }: Action): boolean {
+  return isUnjudged === true || (child !== undefined && input.readsClock)
 }
 
-/** Readies a task for its first attempt. */
+function startAction(draft: Draft, ref: TaskRef): void {
+  const { action } = ref
+  const started = { startedAt: draft.now, attempts: 1 }
+  const given = (): unknown => evaluate(draft, action.input, ref)
+  switch (action.kind) {
+    case 'tool':
+      return startCall(draft, { ...ref, action })
+    case 'workflow': {
+      const task = draft.get(ref.key)
+      const earlier = keepsInput(task, action) ? task.input : undefined
+      return queueRequest(draft, ref, earlier ?? draft.ports.store(given()))
+    }
+    case 'block':
+      return draft.update(ref, { status: 'running', hasParts: true, ...started })
+    case 'pages':
+      return startParts(draft, ref, 'page', storeArguments(draft, given()))
+    case 'model':
+      return startParts(draft, ref, 'turn', draft.ports.store(given()))
+    case 'value':
+      return draft.finish(ref, 'succeeded', { result: draft.ports.store(given()), ...started })
+    case 'sleep': {
+      const ms = sleepMsOf(given())
+      if (!(typeof ms === 'number' && ms >= 0 && ms <= limits.durationMs))
+        throw unexpected(draft, 'sleepMs', `${durationHint}, from 0 to ${limits.durationMs}`, ms)
+      return startWait(draft, ref, draft.ports.store(ms), ms)
+    }
+    case 'approval':
+      return startWait(draft, ref, draft.ports.store(given()))
+    case 'signal': {
+      const input = draft.ports.store(given())
+      const { signal } = draft.get(ref.key)
+      if (signal === undefined) return startWait(draft, ref, input)
+      return draft.finish(ref, 'succeeded', { input, result: signal, signal: undefined, ...started })
+    }
+    default:
+      unreachable(action)
+  }
+}
+
+function startCall(draft: Draft, ref: ToolRef): void {
+  const { files, input } = ref.action
+  const fileRequest = files === null ? undefined : evaluateFileRequest(draft, ref, files)
+  const given = files === null ? evaluate(draft, input, ref) : evaluateLocatedArguments(draft, ref)
+  queueRequest(draft, ref, storeArguments(draft, given), fileRequest)
+}
+
+function storeArguments(draft: Draft, given: unknown): Payload {
+  if (!isObject(given)) throw unexpected(draft, 'arguments', 'a map', given)
+  return draft.ports.store(given)
+}
+
+/** A retry of the run continues with the pages or the conversation that it has, and so with their input. */
+function startParts(draft: Draft, ref: TaskRef, part: PartName, input: Payload): void {
+  const { input: earlier = input, attempts = 0 } = draft.get(ref.key)
+  const first = draft.get(partKey(ref.key, part, 0))
+  const isContinued = first.status === 'succeeded' || first.isUnjudged === true
+  const tried = isContinued ? { input: earlier, attempts: attempts + 1 } : { input, attempts: 1 }
+  draft.update(ref, { status: 'running', hasParts: true, startedAt: draft.now, ...tried })
+}
+
+function startWait(draft: Draft, ref: TaskRef, input: Payload, ms = Infinity): void {
+  const waitMs = Math.min(ms, ref.action.timeoutMs ?? Infinity)
+  const wakeAt = waitMs === Infinity ? undefined : draft.now + Math.ceil(waitMs)
+  draft.update(ref, { status: 'waiting', input, startedAt: draft.now, wakeAt, attempts: 1 })
+}
+
+/** Readies a task for its first attempt, unless a stored result settles it. */
 export function queueRequest(draft: Draft, ref: TaskRef, input: Payload, fileRequest?: FileRequest): void {
-  // After a retry of the run the arguments may differ. That is another request, with its own idempotency key or child.
+  const { action } = ref
   const { input: earlier, round = 0, fileRequest: earlierFiles, isUnjudged, result } = draft.get(ref.key)
+  if (isUnjudged && result !== undefined && action.kind === 'tool') {
+    draft.update(ref, { isUnjudged: undefined, startedAt: draft.now })
+    failOnBadValue(draft, ref, () => judgeAgain(draft, { ...ref, action }, result))
+    if (verdictOf(draft, ref.key) !== null) return
+  }
+  // After a retry of the run the arguments may differ. That is another request, with its own idempotency key or child.
   const isOtherRequest =
     earlier !== undefined && (identityOf(earlier) !== identityOf(input) || hasOtherInputs(earlierFiles, fileRequest))
   if (isOtherRequest) draft.update(ref, { round: round + 1, child: undefined })
   draft.update(ref, { status: 'delayed', input, startedAt: draft.now, fileRequest })
-  if (!isUnjudged) return
-  const { action } = ref
-  const kept = isOtherRequest ? undefined : result
-  draft.update(ref, { isUnjudged: undefined, result: kept })
-  if (kept !== undefined && action.kind === 'tool')
-    failOnBadValue(draft, ref, () => judgeAgain(draft, { ...ref, action }, kept))
 }
 
 function sleepMsOf(given: unknown): unknown {

@@ -28,6 +28,7 @@ export function advanceTool(draft: Draft, ref: ToolRef): void {
   if (task.attempt !== undefined) {
     const isInterrupted = draft.isStopping && draft.progress.stop === 'cancelled' && !mayNeedUndoing
     const isInDoubt = task.status === 'unknown' || task.isInDoubt
+    if (isInterrupted && draft.ports.supports?.('interruptedTasks')) draft.update(ref, { isInterrupted })
     if (isInterrupted || draft.abandoned.delete(key)) draft.finish(ref, 'cancelled', { error: task.error, isInDoubt })
     else draft.watch({ kind: 'attempt', task: key, attempt: task.attempt, call: null })
   } else if (draft.isStopping && !(task.isInDoubt && mayNeedUndoing)) draft.finish(ref, 'cancelled')

@@ -1,4 +1,5 @@
 /** The values that expressions and API clients see of a step. */
+import { unreachable } from '../../../std/assert.ts'
 import { stringifyExact } from '../../../std/exact-json.ts'
 import { isObject } from '../../../std/is-object.ts'
 import type { Step } from '../definition/step.ts'
@@ -39,11 +40,24 @@ export function valueOf(field: ResultField, source: TaskSource, step: Step, key:
   if (task?.result === undefined) return null
   // Later steps must not take the text of an error for the step's output. A polled step holds its last good result.
   if (field === 'output' && step.continueOnError && task.status === 'failed' && task.polls === undefined) return null
-  if (step.action.kind === 'tool') return resultField(field, source, task.result)
-  if (field !== 'text') return source.read(task.result)
-  if (step.action.kind === 'pages') return textOfPages(source, key)
-  const output = source.read(task.result)
-  return typeof output === 'string' ? output : stringifyExact(output)
+  switch (step.action.kind) {
+    case 'tool':
+      return resultField(field, source, task.result)
+    case 'pages':
+      return field === 'text' ? textOfPages(source, key) : source.read(task.result)
+    case 'workflow':
+    case 'block':
+    case 'model':
+    case 'approval':
+    case 'signal':
+    case 'sleep':
+    case 'value': {
+      const output = source.read(task.result)
+      return field !== 'text' || typeof output === 'string' ? output : stringifyExact(output)
+    }
+    default:
+      return unreachable(step.action)
+  }
 }
 
 export function resultField(field: ResultField, source: StoredValues, result: Payload): unknown {

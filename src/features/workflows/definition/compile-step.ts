@@ -52,6 +52,7 @@ export function compileStep(
   if (inherited.name.length > limits.nameLength)
     reportHere([], `the names of the step and its blocks exceed ${limits.nameLength} characters; shorten them`)
   const parts: Step[] = []
+  const reads = new Set<string>()
   const dependencies = new Set<string>()
   for (const other of [source.dependsOn ?? []].flat()) {
     if (visible.has(other)) dependencies.add(other)
@@ -69,6 +70,7 @@ export function compileStep(
     if (source.pages !== undefined && hasResult && compiled.steps.has(name))
       reportHere(path, `steps.${name} has no value before the last page; write output or text for the current page`)
     for (const other of compiled.steps) if (other !== name || !hasResult) dependencies.add(other)
+    for (const other of compiled.steps) reads.add(other)
     return compiled
   }
 
@@ -135,6 +137,7 @@ export function compileStep(
       isTolerated: inherited.isTolerated || continueOnError,
       itemName: null,
       parts: [],
+      reads: new Set(),
       isGenerated: true,
     })
   }
@@ -223,6 +226,7 @@ export function compileStep(
     concurrencyMax: source.concurrencyMax ?? 256,
     itemName: source.as ?? null,
     parts,
+    reads,
     isGenerated: false,
     continueOnError: source.continueOnError === true,
   }

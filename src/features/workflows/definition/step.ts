@@ -1,5 +1,6 @@
 /** A step as the engine runs it. */
 import type { SchemaCheck } from '../../../expressions/json-schema.ts'
+import { unreachable } from '../../../std/assert.ts'
 import type { FileTemplates } from '../files/core/compile.ts'
 import type { Template } from './template.ts'
 
@@ -23,6 +24,8 @@ export type Step = {
   readonly itemName: string | null
   /** The steps of a block, or the generated steps that make the calls of `pages` or `model`. */
   readonly parts: readonly Step[]
+  /** The local names of the steps that its own expressions read. */
+  readonly reads: ReadonlySet<string>
   readonly isGenerated: boolean
 }
 
@@ -77,3 +80,24 @@ export type Action = ToolAction | ChildWorkflowAction | InputAction | PagesActio
 
 /** The step and all steps within it. */
 export const withParts = (step: Step): Step[] => [step, ...step.parts.flatMap(withParts)]
+
+/** Whether a rollback has anything to do for the step. */
+export function canUndo({ action, compensate, parts, isFinally }: Step): boolean {
+  if (isFinally) return false
+  switch (action.kind) {
+    case 'workflow':
+      return true
+    case 'block':
+      return parts.some(canUndo)
+    case 'tool':
+    case 'pages':
+    case 'model':
+    case 'approval':
+    case 'signal':
+    case 'sleep':
+    case 'value':
+      return compensate !== null
+    default:
+      return unreachable(action)
+  }
+}

@@ -19,6 +19,7 @@ import type { RunAffinity } from './run-affinity.ts'
 import type { TurnMarks } from './turn-marks.ts'
 import type { StoredLimits } from '../../../model/stored-limits.ts'
 import type { Origin } from '../../../model/holding.ts'
+import type { RequestContext } from '../../../model/principal.ts'
 
 export type RuntimeOptions = {
   readonly self: Incarnation
@@ -97,6 +98,8 @@ export type CallObserver = {
 export type Tools = Pick<EnginePorts, 'isIdempotent'> & {
   route(...step: [...Parameters<EnginePorts['route']>, affinity: RunAffinity]): ReturnType<EnginePorts['route']>
   has(tool: string): boolean
+  /** By the server's entry or its own annotation, as the caller's listing has it. */
+  isReadOnly(tool: string, caller: RequestContext): boolean
   requires(tool: string): readonly string[]
   latencyOf(tool: string): number | null
   /** Lets this node's load balancing and breakers see an attempt on another node. Null: it was abandoned. */

@@ -231,6 +231,7 @@ export class OwnedRun {
         signalUrl: (step) => this.#signalUrl(step),
         reveal: (excerpt) => this.#reveal(excerpt),
       },
+      supports: (feature) => options.state.featureLevel >= levelOf[feature],
       store: (value) => this.#store(value),
       read: (payload) => this.#values.read(payload),
       output: (result) => this.#values.output(result),

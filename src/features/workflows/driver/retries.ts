@@ -2,9 +2,18 @@
  * Builds the plan of a retry from the replicated state, for an operator's request and for a parent that retries its
  * child.
  */
-import { planRetry } from '../core/retry-plan.ts'
-import { isOneOff, tasksOf, type Payload, type RetryPlan, type Run, type RunSpec } from '../state/records.ts'
+import { levelOf } from '../../../model/feature-level.ts'
+import type { WritePorts } from '../core/repeated-writes.ts'
+import { planRetry, type RetrySetup } from '../core/retry-plan.ts'
+import type { CompiledWorkflow } from '../definition/compile.ts'
+import type { Definition } from '../definition/schema.ts'
+import type { Repeat } from '../schemas.ts'
+import { canRetry, isOneOff, tasksOf, type Payload, type RetryPlan, type Run, type RunSpec } from '../state/records.ts'
+import { repeatsOf, unlessRefused } from '../views/repeats.ts'
 import type { RunServices } from './owned-run.ts'
+
+type Services = Pick<RunServices, 'definitions' | 'tables' | 'options'>
+type FoundRun = { readonly spec: RunSpec; readonly run: Run }
 
 export type RetryOptions = {
   readonly keep: readonly string[]
@@ -14,6 +23,7 @@ export type RetryOptions = {
 
 export type PreparedRetry = {
   readonly rerun: readonly string[]
+  readonly repeats: () => Repeat[]
   /** The inputs under the latest definition, which the caller stores. Undefined: the definition stays. */
   readonly inputs: unknown
   readonly plan: (inputs: Payload | undefined) => RetryPlan
@@ -21,23 +31,18 @@ export type PreparedRetry = {
 
 /** Throws `bad-request`, `not-found` or `conflict`. */
 export function prepareRetry(
-  { definitions, tables }: Pick<RunServices, 'definitions' | 'tables'>,
-  { spec, run }: { spec: RunSpec; run: Run },
+  services: Services,
+  { spec, run }: FoundRun,
   { keep, latest }: RetryOptions,
 ): PreparedRetry {
+  const { definitions } = services
   const isNewer = latest !== null && !isOneOff(spec) && definitions.find(spec.workflow).digest !== spec.digest
   const prepared = isNewer ? definitions.prepareRun(spec.workflow, latest.inputs) : undefined
-  const before = definitions.compiled(spec)
-  const after = prepared === undefined ? before : definitions.compiled(prepared.spec)
-  const { rerun, ...steps } = planRetry({
-    progress: run.progress,
-    tasks: tasksOf(tables, spec.id),
-    before,
-    after,
-    keep,
-  })
+  const setup = { ...setupOf(services, { spec, run }, prepared && definitions.compiled(prepared.spec)), keep }
+  const { rerun, keptOutdated: _keptOutdated, ...steps } = planRetry(setup)
   return {
     rerun,
+    repeats: () => repeatsOf(setup, writePorts(services, spec, latest !== null)),
     inputs: prepared?.inputs,
     plan(inputs = spec.inputs) {
       return {
@@ -46,6 +51,60 @@ export function prepareRetry(
         followsLatest: latest !== null || undefined,
         definition: prepared && { ...prepared.spec, id: spec.id, createdAt: spec.createdAt, inputs },
       }
+    },
+  }
+}
+
+function setupOf(services: Services, { spec, run }: FoundRun, latest?: CompiledWorkflow): RetrySetup {
+  const before = services.definitions.compiled(spec)
+  return {
+    progress: run.progress,
+    tasks: tasksOf(services.tables, spec.id),
+    before,
+    after: latest ?? before,
+    keep: [],
+    isExact: services.options.state.featureLevel >= levelOf.exactRetries,
+    definitionsOf: (workflow) => definitionsOf(services, spec.id, workflow),
+  }
+}
+
+function definitionsOf({ tables, definitions }: Services, run: string, workflow: string): Definition[] {
+  const digests = new Set([tables.workflows.get(workflow)?.digest])
+  const family = new Set([run])
+  for (const id of family) {
+    for (const child of tables.children.values({ prefix: `${id}/` })) family.add(child)
+    const spec = tables.specs.get(id)
+    if (spec?.workflow === workflow) digests.add(spec.digest)
+  }
+  return [...digests].flatMap((digest) => (digest === undefined ? [] : definitions.compiled({ digest }).definition))
+}
+
+function writePorts(services: Services, { context }: RunSpec, followsLatest: boolean): WritePorts {
+  const { tables, definitions, options } = services
+  const find = (id: string): FoundRun | null => {
+    const spec = tables.specs.get(id)
+    const run = tables.runs.get(id)
+    return spec === undefined || run === undefined ? null : { spec, run }
+  }
+  return {
+    isReadOnly: (tool) => options.tools.isReadOnly(tool, context),
+    isIdempotent: (tool) => options.tools.isIdempotent(tool),
+    child(id) {
+      const child = find(id)
+      return child && setupOf(services, child)
+    },
+    retryOfChild(id) {
+      const child = find(id)
+      if (child === null || !canRetry(child.run)) return null
+      return unlessRefused(() => {
+        const latest = followsLatest ? definitions.current(child.spec.workflow) : undefined
+        const setup = setupOf(
+          services,
+          child,
+          latest?.workflow.digest === child.spec.digest ? undefined : latest?.compiled,
+        )
+        return { setup, plan: planRetry(setup) }
+      })
     },
   }
 }

@@ -177,6 +177,11 @@ export function makeTools(options: ToolsOptions): Tools {
   return {
     has: (tool) => find(tool) !== undefined,
     isIdempotent: (tool) => isRepeatable(toolPolicy(tool)),
+    isReadOnly(tool, caller) {
+      const entry = findTool(catalog(caller), tool)
+      const hasHint = entry !== undefined && jsonScalarAt(entry.text, 'annotations', 'readOnlyHint') === true
+      return hasHint || toolPolicy(tool)?.readOnly === true
+    },
     requires: (tool) => requiredTools(tool, catalog().all.tools, options.registered()),
     latencyOf(tool) {
       const entry = find(tool)

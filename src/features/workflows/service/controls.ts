@@ -3,11 +3,12 @@ import { levelOf } from '../../../model/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { stringifyJson } from '../../../std/json-budget.ts'
 import { LightSignal } from '../../../std/signal.ts'
-import type { OperationContext } from '../../../operations/operation.ts'
+import type { OperationContext, View } from '../../../operations/operation.ts'
 import type { InputAction } from '../definition/step.ts'
 import { prepareRetry } from '../driver/retries.ts'
 import type { WorkflowRuntime } from '../driver/runtime.ts'
 import { limits } from '../limits.ts'
+import type { runRetry } from '../operations.ts'
 import type { RunView } from '../schemas.ts'
 import { endsQuarantine, isQuarantined } from '../state/probation.ts'
 import { canRetry, isFinished, isGroup, type Run, type RunRequest } from '../state/records.ts'
@@ -15,6 +16,7 @@ import { isAddressedBy, parseTaskKey, stepNameOf } from '../state/task-key.ts'
 import { parseExact, stringifyExact } from '../../../std/exact-json.ts'
 import { checkValue, textWithinBudget, type RunService } from './runs.ts'
 import { checkedData } from './signals.ts'
+import { repeatWarning } from '../views/repeats.ts'
 import type { WaitingApproval } from '../views/waiting-approvals.ts'
 import { whyNotApprover } from './approvers.ts'
 
@@ -72,7 +74,7 @@ export class RunControls {
     return this.#runs.show(id, { values: false })
   }
 
-  async retry(retry: Retry, context: OperationContext): Promise<RunView & { rerun: readonly string[] }> {
+  async retry(retry: Retry, context: OperationContext): Promise<View<typeof runRetry.output>> {
     const { id, version, keep = [], dryRun } = retry
     const { blobs, options } = this.#runtime
     this.#refuseChild(id, 'retry')
@@ -81,20 +83,25 @@ export class RunControls {
     if (options.bounds.isRemoved(found.spec.context.principal)) throw this.#starterRemoved(id)
     if (version !== undefined) this.#runs.authorizeRedefinition(found.spec, context.request)
     const latest = version === undefined ? null : { inputs: parseExact(await blobs.text(id, found.spec.inputs)) }
-    const { rerun, inputs, plan: planWith } = prepareRetry(this.#runtime, found, { keep, latest })
-    if (dryRun === true) return { ...(await this.#runs.show(id, { values: false })), rerun }
+    const prepared = prepareRetry(this.#runtime, found, { keep, latest })
+    const { rerun, inputs } = prepared
+    const repeats = prepared.repeats()
+    const preview = { rerun, repeats, warnings: repeats.map(repeatWarning) }
+    if (dryRun === true) return { ...(await this.#runs.show(id, { values: false })), ...preview }
 
-    const plan = planWith(inputs === undefined ? undefined : await blobs.put(id, textWithinBudget('inputs', inputs)))
+    const plan = prepared.plan(
+      inputs === undefined ? undefined : await blobs.put(id, textWithinBudget('inputs', inputs)),
+    )
     const [stale] = plan.stale
     const isKeptAnyway = found.run.progress.stop === undefined || plan.settled.length === 0
     if (!options.state.supports('retry') && latest === null && stale === undefined && isKeptAnyway)
-      return { ...(await this.request(id, { kind: 'retry' }, context)), rerun }
+      return { ...(await this.request(id, { kind: 'retry' }, context)), ...preview }
     const action =
       stale === undefined ? 'this retry' : `a retry that repeats the finished step "${stale}" instead of keeping it`
     await options.state.requireLevel(levelOf.plannedRetry, action, context.timeoutMs)
     if ((await options.state.propose('retry', { run: id, plan }, { timeoutMs: context.timeoutMs })) !== 'accepted')
       throw conflict(`run ${id} or its workflow changed meanwhile; check the run, then try again`)
-    return { ...(await this.#runs.show(id, { values: false })), rerun }
+    return { ...(await this.#runs.show(id, { values: false })), ...preview }
   }
 
   async decide(kind: 'approve' | 'reject', decision: Decision, context: OperationContext): Promise<RunView> {

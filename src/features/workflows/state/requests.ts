@@ -3,7 +3,8 @@ import { limits } from '../limits.ts'
 import { isFinished, isGroup, tasksOf } from './records.ts'
 import type { Context, Control, Progress, RetryPlan, Run, RunRequest, RunSpec, Task } from './records.ts'
 import { countDefinitionUse, finishedKey, retainBlob, saveRun } from './runs.ts'
-import { enclosingOf, lineageOf, parseTaskKey, stepNameOf, taskKey } from './task-key.ts'
+import { resetCompensation, resetSteps } from './reset.ts'
+import { parseTaskKey } from './task-key.ts'
 
 export type RequestResult =
   | 'accepted'
@@ -54,10 +55,13 @@ function reopen(context: Context, before: RunSpec, run: Run, request: RunRequest
   let progress = rollingBack
 
   if (request.kind === 'retry' && (status === 'failed' || status === 'compensated')) {
-    resetSteps(context, before, stop !== undefined, plan)
+    for (const [key, task] of resetSteps(tasksOf(tables, id), stop === undefined ? [] : before.finallySteps, plan)) {
+      if (task === null) tables.tasks.delete(`${id}/${key}`)
+      else tables.tasks.set(`${id}/${key}`, task)
+    }
     progress = { status: 'queued', phase: 'steps' }
   } else if (request.kind === 'rollback' || (request.kind === 'retry' && status === 'compensation-failed')) {
-    resetCompensations(context, id, () => true)
+    resetCompensations(context, id, () => true, plan)
   } else if (request.kind === 'resolve' && request.outcome === 'succeeded' && status === 'compensation-failed') {
     const task = tables.tasks.get(`${id}/${request.task}`)
     if (task?.status !== 'failed' || !parseTaskKey(request.task).isCompensation) return 'wrong-step-status'
@@ -99,103 +103,13 @@ function replaceDefinition(context: Context, before: RunSpec, definition: Omit<R
   return spec
 }
 
-function resetCompensations({ tables }: Context, id: string, isWanted: (task: Task) => boolean): void {
-  for (const [key, task] of tasksOf(tables, id))
-    if (task.status === 'failed' && parseTaskKey(key).isCompensation && isWanted(task))
-      tables.tasks.set(`${id}/${key}`, resetKeepingResult(task))
-}
-
-/** Steps that did not finish run again under the same idempotency key, and steps that were undone under a new one. */
-function resetSteps(
+function resetCompensations(
   { tables }: Context,
-  { id, finallySteps }: RunSpec,
-  repeatsFinally: boolean,
+  id: string,
+  isWanted: (task: Task) => boolean,
   plan?: RetryPlan,
 ): void {
-  const tasks = tasksOf(tables, id)
-  const repeated = new Set(repeatsFinally ? finallySteps : [])
-  const [stale, settled, removed] = [new Set(plan?.stale), new Set(plan?.settled), new Set(plan?.removed)]
-  const reopened = new Set(plan?.reopened)
-  // Steps in a block are kept by the position of their item, so even a stale block must still compare its list.
-  const blocksWithKeptSteps = new Set(
-    [...settled].flatMap((path) => lineageOf(enclosingOf(path))).map((key) => parseTaskKey(key).step),
-  )
-  for (const step of stale) if (!tasks.has(step)) tasks.set(step, { status: 'pending' })
-  for (const [key, task] of tasks) {
-    const { step, item, isCompensation } = parseTaskKey(key)
-    const compensation = tasks.get(taskKey(step, item, true))
-    const stored = `${id}/${key}`
-    // A `forEach` step compares its new list with the earlier one.
-    const input = task.items === undefined ? undefined : task.input
-    // What the plan says of a step also holds for its parts.
-    const isIn = (steps: ReadonlySet<string>): boolean =>
-      lineageOf(key).some((each) => steps.has(parseTaskKey(each).step))
-    if (isCompensation || removed.has(stepNameOf(key))) tables.tasks.delete(stored)
-    else if (isIn(settled) || settled.has(key)) continue
-    else if (isIn(stale))
-      tables.tasks.set(stored, {
-        ...resetStale(task, compensation !== undefined || isIn(repeated)),
-        ...withEarlierWrite(task),
-        ...(blocksWithKeptSteps.has(key) && { input }),
-      })
-    // A child that rolled itself back is retried in place, so that its finished steps are kept.
-    else if (compensation?.child !== undefined) tables.tasks.set(stored, reset(task))
-    else if (compensation !== undefined || isIn(repeated))
-      tables.tasks.set(stored, {
-        ...reset(task),
-        ...withEarlierWrite(task),
-        input,
-        round: (task.round ?? 0) + 1,
-        child: undefined,
-      })
-    else if (task.status === 'failed' || task.status === 'cancelled' || reopened.has(key))
-      tables.tasks.set(stored, resetKeepingResult(task))
-  }
-}
-
-/** A call that failed keeps its idempotency key unless its arguments change, because it may have taken effect. */
-function resetStale(task: Task, isRepeated: boolean): Task {
-  const isFailedCall = task.status !== 'succeeded' && task.node !== undefined && task.child === undefined
-  if (isFailedCall && !isRepeated) return reset(task)
-  return { ...reset(task), input: undefined, round: (task.round ?? 0) + 1, child: undefined }
-}
-
-/** The call has had its effect, and only its result is still to be judged. */
-function resetKeepingResult(task: Task): Task {
-  return task.isUnjudged ? { ...reset(task), result: task.result, isUnjudged: true } : reset(task)
-}
-
-/** Nothing undoes a model's call, so the run remembers it when a new conversation takes over its key. */
-function withEarlierWrite({
-  mayWrite,
-  tool = '',
-  attempts = 0,
-  status,
-  earlierWrites = [],
-}: Task): Pick<Task, 'earlierWrites'> {
-  if (mayWrite !== true || attempts === 0) return {}
-  return { earlierWrites: [...earlierWrites, { tool, hasSucceeded: status === 'succeeded' }] }
-}
-
-function reset(task: Task): Task {
-  const { input, attempts, polls, round, server, callMs, bytesReceived } = task
-  // A cancelled run cannot be retried, so the step gets a new child.
-  const child = task.error?.code === 'child-cancelled' ? undefined : task.child
-  const files = task.fileRequest && { fileRequest: task.fileRequest }
-  const mark = task.isPrivate && { isPrivate: task.isPrivate }
-  const writes = task.earlierWrites && { earlierWrites: task.earlierWrites }
-  return {
-    status: 'pending',
-    input,
-    attempts,
-    polls,
-    round,
-    child,
-    server,
-    callMs,
-    bytesReceived,
-    ...files,
-    ...mark,
-    ...writes,
-  }
+  for (const [key, task] of tasksOf(tables, id))
+    if (task.status === 'failed' && parseTaskKey(key).isCompensation && isWanted(task))
+      tables.tasks.set(`${id}/${key}`, resetCompensation(key, task, plan))
 }

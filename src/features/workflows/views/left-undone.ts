@@ -1,26 +1,26 @@
 /** What a run has left to an operator: the rest of a terminated run, and a model's calls, which no rollback undoes. */
-import { hasResult, hasUnrecordedEffect } from '../core/compensation.ts'
+import { effectOf, hasResult, mayBeInPlace } from '../core/effect.ts'
 import type { RunView } from '../schemas.ts'
 import type { Task } from '../state/records.ts'
-import { parseTaskKey, stepNameOf, taskKey } from '../state/task-key.ts'
+import { parseTaskKey, stepNameOf } from '../state/task-key.ts'
 import type { RunSnapshot } from './run.ts'
 
 type Entry = NonNullable<RunView['leftUndone']>[number]
 
-const isModelWrite = ({ mayWrite, attempts = 0 }: Task): boolean => mayWrite === true && attempts > 0
+const reasons = { certain: 'not-compensated', possible: 'outcome-unknown' } as const
 
 /** Undefined if the run has left nothing to an operator. */
 export function leftUndone(snapshot: RunSnapshot): Entry[] | undefined {
   const { isTerminated, phase, stop } = snapshot.run.progress
   if (isTerminated) return [...earlierWritesOf(snapshot), ...leftByTermination(snapshot)]
   if (phase !== 'done' || stop === undefined) return undefined
-  const writes = [...snapshot.tasks].filter(
-    ([key, task]) => isModelWrite(task) && !snapshot.workflow.steps.get(stepNameOf(key))?.isFinally,
-  )
-  const entries = [
-    ...earlierWritesOf(snapshot),
-    ...writes.map(([step, task]): Entry => ({ step, reason: hasResult(task) ? 'not-compensated' : 'outcome-unknown' })),
-  ]
+  const { tasks, workflow } = snapshot
+  const entries = earlierWritesOf(snapshot)
+  for (const [step, { mayWrite }] of tasks) {
+    if (!mayWrite || workflow.steps.get(stepNameOf(step))?.isFinally) continue
+    const effect = effectOf(tasks, step)
+    if (mayBeInPlace(effect)) entries.push({ step, reason: reasons[effect] })
+  }
   return entries.length === 0 ? undefined : entries
 }
 
@@ -40,14 +40,16 @@ function leftByTermination({ run, tasks, workflow }: RunSnapshot): Entry[] {
   const entries: Entry[] = []
 
   function reasonOf(key: string, task: Task): Entry['reason'] | null {
-    const { step: name, item, isCompensation } = parseTaskKey(key)
+    const { isCompensation } = parseTaskKey(key)
     const step = workflow.steps.get(stepNameOf(key))
-    const compensation = tasks.get(taskKey(name, item, true))
+    const effect = effectOf(tasks, key)
     if (step === undefined || isCompensation || task.items !== undefined || task.status === 'pending') return null
-    if (compensation?.status === 'succeeded' || compensation?.status === 'skipped') return null
-    if (hasUnrecordedEffect(task)) return 'outcome-unknown'
+    if (effect === 'undone') return null
+    if (effect === 'possible') return reasons.possible
+    // Nothing else shows that a call whose result was too large has taken effect.
+    if (effect === 'certain' && !hasResult(task) && task.isUnrepeatable) return reasons.certain
     if (step.isFinally || !needsRollback) return null
-    const hasEffect = isModelWrite(task) || (step.compensate !== null && hasResult(task))
+    const hasEffect = effect === 'certain' && (task.mayWrite === true || step.compensate !== null)
     // A child that failed has rolled itself back, unless its own compensation failed.
     const hasChild =
       task.child !== undefined && (task.status !== 'failed' || task.error?.code === 'child-compensation-failed')

@@ -1,0 +1,108 @@
+/**
+ * Finds the writes that a retry would make a second time. It resets the tasks as the state machine will, so the list
+ * cannot differ from what then happens.
+ */
+import type { CompiledWorkflow } from '../definition/compile.ts'
+import type { ToolAction } from '../definition/step.ts'
+import { isGroup, type Task } from '../state/records.ts'
+import { resetCompensation, resetSteps } from '../state/reset.ts'
+import { enclosingOf, lineageOf, parseTaskKey, stepNameOf } from '../state/task-key.ts'
+import { effectOf, mayBeInPlace } from './effect.ts'
+import type { PlannedRetry, RetrySetup } from './retry-plan.ts'
+
+export type RepeatedWrite = {
+  /** The written step of the retried run. For a call in a child run, the step that started the child. */
+  readonly step: string
+  /** Its key, after those of the child runs around it: `order[2]/notify`. */
+  readonly task: string
+  readonly tool: string
+  readonly effect: 'possible' | 'certain'
+}
+
+type PastRun = Pick<RetrySetup, 'tasks' | 'before'>
+
+export type WritePorts = {
+  isReadOnly(tool: string): boolean
+  isIdempotent(tool: string): boolean
+  child(id: string): PastRun | null
+  /** How the child would be retried in place. Null: it would not. */
+  retryOfChild(id: string): { readonly setup: RetrySetup; readonly plan: PlannedRetry } | null
+}
+
+export function repeatedWrites(setup: RetrySetup, plan: PlannedRetry, ports: WritePorts): RepeatedWrite[] {
+  const { tasks, before, after } = setup
+  const added = [...after.steps.values()].filter(({ name }) => !before.steps.has(name))
+  const addedTargets = new Set(added.flatMap(({ name }) => targetsOf(after, name)))
+
+  return [...resetTasks(setup, plan)].flatMap(([key, next]) => {
+    const task = tasks.get(key) as Task
+    if (next === null) {
+      // A step that was renamed, or moved into a block, runs as a new one.
+      const targets = task.tool === undefined ? targetsOf(before, stepNameOf(key)) : [task.tool]
+      const isRenamed = !parseTaskKey(key).isCompensation && targets.some((target) => addedTargets.has(target))
+      return isRenamed ? writesOf(setup, key, ports) : []
+    }
+    if (task.child !== undefined) {
+      // A kept step starts a new child if its inputs turn out to differ.
+      const mayStartAnew = lineageOf(key).some((each) => plan.keptOutdated.has(parseTaskKey(each).step))
+      if (next.child === undefined || mayStartAnew) return writesOf(setup, key, ports)
+      const retry = ports.retryOfChild(task.child)
+      return retry === null ? [] : withinChild(key, repeatedWrites(retry.setup, retry.plan, ports))
+    }
+    const call = callOf(setup, key)
+    if (call === null || next.isUnjudged) return []
+    const isRepeatable = call.until !== null || (call.idempotent ?? ports.isIdempotent(call.tool))
+    const hasSameKey = next.round === task.round && !plan.stale.includes(parseTaskKey(key).step)
+    return isRepeatable && hasSameKey ? [] : writesOf(setup, key, ports)
+  })
+}
+
+function resetTasks({ progress, tasks, before }: RetrySetup, plan: PlannedRetry): Map<string, Task | null> {
+  if (progress.status === 'compensation-failed')
+    return new Map(plan.rerun.map((key) => [key, resetCompensation(key, tasks.get(key) as Task, plan)]))
+  const repeatedFinally = progress.stop === undefined ? [] : [...before.edges.finally.keys()]
+  return new Map([...resetSteps(tasks, repeatedFinally, plan)].filter(([key]) => tasks.has(key)))
+}
+
+/** The writes of one task, or of its child run, that may still be in place. */
+function writesOf(run: PastRun, key: string, ports: WritePorts): RepeatedWrite[] {
+  const step = run.before.steps.get(stepNameOf(key))
+  const effect = effectOf(run.tasks, key)
+  // The compensation of a model step, or of a child run, stands for all of its calls.
+  const written = step?.isGenerated ? enclosingOf(key) : key
+  const hasOwnCompensation = run.before.steps.get(stepNameOf(written))?.compensate !== null
+  if (hasOwnCompensation && effectOf(run.tasks, written) === 'undone') return []
+
+  const childId = run.tasks.get(key)?.child
+  const child = childId === undefined ? null : ports.child(childId)
+  if (child !== null) {
+    const keys = [...child.tasks.keys()].filter((each) => !parseTaskKey(each).isCompensation)
+    const writes = keys.flatMap((each) => writesOf(child, each, ports))
+    return withinChild(key, writes)
+  }
+  const call = callOf(run, key)
+  if (call === null || !mayBeInPlace(effect) || ports.isReadOnly(call.tool)) return []
+  return [{ step: stepNameOf(written), task: key, tool: call.tool, effect }]
+}
+
+/** Null if the task itself calls no tool. */
+function callOf({ tasks, before }: PastRun, key: string): ToolAction | null {
+  const task = tasks.get(key) as Task
+  const step = before.steps.get(stepNameOf(key))
+  const action = parseTaskKey(key).isCompensation ? step?.compensate : step?.action
+  if (action?.kind !== 'tool' || action.model !== undefined || isGroup(task)) return null
+  return task.tool === undefined ? action : { ...action, tool: task.tool }
+}
+
+/** The tools and the workflow that a step names. */
+function targetsOf({ steps }: CompiledWorkflow, name: string): readonly string[] {
+  const action = steps.get(name)?.action
+  if (action === undefined) return []
+  if ('workflow' in action) return [`workflow ${action.workflow}`]
+  if ('tools' in action) return action.tools
+  return 'tool' in action ? [action.tool] : []
+}
+
+function withinChild(key: string, writes: readonly RepeatedWrite[]): RepeatedWrite[] {
+  return writes.map((write) => ({ ...write, step: stepNameOf(key), task: `${key}/${write.task}` }))
+}

@@ -1,0 +1,109 @@
+/** What a retry makes of the tasks of a finished run. The state machine applies it, so released rules are frozen. */
+import type { RetryPlan, Task } from './records.ts'
+import { enclosingOf, lineageOf, parseTaskKey, stepNameOf, taskKey } from './task-key.ts'
+
+export type ResetPlan = Pick<RetryPlan, 'stale' | 'settled' | 'removed' | 'reopened' | 'continued'>
+
+/**
+ * Returns the tasks that change, with null for those that are deleted. Steps that did not finish run again under the
+ * same idempotency key, and steps that were undone under a new one.
+ */
+export function resetSteps(
+  recorded: ReadonlyMap<string, Task>,
+  repeatedFinally: readonly string[],
+  plan?: ResetPlan,
+): Map<string, Task | null> {
+  const tasks = new Map(recorded)
+  const changes = new Map<string, Task | null>()
+  const repeated = new Set(repeatedFinally)
+  const continued = new Set(plan?.continued)
+  const [stale, settled, removed] = [new Set(plan?.stale), new Set(plan?.settled), new Set(plan?.removed)]
+  const reopened = new Set(plan?.reopened)
+  // Steps in a block are kept by the position of their item, so even a stale block must still compare its list.
+  const blocksWithKeptSteps = new Set(
+    [...settled, ...continued].flatMap((path) => lineageOf(enclosingOf(path))).map((key) => parseTaskKey(key).step),
+  )
+  for (const step of stale) if (!tasks.has(step)) tasks.set(step, { status: 'pending' })
+  for (const [key, task] of tasks) {
+    const { step, item, isCompensation } = parseTaskKey(key)
+    const compensation = tasks.get(taskKey(step, item, true))
+    // A `forEach` step compares its new list with the earlier one.
+    const input = task.items === undefined ? undefined : task.input
+    // What the plan says of a step also holds for its parts, down to one that is continued.
+    const paths = lineageOf(key).map((each) => parseTaskKey(each).step)
+    const isIn = (steps: ReadonlySet<string>): boolean =>
+      steps.has(paths.find((path) => steps.has(path) || continued.has(path)) ?? '')
+    if (isCompensation || removed.has(stepNameOf(key))) changes.set(key, null)
+    else if (isIn(settled) || settled.has(key)) continue
+    else if (isIn(stale))
+      changes.set(key, {
+        ...resetStale(task, compensation !== undefined || isIn(repeated)),
+        ...withEarlierWrite(task),
+        ...(blocksWithKeptSteps.has(key) && { input }),
+      })
+    // A child that rolled itself back is retried in place, so that its finished steps are kept.
+    else if (compensation?.child !== undefined) changes.set(key, reset(task))
+    else if (compensation !== undefined || isIn(repeated))
+      changes.set(key, {
+        ...reset(task),
+        ...withEarlierWrite(task),
+        input,
+        round: (task.round ?? 0) + 1,
+        child: undefined,
+      })
+    else if (task.status === 'failed' || task.status === 'cancelled' || reopened.has(key))
+      changes.set(key, resetKeepingResult(task))
+  }
+  return changes
+}
+
+export function resetCompensation(key: string, task: Task, plan?: ResetPlan): Task {
+  return plan?.stale.includes(key) ? reset(task) : resetKeepingResult(task)
+}
+
+/** A call that failed keeps its idempotency key unless its arguments change, because it may have taken effect. */
+function resetStale(task: Task, isRepeated: boolean): Task {
+  const isFailedCall = task.status !== 'succeeded' && task.node !== undefined && task.child === undefined
+  if (isFailedCall && !isRepeated) return reset(task)
+  return { ...reset(task), input: undefined, round: (task.round ?? 0) + 1, child: undefined }
+}
+
+/** The call has had its effect, and only its result is still to be judged. */
+function resetKeepingResult(task: Task): Task {
+  return task.isUnjudged ? { ...reset(task), result: task.result, isUnjudged: true } : reset(task)
+}
+
+/** Nothing undoes a model's call, so the run remembers it when a new conversation takes over its key. */
+function withEarlierWrite({
+  mayWrite,
+  tool = '',
+  attempts = 0,
+  status,
+  earlierWrites = [],
+}: Task): Pick<Task, 'earlierWrites'> {
+  if (mayWrite !== true || attempts === 0) return {}
+  return { earlierWrites: [...earlierWrites, { tool, hasSucceeded: status === 'succeeded' }] }
+}
+
+function reset(task: Task): Task {
+  const { input, attempts, polls, round, server, callMs, bytesReceived } = task
+  // A cancelled run cannot be retried, so the step gets a new child.
+  const child = task.error?.code === 'child-cancelled' ? undefined : task.child
+  const files = task.fileRequest && { fileRequest: task.fileRequest }
+  const mark = task.isPrivate && { isPrivate: task.isPrivate }
+  const writes = task.earlierWrites && { earlierWrites: task.earlierWrites }
+  return {
+    status: 'pending',
+    input,
+    attempts,
+    polls,
+    round,
+    child,
+    server,
+    callMs,
+    bytesReceived,
+    ...files,
+    ...mark,
+    ...writes,
+  }
+}
