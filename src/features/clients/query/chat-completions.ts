@@ -4,6 +4,7 @@ import { z } from 'zod'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { cutWarning } from './cut-warning.ts'
+import { endingOf } from './finish-reason.ts'
 import type { ModelMessage, ModelReply, ModelRequest } from './model.ts'
 
 export function bodyOf({ system, messages, tools, toolChoice }: ModelRequest): object {
@@ -38,17 +39,16 @@ export function replyOf(body: unknown, sent: string): ModelReply | null {
   const first = data?.choices[0]
   if (first === undefined) return null
   const { message, finish_reason: reason } = first
-  const { content, refusal, tool_calls: calls } = message
-  if (refusal || reason?.startsWith('content_filter'))
-    throw new OperatingError('generation-failed', `the model refused: ${refusal?.slice(0, 500) ?? 'content filter'}`)
-  if (reason && failedReasons.test(reason))
-    throw new OperatingError('generation-failed', `the model stopped early: ${reason.slice(0, 200)}`, {
-      retry: 'after',
-    })
+  const { content, tool_calls: calls } = message
+  const parts = Array.isArray(content) ? content : []
+  const refusal = message.refusal || parts.find(({ type }) => type === 'refusal')?.refusal
+  if (refusal) throw new OperatingError('generation-failed', `the model refused: ${refusal.slice(0, 500)}`)
+  // Other parts hold reasoning or references.
+  const texts = parts.filter(({ type }) => ['text', 'output_text'].includes(type ?? 'text'))
   return {
-    text: Array.isArray(content) ? content.map(({ text = '' }) => text).join('') : content,
+    text: Array.isArray(content) ? texts.map(({ text = '' }) => text).join('') : content,
     toolCalls: calls?.map(({ id, function: { name, arguments: given } }) => ({ id, name, arguments: given })),
-    truncated: reason === 'length' || reason === 'model_length',
+    truncated: endingOf(reason, calls?.length ?? 0) === 'truncated',
     providerMessage: message,
     warning: cutWarning(sent, data?.usage?.prompt_tokens ?? 0),
   }
@@ -58,8 +58,13 @@ const toolCall = z.looseObject({
   id: z.string().nullish(),
   function: z.looseObject({ name: z.string(), arguments: z.unknown().optional() }),
 })
+const contentPart = z.looseObject({
+  type: z.string().nullish(),
+  text: z.string().optional(),
+  refusal: z.string().nullish(),
+})
 const assistantMessage = z.looseObject({
-  content: z.union([z.string(), z.array(z.looseObject({ text: z.string().optional() }))]).nullish(),
+  content: z.union([z.string(), z.array(contentPart)]).nullish(),
   refusal: z.string().nullish(),
   tool_calls: z.array(toolCall).nullish(),
 })
@@ -68,19 +73,20 @@ const completion = z.object({
   usage: z.object({ prompt_tokens: z.number() }).nullable().catch(null),
 })
 
-/** With these, the content is partial or absent although the status is 200. */
-const failedReasons = /^(?:error|abort|insufficient_system_resource)$|malformed_function_call|recitation|safety/i
-
 function messageOf(message: ModelMessage): ChatCompletionMessageParam {
   const { text } = message
   if (message.role === 'user') return { role: 'user', content: text }
   if (message.role === 'tool')
     return { role: 'tool', tool_call_id: message.toolCallId, content: message.isError ? `Error: ${text}` : text }
-  // An answer that was sent back. The API refuses an empty list of calls.
-  if (message.toolCalls.length === 0) return { role: 'assistant', content: text || '(no answer)' }
   // Providers add fields that they need back, such as Gemini's thought signatures and DeepSeek's reasoning.
-  const original = isObject(message.providerMessage) ? message.providerMessage : { content: text || null }
-  const originalCalls = z.array(toolCall).safeParse(original['tool_calls']).data
+  const whole: Record<string, unknown> = isObject(message.providerMessage)
+    ? message.providerMessage
+    : { content: text || null }
+  const { tool_calls: given, ...original } = whole
+  // An answer that was sent back. The API refuses an empty list of calls, and empty content.
+  if (message.toolCalls.length === 0)
+    return { ...original, role: 'assistant', content: text.trim() ? text : '(no answer)' }
+  const originalCalls = z.array(toolCall).safeParse(given).data
   const calls = message.toolCalls.map(({ id, ...call }, at) => ({
     ...originalCalls?.[at],
     id,

@@ -1,17 +1,27 @@
 import { z } from 'zod'
 import type { Config } from '../../../config/schema.ts'
 import { parseObject } from '../../../mcp/protocol/json-rpc.ts'
+import { isGuardFailure, isLostState } from '../../../model/failure-phrases.ts'
+import {
+  callAsText,
+  callAsTextAdvice,
+  correctionFor,
+  whyUnfinished,
+  withoutThoughts,
+} from '../../../model/model-text.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { exceededLimit } from '../../../std/json-budget.ts'
 import { isObject } from '../../../std/is-object.ts'
+import { isJson } from '../../../std/json-syntax.ts'
 import { asJsonText, jsonMember, sliceJson, toJsonText, type JsonText } from '../../../std/json-text.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { within } from '../../../std/within.ts'
 import { RawJson } from '../../../operations/raw-json.ts'
 import { quoted } from '../../../operations/validation.ts'
+import { toServerNames } from './core/argument-names.ts'
 import { instructions, truncate } from './core/prompt.ts'
-import type { Model, ModelMessage, ModelRequest, ModelToolCall } from './model.ts'
+import { givenText, type Model, type ModelMessage, type ModelRequest, type ModelToolCall } from './model.ts'
 import type { TracedCall } from './operations.ts'
 import { argumentProblem, type OfferedTool } from './toolbox.ts'
 
@@ -26,6 +36,9 @@ export class Conversation {
   readonly #warnings: Set<string>
   #charsLeft: number
   #mayHaveWritten = false
+  #deadline = 0
+  /** Why the current request to the model is being repeated. */
+  #retryReason: string | undefined
 
   constructor(options: ConversationOptions) {
     this.#options = options
@@ -37,6 +50,7 @@ export class Conversation {
   /** A failure carries the calls made so far in `details.calls`, and the warnings in `details.warnings`. */
   async run(prompt: string, cancelled: AbortSignal): Promise<Answer> {
     const { clock, limits } = this.#options
+    this.#deadline = clock.monotonic() + limits.timeoutMs
     this.#append({ role: 'user', text: prompt })
     try {
       const answer = cancelled.aborted
@@ -44,13 +58,17 @@ export class Conversation {
         : await within(this.#rounds(), { clock, ms: limits.timeoutMs, cancelled })
       if (answer !== 'late') return answer
       if (cancelled.aborted) throw new OperatingError('cancelled', 'the query was cancelled')
-      throw generationFailed(`the query did not finish within ${limits.timeoutMs} ms; see query.timeoutMs`)
+      throw timedOut(`the query did not finish within ${limits.timeoutMs} ms`, 'see query.timeoutMs', this.#retryReason)
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error
-      const { code, message, retry, retryAfterMs } = error
+      const { code, message, retry, retryAfterMs, details } = error
       throw new OperatingError(code, message, {
         ...(this.#mayHaveWritten ? { retry: 'outcome-unknown' } : { retry, ...(retryAfterMs && { retryAfterMs }) }),
-        details: { calls: [...this.#calls], warnings: [...this.#warnings] },
+        details: {
+          ...(details?.['stateLost'] === true && { stateLost: true }),
+          calls: [...this.#calls],
+          warnings: [...this.#warnings],
+        },
       })
     } finally {
       this.#ended.abort()
@@ -58,7 +76,9 @@ export class Conversation {
   }
 
   async #rounds(): Promise<Answer> {
-    const { roundsMax } = this.#options.limits
+    const { tools, limits } = this.#options
+    const { roundsMax } = limits
+    const names = tools.map(({ definition }) => definition.name)
     for (let round = 1; ; round += 1) {
       this.#checkSize()
       const isLast = round === roundsMax || this.#charsLeft < roundCharsMin
@@ -68,7 +88,13 @@ export class Conversation {
         throw generationFailed(`the model's reply was truncated; ${warning ?? 'raise its output token limit'}`)
       if (toolCalls.length === 0) {
         if (!text?.trim()) throw generationFailed('the model returned neither an answer nor a tool call')
-        return { answer: text, calls: this.#calls, rounds: round, warnings: [...this.#warnings] }
+        const problem = whyUnfinished(text, names)
+        if (problem === null) return { answer: text, calls: this.#calls, rounds: round, warnings: [...this.#warnings] }
+        const advice = problem === callAsText ? callAsTextAdvice : 'see query.roundsMax'
+        if (isLast) throw generationFailed(`the model gave no valid answer in ${round} rounds (${problem}); ${advice}`)
+        this.#append({ role: 'assistant', text, toolCalls: [], providerMessage })
+        this.#append({ role: 'user', text: correctionFor(problem) })
+        continue
       }
       if (isLast) {
         const limit = round === roundsMax ? 'roundsMax' : 'contextCharsMax'
@@ -76,9 +102,9 @@ export class Conversation {
       }
       if (toolCalls.length > roundCallsMax)
         throw generationFailed(`the model requested ${toolCalls.length} calls at once; the limit is ${roundCallsMax}`)
-      const calls = toolCalls.map((call, at) => requestedCall(call, `call_${round}_${at}`))
+      const calls = toolCalls.map((call, at) => requestedCall(call, `call_${round}_${at}`, tools))
       // Endpoints refuse a history that contains malformed arguments.
-      const echoed = calls.map(({ id, name, json, value }) => ({ id, name, arguments: value ? json : '{}' }))
+      const echoed = calls.map(({ id, name, written, value }) => ({ id, name, arguments: value ? written : '{}' }))
       const original = providerMessage === undefined ? {} : { providerMessage }
       this.#append({ role: 'assistant', text: text ?? '', toolCalls: echoed, ...original })
       this.#checkSize()
@@ -102,18 +128,23 @@ export class Conversation {
         tools: tools.map(({ definition }) => definition),
         toolChoice: isLast ? 'none' : 'auto',
         signal,
+        timeLeftMs: () => this.#deadline - clock.monotonic(),
+        onRetry: (reason) => {
+          this.#retryReason = reason
+        },
       },
       log,
     )
+    this.#retryReason = undefined
     const durationMs = Math.round(clock.monotonic() - startedAt)
     log.debug('query-round', { round, messages: this.#messages.length, calls: reply.toolCalls?.length, durationMs })
     return reply
   }
 
   async #perform(call: RequestedCall, round: number, outputMax: number): Promise<void> {
-    const { tools, clock, log } = this.#options
+    const { clock, log } = this.#options
     this.#ended.signal.throwIfAborted()
-    const tool = tools.find(({ definition }) => definition.name === call.name)
+    const { tool } = call
     const startedAt = clock.monotonic()
     const traced = {
       round,
@@ -122,18 +153,22 @@ export class Conversation {
     }
     // The trace shows this entry if the query times out during the call.
     const at = this.#calls.push({ ...traced, status: 'unknown', output: '', durationMs: 0 }) - 1
-    const { status, output: whole } = await this.#execute(call, tool)
+    const { status, output: whole, failure } = await this.#execute(call)
     const output = truncate(whole, outputMax)
     const durationMs = Math.round(clock.monotonic() - startedAt)
     this.#calls[at] = { ...traced, status, output, durationMs }
     log.debug('query-call', { round, tool: truncate(traced.tool, 200), status, chars: whole.length, durationMs })
+    // The notice is for the caller, and comes only once.
+    if (failure !== undefined && isLostState(failure)) throw failure
     // The model would probably try again, which could apply the change twice.
     if (status === 'unknown' && tool?.isReadOnly === false)
       throw new OperatingError('outcome-unknown', `the query stopped because ${traced.tool} may have run: ${output}`)
+    if (failure !== undefined)
+      this.#warnings.add(`the model got no result from ${traced.tool}: ${truncate(failure.message, 300)}`)
     this.#append({ role: 'tool', toolCallId: call.id, text: output, isError: status !== 'succeeded' })
   }
 
-  async #execute({ name, json, value }: RequestedCall, tool: OfferedTool | undefined): Promise<CallResult> {
+  async #execute({ name, json, value, tool }: RequestedCall): Promise<CallResult> {
     if (tool === undefined) return { status: 'rejected', output: `tool ${quoted(name)} is not available` }
     const problem = value ? argumentProblem(tool, value) : `expected a JSON object, got ${quoted(json)}`
     if (problem !== null) return { status: 'rejected', output: `invalid arguments: ${problem}` }
@@ -144,7 +179,13 @@ export class Conversation {
     } catch (error) {
       if (!(error instanceof OperatingError) || error.code === 'internal') throw error
       const isUnknown = error.code === 'outcome-unknown' || error.retry === 'outcome-unknown'
-      return { status: isUnknown ? 'unknown' : 'failed', output: error.said ?? error.message }
+      const isAnswer =
+        error.code === 'denied' ? !isGuardFailure(error) : error.code === 'server-failed' && error.said !== undefined
+      return {
+        status: isUnknown ? 'unknown' : 'failed',
+        output: error.said ?? error.message,
+        ...(!isAnswer && { failure: error }),
+      }
     }
   }
 
@@ -176,9 +217,19 @@ type Answer = {
   readonly rounds: number
   readonly warnings: readonly string[]
 }
-type CallResult = Pick<TracedCall, 'status' | 'output'>
-/** `value` is undefined unless `json` is a JSON object. */
-type RequestedCall = Readonly<Record<'id' | 'name' | 'json', string>> & { readonly value: object | undefined }
+/** `failure` is set if neither the tool nor a policy has answered the call. */
+type CallResult = Pick<TracedCall, 'status' | 'output'> & { readonly failure?: OperatingError }
+type RequestedCall = {
+  readonly id: string
+  readonly name: string
+  readonly tool: OfferedTool | undefined
+  /** The arguments as the model wrote them. */
+  readonly written: string
+  /** The arguments under the server's names. */
+  readonly json: string
+  /** Undefined unless `json` is a JSON object. */
+  readonly value: object | undefined
+}
 
 export const roundCallsMax = 32
 export const roundCharsMin = 1000
@@ -193,7 +244,7 @@ const replySchema = z.object({
   warning: z.string().optional(),
 })
 
-/** Throws `generation-failed`, unless the request was aborted. */
+/** Returns the reply without the model's thoughts. Throws `generation-failed`, unless the request was aborted. */
 export async function checkedReply(
   model: Model,
   request: ModelRequest,
@@ -202,7 +253,7 @@ export async function checkedReply(
   try {
     const reply = await model(request)
     const { data } = replySchema.safeParse(typeof reply === 'string' ? { text: reply } : reply)
-    if (data !== undefined) return data
+    if (data !== undefined) return { ...data, text: withoutThoughts(data.text ?? '', givenText(request)) }
   } catch (error) {
     if (request.signal.aborted || (error instanceof OperatingError && error.code === 'generation-failed')) throw error
     log.warn('model-failed', { error })
@@ -221,9 +272,22 @@ export function generationFailed(message: string): OperatingError {
   return new OperatingError('generation-failed', message)
 }
 
-export function requestedCall({ id, name, arguments: given }: ModelToolCall, fallbackId: string): RequestedCall {
-  const json = typeof given === 'string' ? given.trim() || '{}' : JSON.stringify(given ?? {})
-  return { id: id || fallbackId, name, json, value: parseObject(json) }
+/** More time would not help if the attempts fail for a reason of their own, such as `llm.timeoutMs`. */
+export function timedOut(finding: string, advice: string, retryReason: string | undefined): OperatingError {
+  return generationFailed(
+    retryReason === undefined ? `${finding}; ${advice}` : `${finding}, after a failed attempt: ${retryReason}`,
+  )
+}
+
+export function requestedCall(
+  { id, name, arguments: given }: ModelToolCall,
+  fallbackId: string,
+  tools: readonly OfferedTool[],
+): RequestedCall {
+  const tool = tools.find(({ definition }) => definition.name === name)
+  const written = typeof given === 'string' ? given.trim() || '{}' : JSON.stringify(given ?? {})
+  const json = isJson(written) ? toServerNames(written, tool?.aliases) : written
+  return { id: id || fallbackId, name, tool, written, json, value: parseObject(json) }
 }
 
 export function resultOf(result: JsonText): CallResult {

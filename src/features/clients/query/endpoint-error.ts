@@ -8,7 +8,8 @@ import { KnownSecrets } from '../../../std/log/known-secrets.ts'
 
 export type EndpointResponse = {
   readonly status: number
-  readonly retryAfter: string
+  /** How long the endpoint asks to wait. */
+  readonly waitMs: number | undefined
   readonly text: string
   /** Undefined unless `text` is JSON. */
   readonly json: unknown
@@ -27,8 +28,7 @@ export function endpointError(response: EndpointResponse, secrets: readonly stri
   const inBand = Number(code) >= 400 && Number(code) < 600 ? Number(code) : 502
   const status = response.status === 200 ? inBand : response.status
   const isTransient = status >= 500 || status === 408 || (status === 429 && code !== 'insufficient_quota')
-  const { retryAfter } = response
-  const waitMs = /^[\d.]+$/.test(retryAfter) ? Number(retryAfter) * 1000 : Date.parse(retryAfter) - Date.now()
+  const { waitMs } = response
   const subject = response.status === 200 ? 'an error' : `HTTP ${status}`
   const cause =
     status === 401
@@ -36,7 +36,7 @@ export function endpointError(response: EndpointResponse, secrets: readonly stri
       : `${reason && `: ${reason}`}${hintFor(status, reason)}`
   return new OperatingError('generation-failed', `the model endpoint returned ${subject}${cause}`, {
     retry: isTransient ? 'after' : 'never',
-    ...(waitMs >= 0 && { retryAfterMs: waitMs }),
+    ...(waitMs !== undefined && { retryAfterMs: waitMs }),
   })
 }
 

@@ -1,5 +1,6 @@
 import type { Config } from '../../../config/schema.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { requestedWaitMs } from '../../../model/requested-wait.ts'
 import { openPool } from '../../../net/http-client/http-pool.ts'
 import type { AddressGuard } from '../../../std/address-guard.ts'
 import type { Clock } from '../../../std/clock.ts'
@@ -65,8 +66,16 @@ async function complete(endpoint: Endpoint, request: ModelRequest, clock: Clock)
       return readResponse(endpoint, await post(endpoint, body, signal), body)
     } catch (error) {
       if (!(error instanceof OperatingError) || error.retry !== 'after') throw error
-      const delayMs = error.retryAfterMs ?? retryDelayMs * 2 ** (attempt - 1)
-      if (attempt >= endpoint.maxAttempts || delayMs > retryDelayMaxMs) throw error
+      if (attempt >= endpoint.maxAttempts) throw error
+      const { code, message, retry, retryAfterMs } = error
+      const leftMs = request.timeLeftMs?.() ?? retryDelayMaxMs
+      if (retryAfterMs !== undefined && retryAfterMs >= leftMs) {
+        const advice = `it asks for a wait of ${retryAfterMs} ms, which exceeds the time left; try later, or raise query.timeoutMs or the step's timeoutMs`
+        throw new OperatingError(code, `${message}; ${advice}`, { retry, retryAfterMs })
+      }
+      const delayMs = retryAfterMs ?? Math.min(retryDelayMaxMs, retryDelayMs * 2 ** (attempt - 1))
+      if (delayMs >= leftMs) throw error
+      request.onRetry?.(message)
       await pause(delayMs, { clock, signal })
       signal.throwIfAborted()
     }
@@ -105,7 +114,8 @@ async function post(endpoint: Endpoint, body: string, cancelled: AbortSignal): P
     // DeepSeek sends blank lines while a request waits.
     const text = (await response.body.text()).trim()
     const json: unknown = isJson(text) && exceededLimit(text) === null ? JSON.parse(text) : undefined
-    return { status: response.statusCode, retryAfter: String(response.headers['retry-after']), text, json }
+    const waitMs = requestedWaitMs({ headers: response.headers, json }, Date.now())
+    return { status: response.statusCode, waitMs, text, json }
   } catch (error) {
     const code = isObject(error) && typeof error['code'] === 'string' ? error['code'] : 'connection error'
     const message = timeout.aborted

@@ -13,6 +13,15 @@ export type ModelRequest = {
   /** `none` in the last round: the model must answer. */
   readonly toolChoice: 'auto' | 'none'
   readonly signal: AbortSignal
+  /** The time until the query or the step stops waiting. */
+  readonly timeLeftMs?: () => number
+  /** Reports a failed attempt that another one follows. If the time runs out, the error includes this reason. */
+  readonly onRetry?: (reason: string) => void
+}
+
+/** All text of a request that the model has not written itself. */
+export function givenText({ system, messages }: ModelRequest): string {
+  return [system, ...messages.filter(({ role }) => role !== 'assistant').map(({ text }) => text)].join('\n')
 }
 
 export type ModelTool = {

@@ -51,7 +51,8 @@ export function replyOf(body: unknown, sent: string): ModelReply | null {
     toolCalls: output
       .filter(isCall)
       .map(({ call_id: id, name, arguments: given }) => ({ id, name: name ?? '', arguments: given })),
-    truncated: status === 'incomplete' || isAtTokenLimit(sent, data.usage?.output_tokens),
+    truncated:
+      [data, ...output].some((each) => each.status === 'incomplete') || isAtTokenLimit(sent, data.usage?.output_tokens),
     providerMessage: output,
     warning: cutWarning(sent, data.usage?.input_tokens ?? 0),
   }
@@ -68,6 +69,7 @@ const item = z.looseObject({
   content: z
     .array(z.looseObject({ type: z.string(), text: z.string().nullish(), refusal: z.string().nullish() }))
     .nullish(),
+  status: z.string().nullish(),
   phase: z.string().nullish(),
   call_id: z.string().nullish(),
   name: z.string().nullish(),
@@ -92,6 +94,8 @@ function itemsOf(message: ModelMessage): object[] {
   const calls = message.toolCalls.map(({ id, ...call }) => ({ type: 'function_call', call_id: id, ...call }))
   const original = z.array(item).safeParse(message.providerMessage).data
   if (original === undefined) return [...(text === '' ? [] : [{ role: 'assistant', content: text }]), ...calls]
+  // The API refuses reasoning that nothing follows.
+  if (text === '' && calls.length === 0) return []
   // A call is accepted only after the reasoning that led to it, so the items keep their order.
   return original.map((each) => (isCall(each) ? { ...each, ...calls.shift() } : each))
 }

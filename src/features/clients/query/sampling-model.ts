@@ -1,9 +1,11 @@
 import { z } from 'zod'
 import { parseObject } from '../../../mcp/protocol/json-rpc.ts'
+import { withoutThoughts } from '../../../model/model-text.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { isObject } from '../../../std/is-object.ts'
 import type { McpCaller } from '../../../operations/operation.ts'
-import type { Model, ModelMessage, ModelReply, ModelRequest } from './model.ts'
+import { endingOf } from './finish-reason.ts'
+import { givenText, type Model, type ModelMessage, type ModelReply, type ModelRequest } from './model.ts'
 
 /**
  * The model of the calling MCP client, or null if the client does not support sampling. A client without
@@ -20,7 +22,9 @@ export function samplingModel(caller: McpCaller | undefined): Model | null {
       throw new OperatingError('generation-failed', `sampling failed: ${reason}`)
     })
     const reply = replyOf(result)
-    return hasTools || reply.truncated === true ? reply : callsInText(reply.text ?? '')
+    return hasTools || reply.truncated === true
+      ? reply
+      : callsInText(withoutThoughts(reply.text ?? '', givenText(request)))
   }
 }
 
@@ -93,6 +97,7 @@ function originalBlocks(
 function textOf(message: ModelMessage): string {
   if (message.role === 'user') return message.text
   if (message.role === 'tool') return `Tool ${message.isError ? 'error' : 'result'}: ${JSON.stringify(message.text)}`
+  if (message.toolCalls.length === 0) return message.text
   const toolCalls = message.toolCalls.map((call) => ({ name: call.name, arguments: parseObject(call.arguments) }))
   return JSON.stringify({ toolCalls })
 }
@@ -105,9 +110,9 @@ function replyOf(result: string): ModelReply {
   const blocks = [data.content].flat()
   const uses = blocks.filter(({ type }) => type === 'tool_use')
   return {
-    text: blocks.map(({ text }) => text).join(''),
+    text: blocks.map(({ type, text }) => (type === 'text' ? text : '')).join(''),
     toolCalls: uses.map(({ id, name, input }) => ({ id, name, arguments: input })),
-    truncated: data.stopReason === 'maxTokens',
+    truncated: endingOf(data.stopReason, uses.length) === 'truncated',
     providerMessage: [original?.['content']].flat(),
   }
 }

@@ -4,6 +4,7 @@
  */
 import type { Config } from '../../../config/schema.ts'
 import type { ListingEntry } from '../../../mcp/routing/listing.ts'
+import { correctionFor } from '../../../model/model-text.ts'
 import type { ChosenCall, TurnReply, TurnRequest } from '../../../model/model-turn.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { quoted } from '../../../operations/validation.ts'
@@ -19,7 +20,9 @@ import {
   roundCallsMax,
   roundCharsMin,
   sizeOf,
+  timedOut,
 } from './conversation.ts'
+import { toModelNames } from './core/argument-names.ts'
 import { portableSchema } from './core/portable-schema.ts'
 import { truncate } from './core/prompt.ts'
 import { endpointModel } from './endpoint-model.ts'
@@ -40,6 +43,7 @@ export async function askForTurn(request: TurnRequest, ports: TurnPorts): Promis
   const system = instructionsOf(request)
   const { messages, charsLeft } = messagesOf(
     request,
+    offered,
     ports.limits.contextCharsMax - system.length - JSON.stringify(tools).length,
   )
   if (charsLeft < 0)
@@ -56,17 +60,17 @@ export async function askForTurn(request: TurnRequest, ports: TurnPorts): Promis
     throw generationFailed(`the model requested ${toolCalls.length} calls at once; the limit is ${roundCallsMax}`)
 
   const calls = toolCalls.map((given, at): ChosenCall => {
-    const { id, name, json, value } = requestedCall(given, `call_${request.earlier.length}_${at}`)
+    const { id, name, tool, json, value } = requestedCall(given, `call_${request.earlier.length}_${at}`, offered)
     // Endpoints refuse a history that contains malformed arguments.
     const call = { id, name, arguments: value ? json : '{}' }
-    const tool = offered.find(({ definition }) => definition.name === name)
     if (tool === undefined) return { ...call, refusal: `tool ${quoted(name)} is not available` }
     if (mustAnswer) return { ...call, refusal: 'the call was not made, because an answer was due' }
     const problem = value ? argumentProblem(tool, value) : `expected a JSON object, got ${quoted(json)}`
     if (problem !== null) return { ...call, refusal: `invalid arguments: ${problem}` }
     return { ...call, tool: request.tools[offered.indexOf(tool)] ?? tool.publicName, mayWrite: !tool.isReadOnly }
   })
-  return { text: text ?? '', calls, warning, ...(calls.length > 0 && { providerMessage }) }
+  // With tools, DeepSeek also needs the reasoning of an answer that goes back for correction.
+  return { text: text ?? '', calls, warning, ...((tools.length > 0 || calls.length > 0) && { providerMessage }) }
 }
 
 /** The workflow's author has named the tool, which stands in for `query.allowTools`. */
@@ -92,6 +96,7 @@ function instructionsOf({ system, tools, schema }: TurnRequest): string {
 
 function messagesOf(
   { prompt, earlier }: TurnRequest,
+  offered: readonly OfferedTool[],
   charsMax: number,
 ): { messages: ModelMessage[]; charsLeft: number } {
   const messages: ModelMessage[] = []
@@ -102,7 +107,10 @@ function messagesOf(
   }
   append({ role: 'user', text: prompt })
   for (const { reply, outcomes, correction } of earlier) {
-    const toolCalls = reply.calls.map(({ id, name, arguments: json }) => ({ id, name, arguments: json }))
+    const toolCalls = reply.calls.map(({ id, name, arguments: json }) => {
+      const tool = offered.find(({ definition }) => definition.name === name)
+      return { id, name, arguments: toModelNames(json, tool?.aliases) }
+    })
     append({ role: 'assistant', text: reply.text, toolCalls, providerMessage: reply.providerMessage })
     // Half of the remaining context stays free for later turns.
     const outputMax = Math.floor(charsLeft / 2 / outcomes.length)
@@ -111,7 +119,7 @@ function messagesOf(
       const text = truncate(isError ? outcome.error : resultOf(asJsonText(outcome.result)).output, outputMax)
       append({ role: 'tool', toolCallId: toolCalls[at]?.id ?? '', text, isError })
     }
-    if (correction !== undefined) append({ role: 'user', text: `That answer is invalid: ${correction}. Answer again.` })
+    if (correction !== undefined) append({ role: 'user', text: correctionFor(correction) })
   }
   return { messages, charsLeft }
 }
@@ -120,14 +128,22 @@ async function generate(request: Omit<ModelRequest, 'signal'>, ports: TurnPorts)
   const { clock, log, cancelled } = ports
   const ms = ports.timeoutMs ?? ports.limits.timeoutMs
   const ended = new AbortController()
+  const deadline = clock.monotonic() + ms
+  let retryReason: string | undefined
+  const timed: ModelRequest = {
+    ...request,
+    signal: ended.signal,
+    timeLeftMs: () => deadline - clock.monotonic(),
+    onRetry(reason) {
+      retryReason = reason
+    },
+  }
   try {
-    const reply = await within(checkedReply(modelOf(ports), { ...request, signal: ended.signal }, log), {
-      clock,
-      ms,
-      cancelled,
-    })
-    if (reply === 'late') throw generationFailed(`the model did not answer within ${ms} ms; raise the step's timeoutMs`)
-    return reply
+    const reply = await within(checkedReply(modelOf(ports), timed, log), { clock, ms, cancelled })
+    if (reply !== 'late') return reply
+    const advice =
+      ports.timeoutMs === null ? "raise query.timeoutMs, or set the step's timeoutMs" : "raise the step's timeoutMs"
+    throw timedOut(`the model did not answer within ${ms} ms`, advice, retryReason)
   } finally {
     ended.abort()
   }

@@ -9,6 +9,7 @@ import type { PolicyLookup } from '../../../model/server-policy.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { jsonScalarAt } from '../../../std/json-text.ts'
+import { withAliases, type Aliases } from './core/argument-names.ts'
 import { truncate } from './core/prompt.ts'
 import type { ModelTool } from './model.ts'
 import { wildcardMatcher } from '../../../std/wildcard.ts'
@@ -19,6 +20,7 @@ export type OfferedTool = {
   /** The server's own schema, which decides whether arguments are valid. */
   readonly inputSchema: ModelTool['inputSchema']
   readonly definition: ModelTool
+  readonly aliases?: Aliases | undefined
 }
 
 export type ToolSelection = {
@@ -34,7 +36,7 @@ export function selectTools(
   entries: readonly ListingEntry[],
   { allowTools, denyTools, trustAnnotations, toolsMax, contextCharsMax, descriptionCharsMax }: Config['query'],
   policyOf: PolicyLookup,
-  adaptSchema = (schema: ModelTool['inputSchema']): ModelTool['inputSchema'] => schema,
+  adaptSchema?: (schema: ModelTool['inputSchema']) => ModelTool['inputSchema'],
 ): ToolSelection {
   const [isAllowed, isDenied] = [matcherOf(allowTools), matcherOf(denyTools)]
   const isReadOnly = ({ server, own, text }: ListingEntry): boolean =>
@@ -48,11 +50,18 @@ export function selectTools(
   for (const entry of eligible) {
     if (tools.length === toolsMax) break
     const { inputSchema, ...rest } = definitionOf(entry, descriptionCharsMax)
-    const definition = { ...rest, inputSchema: adaptSchema(inputSchema) }
+    const adapted = adaptSchema && withAliases(adaptSchema(inputSchema))
+    const definition = { ...rest, inputSchema: adapted?.schema ?? inputSchema }
     const chars = JSON.stringify(definition).length
     if (chars > charsLeft) continue
     charsLeft -= chars
-    tools.push({ publicName: entry.name, isReadOnly: isReadOnly(entry), inputSchema, definition })
+    tools.push({
+      publicName: entry.name,
+      isReadOnly: isReadOnly(entry),
+      inputSchema,
+      definition,
+      aliases: adapted?.aliases,
+    })
   }
   const withheld = candidates.filter((entry) => !isEligible(entry)).map(({ name }) => name)
   return { tools, omitted: eligible.length - tools.length, withheld }

@@ -9,6 +9,7 @@
 import { callerKeys, type Revocations } from '../../../model/caller.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { isGuardCall } from '../../../model/principal.ts'
+import { lostStatePhrase } from '../../../model/failure-phrases.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { FixedDefinition } from '../../../model/server-keys.ts'
 import { hasUserVolumes } from '../../../model/volume.ts'
@@ -160,7 +161,7 @@ export function noteOnFiles(server: FixedDefinition, binding: LostStateTracker, 
 
 /** The notice. It is `unknown` because no client or node retries that kind by itself. */
 export function lostState(server: string, files: string): Outcome {
-  const what = "lost this session's state when its process or node stopped"
+  const what = `${lostStatePhrase} when its process or node stopped`
   const message = `server ${server} ${what}; this call was not sent, and the next call starts with fresh state`
   return withLoss(files === '' ? message : `${message}. ${files}`, false)
 }
@@ -185,7 +186,7 @@ export function withNotice(result: JsonText, call: Call, files: string): { resul
 
 /** The notice for a call that was in flight when the process ended. */
 export function lostDuring({ message }: OperatingError): Outcome {
-  return withLoss(`${message}; the server lost this session's state, and the next call starts with fresh state`, true)
+  return withLoss(`${message}; the server ${lostStatePhrase}, and the next call starts with fresh state`, true)
 }
 
 function withLoss(message: string, wasSent: boolean): Outcome {

@@ -61,6 +61,21 @@ it('does not let the model repeat a write of unknown outcome', async () => {
   expect(callTool).toHaveBeenCalledOnce()
 })
 
+it('accepts only a finished answer', async () => {
+  const call = 'Reading. <tool_call>{"name":"s__read"}'
+  const replies = [call, '<think>No</think>Yes']
+  expect(await converse(() => replies.shift())).toMatchObject({ answer: 'Yes', rounds: 2 })
+  await expect(converse(() => call)).rejects.toThrow('tool call parser')
+})
+
+it('tells the caller of a server that is down or has lost its state', async () => {
+  const model = ({ messages }) => (messages.length === 1 ? keepsCalling('s__read')() : 'None')
+  const failing = (code, message) => converse(model, () => Promise.reject(new OperatingError(code, message)))
+  expect((await failing('server-unavailable', 'down')).warnings).toEqual(['the model got no result from s__read: down'])
+  expect((await failing('denied', 'no')).warnings).toEqual([])
+  await expect(failing('outcome-unknown', "s lost this session's state")).rejects.toThrow('lost this')
+})
+
 it('runs nothing that a model requests after the timeout', async () => {
   const callTool = vi.fn<() => unknown>()
   const late = ({ signal }) =>

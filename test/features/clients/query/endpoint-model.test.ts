@@ -52,6 +52,9 @@ it.each([
     1,
   ],
   [says('Part of an ans', 'insufficient_system_resource'), 'stopped early', 3],
+  [says('Part', 'pause_turn'), 'stopped early: pause_turn', 3],
+  [says('I will call it.', 'tool_calls'), 'has no call', 3],
+  [says([{ type: 'refusal', refusal: 'No' }]), 'refused: No', 1],
   [fails(400, 'maximum context length is 8192 tokens'), 'lower query.contextCharsMax', 1],
   [fails(400, 'echo sk-secret'), 'echo [redacted]', 1],
   [fails(307, 'moved', { location: `${endpoint.baseUrl}/other` }), 'HTTP 307', 1],
@@ -64,6 +67,19 @@ it.each([
     message: expect.stringContaining(message),
   })
   expect(endpoint.requests).toHaveLength(attempts)
+})
+
+it.each([null, 'STOP', 'eos', 'eos_token', 'end_turn', 'MAX_TOKENS'])('understands the reason %s', async (reason) => {
+  endpoint.script(
+    says(
+      [
+        { type: 'reasoning', text: 'Hm' },
+        { type: 'text', text: 'Yes' },
+      ],
+      reason,
+    ),
+  )
+  expect(await ask()).toMatchObject({ text: 'Yes', truncated: reason === 'MAX_TOKENS' })
 })
 
 it('sends llm.headers, and masks their values in errors', async () => {

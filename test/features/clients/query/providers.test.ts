@@ -25,6 +25,7 @@ const awkward = {
     list: { type: 'array' },
     pair: { type: 'array', items: [{ type: 'string' }] },
     level: { type: ['integer', 'null'], enum: [1, 2], exclusiveMinimum: 0 },
+    $filter: { type: 'string' },
     any: true,
     tree: { $ref: '#/$defs/node' },
   },
@@ -156,7 +157,8 @@ it.each([
 
 it('gets an answer from a model that calls tools whenever it has any', async () => {
   const { ollama } = endpoints
-  const stubborn = (body) => (body.tools ? calls([['s__find', '{"id":1}']]) : repeatsResult(body))
+  const resultLineOf = ({ messages }) => /^Result.*/m.exec(messages.at(-1).content)[0]
+  const stubborn = (body) => (body.tools ? calls([['s__find', '{"id":1}']]) : says(resultLineOf(body)))
   ollama.script(stubborn, stubborn, stubborn)
   expect(await converse(ollama, { query: { roundsMax: 2 } })).toMatchObject({
     answer: expect.stringContaining('"found"'),

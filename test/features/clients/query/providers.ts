@@ -1,5 +1,5 @@
 /**
- * How four providers differ from the plain Chat Completions API, according to their documentation and bug reports.
+ * How five providers differ from the plain Chat Completions API, according to their documentation and bug reports.
  * `problemOf` says why a request is refused, `decorate` adds the provider's own fields to a reply, and `errorOf` shapes
  * an error body.
  */
@@ -84,6 +84,14 @@ export const providers = {
       if (![undefined, 'auto', 'none'].includes(body.tool_choice))
         return 'Thinking mode does not support this tool_choice'
       return rootProblem(body)
+    },
+  },
+  anthropic: {
+    errorOf: plainError,
+    decorate: (message) => message,
+    problemOf(body) {
+      const hasOddName = ({ properties = {} }) => Object.keys(properties).some((name) => !/^[\w.-]{1,64}$/.test(name))
+      return rootProblem(body) ?? firstProblem(body, (schema) => hasOddName(schema) && 'Property keys should match')
     },
   },
   ollama: {

@@ -1,0 +1,16 @@
+/**
+ * Failures that share their released code with others. A run's records, its saved tests and older nodes keep only a
+ * code and a message, so these phrases identify them and must not change.
+ */
+type Failure = { readonly code: string; readonly message: string }
+
+export const lostStatePhrase = "lost this session's state"
+
+export function isLostState({ code, message }: Failure): boolean {
+  return code !== 'tool-error' && message.includes(lostStatePhrase)
+}
+
+/** A policy has denied the call only because its guard gave no verdict. */
+export function isGuardFailure({ code, message }: Failure): boolean {
+  return code === 'denied' && /: its guard (?!refused)/.test(message)
+}

@@ -1,0 +1,86 @@
+import { afterAll, expect, it } from 'vitest'
+import { llmSection, querySection } from '../../../../src/config/sections/query.ts'
+import { askForTurn } from '../../../../src/features/clients/query/step-turn.ts'
+import { realClock } from '../../../../src/std/clock.ts'
+import { silentLog } from '../../../../src/std/log/log.ts'
+import { calls, fails, says, startModelEndpoint } from './model-endpoint.ts'
+import { providers } from './providers.ts'
+
+const endpoint = await startModelEndpoint(providers.deepseek)
+afterAll(() => endpoint.close())
+
+const inputSchema = { properties: { $filter: { items: { properties: { 'a[b]': {} } } } }, required: ['$filter'] }
+
+function ask({ earlier = [], llm = {}, ...ports } = {}) {
+  return askForTurn(
+    { prompt: 'Hi', system: '', tools: ['s__find'], earlier, isLast: false },
+    {
+      llm: () => llmSection.parse({ baseUrl: endpoint.baseUrl, model: 'm', ...llm }),
+      entries: [{ name: 's__find', text: JSON.stringify({ inputSchema }) }],
+      policyOf: () => undefined,
+      limits: querySection.parse({}),
+      timeoutMs: null,
+      cancelled: new AbortController().signal,
+      clock: realClock,
+      log: silentLog,
+      ...ports,
+    },
+  )
+}
+
+/** The first timer is the turn's limit. Each later one is a pause, which `onPause` ends or lets the limit interrupt. */
+function clockWith(onPause) {
+  let expire
+  function after(ms, resume) {
+    if (expire !== undefined) return realClock.after(0, () => onPause({ ms, resume, expire }))
+    expire = resume
+    return realClock.after(ms, resume)
+  }
+  return { after, monotonic: () => 0 }
+}
+
+it('sends an invalid answer back with its reasoning', async () => {
+  endpoint.script(says('wrong', 'stop', { tool_calls: [] }), says('right'))
+  await ask({ earlier: [{ reply: await ask(), outcomes: [], correction: 'no' }] })
+  const message = endpoint.requests[1].body.messages[2]
+  expect(message).toMatchObject({ content: 'wrong', reasoning_content: 'I need the data.' })
+  expect(message).not.toHaveProperty('tool_calls')
+})
+
+it('renames arguments on the way to the model and back', async () => {
+  let written
+  endpoint.script(({ tools }) => {
+    const { properties, required } = tools[0].function.parameters
+    written = `{"${required[0]}":[{"${Object.keys(properties[required[0]].items.properties)[0]}":12345678901234567890}]}`
+    return calls([['s__find', written]])
+  }, says('done'))
+  const reply = await ask()
+  expect(written).toMatch(/^\{"\w+":\[\{"\w+":/)
+  expect(reply.calls).toMatchObject([{ tool: 's__find', arguments: '{"$filter":[{"a[b]":12345678901234567890}]}' }])
+  await ask({ earlier: [{ reply, outcomes: [{ result: '{}' }] }] })
+  expect(endpoint.requests[1].body.messages[2].tool_calls[0].function.arguments).toBe(written)
+})
+
+const details = [{ '@type': 'type.googleapis.com/google.rpc.RetryInfo', retryDelay: '90s' }]
+
+it.each([fails(429, 'busy', { 'retry-after-ms': '90000' }), { status: 429, body: [{ error: { details } }] }])(
+  'waits as the provider asks, within its own timeout %#',
+  async (busy) => {
+    const pauses = []
+    const clock = clockWith(({ ms, resume }) => {
+      pauses.push(ms)
+      resume()
+    })
+    endpoint.script(busy, says('done'), busy)
+    expect([(await ask({ clock })).text, pauses]).toEqual(['done', [90_000]])
+    await expect(ask({ timeoutMs: 80_000 })).rejects.toThrow('a wait of 90000 ms')
+  },
+)
+
+it('names the limit that applied', async () => {
+  endpoint.script('hang')
+  const clock = clockWith(({ expire }) => expire())
+  await expect(ask({ llm: { timeoutMs: 20 }, timeoutMs: 60_000, clock })).rejects.toThrow(/20 ms; see llm.timeoutMs$/)
+  const limits = querySection.parse({ timeoutMs: 1 })
+  await expect(ask({ model: () => new Promise(() => {}), limits })).rejects.toThrow('raise query.timeoutMs')
+})
