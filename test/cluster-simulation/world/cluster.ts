@@ -17,6 +17,7 @@ import { Network } from './network.ts'
 import type { Script } from './scripted-server.ts'
 import { SeededRandom, Time } from './time.ts'
 
+export { OperatingError } from '../../../src/model/operating-error.ts'
 export { archiveOf } from '../../doubles/memory-packages.ts'
 export * from './faults.ts'
 export * from './inside.ts'

@@ -87,6 +87,17 @@ it('evaluates an expression at the top of a run, or within a step', async () => 
     await expect(evaluate('1', step)).rejects.toMatchObject({ code: 'not-found' })
 })
 
+it('gives a late model the same verdict in a run and in a test', async () => {
+  const cluster = await startWorkflows()
+  cluster.useModel(() => cluster.cluster.time.sleep(5000).then(() => 'late'))
+  const definition = { name: 'w', steps: { a: { model: { prompt: 'Hi' }, timeoutMs: 1000 } } }
+  const { id, status, error } = await cluster.run(definition)
+  await recordAndReplay(cluster, id, definition)
+  const results = { a: [{ text: 'late', afterMs: 5000 }, { text: 'in time' }] }
+  const test = { results, expect: { status, error: { code: error.code, message: error.message } } }
+  expect(runTest(compileWorkflow(definition), test).failures).toEqual([])
+})
+
 it('records runs as tests that pass', async () => {
   const cluster = await startWorkflows()
   const replies = [{ text: '', toolCalls: [{ id: '1', name: 't', arguments: { n: 1 } }] }, { text: 'Done' }]

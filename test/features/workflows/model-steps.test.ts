@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest'
+import { OperatingError } from '../../cluster-simulation/world/cluster.ts'
 import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
 
 const calling = (...names) => ({ toolCalls: names.map((name) => ({ name, arguments: { fail: name === 'fail' } })) })
@@ -42,6 +43,45 @@ describe('a model step', () => {
   it('takes no call in the form of text for an answer', async () => {
     const { cluster } = await withReplies(['<tool_call>{"name": "t"}</tool_call>'])
     expect((await cluster.run(asking({ turnsMax: 1 }))).error.message).toContain('a tool call, not an answer')
+  })
+
+  it('drops thoughts, and corrects a call in the form of text', async () => {
+    const { cluster } = await withReplies(['On it. <tool_call>{"name":"t"}', calling('t'), '<think>No.</think>\n\nYes'])
+    expect([(await cluster.run(asking({ tools: ['t'] }))).outputs, cluster.effects.length]).toEqual(['Yes', 1])
+  })
+
+  it('fails if a server is down, and makes the call in a retry', async () => {
+    const { cluster, requests } = await withReplies([calling('t'), 'done'])
+    const { calls } = cluster.parts()
+    const choose = calls.choose.bind(calls)
+    calls.choose = () => new OperatingError('server-unavailable', 'no replica')
+    const { id, error } = await cluster.run(asking({ tools: ['t'] }, { timeoutMs: 2000 }))
+    expect([error?.code, requests.length]).toEqual(['server-unavailable', 1])
+    calls.choose = choose
+    await cluster.call('run.retry', { id })
+    expect([(await cluster.reach(id)).outputs, cluster.effects.length]).toEqual(['done', 1])
+  })
+
+  it("fails if a policy's guard gives no verdict", async () => {
+    const config = { policies: [{ name: 'p', tools: ['s__pay'], check: { tool: 's__check' } }] }
+    const { cluster } = await withReplies([calling('pay'), 'done'], { config })
+    expect((await cluster.run(asking({ tools: ['pay'] }))).error.message).toContain('its guard s__check')
+  })
+
+  it('refuses a workflow as a tool before it asks the model', async () => {
+    const { cluster, requests } = await withReplies(['done'])
+    await cluster.apply({ name: 'tell', expose: true, steps: { a: { value: 1 } } })
+    const { error } = await cluster.run(asking({ tools: ['tell'] }))
+    expect([error?.message, requests]).toEqual([expect.stringContaining('a "workflow" step'), []])
+  })
+
+  it('delays its retry for as long as the provider asks', async () => {
+    const cluster = await startWorkflows()
+    const times = []
+    const busy = new OperatingError('generation-failed', 'busy', { retryAfterMs: 17_000 })
+    cluster.useModel(() => (times.push(cluster.now) === 1 ? Promise.reject(busy) : 'done'))
+    await cluster.run(asking({}, { retry: { maxAttempts: 2 } }))
+    expect(times[1] - times[0]).toBeGreaterThanOrEqual(17_000)
   })
 
   it('never hears of an unknown outcome', async () => {

@@ -7,7 +7,12 @@ async function startBrowser(roles) {
   const used = []
   function behavior(process) {
     let page = 'blank'
-    return { tools: { open: ({ url }) => (used.push(process), (page = url)), read: () => page } }
+    async function load() {
+      used.push(process)
+      await process.sleep(5000)
+      return page
+    }
+    return { tools: { load, open: ({ url }) => (used.push(process), (page = url)), read: () => page } }
   }
   const cluster = await startWorkflows({ roles, behavior, server: { isolation: 'session' } })
   // A process ends with its credential, so the caller needs that of a real key.
@@ -37,4 +42,42 @@ it('fails a run whose process has died, instead of going on with a blank one', a
   const { id } = await cluster.reach(await cluster.start(browsing), 'waiting')
   used[0].exit(1)
   expect((await cluster.reach(id)).error.message).toContain("lost this session's state")
+})
+
+const retry = { maxAttempts: 3 }
+
+it.each([
+  ['failed', { tool: 'read', retry }],
+  ['failed', { tool: 'read', retry: { ...retry, when: '!error.message.contains("404")' } }],
+  ['failed', { model: { prompt: 'Read', tools: ['read'] }, retry }],
+  ['succeeded', { tool: 'read', retry: { ...retry, when: 'error.message.contains("lost this session")' } }],
+])('ends as %s if the notice of lost state reaches %j', async (status, read) => {
+  const { cluster, used } = await startBrowser(null)
+  cluster.useModel(({ messages }) => (messages.length === 1 ? { toolCalls: [{ name: 'read' }] } : 'done'))
+  const id = await cluster.start({ ownSession: true, steps: { ...steps, read: { ...read, dependsOn: 'nap' } } })
+  await cluster.reach(id, 'waiting')
+  used[0].exit(1)
+  const run = await cluster.reach(id)
+  expect([run.status, /lost this session/.test(run.error?.message)]).toEqual([status, status === 'failed'])
+})
+
+it('does not resume a child run that has lost its process', async () => {
+  const { cluster, used } = await startBrowser(null)
+  await cluster.apply({ ...browsing, name: 'child' })
+  const id = await cluster.start({ steps: { a: { workflow: 'child', retry } } })
+  await cluster.advance(2000)
+  used[0].exit(1)
+  expect((await cluster.reach(id)).error.message).toContain("lost this session's state")
+})
+
+it.each([
+  ['failed', { tool: 'open', arguments: { url: 'a' } }],
+  ['succeeded', { value: 1 }],
+])('ends as %s if the process dies during an idempotent call after %j', async (status, first) => {
+  const { cluster, used } = await startBrowser(null)
+  const load = { tool: 'load', idempotent: true, dependsOn: 'first' }
+  const id = await cluster.start({ ownSession: true, steps: { first, load } })
+  await cluster.advance(2000)
+  used[0].exit(1)
+  expect((await cluster.reach(id)).status).toBe(status)
 })

@@ -79,6 +79,8 @@ export type AttemptOutcome =
       readonly ms: number
       /** The code of a JSON-RPC error, for the owner's circuit breaker. */
       readonly rpcCode?: number
+      /** The wait that a model's provider has asked for. A model's turn never leaves the run's owner. */
+      readonly retryAfterMs?: number | undefined
     }
   /** The call timed out, or its server died. `limit` names a limit that ended it, for the owner's circuit breaker. */
   | { readonly kind: 'unknown'; readonly error: Failure; readonly ms: number; readonly limit?: string }

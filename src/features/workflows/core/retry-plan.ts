@@ -127,7 +127,11 @@ export function planRetry(setup: RetrySetup): PlannedRetry {
       // An error that the model has been told of is part of its conversation.
       for (const call of instances.get(pathIn(key, 'call')) ?? []) {
         const task = tasks.get(call)
-        if (task?.status === 'failed' && goesBackToModel(task)) plan.settled.push(call)
+        if (task?.status !== 'failed') continue
+        // Up to 0.7.0, the model was told of more kinds of failure.
+        const turns = instances.get(pathIn(key, 'turn')) ?? []
+        const wasTold = turns.some((turn) => (tasks.get(turn)?.startedAt ?? 0) >= (task.finishedAt ?? Infinity))
+        if (wasTold || goesBackToModel(task)) plan.settled.push(call)
       }
     }
   }

@@ -1,5 +1,6 @@
 /** Tasks that call a tool: attempts, retries, polls and unknown outcomes. */
 import { DeliberateFailure, ValueError } from '../../../expressions/budget.ts'
+import { isLostState } from '../../../model/failure-phrases.ts'
 import type { RetryPolicy, ToolAction } from '../definition/step.ts'
 import { limits } from '../limits.ts'
 import { sizeOf, type Failure, type Payload, type Task } from '../state/records.ts'
@@ -137,7 +138,7 @@ export function recordOutcome(draft: Draft, ref: ToolRef, outcome: AttemptOutcom
     if (task.polls !== undefined) draft.update(ref, { result: task.result })
     retryOrFail(draft, ref, error, ref.action.retry.maxAttempts ?? 1)
   } else if (outcome.error.code === 'too-large') draft.fail(ref, outcome.error, { isUnrepeatable: true })
-  else retryOrFail(draft, ref, outcome.error, ref.action.retry.maxAttempts ?? 1)
+  else retryOrFail(draft, ref, outcome.error, ref.action.retry.maxAttempts ?? 1, outcome.retryAfterMs)
 }
 
 /** Settles a task by the result that it had before the run was retried. Throws ValueError. */
@@ -214,22 +215,35 @@ function finishOrPoll(draft: Draft, ref: ToolRef, stored: StoredFiles | undefine
   delay(draft, ref, Math.min(until.intervalMs, leftMs), cleared)
 }
 
-export function retryOrFail(draft: Draft, ref: TaskRef, error: Failure, maxAttempts: number): void {
+export function retryOrFail(draft: Draft, ref: TaskRef, error: Failure, maxAttempts: number, delayMinMs = 0): void {
   const failures = (draft.get(ref.key).failures ?? 0) + 1
   const final = failures >= maxAttempts ? error : finalError(draft, ref, error, failures)
   if (final !== null) draft.fail(ref, final)
-  else delay(draft, ref, backoffMs(ref.action.retry, failures), { failures, error })
+  else delay(draft, ref, Math.max(delayMinMs, backoffMs(ref.action.retry, failures)), { failures, error })
 }
 
 /** Null: `retry.when` allows another attempt. A condition that cannot be evaluated must not hide the call's error. */
 function finalError(draft: Draft, ref: TaskRef, error: Failure, attempt: number): Failure | null {
   const { when } = ref.action.retry
+  const allows = (failure: Failure): boolean =>
+    when === null || evaluateCondition(draft, when, ref, { error: failure, attempt: BigInt(attempt) })
   try {
-    return when === null || evaluateCondition(draft, when, ref, { error, attempt: BigInt(attempt) }) ? null : error
+    if (!allows(error)) return error
+    // The next attempt would succeed on a blank process, so the condition has to select this error by its message.
+    return losesEarlierWork(draft, ref, error) && allows({ ...error, message: '' }) ? error : null
   } catch (cause) {
     if (!(cause instanceof ValueError)) throw cause
     return { ...error, message: `${error.message.slice(0, 1000)} (not retried; retry.when: ${cause.message})` }
   }
+}
+
+/** Whether the error reports the loss of a process that other calls of the run have used. A rollback goes on anyway. */
+function losesEarlierWork(draft: Draft, ref: TaskRef, error: Failure): boolean {
+  if (!isLostState(error) || ref.isCompensation) return false
+  const { server, polls, child } = draft.get(ref.key)
+  if (polls !== undefined || child !== undefined) return true
+  for (const [key, task] of draft.tasks) if (key !== ref.key && task.server === server) return true
+  return false
 }
 
 function backoffMs({ delayMs, factor, delayMaxMs }: RetryPolicy, failures: number): number {

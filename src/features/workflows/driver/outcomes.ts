@@ -62,7 +62,12 @@ export async function toAttemptOutcome(
     case 'rejected':
       // A model's turn has failed, which `retry` decides on.
       if (outcome.error.code === 'generation-failed')
-        return { kind: 'error', error: failure(outcome.error.code, outcome.error.message), ms }
+        return {
+          kind: 'error',
+          error: failure(outcome.error.code, outcome.error.message),
+          ms,
+          retryAfterMs: outcome.error.retryAfterMs,
+        }
       return notSent(outcome.error)
     case 'unknown': {
       const { code, message, details } = outcome.error

@@ -1,6 +1,7 @@
 /** Turns a result that a test gives into what a server, a model, a person or a child run would have told the engine. */
 import { hashOf } from '../../../blobs/keys.ts'
 import { toText } from '../../../expressions/value.ts'
+import { withoutThoughts } from '../../../model/model-text.ts'
 import type { ChosenCall, TurnReply } from '../../../model/model-turn.ts'
 import type { ErrorCode } from '../../../model/operating-error.ts'
 import { stringifyExact } from '../../../std/exact-json.ts'
@@ -28,11 +29,17 @@ export function toolResultOf({ result, output, text }: GivenResult): Record<stri
   }
 }
 
-/** `filePrefix` starts the ids of the task's files. */
-export function attemptOutcome(given: GivenResult, call: StepCall, filePrefix: string, values: Values): AttemptOutcome {
+/** `filePrefix` starts the ids of the task's files. `input` is its arguments, or the prompts of its model. */
+type TestedTask = { readonly filePrefix: string; readonly input: unknown }
+
+export function attemptOutcome(
+  given: GivenResult,
+  call: StepCall,
+  { filePrefix, input }: TestedTask,
+  values: Values,
+): AttemptOutcome {
   const { afterMs: ms = 0, unknown } = given
-  if (call.timeoutMs !== null && ms > call.timeoutMs)
-    return { kind: 'unknown', error: failure('timeout', `no answer within ${call.timeoutMs} ms`), ms: call.timeoutMs }
+  if (call.timeoutMs !== null && ms > call.timeoutMs) return lateOutcome(call, call.timeoutMs)
   if (unknown !== undefined) return { kind: 'unknown', error: failure('outcome-unknown', unknown), ms }
   const error = failureOf(given, call.model === undefined ? 'tool-error' : 'generation-failed')
   if (error !== undefined && error.code !== 'tool-error') {
@@ -44,7 +51,7 @@ export function attemptOutcome(given: GivenResult, call: StepCall, filePrefix: s
     const { isLast } = values.read(call.arguments) as TurnInput
     return {
       kind: 'result',
-      result: values.store({ structuredContent: replyOf(given, isLast ? [] : call.model.tools) }),
+      result: values.store({ structuredContent: replyOf(given, isLast ? [] : call.model.tools, toText(input)) }),
       ms,
     }
   }
@@ -59,9 +66,17 @@ export function attemptOutcome(given: GivenResult, call: StepCall, filePrefix: s
   return { kind: 'result', result, ms, ...(files && { stored: { files } }) }
 }
 
+/** A late tool may have had its effect. A late model has failed, so only `retry` asks it again. */
+function lateOutcome({ model }: StepCall, ms: number): AttemptOutcome {
+  if (model === undefined) return { kind: 'unknown', error: failure('timeout', `no answer within ${ms} ms`), ms }
+  const message = `the model did not answer within ${ms} ms; raise the step's timeoutMs`
+  return { kind: 'error', error: failure('generation-failed', message), ms }
+}
+
 function replyOf(
   { output = '', text = toText(output), calls = [] }: GivenResult,
   offered: readonly string[],
+  prompts: string,
 ): TurnReply {
   const chosen = calls.map(({ tool, arguments: given = {} }, index): ChosenCall => {
     const call = { id: String(index), name: tool, arguments: stringifyExact(given) }
@@ -69,7 +84,7 @@ function replyOf(
       ? { ...call, tool, mayWrite: true }
       : { ...call, refusal: 'the tool is not available' }
   })
-  return { text, calls: chosen }
+  return { text: withoutThoughts(text, prompts), calls: chosen }
 }
 
 /** Throws ValueError if the step's schema refuses the data. */

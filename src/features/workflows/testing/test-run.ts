@@ -160,8 +160,9 @@ export class TestRun {
     const report = (outcome: AttemptOutcome): void => this.#engine.push({ kind: 'attempt', task, id, outcome })
     const collected = call.files?.isCollecting && this.#polls.get(task)
     if (collected) return report(collected)
-    const given = this.#resultFor(task, this.#inputOf(call.model === undefined ? task : enclosingOf(task)))
-    const outcome = attemptOutcome(given, call, filePrefix(this.#spec.id, task), this.values)
+    const input = this.#inputOf(call.model === undefined ? task : enclosingOf(task))
+    const given = this.#resultFor(task, input)
+    const outcome = attemptOutcome(given, call, { filePrefix: filePrefix(this.#spec.id, task), input }, this.values)
     if (call.isPolled) this.#polls.set(task, outcome)
     this.#after('ms' in outcome ? outcome.ms : 0, () => report(outcome))
   }
