@@ -255,3 +255,30 @@ it('finds a run by the idempotency key of its start', async () => {
     [],
   ])
 })
+
+describe('text that is not expanded', () => {
+  it.each([
+    ["{ approval: { schema: { properties: { a: { default: '${{ inputs.nmae }}' } } } } }", 'not evaluated'],
+    ["{ when: true, steps: { i: { signal: { schema: { enum: ['${{ 1 }}'] } } } } }", 'not evaluated'],
+    ["{ value: 1, description: 'For ${{ inputs.name }}' }", 'not evaluated'],
+    ["{ tool: db__query, arguments: { sql: 'x ${credential:crm}' } }", '${credential:crm} is passed as text'],
+    ["{ value: { description: '${personal:token}' } }", '${personal:token} is passed as text'],
+  ])('is reported in %s', (step, message) => {
+    expect(warningsOf(step)).toEqual([expect.stringContaining(message)])
+  })
+
+  it('is reported in the defaults of inputs and in a schedule', () => {
+    const rest = "{ value: 1 }\nschedule: { cron: '0 * * * *', inputs: { day: '${{ now() }}' } }"
+    expect(warningsOf(rest, "{ day: { default: '${{ now() }}' } }")).toEqual([
+      expect.stringContaining('inputs.properties.day.default'),
+      expect.stringContaining('schedule.inputs.day'),
+    ])
+  })
+
+  it.each([
+    "{ value: { model: { schema: '${{ inputs.name }}' } }, description: 'The server uses ${credential:crm}' }",
+    `{ value: '\${{ "$" }}{credential:crm}' }`,
+  ])('is not reported in %s', (step) => {
+    expect(warningsOf(step)).toEqual([])
+  })
+})

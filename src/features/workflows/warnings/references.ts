@@ -8,6 +8,7 @@ import { quoteStepNames } from '../definition/template.ts'
 import { quotingProblems } from './quoting.ts'
 import { follow, objectWith, type Schema } from './shape.ts'
 import { statusProblems } from './statuses.ts'
+import { literalPlaceOf } from './unexpanded.ts'
 
 export type Sources = {
   readonly inputs: Schema | undefined
@@ -33,7 +34,7 @@ export function* checkReferences(value: unknown, path: Path, sources: Sources): 
   if (Array.isArray(value) || isObject(value))
     for (const [key, member] of Array.isArray(value) ? value.entries() : Object.entries(value))
       yield* checkReferences(member, [...path, key], sources)
-  if (typeof value !== 'string') return
+  if (typeof value !== 'string' || literalPlaceOf(path) !== null) return
   const hasBraces = value.includes('${{')
   if (!hasBraces && !barePlace.test(path.join('.'))) {
     if (missedExpression.test(value))

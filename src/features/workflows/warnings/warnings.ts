@@ -15,6 +15,7 @@ import { localNameOf } from '../state/task-key.ts'
 import { checkReferences, schemaOfExpression, type Sources } from './references.ts'
 import { checkShape, objectWith, type Schema, type ShapeContext } from './shape.ts'
 import { scheduleOf, scheduleWarning } from '../definition/schedule.ts'
+import { checkUnexpanded } from './unexpanded.ts'
 import { checkApprovers, checkExposure } from './waits.ts'
 
 /** What the cluster offers, as far as the caller may see it. */
@@ -74,7 +75,7 @@ function* findProblems(workflow: CompiledWorkflow, surroundings?: Surroundings, 
   })
   const context = contextAt()
   for (const use of stepsOf(definition)) {
-    yield* checkReferences({ ...use.call, description: null, steps: null }, use.path, sourcesAt(use))
+    yield* checkReferences({ ...use.call, steps: null }, use.path, sourcesAt(use))
     if (use.call.model !== undefined && surroundings?.hasModel === false)
       yield { path: [...use.path, 'model'], message: 'no model is configured; set llm.baseUrl and llm.model' }
   }
@@ -85,6 +86,7 @@ function* findProblems(workflow: CompiledWorkflow, surroundings?: Surroundings, 
     yield* checkShape(schedule.inputs ?? {}, inputs, ['schedule', 'inputs'], context)
   if (inputs !== undefined && isObject(definition.webhook?.inputs))
     yield* checkShape(definition.webhook.inputs, inputs, ['webhook', 'inputs'], context)
+  yield* checkUnexpanded(definition)
   yield* checkExposure(definition)
   if (surroundings?.roles !== undefined) yield* checkApprovers(definition, surroundings.roles)
   const cron = scheduleOf(definition)
