@@ -34,6 +34,15 @@ export function checkProgram(program: ReturnType<Environment['parse']>): () => v
   }
 }
 
+/** In a literal such as `b"é"`, the library keeps only the lowest byte of each character. */
+function encodeAsUtf8(literal: ASTNode): void {
+  const written = literal.input.slice(literal.start, literal.end)
+  const escaped = written.replaceAll(/\P{ASCII}+/gu, (text) =>
+    Buffer.from(text).toString('hex').replaceAll(/../g, '\\x$&'),
+  )
+  if (escaped !== written) Object.assign(literal, { args: environment.parse(escaped).ast.args })
+}
+
 const optionalMethods = new Set(['hasValue', 'value', 'or', 'orValue'])
 /** The name of a type can double with each level of an expression, and the library keeps every type for good. */
 const typeNameMax = 32
@@ -46,6 +55,7 @@ function relaxTypes(checker: Checker): void {
   const branches = new WeakSet<ASTNode>()
   checker.check = (node, context) => {
     if ('reuse' in (context as object)) scopesMet.add(context as Scope)
+    if (node.op === 'value' && node.args instanceof Uint8Array) encodeAsUtf8(node)
     const tested = testedField(node)
     if (node.op === '?:') branches.add(node.args[1]).add(node.args[2])
     if (node.op === '.?' || node.op === '[?]') usedAsOptional.add(node.args[0])

@@ -6,10 +6,11 @@ import { Optional, type ASTNode } from '@marcbachmann/cel-js'
 import { isObject } from '../std/is-object.ts'
 import { ExactNumber } from '../std/exact-json.ts'
 import { CostBudget, ValueError } from './budget.ts'
+import { timestampAt } from './calendar.ts'
 import { findOverload, libraryCosts, Namespace } from './functions/table.ts'
 import { withOperands } from './met-values.ts'
 import { applyOperator, keyIn } from './operators.ts'
-import { checkKey, checkLength, isMap, keysOf, newMap, valueAt } from './value.ts'
+import { checkKey, checkLength, contentOf, equals, isMap, keysOf, keyText, newMap, valueAt } from './value.ts'
 
 /** The budget of the evaluation in progress. Evaluation is synchronous, so nodes in one process can share it. */
 export const meter = { budget: new CostBudget() }
@@ -102,8 +103,8 @@ export function instrument(evaluator: Evaluator): void {
     const { handle, meta } = node as unknown as Internals
     const tested = testedField(node)
     if (tested !== null) {
-      const target = evaluator.run(tested[0], context)
-      return target instanceof Map ? target.has(tested[1]) : isObject(target) && Object.hasOwn(target, tested[1])
+      const target = contentOf(evaluator.run(tested[0], context))
+      return isMap(target) && valueAt(target, tested[1]) !== undefined
     }
     const loop = meta.alternate
     if (loop?.handle !== undefined) {
@@ -128,10 +129,12 @@ export function instrument(evaluator: Evaluator): void {
     const left = toOperand(evaluator.run(args[0], context))
     const right = toOperand(evaluator.run(args[1], context))
     try {
-      if (node.op !== '[]' && node.op !== '[?]')
-        return applyOperator(node.op, left, right, meter.budget) ?? handle(left, right, node, evaluator)
-      checkKey(right, meter.budget)
-      return handle(left, keyIn(left, right), node, evaluator)
+      if (node.op === '[]' || node.op === '[?]') {
+        checkKey(right, meter.budget)
+        return handle(left, keyIn(left, right), node, evaluator)
+      }
+      const value = applyOperator(node.op, left, right, meter.budget) ?? handle(left, right, node, evaluator)
+      return value instanceof Date ? timestampAt(value.getTime()) : value
     } catch (error) {
       throw withOperands(error, [left, right])
     }
@@ -145,7 +148,12 @@ export function instrument(evaluator: Evaluator): void {
 
   function evaluateMap(entries: readonly (readonly [ASTNode, ASTNode])[], context: unknown): unknown {
     const values = entries.map(([key, value]) => [evaluator.run(key, context), evaluator.run(value, context)] as const)
-    return newMap(values, meter.budget)
+    const map = newMap(values, meter.budget)
+    if (map.size === values.length) return map
+    for (const [key, value] of values)
+      if (!equals(value, map.get(keyText(key)), meter.budget))
+        throw withOperands(new ValueError('the map has two values for one key; use merge() to replace a value'), [key])
+    return map
   }
 
   function evaluateNode(node: ASTNode, context: unknown): unknown {

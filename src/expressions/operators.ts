@@ -1,15 +1,18 @@
 /** The binary operators whose work depends on their operands, or that the library gets wrong. */
-import { Duration } from '@marcbachmann/cel-js/evaluator'
+import { Optional } from '@marcbachmann/cel-js'
+import { Duration, UnsignedInt } from '@marcbachmann/cel-js/evaluator'
 import { costPerCharacter, costPerElement, ValueError, type CostBudget } from './budget.ts'
 import { durationOf, millisecond, nanosOf } from './duration.ts'
-import { checkKey, checkLength, equals, isLargeInteger, isMap, isNumber, valueAt } from './value.ts'
+import { checkKey, checkLength, contentOf, equals, isLargeInteger, isMap, isNumber, keyText, valueAt } from './value.ts'
 
 const lengthOf = (value: unknown): number =>
   typeof value === 'string' || value instanceof Uint8Array ? value.length : 0
 
-/** The keys of a map are strings, as in JSON. */
-export const keyIn = (target: unknown, key: unknown): unknown =>
-  target instanceof Map && typeof key !== 'string' ? String(key) : key
+/** The key or index in the form that the target stores. */
+export function keyIn(target: unknown, key: unknown): unknown {
+  if (isMap(contentOf(target))) return keyText(key)
+  return key instanceof UnsignedInt ? key.value : key
+}
 
 /** Charges for the operator. Returns undefined if the library is to apply it. */
 export function applyOperator(op: string, left: unknown, right: unknown, budget: CostBudget): unknown {
@@ -20,7 +23,11 @@ export function applyOperator(op: string, left: unknown, right: unknown, budget:
     return isMap(right) ? valueAt(right, keyIn(right, left)) !== undefined : undefined
   }
   const areLists = Array.isArray(left) && Array.isArray(right)
-  if ((op === '==' || op === '!=') && (areLists || (isMap(left) && isMap(right)) || left instanceof Uint8Array))
+  const hasOptional = left instanceof Optional || right instanceof Optional
+  if (
+    (op === '==' || op === '!=') &&
+    (areLists || hasOptional || (isMap(left) && isMap(right)) || left instanceof Uint8Array)
+  )
     return equals(left, right, budget) === (op === '==')
   if (op === '+' && areLists) {
     budget.charge((left.length + right.length) * costPerElement)

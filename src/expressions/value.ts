@@ -17,6 +17,10 @@ export function isMap(value: unknown): value is CelMap {
 export const isNumber = (value: unknown): value is number | bigint =>
   typeof value === 'number' || typeof value === 'bigint'
 
+/** The content of an optional, which is null if it has none. Any other value stays as it is. */
+export const contentOf = (value: unknown): unknown =>
+  value instanceof Optional ? contentOf(value.orValue(null)) : value
+
 export const isLargeInteger = (value: unknown): boolean =>
   typeof value === 'bigint' && !Number.isSafeInteger(Number(value))
 
@@ -57,13 +61,19 @@ export function checkKey(key: unknown, budget: CostBudget): void {
     throw new ValueError(`a key must be a string, a number or a bool, but is a ${kindOf(key)}`)
 }
 
+/** The keys of a map are strings, as in JSON. */
+export const keyText = (key: unknown): string => (key instanceof Date ? key.toISOString() : String(key))
+
 /** A Map, because each new sequence of keys in an object makes V8 build a layout, which is slow and large. */
-export function newMap(entries: readonly (readonly [unknown, unknown])[], budget: CostBudget): CelMap {
+export function newMap(
+  entries: readonly (readonly [unknown, unknown])[],
+  budget: CostBudget,
+): ReadonlyMap<unknown, unknown> {
   budget.charge(4 + entries.length * (entries.length < 128 ? 1 / 2 : 2))
   const map = new Map<unknown, unknown>()
   for (const [key, value] of entries) {
     checkKey(key, budget)
-    map.set(key instanceof Date ? key.toISOString() : String(key), value)
+    map.set(keyText(key), value)
   }
   return map
 }
@@ -87,11 +97,13 @@ export function withinBudget<Value>(work: () => Value): Value {
   }
 }
 
-/** Numbers are equal across their types. Values of other different types are unequal. */
+/** Numbers are equal across their types, and an optional counts as its content. Values of other different types are unequal. */
 export function equals(left: unknown, right: unknown, budget: CostBudget, depth = 0): boolean {
   checkDepth(depth)
   budget.charge(costPerElement + (typeof left === 'string' ? left.length * costPerCharacter : 0))
   if (left === right) return true
+  if (left instanceof Optional || right instanceof Optional)
+    return equals(contentOf(left), contentOf(right), budget, depth + 1)
   if (Array.isArray(left))
     return (
       Array.isArray(right) &&

@@ -40,6 +40,11 @@ describe('the cost of expressions', () => {
     expect([reference.deref(), expression.evaluate({ x: [] })]).toEqual([undefined, 0])
   })
 
+  it('reads 4 MB of CSV within the cost limit', () => {
+    const rows = Array.from({ length: 100_000 }, (_, id) => `${id},"Name ${id}",Oslo,12.50,2026-01-01`)
+    expect(evaluate('fromCsv(x)', { x: ['id,name,city,sum,day', ...rows].join('\r\n') })).toHaveLength(100_000)
+  })
+
   it('searches text that nearly matches', () => {
     expect(evaluate('[x.as.contains(x.near), x.as.lastIndexOf(x.near), size(x.as.split(x.near))]', { x })).toEqual([
       false,

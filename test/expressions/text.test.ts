@@ -39,6 +39,16 @@ it.each([
     ],
     `a,b,c\r\n'=1+1,-2,\r\n"x,""y""",,\r\n`,
   ],
+  ['fromCsv(x)', 'name;sum, net\nAda;1,5', [{ name: 'Ada', 'sum, net': '1,5' }]],
+  [
+    'fromCsv(x, {"header": false})',
+    'a,\nb,',
+    [
+      { column1: 'a', column2: '' },
+      { column1: 'b', column2: '' },
+    ],
+  ],
+  ['fromCsv(x, {"header": ["name", "sum"], "delimiter": ";"})', 'Ada;1,5', [{ name: 'Ada', sum: '1,5' }]],
   ['toCsv([], ["b", "a"])', null, 'b,a\r\n'],
   ['x.map(v, sqlQuote(v))', ["Can't", 1.5, -1, null, true], ["'Can''t'", '1.5', ' -1', 'NULL', 'TRUE']],
   ['sqlQuote(x, "mysql")', "a\\'b", "'a\\\\''b'"],
@@ -79,6 +89,14 @@ it.each([
   ['fromCsv(x, ",")', 'tags\na,b,c\nd,e,f', 'line 2 has 3 cells'],
   ['fromCsv(x)', 'tags\n\na,b\n\nc,d', 'line 3 has 2 cells'],
   ['fromCsv(x)', 'tags\n#a\nb,c\nd,e', 'line 3 has 2 cells'],
+  ['fromCsv(x)', 'id,tags;\n1,a;', 'name the delimiter'],
+  ['fromCsv(x)', 'id,tags;;\n1,a;;', 'name the delimiter'],
+  ['fromCsv(x)', 'id,tags;more\n1,a;b', 'name the delimiter'],
+  ['fromCsv(x)', 'a,b\r\n1,"x\r\ny"\r\n1,2,3', 'line 4 (row 3) has 3 cells'],
+  ['fromCsv(x, {"header": false})', 'Ada;1,5\nBob;2,5', 'name the delimiter'],
+  ['fromCsv(x, {"header": ["a"]})', '1,2', 'line 1 has 2 cells'],
+  ['fromCsv(x, {"header": ["a", "b"]})', '1 2', 'no row has more than 1'],
+  ['fromCsv(x, {"headers": false})', '1,2', 'knows the options'],
   ['fromCsv(x)', 'a,a\n1,2', 'names a column twice'],
   ['toCsv(x, ["a", "nmae"])', [{ a: 1, name: 2 }], 'no row has column 2'],
   ['fromYaml(x)', 'a: 1\na: 2', 'line 2: the key occurs twice'],
@@ -126,6 +144,7 @@ describe('an error', () => {
   })
 
   it('says that a policy cannot use a function of workflows', () => {
+    expect(expressionProblem('addDays(x, 1) > now()', ['x'])).toContain('only in workflows')
     expect(expressionProblem('x.keys() == []', ['x'])).toBe('the function "keys" is available only in workflows')
   })
 })

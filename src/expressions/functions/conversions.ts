@@ -17,12 +17,17 @@ function toInt(value: Numeric): bigint {
   throw new ValueError('the number is too large for an int')
 }
 
+/** An integer in JSON may have more than 64 bits. It converts as long as it keeps its digits. */
+const isExactInteger = (value: Numeric): boolean =>
+  typeof value === 'bigint' ||
+  Number.isSafeInteger(value) ||
+  (Number.isInteger(value) && value.toFixed(0) === String(value) && Math.abs(value) < 1e21)
+
 const reading = (text: string): number => text.length * costPerCharacter
 
 export const conversionFunctions = [
   define(2, 'int(string): int', reading, (_, text: string) => toInt(integerOf('int', text))),
-  // An integer in JSON may have more than 64 bits, and stays exact.
-  define(2, 'int(double): int', 0, (_, value: Numeric) => (typeof value === 'bigint' ? value : toInt(value))),
+  define(2, 'int(double): int', 0, (_, value: Numeric) => (isExactInteger(value) ? BigInt(value) : toInt(value))),
   define(3, 'int(uint): int', 0, (_, { value }: UnsignedInt) => toInt(value)),
   define(2, 'uint(string): uint', reading, (_, text: string) => new UnsignedInt(integerOf('uint', text))),
 ].flat()

@@ -15,6 +15,8 @@ function formatValue(budget: CostBudget, verb: string, precision: number, value:
     return Buffer.from(value).toString('hex')
   }
   if (number === null) throw new ValueError(`format(): %${verb} takes a number, but got a ${kindOf(value)}`)
+  if (verb === 'f' && typeof number === 'bigint')
+    return precision === 0 ? `${number}` : `${number}.${'0'.repeat(precision)}`
   if (verb === 'f') return Number(number).toFixed(precision)
   if (verb === 'e')
     return Number(number)

@@ -1,7 +1,7 @@
 /** Groups, indexes and splits lists, and takes maps apart. */
 import { costPerElement, ValueError, type CostBudget } from '../budget.ts'
 import { withOperands } from '../met-values.ts'
-import { checkKey, keysOf, valueAt, type CelMap } from '../value.ts'
+import { checkKey, keysOf, keyText, valueAt, type CelMap } from '../value.ts'
 import { define, type Numeric } from './definition.ts'
 
 /** A map from each key, as text, to its elements in their order. */
@@ -15,7 +15,7 @@ export function groupByKeys(
   const groups = new Map<string, unknown[]>()
   for (const [index, key] of keys.entries()) {
     checkKey(key, budget)
-    const text = key instanceof Date ? key.toISOString() : String(key)
+    const text = keyText(key)
     const group = groups.get(text) ?? []
     group.push(list[index])
     groups.set(text, group)

@@ -1,6 +1,6 @@
 /** Quotes values for SQL statements and URLs. */
 import { ValueError, type CostBudget } from '../budget.ts'
-import { checkLength, isMap, numberOf } from '../value.ts'
+import { checkLength, contentOf, isMap, numberOf } from '../value.ts'
 import { define } from './definition.ts'
 import { textOf } from './strings.ts'
 
@@ -12,7 +12,8 @@ function scalarText(budget: CostBudget, name: string, value: unknown): string {
   return text
 }
 
-function sqlQuote(budget: CostBudget, value: unknown, dialect?: string): string {
+function sqlQuote(budget: CostBudget, given: unknown, dialect?: string): string {
+  const value = contentOf(given)
   if (dialect !== undefined && dialect !== 'mysql')
     throw new ValueError(
       'sqlQuote() knows only the dialect "mysql"; leave it out for SQLite, PostgreSQL and standard SQL',
@@ -30,7 +31,7 @@ function sqlQuote(budget: CostBudget, value: unknown, dialect?: string): string 
 
 /** Leaves only the unreserved characters of RFC 3986. */
 function urlEncode(budget: CostBudget, value: unknown): string {
-  const wellFormed = Buffer.from(scalarText(budget, 'urlEncode', value)).toString()
+  const wellFormed = Buffer.from(scalarText(budget, 'urlEncode', contentOf(value))).toString()
   const encoded = encodeURIComponent(wellFormed).replaceAll(
     /[!'()*]/g,
     (mark) => `%${mark.charCodeAt(0).toString(16).toUpperCase()}`,

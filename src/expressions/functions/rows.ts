@@ -1,34 +1,46 @@
 /** Turns the rows of a text table into a list of maps. */
 import { ValueError, type CostBudget } from '../budget.ts'
 import { withOperands } from '../met-values.ts'
-import { newMap, type CelMap } from '../value.ts'
+import { checkKey, type CelMap } from '../value.ts'
 
-export type TextRow = { readonly line: number; readonly cells: readonly string[] }
+export type TextRow = {
+  readonly line: number
+  /** As a spreadsheet counts. It is less than `line` after a cell with line breaks. */
+  readonly row?: number
+  readonly cells: readonly string[]
+}
+
+export const placeOf = ({ line, row = line }: Omit<TextRow, 'cells'>): string =>
+  row === line ? `line ${line}` : `line ${line} (row ${row})`
 
 export const isFilled = (cell = ''): boolean => cell.trim() !== ''
 
-/** The first row is the header. `advice` says what to do about a row with too many cells. */
+/** The first row is the header, which has line 0 if it is not from the text. `advice` says what to do about a row with too many cells. */
 export function rowsToMaps(budget: CostBudget, [header, ...rows]: readonly TextRow[], advice: string): CelMap[] {
   if (header === undefined) return []
   const width = header.cells.length
-  budget.charge(width * (2 + rows.length / 8))
+  const headerName = header.line === 0 ? 'the table' : `the header in line ${header.line}`
+  budget.charge(2 * width + rows.length * (1 + width / 4))
   const columns = new Map<string, number>()
   for (const [index, title] of header.cells.entries()) {
     // Spreadsheets export the empty columns around a table.
     if (!isFilled(title) && !rows.some(({ cells }) => isFilled(cells[index]))) continue
     const name = title.trim() || `column${index + 1}`
+    checkKey(name, budget)
     if (columns.has(name))
-      throw withOperands(new ValueError(`line ${header.line} names a column twice; rename column ${index + 1}`), [name])
+      throw withOperands(new ValueError(`${headerName} names a column twice; rename column ${index + 1}`), [name])
     columns.set(name, index)
   }
-  return rows.map(({ line, cells }) => {
-    if (cells.slice(width).some((cell) => isFilled(cell))) {
-      const message = `line ${line} has ${cells.length} cells, but the header in line ${header.line} has ${width}; ${advice}`
+  return rows.map((row) => {
+    const { cells } = row
+    if (cells.length > width && cells.slice(width).some((cell) => isFilled(cell))) {
+      const message = `${placeOf(row)} has ${cells.length} cells, but ${headerName} has ${width}; ${advice}`
       throw withOperands(new ValueError(message), [cells])
     }
-    return newMap(
-      Array.from(columns, ([name, index]) => [name, cells[index] ?? '']),
-      budget,
-    )
+    // The text has not paid for the cells that it lacks.
+    budget.charge(Math.max(0, columns.size - cells.length) / 2)
+    const map = new Map<string, string>()
+    for (const [name, index] of columns) map.set(name, cells[index] ?? '')
+    return map
   })
 }

@@ -16,6 +16,7 @@ import { pythonFunctions } from './python.ts'
 import { quotingFunctions } from './quoting.ts'
 import { stringFunctions } from './strings.ts'
 import { timeFormatFunctions } from './time-format.ts'
+import { timeParseFunctions } from './time-parse.ts'
 import { timeFunctions } from './time.ts'
 import { yamlFunctions } from './yaml.ts'
 
@@ -69,6 +70,7 @@ export const overloads: readonly Overload[] = [
   ...pythonFunctions,
   ...quotingFunctions,
   ...timeFormatFunctions,
+  ...timeParseFunctions,
 ].map((definition) => {
   const [, receiver, name = '', list = '', result = ''] =
     /^(?:(\w+)\.)?(\w+)\((.*)\): (\w+)$/.exec(definition.signature) ?? []

@@ -1,13 +1,11 @@
 /** `formatTime`, with the directives of strftime. Names are English on every node. */
 import { ValueError, type CostBudget } from '../budget.ts'
+import { dayMs, dayOfYear, months, wallClock, weekdays } from '../calendar.ts'
 import { define } from './definition.ts'
-import { dayMs, dayOfYear, timestampOfText, wallClock } from './time.ts'
-
-const months = 'January February March April May June July August September October November December'.split(' ')
-const weekdays = 'Sunday Monday Tuesday Wednesday Thursday Friday Saturday'.split(' ')
+import { timeOperand } from './time.ts'
 
 const padded = (value: number, width = 2): string => String(Math.floor(value)).padStart(width, '0')
-const isoWeekday = (wall: Date): number => wall.getUTCDay() || 7
+export const isoWeekday = (wall: Date): number => wall.getUTCDay() || 7
 /** An ISO week belongs to the year of its Thursday. */
 const thursdayOf = (wall: Date): Date => new Date(wall.getTime() + (4 - isoWeekday(wall)) * dayMs)
 
@@ -17,7 +15,7 @@ function offsetText(wall: Date, time: Date, separator: string): string {
 }
 
 /** The UTC fields of `wall` show the clock of the zone. */
-const directives: Readonly<Record<string, (wall: Date, time: Date) => string | undefined>> = {
+export const directives: Readonly<Record<string, (wall: Date, time: Date) => string | undefined>> = {
   Y: (wall) => padded(wall.getUTCFullYear(), 4),
   y: (wall) => padded(wall.getUTCFullYear() % 100),
   m: (wall) => padded(wall.getUTCMonth() + 1),
@@ -44,9 +42,7 @@ const directives: Readonly<Record<string, (wall: Date, time: Date) => string | u
 }
 
 function formatTime(budget: CostBudget, given: unknown, pattern: string, zone = ''): string {
-  const time = typeof given === 'string' ? timestampOfText(budget, given) : given
-  if (!(time instanceof Date))
-    throw new ValueError('formatTime() takes a timestamp or its text; for milliseconds, write timestamp(ms / 1000)')
+  const time = timeOperand(budget, 'formatTime', given)
   if (!pattern.includes('%')) throw new ValueError('formatTime() takes a pattern such as "%Y-%m-%d %H:%M"')
   const wall = wallClock(budget, time, zone)
   return pattern.replaceAll(/%(-?)(:z|.?)/g, (_, unpadded: string, name: string) => {

@@ -18,6 +18,8 @@ it.each([
   ['inputs.chunk("of the wrong type")', 7, 'the function "chunk"'],
   ['fromCsv(inputs.text, inputs.delimiter)', 7, 'the function "fromCsv"'],
   ['cel.bind(s, steps.a, s.text)', 7, 'the step field "text"'],
+  ['fromCsv(inputs, {"header": false}) + fromCsv(inputs)', 8, 'the function "fromCsv"'],
+  ['decodeText(inputs, "latin1")', 8, 'the function "decodeText"'],
   ['text == ""', 7, 'the variable "text"'],
 ])('%s needs level %d', (until, level, use) => {
   expect(needOf({ until })).toEqual({ level, use })
@@ -29,6 +31,17 @@ it.each([
   'duration(inputs).getHours() + size([string(1)])',
 ])('%s runs on every release', (until) => {
   expect(needOf({ until })).toBeNull()
+})
+
+const newest = '${{ addDays("2026-01-01", 1) }}'
+
+it.each([
+  { outputs: newest },
+  { concurrency: { max: 1, key: newest } },
+  { webhook: { verify: 'github', inputs: { day: newest } } },
+  { finally: { block: { when: true, steps: { inner: { value: newest } } } } },
+])('finds the function in %j', (rest) => {
+  expect(needOf({}, rest)).toEqual({ level: 8, use: 'the function "addDays"' })
 })
 
 it('adds no function to a released level', () => {

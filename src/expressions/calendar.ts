@@ -1,0 +1,85 @@
+/**
+ * Dates and time zones. A _wall clock_ is a Date whose UTC fields show the local time of some zone. Nothing here reads
+ * the host's zone, so an expression has one value on every node.
+ */
+import { ValueError, type CostBudget } from './budget.ts'
+
+export const dayMs = 86_400_000
+export const months = 'January February March April May June July August September October November December'.split(' ')
+export const weekdays = 'Sunday Monday Tuesday Wednesday Thursday Friday Saturday'.split(' ')
+
+const year1 = -62_135_596_800_000
+const year10000 = 253_402_300_800_000
+const zoneLengthMax = 64
+
+export const isInRange = (time: number): boolean => time >= year1 && time < year10000
+
+export function timestampAt(time: number): Date {
+  if (isInRange(time)) return new Date(time)
+  throw new ValueError('the timestamp is outside the years 1 to 9999')
+}
+
+/** In UTC. The month counts from 1, and a day beyond its end falls in a later month. */
+export const midnightOf = (year: number, month: number, day: number): number =>
+  new Date(0).setUTCFullYear(year, month - 1, day)
+
+/** Of the digits after the decimal point of a second. */
+export const fractionMs = (digits: string): number => Number(digits.slice(0, 3).padEnd(3, '0'))
+
+/** Of `Z`, `+02:00`, `-0330`, `+02` or `02:00`. Null: the text is no offset. */
+export function offsetMs(text: string): number | null {
+  if (/^(?:Z|UTC|GMT)?$/i.test(text)) return 0
+  const [, sign, hours, minutes = 0, seconds = 0] = /^([+-]?)(\d\d?)(?::?([0-5]\d)(?::(\d\d))?)?$/.exec(text) ?? []
+  if (!(Number(hours) < 24)) return null
+  return (sign === '-' ? -1000 : 1000) * (Number(hours) * 3600 + Number(minutes) * 60 + Number(seconds))
+}
+
+/** By lower-case name. There are only some hundred zones. */
+const zoneFormats = new Map<string, Intl.DateTimeFormat>()
+
+function zoneFormat(budget: CostBudget, zone: string): Intl.DateTimeFormat {
+  const name = zone.toLowerCase()
+  return budget.once(`zone ${name}`, () => {
+    budget.charge(2000)
+    try {
+      const format =
+        zoneFormats.get(name) ?? new Intl.DateTimeFormat('en', { timeZone: zone, timeZoneName: 'longOffset' })
+      zoneFormats.set(name, format)
+      return format
+    } catch {
+      throw new ValueError('unknown time zone; use a name such as "Europe/Oslo", or "+02:00"')
+    }
+  })
+}
+
+export function wallClock(budget: CostBudget, time: Date, zone: string): Date {
+  if (zone.length > zoneLengthMax) throw new ValueError(`a time zone exceeds the limit of ${zoneLengthMax} characters`)
+  let offset = offsetMs(zone)
+  if (offset === null) {
+    budget.charge(25)
+    const text = zoneFormat(budget, zone).format(time)
+    offset = offsetMs(text.slice(text.indexOf('GMT') + 3).replace('−', '-')) ?? NaN
+  }
+  return new Date(time.getTime() + offset)
+}
+
+export function dayOfYear(time: Date): number {
+  const newYear = new Date(time)
+  newYear.setUTCMonth(0, 1)
+  return (time.getTime() - newYear.getTime()) / dayMs
+}
+
+/**
+ * The inverse of `wallClock`. A time that a clock change repeats means its first occurrence. One that it skips moves
+ * ahead by the length of the gap, or back if it would leave its day.
+ */
+export function instantOf(budget: CostBudget, wall: Date, zone: string): Date {
+  const shownAt = (time: number): Date => wallClock(budget, new Date(time), zone)
+  const withOffsetAt = (time: number): number => wall.getTime() - (shownAt(time).getTime() - time)
+  const byOldOffset = withOffsetAt(wall.getTime() - dayMs)
+  const shown = shownAt(byOldOffset)
+  if (shown.getTime() === wall.getTime()) return timestampAt(byOldOffset)
+  const byNewOffset = withOffsetAt(wall.getTime() + dayMs)
+  const isSkipped = shownAt(byNewOffset).getTime() !== wall.getTime()
+  return timestampAt(isSkipped && shown.getUTCDate() === wall.getUTCDate() ? byOldOffset : byNewOffset)
+}
