@@ -1,5 +1,6 @@
 /** Reads how long an HTTP response asks its client to wait. The wait travels on as the `retryAfterMs` of an error. */
 import { isObject } from '../std/is-object.ts'
+import type { OperatingError, OperatingErrorOptions } from './operating-error.ts'
 
 /** A longer wait is shortened to this, so that one wrong header cannot stop work for days. */
 export const requestedWaitMaxMs = 3_600_000
@@ -47,4 +48,28 @@ function retryInfoMs(json: unknown): number | undefined {
   const info = details.filter(isObject).find((detail) => detail['@type'] === 'type.googleapis.com/google.rpc.RetryInfo')
   const delay = info?.['retryDelay']
   return typeof delay === 'string' && delay.endsWith('s') ? durationMs(delay.slice(0, -1), 1000) : undefined
+}
+
+/** A server's HTTP response other than 2xx. */
+export type ErrorStatus = { readonly status: number; readonly retryAfterMs?: number | undefined }
+
+/** Whether the server wants the same request again later. */
+export function asksToWait({ status, retryAfterMs }: ErrorStatus): boolean {
+  return status === 429 || retryAfterMs !== undefined
+}
+
+/** Every transport over HTTP gives its errors these options. Retries, steps and handshakes then honour the wait. */
+export function withErrorStatus({ status, retryAfterMs }: ErrorStatus): OperatingErrorOptions {
+  return { details: { httpStatus: status }, ...(retryAfterMs !== undefined && { retryAfterMs }) }
+}
+
+/** Reads what `withErrorStatus` has recorded. Null for any other error, such as one of the node's own limits. */
+export function errorStatusOf({ details, retryAfterMs }: OperatingError): ErrorStatus | null {
+  const status = details?.['httpStatus']
+  return typeof status === 'number' ? { status, retryAfterMs } : null
+}
+
+export function describeStatus({ status, retryAfterMs = 0 }: ErrorStatus): string {
+  if (status < 400) return `HTTP status ${status} (redirect not followed; set "url" to the final address)`
+  return `HTTP status ${status}${retryAfterMs > 0 ? ` and asked to wait ${Math.ceil(retryAfterMs / 1000)} s` : ''}`
 }

@@ -126,6 +126,7 @@ export class Instance {
       return hasStarted ? null : 'not-started'
     }
     if (isWithheld && this.isOpen) Object.assign(this, { phase: 'starting', reason })
+    if (status === 'starting' && this.phase === 'starting' && report.wait) this.reason = reason
     if (status !== 'ready') return null
     if (this.#connectedAt === Infinity) {
       this.#connectedAt = this.#agenda.now

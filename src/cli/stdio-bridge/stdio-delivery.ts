@@ -213,7 +213,7 @@ export class Deliveries {
   }
 
   #judgeRefusal(
-    { status, body, retryAfter }: Extract<ExchangeEnd, { kind: 'refused' }>,
+    { status, body, retryAfterMs }: Extract<ExchangeEnd, { kind: 'refused' }>,
     at: { readonly mayBeRepeated: boolean; readonly isResumption: boolean; readonly parcel: OutgoingMessage },
   ): Judgement {
     const theirs = errorIn(body)
@@ -221,7 +221,7 @@ export class Deliveries {
     if (status === 503 || status === 429) {
       const error = theirs ?? unavailable(`the node returned HTTP status ${status}`)
       if (at.isResumption) return { kind: 'again', error: unknown('no node can resume the call'), turns: true }
-      const afterMs = askedWaitMs(theirs, retryAfter)
+      const afterMs = askedWaitMs(theirs, retryAfterMs)
       // A rate limit holds on every node. Any other refusal is that node's own, so another may serve at once.
       if (jsonScalarAt(error, 'data', 'code') === 'rate-limited') return { kind: 'again', error, turns: false, afterMs }
       return { kind: 'again', error, turns: true, afterMs: this.#nodes.names.length === 1 ? afterMs : 0 }
@@ -282,11 +282,10 @@ export function listening(
   return { ...headers, accept: 'text/event-stream', ...resumption }
 }
 
-/** The error of a node is more exact than the header, which a proxy may also send, in seconds or as a date. */
-function askedWaitMs(error: JsonText | undefined, retryAfter = ''): number {
+/** The error of a node is more exact than the header, which a proxy may also send. */
+function askedWaitMs(error: JsonText | undefined, headerMs = 0): number {
   const exact = error && jsonScalarAt(error, 'data', 'retryAfterMs')
-  if (typeof exact === 'number') return exact
-  return Math.max(0, /^\d+$/.test(retryAfter) ? 1000 * Number(retryAfter) : Date.parse(retryAfter) - Date.now() || 0)
+  return typeof exact === 'number' ? exact : headerMs
 }
 
 function hintFor(reason: string, ca: string | undefined): string {

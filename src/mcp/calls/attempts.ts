@@ -1,6 +1,7 @@
 import type { NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Replica } from '../../model/replica.ts'
+import { errorStatusOf } from '../../model/requested-wait.ts'
 import { defaultRoutingPolicy, type Amounts, type RoutingPolicy } from '../../model/routing-policy.ts'
 import type { Random } from '../../std/random.ts'
 import { demandOf, isRepeatable, isWork, toolNameOf, toolPolicyOf } from '../routing/demand.ts'
@@ -32,6 +33,8 @@ export class Attempts implements RouteRequest {
   readonly #startWaitMs: number
   /** The latest failure, until its backoff is taken. */
   #latest: Failure | null = null
+  /** The wait that the server asked for in the latest attempt. It holds for every node. */
+  #requestedMs = 0
   /** The replica that the latest attempt found gone, as it was listed then. */
   #gone: { readonly replica: Replica; readonly atMs: number } | null = null
 
@@ -92,8 +95,10 @@ export class Attempts implements RouteRequest {
     this.failed.push(node)
     const failure = lacksRoom ? noRoom(given, this.failed) : given
     this.#latest = failure
+    this.#requestedMs = errorStatusOf(failure.error)?.retryAfterMs ?? 0
     if (this.failure === null || rankOf(failure) >= rankOf(this.failure)) this.failure = failure
     if (this.only !== null || this.failed.length >= this.#attemptsMax(failure)) return false
+    if (this.#requestedMs > this.policy.retry.maxDelayMs) return false
     const { affinity } = this
     this.returnsToPin = failure.kind === 'unknown' && affinity?.keepsState === true
     if (failure.kind === 'unknown')
@@ -145,10 +150,13 @@ export class Attempts implements RouteRequest {
    * budget.
    */
   owesBackoff(node: NodeId): boolean {
-    return this.#latest !== null && (this.#latest.kind === 'unknown' || this.failed.includes(node))
+    return (
+      this.#latest !== null && (this.#latest.kind === 'unknown' || this.#requestedMs > 0 || this.failed.includes(node))
+    )
   }
 
   get mayRepeat(): boolean {
+    if (this.#requestedMs > 0 && this.failure?.kind === 'rejected') return true
     return this.#isRepeatable && (this.failure?.kind === 'unknown' || this.failure?.error.code === 'server-unavailable')
   }
 
@@ -157,7 +165,7 @@ export class Attempts implements RouteRequest {
     this.#latest = null
     const { initialDelayMs, maxDelayMs } = this.policy.retry
     const ceiling = Math.min(maxDelayMs, initialDelayMs * 2 ** (this.failed.length - 1))
-    return ceiling - random.below(Math.floor(ceiling / 2) + 1)
+    return Math.max(this.#requestedMs, ceiling - random.below(Math.floor(ceiling / 2) + 1))
   }
 
   /**

@@ -3,6 +3,7 @@ import type { RefusalSource } from '../../../model/refusal.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Call } from '../../calls/call.ts'
 import type { RawMessage } from '../../../std/large-json.ts'
+import type { ErrorStatus } from '../../../model/requested-wait.ts'
 
 /**
  * The transport of an MCP connection, such as a child's pipes or HTTP. A link knows which requests it has provably not
@@ -69,6 +70,8 @@ export type LinkEvents = {
   failed(requestId: number, failure: LinkFailure): void
   /** Messages that belong to no request may have been missed. */
   missed(): void
+  /** The server has asked to wait with a message that the link repeats by itself. */
+  readonly putOff?: ((refusal: ErrorStatus) => void) | undefined
   /** The link has started a process, which leads its own process group. */
   spawned?(pid: number): void
   /** The link is about to start a process in a sandbox. */
@@ -86,7 +89,7 @@ export type LinkFailure =
       /** The HTTP response arrived whole, and none of its messages answered the request. */
       readonly isComplete?: true
     }
-  | { readonly kind: 'session-lost' }
+  | { readonly kind: 'session-lost'; readonly status?: number }
 
 export type LinkEnd = {
   /**

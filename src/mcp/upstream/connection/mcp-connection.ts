@@ -5,7 +5,7 @@ import { deferred } from '../../../std/deferred.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { asJsonText, detachJson, toJsonText, withJsonMember, type JsonText } from '../../../std/json-text.ts'
 import type { Random } from '../../../std/random.ts'
-import type { Signal } from '../../../std/signal.ts'
+import { LightSignal, type Signal } from '../../../std/signal.ts'
 import type { Call } from '../../calls/call.ts'
 import type { Log } from '../../../std/log/log.ts'
 import {
@@ -29,12 +29,15 @@ import type { CallTime, ConnectionOutcome, Party } from './pending-request.ts'
 import { Requests, type InFlightCall } from './requests.ts'
 import { maskFailure, maskMessage } from './mask-message.ts'
 import { TaskOwners } from './task-owners.ts'
-import { notSent } from './unanswered.ts'
+import { errorStatusIn, failedWithStatus, notSent } from './unanswered.ts'
 import { RefusalWatch, type WatchOptions } from './refusal-watch.ts'
 import { rootsResponse, type RootsSource } from './roots.ts'
 import type { Transit } from '../../../std/transit.ts'
 import { wholeText, type RawMessage } from '../../../std/large-json.ts'
 import { jsonOf, resultOutcome } from '../../protocol/results.ts'
+import { asksToWait, describeStatus, type ErrorStatus } from '../../../model/requested-wait.ts'
+import { RepeatDelays, repeatWaitMaxMs } from './repeat-delays.ts'
+import { pause } from '../../../std/pause.ts'
 
 /**
  * An MCP client connection for revision 2025-11-25 and older, over any link. It performs the handshake and routes
@@ -61,6 +64,8 @@ export type ConnectionOptions = {
   readonly refusals?: Pick<WatchOptions, 'server' | 'record'> | undefined
   /** Delivers a message that belongs to no call in flight. */
   notifySession(session: SessionId, message: JsonText): void
+  /** The server has asked to wait. `reason` is one sentence. */
+  readonly putOff?: (reason: string, wait: ErrorStatus) => void
   openLink(events: LinkEvents): Link
   /** Called once, when the connection stops accepting calls. Calls in flight may still complete (see `LinkEnd`). */
   ended(connection: McpConnection, end: LinkEnd): void
@@ -91,6 +96,9 @@ export type Audience = {
 /** `unauthenticated`: HTTP status 401. `refused`: 400 or 403, or an error in answer to `initialize`. */
 export type Refusal = 'unauthenticated' | 'refused'
 
+/** `at` is monotonic time. */
+export type RequestedWait = { readonly status: number; readonly at: number; readonly ms: number }
+
 function refusalBy(statuses: readonly (number | undefined)[]): Refusal | null {
   if (statuses.includes(400) || statuses.includes(403)) return 'refused'
   return statuses.includes(401) ? 'unauthenticated' : null
@@ -111,6 +119,9 @@ export class McpConnection {
   pid: number | null = null
   /** Set if the server has refused the latest request that failed, or the link itself. */
   refusal: Refusal | null = null
+  /** The latest wait that the server has asked for. */
+  requestedWait: RequestedWait | null = null
+  readonly #ended = new LightSignal()
   readonly #options: ConnectionOptions
   readonly #link: Link
   readonly #requests: Requests
@@ -131,9 +142,12 @@ export class McpConnection {
     this.#link = options.openLink({
       message: (text, requestId) => this.#onText(text, requestId),
       failed: (requestId, failure) => {
-        this.refusal = refusalBy('status' in failure ? [failure.status] : [])
+        this.refusal = refusalBy(failure.kind === 'session-lost' ? [] : [failure.status])
+        const response = errorStatusIn(failure)
+        if (response !== null && asksToWait(response)) this.#onPutOff(response)
         this.#requests.failed(requestId, maskFailure(failure, options.mask.inMessages?.()))
       },
+      putOff: (refusal) => this.#onPutOff(refusal),
       spawned: (pid) => void (this.pid = pid),
       confined: (sandbox) => {
         const { refusals, mask } = options
@@ -157,6 +171,10 @@ export class McpConnection {
   async start(): Promise<void> {
     this.initialize = await this.#handshake()
     await this.#link.notify(notificationText('notifications/initialized'))
+    const wait = this.requestedWait
+    // The link has given up on the notification.
+    if (wait !== null && wait.ms > repeatWaitMaxMs)
+      throw failedWithStatus(this.#options.server, { status: wait.status, retryAfterMs: wait.ms }).error
     const rootsChanged = (): void => this.notify(notificationText('notifications/roots/list_changed'))
     if (this.#end === null) this.#unwatchRoots = this.#options.roots?.onChange(rootsChanged)
   }
@@ -273,16 +291,37 @@ export class McpConnection {
   }
 
   async #ask(method: string, params: JsonText): Promise<Extract<ConnectionOutcome, { kind: 'result' | 'error' }>> {
-    const { server, limits, overtimeMs } = this.#options
+    const { server, limits, clock, random } = this.#options
     const timeoutMs = limits.handshakeTimeoutMs
-    const time = { leftMs: timeoutMs, timeoutMs, leftMaxMs: timeoutMs, overtimeMs }
-    const outcome =
-      this.#end === null
-        ? await this.#requests.start({ method, params, time, party: null, cancelled: null })
-        : notSent(server, this.#end.reason)
-    if (outcome.kind === 'result' || outcome.kind === 'error') return outcome
-    if ('error' in outcome) throw outcome.error
-    throw new OperatingError('server-failed', `server ${server} no longer recognizes the session during ${method}`)
+    const time = { leftMs: timeoutMs, timeoutMs, leftMaxMs: timeoutMs, overtimeMs: () => this.#overtimeMs(method) }
+    const delays = new RepeatDelays(random)
+    for (;;) {
+      const outcome =
+        this.#end === null
+          ? await this.#requests.start({ method, params, time, party: null, cancelled: null })
+          : notSent(server, this.#end.reason)
+      if (outcome.kind === 'result' || outcome.kind === 'error') return outcome
+      if (!('error' in outcome))
+        throw new OperatingError('server-failed', `server ${server} no longer recognizes the session during ${method}`)
+      const delayMs = delays.next(errorStatusIn(outcome))
+      if (delayMs === null) throw outcome.error
+      await pause(delayMs, { clock, signal: this.#ended })
+    }
+  }
+
+  /** A link may wait for its server within `initialize`, which then gets its full time again. */
+  #overtimeMs(method: string): number {
+    const { overtimeMs, limits, clock } = this.#options
+    const wait = this.requestedWait
+    if (wait === null || method !== 'initialize') return overtimeMs?.() ?? 0
+    return Math.max(0, wait.at + wait.ms + limits.handshakeTimeoutMs - clock.monotonic())
+  }
+
+  #onPutOff({ status, retryAfterMs }: ErrorStatus): void {
+    const refusal = { status, retryAfterMs }
+    const { server, clock, putOff } = this.#options
+    this.requestedWait = { status, at: clock.monotonic(), ms: retryAfterMs ?? 0 }
+    putOff?.(`server ${server} answered with ${describeStatus(refusal)}; the request will be repeated`, refusal)
   }
 
   #refusal(method: string, said: JsonText): OperatingError {
@@ -388,6 +427,7 @@ export class McpConnection {
   #onEnded(end: LinkEnd): void {
     if (this.#end === null) {
       this.#end = end
+      this.#ended.abort()
       this.refusal = refusalBy(end.statuses ?? [])
       this.#unwatchRoots?.()
       this.#options.ended(this, end)

@@ -40,7 +40,7 @@ export type CallTime = {
 export type Party = Pick<Call, 'origin' | 'method' | 'params'> & { readonly listener: CallListener }
 
 /** `session-lost`: the server rejected the request unprocessed because it no longer knows the session. */
-export type ConnectionOutcome = Outcome | { readonly kind: 'session-lost' }
+export type ConnectionOutcome = Outcome | { readonly kind: 'session-lost'; readonly status?: number }
 
 /** Shared by all pending requests, to avoid allocating callbacks per call. */
 export type PendingEvents = {

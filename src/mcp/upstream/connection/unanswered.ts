@@ -1,5 +1,6 @@
 import { OperatingError } from '../../../model/operating-error.ts'
 import { crowdedOut } from '../../calls/transit-limit.ts'
+import { describeStatus, errorStatusOf, withErrorStatus, type ErrorStatus } from '../../../model/requested-wait.ts'
 
 /** Outcomes of a request that got no usable response. `clause` gives the cause and follows the server's name. */
 type Unanswered<Kind> = { readonly kind: Kind; readonly error: OperatingError }
@@ -13,6 +14,17 @@ export function notSent(server: string, clause: string): Unanswered<'not-sent'> 
 /** The server may have executed the request. */
 export function unknownOutcome(server: string, clause: string): Unanswered<'unknown'> {
   return { kind: 'unknown', error: new OperatingError('outcome-unknown', `server ${server} ${clause}`) }
+}
+
+/** A status such as 503 may come from a proxy after the server has executed the request. */
+export function failedWithStatus(server: string, response: ErrorStatus): Unanswered<'unknown'> {
+  const message = `server ${server} answered with ${describeStatus(response)}`
+  return { kind: 'unknown', error: new OperatingError('outcome-unknown', message, withErrorStatus(response)) }
+}
+
+/** The HTTP response that ended a request, if its status did. */
+export function errorStatusIn({ error }: { readonly kind: string; readonly error?: unknown }): ErrorStatus | null {
+  return error instanceof OperatingError ? errorStatusOf(error) : null
 }
 
 /** The server has answered, so it has probably executed the request. */

@@ -6,8 +6,8 @@ import { modernCodes } from '../../protocol/modern.ts'
 import { latestSessionRevision, modernRevision } from '../../protocol/revisions.ts'
 import { errorCodeOf, errorWithoutId, readServerMessages } from '../../protocol/server-messages.ts'
 import type { Link, LinkEnd, LinkEvents, LinkFailure, LinkSource, RequestTransport } from '../connection/link.ts'
-import { notSent } from '../connection/unanswered.ts'
-import { InternalRequests } from './own-requests.ts'
+import { errorStatusIn, notSent } from '../connection/unanswered.ts'
+import { InternalRequests, type InternalOutcome } from './own-requests.ts'
 import {
   deliver,
   discoveryIn,
@@ -20,6 +20,9 @@ import {
 import { declares } from '../server/isolation-of.ts'
 import { outlineOf, wholeText, type RawMessage } from '../../../std/large-json.ts'
 import { startTimeoutsMax } from '../../../process/start-turns.ts'
+import { RepeatDelays } from '../connection/repeat-delays.ts'
+import { pause } from '../../../std/pause.ts'
+import { asksToWait, describeStatus } from '../../../model/requested-wait.ts'
 
 /**
  * Detects a server's era. `initialize` always goes first, because some legacy servers exit or hang on anything else.
@@ -88,7 +91,7 @@ class EraLink implements Link {
   #initializeResult: JsonText | null = null
   /** The refusal of `initialize` and what followed it, reported only if discovery fails too. */
   #withheld: (() => void)[] | null = null
-  #hasEnded = false
+  readonly #stopped = new LightSignal()
 
   constructor(links: EraLinks, source: LinkSource, options: EraOptions, events: LinkEvents) {
     this.#links = links
@@ -97,6 +100,7 @@ class EraLink implements Link {
     const common: Omit<LinkEvents, 'ended'> = {
       message: (text, id) => this.#onMessage(text, id),
       failed: (id, failure) => this.#onFailed(id, failure),
+      putOff: events.putOff,
       missed: () => events.missed(),
       spawned: (pid) => events.spawned?.(pid),
       confined: (sandbox) => events.confined?.(sandbox),
@@ -119,7 +123,8 @@ class EraLink implements Link {
 
   request(id: number, text: RawMessage, call?: Call): void {
     const headers = call?.modernHeaders
-    this.#initializeId ??= id
+    // The connection repeats an `initialize` that the server has put off, and sends nothing else before it succeeds.
+    if (!this.#isEstablished) this.#initializeId = id
     if (id === this.#initializeId && this.#options.server.protocol === 'modern') return void this.#discover(id, [])
     if (headers === undefined && this.#staysLegacy(outlineOf(text))) return this.#legacy.request(id, text, call)
     this.#modernIds.add(id)
@@ -196,7 +201,7 @@ class EraLink implements Link {
     const links = this.#links
     const isFirst = links.probeAfterMs === -Infinity
     links.probeAfterMs = clock.monotonic() + undecidedMs
-    const probed = this.#internal.discover(clock, probeTimeoutMs).then((outcome) => {
+    const probed = this.#askDiscovery(probeTimeoutMs).then((outcome) => {
       const discovery = discoveryIn(outcome)
       // A server that dropped the connection may have crashed, so it is left alone as long as a legacy one.
       if (discovery !== null || provesLegacy(outcome) || outcome.kind === 'unknown')
@@ -211,6 +216,10 @@ class EraLink implements Link {
       links.probing = within(probed, { clock, ms: probeWaitMs, cancelled: new LightSignal() }).then(
         () => (links.probing = null),
       )
+  }
+
+  get #hasEnded(): boolean {
+    return this.#stopped.aborted
   }
 
   get #isHttp(): boolean {
@@ -235,14 +244,11 @@ class EraLink implements Link {
 
   /** Answers `initialize` from `server/discover`. */
   async #discover(id: number, withheld: (() => void)[]): Promise<void> {
-    const { clock, limits, server } = this.#options
+    const { limits, server } = this.#options
     const isPinned = server.protocol === 'modern'
     this.#withheld = withheld
     // The deadline of `initialize` decides, and it may be moved.
-    const outcome = await this.#internal.discover(
-      clock,
-      isPinned ? limits.handshakeTimeoutMs * startTimeoutsMax : probeTimeoutMs,
-    )
+    const outcome = await this.#askDiscovery(isPinned ? limits.handshakeTimeoutMs * startTimeoutsMax : probeTimeoutMs)
     const discovery = discoveryIn(outcome)
     this.#withheld = null
     if (discovery !== null && !this.#hasEnded) {
@@ -250,8 +256,23 @@ class EraLink implements Link {
       return deliver(this.#events, id, { kind: 'result', result: initializeResultOf(discovery) })
     }
     const mismatch = notSent(server.name, `does not support MCP ${modernRevision}; remove "protocol: modern"`)
-    if (isPinned) deliver(this.#events, id, provesLegacy(outcome) ? mismatch : outcome)
+    const refusal = errorStatusIn(outcome)
+    if (refusal !== null && asksToWait(refusal))
+      this.#events.ended({ kind: 'dead', reason: `refused server/discover with ${describeStatus(refusal)}` })
+    else if (isPinned) deliver(this.#events, id, provesLegacy(outcome) ? mismatch : outcome)
     for (const report of withheld) report()
+  }
+
+  /** Repeats the request while the server asks to wait. */
+  async #askDiscovery(timeoutMs: number): Promise<InternalOutcome> {
+    const { clock, random } = this.#options
+    const delays = new RepeatDelays(random, this.#events.putOff)
+    for (;;) {
+      const outcome = await this.#internal.discover(clock, timeoutMs)
+      const delayMs = delays.next(errorStatusIn(outcome))
+      if (delayMs !== null) await pause(delayMs, { clock, signal: this.#stopped })
+      if (delayMs === null || this.#hasEnded) return outcome
+    }
   }
 
   #onMessage(received: RawMessage, streamId: number | null): void {
@@ -315,7 +336,7 @@ class EraLink implements Link {
   }
 
   #stop(): void {
-    this.#hasEnded = true
+    this.#stopped.abort()
     this.#links.established.delete(this)
     this.#emulator?.close()
     this.#internal.close()

@@ -2,10 +2,11 @@ import { ChurningMap } from '../../../std/churning-map.ts'
 import { listenMethod } from '../../protocol/modern.ts'
 import { SessionCookies } from '../http/http-cookies.ts'
 import type { ExchangeEnd, HttpExchange } from '../http/http-exchange.ts'
-import { describeStatus, type HttpServer, type HttpServerOptions } from '../http/http-server.ts'
+import type { HttpServer, HttpServerOptions } from '../http/http-server.ts'
 import { isErrorFor } from '../http/http-session-loss.ts'
+import { isWork } from '../connection/call-params.ts'
 import type { LinkEvents, OutgoingCall, RequestTransport } from '../connection/link.ts'
-import { cutShort, notSent, unknownOutcome, withoutResult } from '../connection/unanswered.ts'
+import { cutShort, failedWithStatus, notSent, unknownOutcome, withoutResult } from '../connection/unanswered.ts'
 import { bodyOf, type RawMessage } from '../../../std/large-json.ts'
 
 /** Modern requests over HTTP. Each is one POST that cannot be resumed, and closing its response cancels it. */
@@ -34,7 +35,7 @@ export class ModernHttpTransport implements RequestTransport {
         message: (text) => this.#events.message(text, id),
         ended: (end) => {
           this.#forget(exchange)
-          if (this.#take(id) !== undefined) this.#fail(id, end)
+          if (this.#take(id) !== undefined) this.#fail(id, end, isWork(headers['mcp-method'] ?? ''))
         },
       },
     )
@@ -84,14 +85,14 @@ export class ModernHttpTransport implements RequestTransport {
     this.#lingering.delete(exchange)
   }
 
-  #fail(id: number, end: ExchangeEnd): void {
+  #fail(id: number, end: ExchangeEnd, isCall: boolean): void {
     const { name } = this.#options.server
     const unknown = (clause: string): void => this.#events.failed(id, unknownOutcome(name, clause))
     if (end.kind === 'done') return this.#events.failed(id, withoutResult(name, end))
     if (end.kind === 'refused') {
-      if (isErrorFor(id, end)) return this.#events.message(end.body, id)
-      if (end.status >= 400 && end.status < 500) return this.#events.failed(id, this.#server.refusal(end))
-      return unknown(`answered with ${describeStatus(end.status)}`)
+      if (isErrorFor(id, end, isCall)) return this.#events.message(end.body, id)
+      if (end.status >= 400 && end.status < 500) return this.#events.failed(id, this.#server.refusal(end, id))
+      return this.#events.failed(id, failedWithStatus(name, end))
     }
     if (end.kind === 'too-large') return this.#events.failed(id, cutShort(name, end))
     if (end.kind !== 'not-sent') return unknown(`disconnected before responding (${end.reason})`)

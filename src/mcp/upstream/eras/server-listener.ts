@@ -8,6 +8,7 @@ import { errorCodeOf } from '../../protocol/server-messages.ts'
 import type { UpstreamLimits } from '../limits.ts'
 import type { LinkEvents } from '../connection/link.ts'
 import type { InternalRequests } from './own-requests.ts'
+import { errorStatusIn } from '../connection/unanswered.ts'
 
 /**
  * Keeps one `subscriptions/listen` stream open to a modern server. A stream's filter is fixed, so a change of
@@ -70,14 +71,14 @@ export class ServerListener {
       this.#cancelCurrent?.()
       return settle([])
     }
-    const lost = (mayRetry: boolean): void => {
+    const lost = (mayRetry: boolean, requestedMs = 0): void => {
       cancel()
       this.#hasGap = true
       if (this.#cancelCurrent !== cancel) settle([])
       if (clock.monotonic() - openedAt >= limits.restartDelayMaxMs) this.#backoff.reset()
       if (!mayRetry || this.#isOpening || this.#isClosed) return
       this.#timer?.cancel()
-      this.#timer = clock.after(this.#backoff.next(), () => this.#open())
+      this.#timer = clock.after(Math.max(requestedMs, this.#backoff.next()), () => this.#open())
     }
     const cancel = requests.start(listenMethod, toJsonText({ notifications }), {
       notified: (method, params) => {
@@ -89,7 +90,11 @@ export class ServerListener {
         this.#hasGap = false
         settle(JSON.parse(textAt(params, 'notifications', 'resourceSubscriptions') ?? '[]'))
       },
-      ended: (outcome) => lost(outcome.kind !== 'error' || errorCodeOf(outcome.error) !== rpcCodes.methodNotFound),
+      ended: (outcome) =>
+        lost(
+          outcome.kind !== 'error' || errorCodeOf(outcome.error) !== rpcCodes.methodNotFound,
+          errorStatusIn(outcome)?.retryAfterMs,
+        ),
     })
     this.#isOpening = true
     this.#timer?.cancel()

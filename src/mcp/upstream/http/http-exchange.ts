@@ -12,6 +12,8 @@ import { describeError } from '../../../model/operating-error.ts'
 import { redacted } from '../../../model/secrets.ts'
 import type { Arrival } from '../../../std/transit.ts'
 import type { RawMessage } from '../../../std/large-json.ts'
+import { requestedWaitMs } from '../../../model/requested-wait.ts'
+import { parseObject } from '../../protocol/json-rpc.ts'
 
 /**
  * One HTTP request and its response, read as JSON-RPC messages from a JSON body or an event stream. The exchange
@@ -48,8 +50,8 @@ export type HttpRefusal = {
   readonly isJson: boolean
   /** The `WWW-Authenticate` header of a 401 or 403. */
   readonly challenge?: string
-  /** The `Retry-After` header. */
-  readonly retryAfter?: string
+  /** The wait that the server asks for. */
+  readonly retryAfterMs?: number
 }
 
 export type ExchangeEvents = {
@@ -83,7 +85,7 @@ export class HttpExchange {
   #status: number | null = null
   #token: string | null = null
   #hasReplacedToken = false
-  #retryAfter: string | undefined
+  #refusalHeaders: IncomingHttpHeaders | undefined
   #challenge: string | undefined
   #isHeld = false
   #arrival: Arrival | null = null
@@ -176,7 +178,6 @@ export class HttpExchange {
         onResponseStart: (controller, status, responseHeaders) => {
           const setCookie = responseHeaders['set-cookie']
           if (setCookie !== undefined) cookies?.store(urlOf(target), setCookie)
-          this.#retryAfter = responseHeaders['retry-after']?.toString()
           this.#challenge =
             status === 401 || status === 403 ? responseHeaders['www-authenticate']?.toString() : undefined
           if (this.#challenge !== undefined) this.#request.tokens?.challenged?.(this.#challenge)
@@ -252,6 +253,7 @@ export class HttpExchange {
         failed: () => this.#breakOff({ kind: 'broken', reason: 'invalid compressed data' }),
       })
     if (status >= 300) {
+      this.#refusalHeaders = headers
       const isJson = mediaType(headers) === 'application/json'
       const isRead = this.#request.refusalBytesMax > 0 && (isJson || headers['content-length'] !== undefined)
       if (isRead) this.#refusal = { status, isJson, body: new ChunkBuffer() }
@@ -343,9 +345,15 @@ export class HttpExchange {
     this.#hasEnded = true
     this.#arrival?.end()
     this.#decompressor?.destroy()
-    const [challenge, retryAfter] = [this.#challenge, this.#retryAfter]
     if (end.kind !== 'refused') return this.#events.ended(end)
-    this.#events.ended({ ...end, ...(challenge !== undefined && { challenge }), ...(retryAfter && { retryAfter }) })
+    const challenge = this.#challenge
+    const response = { headers: this.#refusalHeaders ?? {}, json: end.isJson ? parseObject(end.body) : undefined }
+    const retryAfterMs = mayNameWait(end.status) ? requestedWaitMs(response, Date.now()) : undefined
+    this.#events.ended({
+      ...end,
+      ...(challenge !== undefined && { challenge }),
+      ...(retryAfterMs !== undefined && { retryAfterMs }),
+    })
   }
 }
 
@@ -354,6 +362,16 @@ const chargedBytesMin = 64 * 1024
 
 /** An error response whose body is still being read. */
 type Refusal = { readonly status: number; readonly isJson: boolean; readonly body: ChunkBuffer }
+
+/** Some rate limiters add `Retry-After` to every response, where it means nothing. GitHub's limits use 403. */
+function mayNameWait(status: number): boolean {
+  return status === 403 || isTransient(status)
+}
+
+/** Whether a request that failed with this status may succeed later. */
+export function isTransient(status: number): boolean {
+  return status >= 500 || [408, 409, 425, 429].includes(status)
+}
 
 function urlOf({ origin, path }: ExchangeTarget): string {
   return origin + path

@@ -3,12 +3,18 @@ import { Backoff } from '../../../std/backoff.ts'
 import { ChurningMap } from '../../../std/churning-map.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { deferred } from '../../../std/deferred.ts'
-import type { ExchangeEnd, ExchangeEvents, HttpExchange, HttpRefusal } from './http-exchange.ts'
-import { HttpRequest, isTransient, type RequestEnd } from './http-request.ts'
-import { describeStatus, type HttpServer, type HttpServerOptions } from './http-server.ts'
+import {
+  isTransient,
+  type ExchangeEnd,
+  type ExchangeEvents,
+  type HttpExchange,
+  type HttpRefusal,
+} from './http-exchange.ts'
+import { HttpRequest, type RequestEnd } from './http-request.ts'
+import type { HttpServer, HttpServerOptions } from './http-server.ts'
 import { HttpNotifications } from './http-notifications.ts'
 import type { Link, LinkEnd, LinkEvents, LinkFailure, OutgoingCall } from '../connection/link.ts'
-import { notSent, cutShort, unknownOutcome, withoutResult } from '../connection/unanswered.ts'
+import { notSent, cutShort, failedWithStatus, unknownOutcome, withoutResult } from '../connection/unanswered.ts'
 import { SessionCookies } from './http-cookies.ts'
 import { firstValue } from './http-body.ts'
 import { confirmsLostSession, isErrorFor, suggestsLostSession, wasRejectedUnread } from './http-session-loss.ts'
@@ -58,6 +64,7 @@ export class HttpLink implements Link {
       ...options,
       post: (text) => this.#perform({ method: 'POST', body: text }),
       pause: (ms) => new Promise((resolve) => this.#after(ms, resolve)),
+      putOff: events.putOff,
       failed: (reason) => this.#end({ kind: 'unreachable', reason }),
     })
   }
@@ -81,7 +88,7 @@ export class HttpLink implements Link {
           const mayFollow = request.isDeferred && this.#protocolVersion !== null && !this.#lacksStream
           if (end.kind === 'done' && mayFollow && !request.isAnswered) return
           this.#forget(id)
-          if (!request.isAnswered) void this.#fail(id, end)
+          if (!request.isAnswered) void this.#fail(id, end, call !== undefined)
         },
       },
     )
@@ -224,7 +231,8 @@ export class HttpLink implements Link {
     }
     const { resumeDelayMinMs, resumeDelayMaxMs } = this.#options.limits
     const requestedMs = retryMs === null ? 0 : Math.min(resumeDelayMaxMs, Math.max(resumeDelayMinMs, retryMs))
-    this.#after(requestedMs || this.#listenBackoff.next(), () => void this.listen())
+    const leastMs = end.kind === 'refused' ? (end.retryAfterMs ?? 0) : 0
+    this.#after(Math.max(leastMs, requestedMs || this.#listenBackoff.next()), () => void this.listen())
   }
 
   /** Sends a message that has no JSON-RPC response. Resolves with null on timeout or close. */
@@ -278,14 +286,15 @@ export class HttpLink implements Link {
     }
   }
 
-  async #fail(id: number, end: RequestEnd): Promise<void> {
+  async #fail(id: number, end: RequestEnd, isCall: boolean): Promise<void> {
     if (end.kind !== 'refused') return this.#events.failed(id, this.#failure(end))
-    const isResponse = isErrorFor(id, end)
+    const isResponse = isErrorFor(id, end, isCall)
     const needsCheck = this.#isDoubtful(end) && (isResponse || !this.#isSessionLost(end))
     const ping = needsCheck ? await this.#checkSession() : null
-    if (ping !== null && wasRejectedUnread(id, end, ping)) this.#events.failed(id, { kind: 'session-lost' })
+    if (ping !== null && wasRejectedUnread(id, end, ping))
+      this.#events.failed(id, { kind: 'session-lost', status: end.status })
     else if (isResponse) this.#events.message(end.body, id)
-    else this.#events.failed(id, this.#failure(end))
+    else this.#events.failed(id, this.#refusal(id, end))
   }
 
   #isDoubtful(end: HttpRefusal): boolean {
@@ -306,7 +315,7 @@ export class HttpLink implements Link {
     return this.#check
   }
 
-  #failure(end: RequestEnd): LinkFailure {
+  #failure(end: Exclude<RequestEnd, HttpRefusal>): LinkFailure {
     const { name } = this.#options.server
     switch (end.kind) {
       case 'done':
@@ -320,8 +329,6 @@ export class HttpLink implements Link {
         this.#end({ kind: 'unreachable', reason })
         return notSent(name, reason)
       }
-      case 'refused':
-        return this.#refusal(end)
       case 'not-resumed':
         if (this.#isSessionLost(end.why)) this.#end(sessionLost)
         return unknownOutcome(name, `disconnected before responding, and ${resumeFailure(end.why)}`)
@@ -330,15 +337,15 @@ export class HttpLink implements Link {
     }
   }
 
-  #refusal(end: HttpRefusal): LinkFailure {
+  #refusal(id: number, end: HttpRefusal): LinkFailure {
     if (this.#isSessionLost(end)) {
       this.#end(sessionLost)
-      return { kind: 'session-lost' }
+      return { kind: 'session-lost', status: end.status }
     }
     // A 5xx from the server or a proxy may follow execution. So may a redirect that does not ask to repeat the request.
     if ((end.status >= 400 && end.status < 500) || end.status === 307 || end.status === 308)
-      return this.#server.refusal(end)
-    return unknownOutcome(this.#options.server.name, `answered with ${describeStatus(end.status)}`)
+      return this.#server.refusal(end, id)
+    return failedWithStatus(this.#options.server.name, end)
   }
 
   #isSessionLost(end: RequestEnd): boolean {

@@ -1,7 +1,10 @@
 import type { Log } from '../../../std/log/log.ts'
-import type { ExchangeEnd } from './http-exchange.ts'
-import { isTransient } from './http-request.ts'
+import { isTransient, type ExchangeEnd } from './http-exchange.ts'
 import type { UpstreamLimits } from '../limits.ts'
+import type { LinkEvents } from '../connection/link.ts'
+import { RepeatDelays } from '../connection/repeat-delays.ts'
+import { deferred } from '../../../std/deferred.ts'
+import type { Random } from '../../../std/random.ts'
 
 /**
  * Posts notifications and responses to one HTTP server with limited concurrency. Excess notifications are dropped.
@@ -12,6 +15,8 @@ import type { UpstreamLimits } from '../limits.ts'
 export type HttpNotificationsOptions = {
   readonly limits: UpstreamLimits
   readonly log: Log
+  readonly random: Random
+  readonly putOff: LinkEvents['putOff']
   /** Resolves with null on timeout. */
   readonly post: (text: string) => Promise<ExchangeEnd | null>
   readonly pause: (ms: number) => Promise<void>
@@ -28,6 +33,8 @@ export class HttpNotifications {
   /** The delivery of the latest notification, until it ends. */
   #latest: Promise<void> | null = null
   #isClosed = false
+  /** Ends the waits, because a closed link cancels its timers. */
+  readonly #closed = deferred<void>()
 
   constructor(options: HttpNotificationsOptions) {
     this.#options = options
@@ -64,6 +71,7 @@ export class HttpNotifications {
 
   close(): void {
     this.#isClosed = true
+    this.#closed.resolve()
     this.#waiting = []
     this.#waitingBytes = 0
   }
@@ -73,16 +81,29 @@ export class HttpNotifications {
   }
 
   async #postAfter(previous: Promise<void> | null, text: string): Promise<void> {
-    const { limits, post, pause } = this.#options
+    const { limits, pause } = this.#options
     if (previous !== null) await Promise.race([previous, pause(limits.notificationOrderMs)])
-    if (!this.#isClosed) await post(text)
+    await this.#post(text)
+  }
+
+  /** Repeats the message while the server asks to wait. */
+  async #post(text: string): Promise<ExchangeEnd | null> {
+    const { post, pause, random, putOff } = this.#options
+    const delays = new RepeatDelays(random, putOff)
+    while (!this.#isClosed) {
+      const end = await post(text)
+      const delayMs = end?.kind === 'refused' ? delays.next(end) : null
+      if (delayMs === null) return end
+      await Promise.race([pause(delayMs), this.#closed.promise])
+    }
+    return null
   }
 
   async #deliver(text: string): Promise<void> {
-    const { limits, log, post, pause } = this.#options
+    const { limits, log, pause } = this.#options
     this.#inFlight += 1
     for (let attempt = 1; ; attempt += 1) {
-      const delivery = deliveryOf(await post(text))
+      const delivery = deliveryOf(await this.#post(text))
       if (this.#isClosed) return
       if (delivery === 'refused') log.warn('upstream-answer-refused')
       if (delivery !== 'lost') break

@@ -1,5 +1,5 @@
 import type { Clock, Timer } from '../../../std/clock.ts'
-import type { ExchangeEnd, ExchangeEvents, HttpExchange } from './http-exchange.ts'
+import { isTransient, type ExchangeEnd, type ExchangeEvents, type HttpExchange } from './http-exchange.ts'
 import type { UpstreamLimits } from '../limits.ts'
 import type { RawMessage } from '../../../std/large-json.ts'
 
@@ -116,8 +116,9 @@ export class HttpRequest {
     const { resumeFailuresMax, resumeDelayMs, resumeDelayMinMs, resumeDelayMaxMs } = this.#options.limits
     if (isFinal(end) || this.#failures > resumeFailuresMax) return this.#events.ended({ kind: 'not-resumed', why: end })
     const delayMs = Math.min(resumeDelayMaxMs, Math.max(resumeDelayMinMs, this.#retryMs ?? resumeDelayMs))
+    const requestedMs = end.kind === 'refused' ? (end.retryAfterMs ?? 0) : 0
     this.#isResumed = true
-    this.#timer = this.#options.clock.after(delayMs, () => {
+    this.#timer = this.#options.clock.after(Math.max(delayMs, requestedMs), () => {
       // A pending cancellation still needs the request, but not its stream.
       if (!this.#isWanted) return
       this.#exchange = this.#open(this.#lastEventId)
@@ -130,9 +131,4 @@ export class HttpRequest {
 /** Resuming after an oversized message would only replay it. Transient statuses can be retried. */
 function isFinal(end: ExchangeEnd): boolean {
   return end.kind === 'too-large' || (end.kind === 'refused' && !isTransient(end.status))
-}
-
-/** Whether a request that failed with this status may succeed later. */
-export function isTransient(status: number): boolean {
-  return status >= 500 || [408, 409, 425, 429].includes(status)
 }

@@ -3,6 +3,7 @@ import { parseChallenge } from '../../../model/bearer-challenge.ts'
 import { callerHeaders, forwardsAuthorization } from '../../../model/caller-headers.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { basicAuthorization } from '../../../model/url-credentials.ts'
+import type { JsonText } from '../../../std/json-text.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
@@ -15,7 +16,7 @@ import {
   type ExchangeTarget,
   type HttpRefusal,
 } from './http-exchange.ts'
-import { errorWithoutId } from '../../protocol/server-messages.ts'
+import { errorWithoutId, readServerMessages } from '../../protocol/server-messages.ts'
 import type { UpstreamLimits } from '../limits.ts'
 import { makeMask } from '../mask.ts'
 import type { LinkFailure, OutgoingCall } from '../connection/link.ts'
@@ -36,6 +37,7 @@ import { differsBySlash, redirectTarget, type Redirect } from './http-redirect.t
 import type { TokenSource } from './token-source.ts'
 import type { Transit } from '../../../std/transit.ts'
 import { holderOf } from '../../../model/caller.ts'
+import { describeStatus, withErrorStatus } from '../../../model/requested-wait.ts'
 
 /**
  * The HTTP client that all links to one server share: its shares of the origin's connection pool, and its configured
@@ -136,7 +138,8 @@ export class HttpServer {
   }
 
   /** The failure of a request that was rejected before any work, with the server's JSON-RPC error if it sent one. */
-  refusal({ status, body, isJson, challenge = '' }: HttpRefusal): LinkFailure {
+  refusal(response: HttpRefusal, id?: number): LinkFailure {
+    const { status, body, isJson, challenge = '' } = response
     const { server, link, tokens } = this.#options
     const { error, description, scope } = parseChallenge(challenge)
     const lacksScope = error === 'insufficient_scope'
@@ -148,12 +151,12 @@ export class HttpServer {
     // A reverse proxy may finish the handshake, and refuse the certificate in HTTP.
     const isOfCertificate = status === 495 || status === 496 || /\b(?:SSL|TLS|client) certificate/i.test(body)
     const advice = isOfCertificate ? `; ${certificateAdvice(this.#tlsUse)}` : this.#advice(status, lacksScope)
-    const message = `server ${server.name} refused with ${describeStatus(status)}${quoted}${advice}`
+    const message = `server ${server.name} refused with ${describeStatus(response)}${quoted}${advice}`
     // The server's own error would hide the scopes from the caller.
-    const said = isJson && !lacksScope ? errorWithoutId(body) : undefined
+    const said = isJson && !lacksScope ? (errorWithoutId(body) ?? errorFor(id, body)) : undefined
     return {
       kind: 'rejected',
-      error: new OperatingError('server-failed', message, { retry: 'elsewhere', said }),
+      error: new OperatingError('server-failed', message, { retry: 'elsewhere', said, ...withErrorStatus(response) }),
       status,
     }
   }
@@ -254,8 +257,9 @@ export class HttpServer {
   }
 }
 
-export function describeStatus(status: number): string {
-  return `HTTP status ${status}${status < 400 ? ' (redirect not followed; set "url" to the final address)' : ''}`
+function errorFor(id: number | undefined, body: string): JsonText | undefined {
+  const [message] = readServerMessages(body)
+  return message?.kind === 'error' && message.id === id ? message.error : undefined
 }
 
 const noCertificates = new Error('its certificates cannot be read')

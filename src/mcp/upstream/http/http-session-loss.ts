@@ -2,6 +2,7 @@ import { isObject } from '../../../std/is-object.ts'
 import { parseObject, rpcCodes } from '../../protocol/json-rpc.ts'
 import { ownId } from '../../protocol/server-messages.ts'
 import type { HttpRefusal } from './http-exchange.ts'
+import { asksToWait } from '../../../model/requested-wait.ts'
 
 /**
  * Recognizes a session that an HTTP server has forgotten. The protocol prescribes 404, but servers use many statuses,
@@ -17,8 +18,13 @@ export function confirmsLostSession(ping: HttpRefusal): boolean {
   return suggestsLostSession(ping) && errorIn(ping)?.code !== rpcCodes.methodNotFound
 }
 
-/** Whether the body is a JSON-RPC error response to this request. */
-export function isErrorFor(id: number, refusal: HttpRefusal): boolean {
+/**
+ * Whether the body is a JSON-RPC error that ends this request. The error of a call could come from a tool that has run,
+ * so only a 429 that names a wait counts as an invitation to repeat it.
+ */
+export function isErrorFor(id: number, refusal: HttpRefusal, isCall: boolean): boolean {
+  const isPutOff = isCall ? refusal.status === 429 && refusal.retryAfterMs !== undefined : asksToWait(refusal)
+  if (isPutOff) return false
   // The caller needs the missing scopes, which only the challenge names.
   return errorIn(refusal)?.id === id && !refusal.challenge?.includes('insufficient_scope')
 }

@@ -4,6 +4,8 @@ import type { Call } from '../../calls/call.ts'
 import type { Link, LinkEnd, LinkEvents, LinkFailure } from '../connection/link.ts'
 import { SseLink } from './sse-link.ts'
 import { wholeText, type RawMessage } from '../../../std/large-json.ts'
+import { asksToWait } from '../../../model/requested-wait.ts'
+import { errorStatusIn } from '../connection/unanswered.ts'
 
 /**
  * Detects whether a server speaks Streamable HTTP or HTTP+SSE. The link posts `initialize` and falls back to an event
@@ -20,7 +22,7 @@ export class InferredLink implements Link {
   readonly #options: InferredLinkOptions
   readonly #events: LinkEvents
   #link: Link
-  /** The first request, retained until the handshake completes. */
+  /** The latest `initialize`, retained until the handshake completes. */
   #initialize: { readonly id: number; readonly text: string } | null = null
   #isSettled = false
   /** The rejection of the POST. Set once the event stream is being tried. */
@@ -44,7 +46,7 @@ export class InferredLink implements Link {
   }
 
   request(id: number, text: RawMessage, call?: Call): void {
-    if (!this.#isSettled) this.#initialize ??= { id, text: wholeText(text) }
+    if (!this.#isSettled) this.#initialize = { id, text: wholeText(text) }
     this.#link.request(id, text, call)
   }
 
@@ -87,11 +89,14 @@ export class InferredLink implements Link {
     return {
       message: (text, requestId) => this.#events.message(text, requestId),
       failed: (id, failure) => {
-        if (this.#isOther(id, failure)) this.#trySse(failure)
+        const response = errorStatusIn(failure)
+        if (response !== null && asksToWait(response)) this.#events.failed(id, failure)
+        else if (this.#isOther(id, failure)) this.#trySse(failure)
         // A server that answered the POST with a JSON-RPC error probably speaks Streamable HTTP.
         else
           this.#events.failed(id, !this.#isSettled && this.#refusal?.error.said !== undefined ? this.#refusal : failure)
       },
+      putOff: this.#events.putOff,
       missed: () => this.#events.missed(),
       ended: (end) => {
         if (!this.#isSettled) this.#options.inference.isSse = false

@@ -3,10 +3,12 @@ import { type ExchangeEnd, type HttpExchange } from './http-exchange.ts'
 import type { HttpServer, HttpServerOptions } from './http-server.ts'
 import { HttpNotifications } from './http-notifications.ts'
 import type { Link, LinkEnd, LinkEvents, LinkFailure, OutgoingCall } from '../connection/link.ts'
-import { notSent, unknownOutcome } from '../connection/unanswered.ts'
+import { failedWithStatus, notSent, unknownOutcome } from '../connection/unanswered.ts'
 import { mediaType } from './http-body.ts'
 import { SessionCookies } from './http-cookies.ts'
 import { wholeText, type RawMessage } from '../../../std/large-json.ts'
+import { describeStatus } from '../../../model/requested-wait.ts'
+import { RepeatDelays } from '../connection/repeat-delays.ts'
 
 /**
  * One HTTP+SSE session (revision 2024-11-05). A single event stream carries all server messages, starting with the
@@ -19,7 +21,7 @@ export class SseLink implements Link {
   readonly #options: HttpServerOptions
   readonly #server: HttpServer
   readonly #events: LinkEvents
-  readonly #stream: HttpExchange
+  #stream: HttpExchange
   /** Requests that were sent and have no response yet. */
   readonly #unanswered = new Set<number>()
   /** The POSTs of requests, by request id. */
@@ -44,9 +46,16 @@ export class SseLink implements Link {
       ...options,
       post: (text) => (this.#endpoint === null ? Promise.resolve(null) : this.#notify(text, this.#endpoint)),
       pause: (ms) => new Promise((resolve) => this.#after(ms, resolve)),
+      putOff: events.putOff,
       failed: (reason) => this.#end({ kind: 'unreachable', reason }),
     })
-    this.#stream = server.exchange(
+    this.#stream = this.#newStream(new RepeatDelays(options.random, events.putOff))
+    // Deferred, because a request can fail synchronously, and no event may fire before `open` returns.
+    queueMicrotask(() => this.#stream.start())
+  }
+
+  #newStream(delays: RepeatDelays): HttpExchange {
+    return this.#server.exchange(
       { method: 'GET', body: null, headers: {}, pool: 'streams', cookies: this.#cookies },
       {
         accepted: (headers) => {
@@ -56,11 +65,15 @@ export class SseLink implements Link {
           if (kind === 'endpoint') this.#onEndpoint(data)
         },
         message: (text) => this.#events.message(text, null),
-        ended: (end) => this.#onStreamEnded(streamEndClause(end), end.kind === 'refused' ? end.status : undefined),
+        ended: (end) => {
+          const refusal = end.kind === 'refused' ? end : null
+          const delayMs = delays.next(refusal)
+          if (delayMs === null) return this.#onStreamEnded(streamEndClause(end), refusal?.status)
+          this.#stream = this.#newStream(delays)
+          this.#after(delayMs, () => this.#stream.start())
+        },
       },
     )
-    // Deferred, because a request can fail synchronously, and no event may fire before `open` returns.
-    queueMicrotask(() => this.#stream.start())
   }
 
   request(id: number, message: RawMessage, call?: OutgoingCall): void {
@@ -234,10 +247,10 @@ export class SseLink implements Link {
       case 'refused':
         if (end.status === 404) {
           this.#end({ kind: 'session-lost', reason: 'no longer recognizes the session' })
-          return { kind: 'session-lost' }
+          return { kind: 'session-lost', status: end.status }
         }
         if (end.status < 500) return this.#server.refusal(end)
-        return unknownOutcome(name, `answered with HTTP status ${end.status}`)
+        return failedWithStatus(name, end)
     }
   }
 
@@ -290,7 +303,7 @@ function streamEndClause(end: ExchangeEnd): string {
     case 'not-sent':
       return `is unreachable (${end.reason})`
     case 'refused':
-      return `refused its event stream with HTTP status ${end.status}`
+      return `refused its event stream with ${describeStatus(end)}`
     case 'broken':
     case 'too-large':
       return `dropped its event stream (${end.reason})`

@@ -150,7 +150,7 @@ export class ListingTracker {
   #store(kind: ListKind, list: FetchedList): void {
     const previous = this.#lists.get(kind)?.entries ?? []
     this.#lists.set(kind, list.failure !== null && previous.length > 0 ? { ...list, entries: previous } : list)
-    this.#pollLater(kind, list.failure !== null)
+    this.#pollLater(kind, list)
     const before = this.#offer
     if (before === null) return
     const offer = this.#compose(before.initialize)
@@ -159,14 +159,16 @@ export class ListingTracker {
     this.#options.changed(offer)
   }
 
-  #pollLater(kind: ListKind, hasFailed: boolean): void {
+  #pollLater(kind: ListKind, { failure }: FetchedList): void {
+    const hasFailed = failure !== null
     const { clock, limits } = this.#options
     const last = this.#polls.get(kind)
     last?.timer.cancel()
     this.#polls.delete(kind)
     if (!hasFailed && !this.#polled.includes(kind)) return
     const failures = hasFailed ? (last?.failures ?? 0) + 1 : 0
-    const delayMs = Math.min(limits.listPollMs, hasFailed ? limits.listRetryMs * 2 ** (failures - 1) : Infinity)
+    const usualMs = Math.min(limits.listPollMs, hasFailed ? limits.listRetryMs * 2 ** (failures - 1) : Infinity)
+    const delayMs = Math.max(usualMs, failure?.retryAfterMs ?? 0)
     this.#polls.set(kind, { failures, timer: clock.after(delayMs, () => this.markStale([kind])) })
   }
 

@@ -28,13 +28,14 @@ import {
   withNotice,
 } from '../connection/lost-state.ts'
 import type { LostStateTracker, ProcessRecords } from '../connection/lost-state.ts'
-import { McpConnection, type ConnectionOptions } from '../connection/mcp-connection.ts'
+import { McpConnection, type ConnectionOptions, type RequestedWait } from '../connection/mcp-connection.ts'
 import { notSent } from '../connection/unanswered.ts'
 import { callTime, timeOf } from './call-time.ts'
 import type { Cause } from './connections.ts'
 import { HealthMonitor, type MonitorOptions } from './health-monitor.ts'
 import type { Pool } from '../../../process/pool.ts'
 import type { Start } from '../../../process/start-turns.ts'
+import { describeStatus, withErrorStatus, type ErrorStatus } from '../../../model/requested-wait.ts'
 
 /** What all loops of one server have in common. */
 export type LoopSettings = Omit<ConnectionOptions, 'server' | 'identity' | 'audience' | 'openLink' | 'ended'> &
@@ -80,6 +81,8 @@ export type Loss = {
   readonly wasReady: boolean
   readonly wasSpawned: boolean
   readonly cause: Cause | null
+  /** How long the server wants no new connection. */
+  readonly wait: ErrorStatus | null
   /** The server lost the session of a working connection, and the loop renews it by itself. */
   readonly isRenewable: boolean
 }
@@ -97,6 +100,8 @@ class Attempt {
   monitor: HealthMonitor | null = null
   /** Its place in the node's queue of starts. A connection to a URL has none. */
   start: Start | null = null
+  /** Delays it until the wait that the server asked for is over. */
+  delay: Timer | null = null
   isReady = false
   /** Whether a call has had a result, and so may have left state. */
   hasAnswered = false
@@ -118,6 +123,8 @@ export class ConnectionLoop {
   #process: string | null = null
   /** The server's own error for the last attempt, which calls get during the backoff. */
   #said: JsonText | undefined
+  /** What the server asked of the last attempt, if that failed to open. */
+  #requestedWait: RequestedWait | null = null
   #timer: Timer | null = null
 
   constructor(options: LoopOptions) {
@@ -176,6 +183,8 @@ export class ConnectionLoop {
     const { clock, server, latest } = this.#options
     const settings = latest()
     const deadline = clock.monotonic() + timeOf(call, settings)
+    /** The HTTP status with which the server has disowned a session. */
+    let status: number | undefined
     this.callers += 1
     try {
       for (let tries = 1; tries <= 2; tries += 1) {
@@ -198,7 +207,10 @@ export class ConnectionLoop {
         const time = callTime(call, settings, deadline - clock.monotonic())
         const party = { origin: call.origin, method: call.method, params: call.params, listener }
         const outcome = await connection.call(call, time, party, cancelled)
-        if (outcome.kind === 'session-lost') continue
+        if (outcome.kind === 'session-lost') {
+          status = outcome.status
+          continue
+        }
         if (outcome.kind === 'result') {
           attempt.hasAnswered = true
           if (!notifies) return outcome
@@ -222,7 +234,9 @@ export class ConnectionLoop {
         this.#whenRead(call, listener, () => bound.told(next))
         return lostDuring(outcome.error)
       }
-      return { ...notSent(server.name, 'lost two sessions in a row'), kind: 'rejected' }
+      const message = `server ${server.name} lost two sessions in a row`
+      const error = status === undefined ? unavailable(message, undefined) : refusedWith(message, { status })
+      return { kind: 'rejected', error }
     } finally {
       this.callers -= 1
     }
@@ -237,6 +251,8 @@ export class ConnectionLoop {
 
   async #openFor(deadline: number, cancelled: Signal): Promise<Outcome | null> {
     const { clock, server, title } = this.#options
+    const wait = this.#remainingWait()
+    if (wait !== null) return { kind: 'not-sent', error: refusedWith(`server ${server.name} has no ${title}`, wait) }
     const hold = this.#lifecycle.holdAt(clock.monotonic())
     if (hold?.kind === 'refuse') {
       const message = `server ${server.name} lost its ${title}; retry in ${Math.ceil(hold.ms)} ms`
@@ -250,6 +266,13 @@ export class ConnectionLoop {
     const failure = await within(this.open(), { clock, ms: deadline - clock.monotonic(), cancelled })
     if (failure === 'late') return notSent(server.name, `timed out opening a ${title}`)
     return failure && { kind: 'not-sent', error: failure }
+  }
+
+  #remainingWait(): { status: number; retryAfterMs: number } | null {
+    if (this.#requestedWait === null) return null
+    const { status, at, ms } = this.#requestedWait
+    const retryAfterMs = Math.ceil(at + ms - this.#options.clock.monotonic())
+    return retryAfterMs > 0 ? { status, retryAfterMs } : null
   }
 
   /** Returns the attempt that the event has found or begun. */
@@ -287,7 +310,9 @@ export class ConnectionLoop {
       attempt.start = { server: server.name, isAwaited: () => this.callers > 0, pid, begin: cleared }
       pool.startTurns.add(attempt.start)
     }
-    if (exits.length === 0) queue()
+    const wait = this.#remainingWait()
+    if (wait !== null) attempt.delay = this.#options.clock.after(wait.retryAfterMs, queue)
+    else if (exits.length === 0) queue()
     else void Promise.all(exits).then(queue)
     return attempt
   }
@@ -326,7 +351,11 @@ export class ConnectionLoop {
     const { server, title, hasSiblings } = this.#options
     const advice =
       cause === 'conflict' && hasSiblings() ? '; if it allows only one process at a time, set "isolation: shared"' : ''
-    return unavailable(`server ${server.name} failed to open a ${title} (${reason})${advice}`, said)
+    return unavailable(
+      `server ${server.name} failed to open a ${title} (${reason})${advice}`,
+      said,
+      this.#remainingWait(),
+    )
   }
 
   #lose(attempt: Attempt, why: string, kind: LinkEnd['kind']): void {
@@ -337,10 +366,18 @@ export class ConnectionLoop {
     const cause = connection?.refusal ?? (!wasReady && showsConflict(lastWords) ? 'conflict' : null)
     const isRenewable = wasReady && kind === 'session-lost'
     attempt.cause = cause
+    this.#requestedWait = wasReady ? null : (connection?.requestedWait ?? null)
     this.#said = undefined
     this.#handle({ kind: 'lost', isRenewable })
     this.#end(attempt, reason, kind)
-    this.#options.lost({ reason, cause, wasReady, wasSpawned: typeof connection?.pid === 'number', isRenewable })
+    this.#options.lost({
+      reason,
+      cause,
+      wait: this.#remainingWait(),
+      wasReady,
+      wasSpawned: typeof connection?.pid === 'number',
+      isRenewable,
+    })
     // The first renewal of a session is due at once.
     if (isRenewable) this.#handle({ kind: 'tick' })
   }
@@ -349,10 +386,12 @@ export class ConnectionLoop {
     const { connection, isReady } = attempt
     attempt.reason = reason
     attempt.monitor?.stop()
+    attempt.delay?.cancel()
     this.#attempt = null
     if (isReady) this.#process = null
     if (attempt.start !== null) this.#options.pool.startTurns.end(attempt.start, false)
-    if (attempt.start !== null && connection === null) attempt.opened.resolve(this.#failure(attempt))
+    if ((attempt.start !== null || attempt.delay !== null) && connection === null)
+      attempt.opened.resolve(this.#failure(attempt))
     if (connection === null) return
     this.#closing.add(connection)
     void connection.closed.then(() => this.#closing.delete(connection))
@@ -379,7 +418,15 @@ function isRefused(call: Call, { notified }: Attempt): boolean {
   return isFirst
 }
 
+function refusedWith(problem: string, response: ErrorStatus): OperatingError {
+  return unavailable(`${problem}: it answered with ${describeStatus(response)}`, undefined, response)
+}
+
 /** `said` is the server's own error. It was addressed to this client alone, so it can be passed on. */
-function unavailable(message: string, said: JsonText | undefined): OperatingError {
-  return new OperatingError('server-unavailable', message, { retry: 'elsewhere', said })
+function unavailable(message: string, said: JsonText | undefined, response?: ErrorStatus | null): OperatingError {
+  return new OperatingError('server-unavailable', message, {
+    retry: 'elsewhere',
+    said,
+    ...(response && withErrorStatus(response)),
+  })
 }

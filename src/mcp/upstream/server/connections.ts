@@ -8,6 +8,7 @@ import type { Isolation } from '../../../model/isolation.ts'
 import type { Offer } from '../../../model/offer.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/principal.ts'
+import type { ErrorStatus } from '../../../model/requested-wait.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
 import type { Refusal } from '../connection/mcp-connection.ts'
@@ -109,6 +110,8 @@ export type ConnectionStatus = {
   readonly reason: string
   /** Only with `failed`. Code reads this, and people read `reason`. */
   readonly cause?: Cause | null
+  /** The response in which the server has put off this start. */
+  readonly wait?: ErrorStatus | null
   /** The last listings, filtered. */
   readonly offer: Offer | null
   /** Which sessions share a connection. */

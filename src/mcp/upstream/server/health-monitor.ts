@@ -155,7 +155,7 @@ export type PendingCall = { readonly isOver: boolean }
 export type MonitorOptions = Pick<ProbeOptions, 'links' | 'ping' | 'clock'> & {
   readonly server: Pick<ConfiguredServer, 'link'>
   readonly latest: () => Pick<ConfiguredServer, 'healthCheck'>
-  readonly connection: Pick<McpConnection, 'probe' | 'responses' | 'callsInFlight' | 'close' | 'pid'>
+  readonly connection: Pick<McpConnection, 'probe' | 'responses' | 'requestedWait' | 'callsInFlight' | 'close' | 'pid'>
   readonly programs: Pick<Programs, 'resources'>
   /** Calls that reach the same process over other connections. */
   readonly otherCalls?: ReadonlySet<PendingCall>

@@ -7,6 +7,8 @@ import { errorCodeOf } from '../../protocol/server-messages.ts'
 import type { LinkSource } from '../connection/link.ts'
 import type { McpConnection } from '../connection/mcp-connection.ts'
 import type { ConnectionOutcome } from '../connection/pending-request.ts'
+import { repeatWaitMaxMs } from '../connection/repeat-delays.ts'
+import { errorStatusIn } from '../connection/unanswered.ts'
 
 /**
  * Performs the health checks of one connection. A server that does not support `ping` is asked for its tools instead.
@@ -21,15 +23,19 @@ export class HealthProbe {
 
   /** Resolves with null if the check passed. */
   async check(): Promise<ProbeFailure | null> {
-    const { policy, links, ping, stopped } = this.#options
+    const { policy, links, ping, stopped, connection, clock } = this.#options
     if (policy.method === 'http' && links.check !== undefined) {
       const reason = await links.check(policy.path ?? '/health', policy.timeoutMs, stopped)
       return reason === null ? null : { reason, isSilent: false }
     }
+    const wait = connection.requestedWait
+    // A server that limits its rate has just shown that it answers.
+    if (wait?.status === 429 && clock.monotonic() < wait.at + Math.min(wait.ms, repeatWaitMaxMs)) return null
     if (policy.method === 'resources') return this.#evaluate('resources/list', await this.#send('resources/list'))
     if (policy.method === 'list' || ping.isSupported === false)
       return this.#evaluate('tools/list', await this.#send('tools/list'))
     const answer = await this.#send('ping')
+    if (answer !== 'late' && errorStatusIn(answer)?.status === 429) return null
     if (ping.isSupported === true) return this.#evaluate('ping', answer)
     // Servers refuse an unknown method, ignore it, or exit. None of that says whether they are healthy.
     ping.isSupported = false
@@ -72,7 +78,7 @@ export class HealthProbe {
 export type ProbeFailure = { readonly reason: string; readonly isSilent: boolean }
 
 export type ProbeOptions = {
-  readonly connection: Pick<McpConnection, 'probe'>
+  readonly connection: Pick<McpConnection, 'probe' | 'requestedWait'>
   readonly links: Pick<LinkSource, 'check'>
   readonly policy: HealthCheckPolicy
   /** Shared by all connections to a server, so that it outlives restarts. Null: not tried yet. */

@@ -74,6 +74,9 @@ export class MainConnection {
       awaitedExits: () => [],
       restart: () => (this.#isDispensable ? 'never' : options.reconnects === true ? 'always' : 'renewable'),
       prepare: (connection) => this.#prepare(connection),
+      putOff: (reason, wait) => {
+        if (this.status.status === 'starting') this.#report({ reason, wait })
+      },
       lost: (loss) => this.#lost(loss),
     })
   }
@@ -216,7 +219,14 @@ export class MainConnection {
     return () => {
       this.#isOnStandby = false
       void this.sessions.attach(connection)
-      this.#report({ status: 'ready', reason: '', cause: null, offer, isolation: isolationOf(server, connection) })
+      this.#report({
+        status: 'ready',
+        reason: '',
+        cause: null,
+        wait: null,
+        offer,
+        isolation: isolationOf(server, connection),
+      })
     }
   }
 
@@ -228,12 +238,12 @@ export class MainConnection {
     throw new OperatingError('server-failed', `server ${server.name} ${loop}`)
   }
 
-  #lost({ reason, cause, isRenewable }: Loss): void {
+  #lost({ reason, cause, wait, isRenewable }: Loss): void {
     this.#detach()
     this.#options.log.warn('upstream-ended', { reason })
     if (this.#isDispensable) return
     this.#isOnStandby = false
-    if (!isRenewable) this.#report({ status: 'failed', reason, cause })
+    if (!isRenewable) this.#report({ status: 'failed', reason, cause, wait })
   }
 
   /** Pinning must see a changed definition even if no client lists the tools. */

@@ -15,6 +15,7 @@ import type { SessionId } from '../../../model/ids.ts'
 import type { Offer } from '../../../model/offer.ts'
 import { OperatingError, operatingErrorOf } from '../../../model/operating-error.ts'
 import { isSessionOf } from '../../../model/session-owner.ts'
+import { withErrorStatus } from '../../../model/requested-wait.ts'
 import type { RoomRequest, Quota } from '../../../process/pool.ts'
 import { toJsonText } from '../../../std/json-text.ts'
 import { LightSignal, type Signal } from '../../../std/signal.ts'
@@ -222,10 +223,11 @@ export class PersonalConnections implements Connections {
     if (own.offer === null) {
       const reason = own.failure?.reason ?? `server ${server.name} did not start in time`
       const message = `cannot connect as ${own.account.principal?.id ?? 'this caller'}: ${reason}`
-      const details = { isOfAccount: true }
+      const wait = own.failure?.wait && withErrorStatus(own.failure.wait)
+      const details = { isOfAccount: true, ...wait?.details }
       return {
         kind: 'rejected',
-        error: new OperatingError('server-unavailable', message, { retry: 'elsewhere', details }),
+        error: new OperatingError('server-unavailable', message, { retry: 'elsewhere', ...wait, details }),
       }
     }
     const isConnect = toolNameOf(call) === connectTool && !own.offer.tools.includes(JSON.stringify(connectTool))
