@@ -192,6 +192,10 @@ export const levelOf = {
   interruptedTasks: 8,
   /** The history of a workflow records whether each version declared `schedule.paused`. */
   pausedVersions: 8,
+  /** Attempts and tasks record a server's refusal, and the wait that it asks for. */
+  serverWaits: 8,
+  /** A node tells a run's owner how many attempts of paced items it wants. */
+  itemQueues: 8,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

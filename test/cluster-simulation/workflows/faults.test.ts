@@ -23,7 +23,8 @@ function randomWorkflow(random, name, child) {
     else if (chance(8)) step.approval = {}
     else if (child && chance(15)) step.workflow = child
     else Object.assign(step, call(), { idempotent: chance(25) }, chance(70) && { compensate: call() })
-    if (chance(15)) Object.assign(step, { forEach: [1, 2, 3], concurrencyMax: 2 })
+    if (chance(15))
+      Object.assign(step, index % 2 ? { forEach: 'lists.range(8)' } : { forEach: [1, 2, 3], concurrencyMax: 2 })
     steps[`s${index}`] = step
   }
   return { name, steps, finally: { cleanup: call() }, concurrencyMax: 1 + random.below(4) }

@@ -52,7 +52,7 @@ class WorkflowCluster {
   effects = []
   /** The commands of workflows in the log. */
   log = []
-  /** Returns the tool's result, or 'unknown' to lose it. */
+  /** Returns the tool's result, 'unknown' to lose it, or `{ status, retryAfterMs }` for an HTTP error. */
   serve = ({ args }) => ({ structuredContent: args, isError: args.fail === true })
   /** The newest tables of any node. */
   tables = {}
@@ -238,7 +238,7 @@ class WorkflowCluster {
       await process.sleep(args.ms ?? 10)
       const result = this.serve(effect)
       Object.assign(effect, { endedAt: this.now, result })
-      return result === 'unknown' ? request.fail('unknown') : result
+      return result === 'unknown' || typeof result?.status === 'number' ? request.fail(result) : result
     }
     return { tools: Object.fromEntries(toolNames.map((name) => [name, tool])), ...this.behavior(process) }
   }

@@ -17,6 +17,7 @@ export { volumesState } from '../../../src/features/servers/volumes/state.ts'
 export { userVolumesState } from '../../../src/features/servers/volumes/users/state.ts'
 export { limits, quota } from '../../../src/features/workflows/limits.ts'
 export { workflowState } from '../../../src/features/workflows/state/module.ts'
+export { OperatingError } from '../../../src/model/operating-error.ts'
 export { parseExact, stringifyExact } from '../../../src/std/exact-json.ts'
 
 /** The machines whose nodes have started and are not frozen. */

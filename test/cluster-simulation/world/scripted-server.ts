@@ -3,8 +3,9 @@
  * run.
  */
 import type { Link, LinkEvents } from '../../../src/mcp/upstream/connection/link.ts'
-import { notSent, unknownOutcome } from '../../../src/mcp/upstream/connection/unanswered.ts'
+import { failedWithStatus, notSent, unknownOutcome } from '../../../src/mcp/upstream/connection/unanswered.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
+import { describeStatus, withErrorStatus, type ErrorStatus } from '../../../src/model/requested-wait.ts'
 import type { Machine } from './machine.ts'
 import type { NodeProcess } from './node-process.ts'
 import { wholeText } from '../../../src/std/large-json.ts'
@@ -42,9 +43,10 @@ export type Received = {
   /** The node has given it up. */
   isCancelled: boolean
   /**
-   * Fails it as a broken connection does, before the server has got it or after, or with status 401. It never settles.
+   * Fails it as a broken connection does, before the server has got it or after, or with an HTTP status. It never
+   * settles.
    */
-  fail(kind: 'not-sent' | 'unknown' | 401): Promise<never>
+  fail(kind: 'not-sent' | 'unknown' | 401 | ErrorStatus): Promise<never>
 }
 
 export class ScriptedProcess implements Link {
@@ -170,11 +172,13 @@ export class ScriptedProcess implements Link {
     }
   }
 
-  #fail(id: number, kind: 'not-sent' | 'unknown' | 401): Promise<never> {
+  #fail(id: number, kind: 'not-sent' | 'unknown' | 401 | ErrorStatus): Promise<never> {
     const failure =
-      kind === 401
-        ? { kind: 'rejected', error: new OperatingError('server-failed', 'HTTP status 401'), status: 401 }
-        : (kind === 'unknown' ? unknownOutcome : notSent)(this.server, 'lost its connection')
+      typeof kind === 'object'
+        ? httpFailure(this.server, kind)
+        : kind === 401
+          ? { kind: 'rejected', error: new OperatingError('server-failed', 'HTTP status 401'), status: 401 }
+          : (kind === 'unknown' ? unknownOutcome : notSent)(this.server, 'lost its connection')
     this.node.later(1, () => this.#hasEnded || !this.#received.delete(id) || this.#events.failed(id, failure))
     return new Promise(() => undefined)
   }
@@ -218,6 +222,13 @@ export class ScriptedProcess implements Link {
   setHeld(): void {}
   release(): void {}
   negotiated(): void {}
+}
+
+function httpFailure(server: string, response: ErrorStatus) {
+  if (response.status >= 500) return failedWithStatus(server, response)
+  const options = { retry: 'elsewhere', ...withErrorStatus(response) } as const
+  const error = new OperatingError('server-failed', `refused with ${describeStatus(response)}`, options)
+  return { kind: 'rejected', error, status: response.status }
 }
 
 const standardMethods = {

@@ -2,21 +2,23 @@ import { describe, expect, it } from 'vitest'
 import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
 
 /** A server with one thread, which answers its requests in order. */
-async function startBlocking(blockMs) {
-  const seen = { calls: 0, backlog: 0, backlogMax: 0 }
+async function startBlocking(blockMs, options = {}) {
+  const seen = { calls: 0, backlog: 0, backlogMax: 0, items: [], node: '' }
   function behavior(process) {
     let queue = Promise.resolve()
-    async function t() {
+    async function t({ item, ms = blockMs }) {
+      seen.items.push(item)
+      seen.node = process.machine.id
       seen.calls += 1
       seen.backlogMax = Math.max(seen.backlogMax, ++seen.backlog)
-      await (queue = queue.then(() => process.sleep(blockMs)))
+      await (queue = queue.then(() => process.sleep(ms)))
       seen.backlog -= 1
       return 'done'
     }
     const list = () => queue.then(() => ({ tools: [{ name: 't', inputSchema: { type: 'object' } }] }))
     return { tools: { t }, methods: { ping: () => queue.then(() => ({})), 'tools/list': list } }
   }
-  return { cluster: await startWorkflows({ behavior }), seen }
+  return { cluster: await startWorkflows({ behavior, ...options }), seen }
 }
 
 const fanOut = (count, rest = {}) => ({ steps: { a: { tool: 't', forEach: `lists.range(${count})`, ...rest } } })
@@ -49,6 +51,41 @@ describe('a forEach on a tool that blocks its server', () => {
       await cluster.call('run.resume', { id })
     }
     expect([(await cluster.reach(id)).status, seen.calls]).toEqual(['succeeded', 20])
+  })
+})
+
+describe('when the node of paced items is killed', () => {
+  /** Resolves each unknown item truthfully, and returns how many there were. */
+  async function killAndResolve(cluster, id, node, sent) {
+    cluster.kill(node)
+    await cluster.advance(20_000)
+    const { items } = (await cluster.reach(id, 'paused')).steps.a
+    const unknown = [...items.keys()].filter((item) => items[item].status === 'unknown')
+    for (const item of unknown) {
+      const outcome = sent().includes(item) ? 'succeeded' : 'retry'
+      await cluster.call('run.resolve', { id, step: items[item].key, outcome })
+    }
+    expect((await cluster.reach(id)).status).toBe('succeeded')
+    expect(sent().toSorted((a, b) => a - b)).toEqual([...items.keys()])
+    return unknown.length
+  }
+
+  it.each([
+    ['are slow', 3000, 2, 3],
+    ['become slow', '${{ item == 0 ? 5 : 3000 }}', 10, 8],
+  ])('few are unknown if the calls %s, and each item runs once', async (_, ms, calls, unknownMax) => {
+    const { cluster, seen } = await startBlocking(0, { nodes: 3 })
+    const id = await cluster.start(fanOut(50, { arguments: { item: '${{ item }}', ms } }))
+    await cluster.until(() => seen.calls >= calls)
+    expect(await killAndResolve(cluster, id, seen.node, () => seen.items)).toBeLessThanOrEqual(unknownMax)
+  })
+
+  it("few are unknown behind a server's concurrencyMax", async () => {
+    const cluster = await startWorkflows({ nodes: 3, server: { concurrencyMax: 1 } })
+    const id = await cluster.start(fanOut(50, { arguments: { item: '${{ item }}', ms: 3000 } }))
+    await cluster.until(() => cluster.effects.length >= 5)
+    const sent = () => cluster.effects.map(({ args }) => args.item)
+    expect(await killAndResolve(cluster, id, cluster.effects[0].node, sent)).toBeLessThanOrEqual(4)
   })
 })
 

@@ -6,7 +6,9 @@ import { filesWeight } from '../files/core/values.ts'
 import { limits } from '../limits.ts'
 import type { ChildAction, Failure, Payload, Progress, Run, RunSpec, RunStatus, Task } from '../state/records.ts'
 import { parseTaskKey, stepNameOf } from '../state/task-key.ts'
+import { ItemQueues } from './item-queues.ts'
 import type { Effect, EnginePorts } from './ports.ts'
+import { ServerWaits } from './server-waits.ts'
 
 /** A task's place in the definition. */
 export type TaskRef<Kind extends Action = Action> = {
@@ -49,6 +51,8 @@ export class Draft {
   readonly watched = new Set<string>()
   /** Tasks that a cancellation gave up on: their outcome is unknown, or their stopped child may be paused. */
   readonly abandoned = new Set<string>()
+  readonly itemQueues = new ItemQueues()
+  readonly serverWaits: ServerWaits
   readonly counts = {
     running: 0,
     delayed: 0,
@@ -72,6 +76,7 @@ export class Draft {
     this.ports = ports
     this.now = now
     this.adoptedAt = now
+    this.serverWaits = new ServerWaits(tasks)
     this.progress = run.progress
     for (const [key, task] of tasks) this.#count(this.ref(key), task, 1)
   }

@@ -39,6 +39,8 @@ export type EnginePorts = StoredValues & {
    */
   route(action: ToolAction, preferred: NodeId | undefined, mayStay: boolean): Route
   isIdempotent(tool: string): boolean
+  /** Whether every node reports its `Pace`. Otherwise all open items get an attempt at once. */
+  queuesItems?(): boolean
   /** Why the run must stop, or null. */
   quotaExceeded?(run: Run): string | null
   /** Whether a policy holds the task's call for a decision. */
@@ -61,7 +63,7 @@ export type NotSent = {
   readonly kind: 'not-sent'
   readonly error: Failure
   readonly cause: 'unavailable' | 'busy' | 'permanent'
-  /** A paced call was handed back before its turn. Its wait does not count toward any timeout. */
+  /** The call was handed back before its turn. Its wait does not count toward any timeout. */
   readonly isWithdrawn?: true
 }
 
@@ -70,7 +72,30 @@ export type StoredFiles = { readonly files: readonly StepFile[]; readonly error?
 
 export type CallFiles = FileRequest & { readonly server: string; readonly isCollecting?: true | undefined }
 
-export type AttemptOutcome =
+/** Level 8. What a node has learned about a server from paced calls. */
+export type Pace = {
+  /** The calls that the server gets at once. */
+  readonly window: number
+  /** The attempts of one step that the node wants, including those calls. */
+  readonly attempts: number
+  /** The server has asked to wait, so the window grows slowly. */
+  readonly isThrottled?: true | undefined
+}
+
+/** Level 8. What an attempt says about when to make the next ones. */
+export type Timing = {
+  /** The server itself has refused the call. */
+  readonly isRefused?: true
+  /** The server wants no calls for this long. Zero: it has not said for how long. */
+  readonly requestedWaitMs?: number
+  /** The node would hand the call back again within this time. */
+  readonly withheldMs?: number
+  readonly pace?: Pace
+}
+
+export type AttemptOutcome = AttemptEnd & Timing
+
+type AttemptEnd =
   | { readonly kind: 'result'; readonly result: Payload; readonly ms: number; readonly stored?: StoredFiles }
   | {
       readonly kind: 'error'
@@ -91,6 +116,11 @@ export type AttemptOutcome =
 /** Precedes the outcome of an attempt whose server runs the call as a task. */
 export type TaskStarted = { readonly kind: 'task'; readonly toolTask: ToolTask }
 
+/** Level 8. Precedes the outcome of a paced attempt if its server could work on more calls than have an attempt. */
+export type PaceRaised = { readonly kind: 'pace'; readonly pace: Pace }
+
+export type AttemptReport = AttemptOutcome | TaskStarted | PaceRaised
+
 /** Null: the child was not created, for example because its definition had just been replaced. */
 export type ChildOutcome = {
   readonly status: RunStatus
@@ -103,7 +133,7 @@ export type ChildOutcome = {
 
 export type RunEvent = { readonly task: string } & (
   | { readonly kind: 'timer' }
-  | { readonly kind: 'attempt'; readonly id: string; readonly outcome: AttemptOutcome | TaskStarted }
+  | { readonly kind: 'attempt'; readonly id: string; readonly outcome: AttemptReport }
   | { readonly kind: 'child'; readonly outcome: ChildOutcome }
 )
 
@@ -116,6 +146,8 @@ export type StepCall = {
   readonly isPolled: boolean
   /** The executing node holds it back while its server is busy with other items. Earlier releases ignore this. */
   readonly isPaced?: true | undefined
+  /** Level 8. What the executing node last reported for this step. */
+  readonly pace?: Pace | undefined
   /** Level 7. The attempt is a turn of the model. */
   readonly model?: ToolAction['model'] | undefined
   readonly files?: CallFiles | undefined

@@ -7,7 +7,8 @@ import { sizeOf, type Failure, type Payload, type Task } from '../state/records.
 import { taskKey } from '../state/task-key.ts'
 import type { Draft, TaskRef } from './draft.ts'
 import { evaluateCondition } from './evaluate.ts'
-import type { AttemptOutcome, NotSent, StoredFiles, TaskStarted } from './ports.ts'
+import type { AttemptOutcome, AttemptReport, NotSent, StoredFiles, Timing } from './ports.ts'
+import { growingDelayMs, type ServerWait } from './server-waits.ts'
 import { resultField, textOf } from './values.ts'
 
 export type ToolRef = TaskRef<ToolAction>
@@ -20,6 +21,8 @@ const adoptionGraceMs = 30_000
 const defaultUnknownAttempts = 3
 const lossesMax = 10
 const approvalPollMs = 500
+/** Each repetition costs two commits, however short a wait the server names. */
+const requestedWaitMinMs = 100
 
 export function advanceTool(draft: Draft, ref: ToolRef): void {
   const { key } = ref
@@ -42,10 +45,19 @@ function sendAttempt(draft: Draft, ref: ToolRef, task: Task): void {
   const wasHeld = task.error?.code === 'approval-pending'
   // Checking again costs no commit. The approval's own deadline ends the wait.
   if (wasHeld && draft.ports.awaitsApproval?.(key)) return void draft.isDue(key, draft.now + approvalPollMs)
+  const queue = draft.itemQueues.of(ref)
+  const isQueued = queue !== null && draft.ports.queuesItems?.() === true
+  if (isQueued && !isUnderWay(ref, task) && !queue.enter(key, task)) {
+    // A time in the past would make the step look overdue.
+    if (task.wakeAt !== undefined) draft.update(ref, { wakeAt: undefined })
+    return
+  }
   const mayStay = task.node === undefined && draft.watched.size === 0
   // Polls return to the replica that knows the job.
   const route = draft.ports.route(action, task.polls === undefined ? undefined : task.node, mayStay)
   if (route.kind === 'not-sent') return waitForServer(draft, ref, route)
+  const wait = task.isCollecting ? null : draft.serverWaits.current(route.server, draft.now)
+  if (wait !== null) return keepToWait(draft, ref, wait)
   const attempt = { id: `${draft.run.epoch}.${draft.run.sequence + 1}`, ...route.target }
   const attempts = (task.attempts ?? 0) + (task.isCollecting ? 0 : 1)
   draft.update(ref, {
@@ -56,12 +68,10 @@ function sendAttempt(draft: Draft, ref: ToolRef, task: Task): void {
     server: route.server,
     ...(route.server !== undefined && draft.ports.marksPrivate?.(route.server) ? { isPrivate: true } : {}),
     wakeAt: undefined,
-    error: task.blockedSince === undefined && !wasHeld ? task.error : undefined,
+    error: keepsError(task) ? task.error : undefined,
   })
   const { round } = draft.get(taskKey(ref.path, ref.item))
   const idempotencyKey = `${draft.spec.id}/${key}${round ? `/round-${round}` : ''}${task.polls ? `/poll-${task.polls}` : ''}`
-  // That deadline counts from the start of the item, so a wait for its turn would use it up.
-  const hasPollDeadline = action.until !== null && timeoutMs !== null
   const call = {
     tool,
     arguments: task.input ?? '{}',
@@ -69,7 +79,8 @@ function sendAttempt(draft: Draft, ref: ToolRef, task: Task): void {
     timeoutMs,
     resources,
     isPolled: action.until !== null,
-    isPaced: (ref.step.isPaced && !hasPollDeadline) || undefined,
+    isPaced: queue !== null || undefined,
+    pace: isQueued ? queue.paceOn(attempt.node) : undefined,
     files: task.fileRequest && { ...task.fileRequest, server: route.server ?? '', isCollecting: task.isCollecting },
     toolTask: task.toolTask,
     model: action.model,
@@ -77,7 +88,36 @@ function sendAttempt(draft: Draft, ref: ToolRef, task: Task): void {
   draft.watch({ kind: 'attempt', task: key, attempt, call })
 }
 
-function waitForServer(draft: Draft, ref: ToolRef, { error, cause }: NotSent): void {
+/** Such a task may hold resources or a directory on its node, for which the items ahead of it in a queue would wait. */
+function isUnderWay({ action }: ToolRef, { node, toolTask }: Task): boolean {
+  return node !== undefined && (action.until !== null || action.files !== null || toolTask !== undefined)
+}
+
+/** A running task shows how its last call failed, but not why it had to wait. */
+function keepsError({ error, blockedSince, isRefused, attempts = 0 }: Task): boolean {
+  return error?.code !== 'approval-pending' && (isRefused ?? (blockedSince === undefined && attempts > 0))
+}
+
+/** Holds a call back because its server has asked the run to wait. */
+function keepToWait(draft: Draft, ref: ToolRef, { until, task: refused, error }: ServerWait): void {
+  const task = draft.get(ref.key)
+  const { step, isCompensation } = draft.ref(refused)
+  // The other items share the fate of the refused one. Another step, such as a compensation, gets its own chance.
+  const isSibling = step === ref.step && isCompensation === ref.isCompensation && !task.attempts
+  const limitMs = ref.action.timeoutMs ?? Infinity
+  if (isSibling && error !== undefined && until - draft.now > limitMs)
+    return draft.fail(ref, cannotWait(error, limitMs))
+  if (task.wakeAt !== until) draft.update(ref, { wakeAt: until, error: task.error ?? error })
+  draft.itemQueues.of(ref)?.stay(ref.key)
+  draft.isDue(ref.key, until)
+}
+
+function cannotWait({ code, message }: Failure, limitMs: number): Failure {
+  const advice = `the step cannot wait that long within ${limitMs} ms; raise its timeoutMs, or retry the run later`
+  return { code, message: message.endsWith(advice) ? message : `${message}; ${advice}` }
+}
+
+function waitForServer(draft: Draft, ref: ToolRef, { error, cause, isRefused }: NotSent & Timing): void {
   const task = draft.get(ref.key)
   if (error.code === 'approval-pending') {
     const wakeAt = draft.now + approvalPollMs
@@ -94,19 +134,28 @@ function waitForServer(draft: Draft, ref: ToolRef, { error, cause }: NotSent): v
   const deadline = Math.max(blockedSince + waitMs, draft.adoptedAt + Math.min(waitMs, adoptionGraceMs))
   if (draft.now >= deadline)
     return draft.fail(ref, { ...error, message: `timed out after ${waitMs} ms: ${error.message}` }, changes)
-  const wakeAt = Math.min(deadline, draft.now + Math.min(1000, 50 + Math.round((draft.now - blockedSince) / 2)))
+  const { serverWaitUntil = 0 } = task
+  if (serverWaitUntil > deadline) return draft.fail(ref, cannotWait(error, waitMs), changes)
+  const blockedMs = draft.now - blockedSince
+  const delayMs = isRefused ? growingDelayMs(blockedMs) : Math.min(1000, 50 + Math.round(blockedMs / 2))
+  const wakeAt = serverWaitUntil > draft.now ? serverWaitUntil : Math.min(deadline, draft.now + delayMs)
   // Checking again costs no commit.
   if (task.status !== 'delayed' || task.blockedSince !== blockedSince)
-    draft.update(ref, { status: 'delayed', blockedSince, blockedBy: cause, error, wakeAt })
+    draft.update(ref, { status: 'delayed', blockedSince, blockedBy: cause, isRefused, error, wakeAt })
   draft.isDue(ref.key, wakeAt)
 }
 
-export function recordOutcome(draft: Draft, ref: ToolRef, outcome: AttemptOutcome | TaskStarted): void {
+export function recordOutcome(draft: Draft, ref: ToolRef, outcome: AttemptReport): void {
   const task = draft.get(ref.key)
   if (outcome.kind === 'task') {
     if (task.status === 'running') draft.update(ref, { toolTask: outcome.toolTask })
     return
   }
+  const queue = draft.itemQueues.of(ref)
+  if (outcome.pace !== undefined && task.node !== undefined) queue?.setPace(task.node, outcome.pace)
+  if (outcome.kind === 'pace') return
+  queue?.leave(ref.key)
+  recordRequestedWait(draft, ref, outcome)
   if (task.isCollecting) {
     draft.update(ref, { isCollecting: undefined })
     // The files are gone with their node, so the polls go on.
@@ -121,11 +170,13 @@ export function recordOutcome(draft: Draft, ref: ToolRef, outcome: AttemptOutcom
   draft.watched.delete(ref.key)
   if (outcome.kind === 'not-sent') {
     draft.update(ref, { attempt: undefined, attempts: (task.attempts ?? 1) - 1 })
-    if (outcome.isWithdrawn) return delay(draft, ref, 0, { blockedSince: undefined })
+    if (outcome.isWithdrawn)
+      return delay(draft, ref, outcome.withheldMs ?? 0, { blockedSince: task.isRefused && task.blockedSince })
     return waitForServer(draft, ref, outcome)
   }
   draft.update(ref, {
     blockedSince: undefined,
+    isRefused: undefined,
     toolTask: undefined,
     // The compensation of a polled job needs the last good result.
     result: outcome.kind === 'error' && task.polls !== undefined ? task.result : outcome.result,
@@ -139,6 +190,18 @@ export function recordOutcome(draft: Draft, ref: ToolRef, outcome: AttemptOutcom
     retryOrFail(draft, ref, error, ref.action.retry.maxAttempts ?? 1)
   } else if (outcome.error.code === 'too-large') draft.fail(ref, outcome.error, { isUnrepeatable: true })
   else retryOrFail(draft, ref, outcome.error, ref.action.retry.maxAttempts ?? 1, outcome.retryAfterMs)
+}
+
+function recordRequestedWait(draft: Draft, ref: ToolRef, outcome: AttemptOutcome): void {
+  const { serverWaits, now } = draft
+  const { server } = draft.get(ref.key)
+  if (outcome.kind === 'result') return serverWaits.answered(server)
+  if (outcome.requestedWaitMs === undefined) return
+  // A wait of our own choosing must leave the step time for another try.
+  const waitMs =
+    outcome.requestedWaitMs || Math.min(serverWaits.chooseMs(server, now), (ref.action.timeoutMs ?? Infinity) / 4)
+  draft.update(ref, { serverWaitUntil: now + Math.max(requestedWaitMinMs, Math.ceil(waitMs)), error: outcome.error })
+  serverWaits.add(ref.key, draft.get(ref.key))
 }
 
 /** Settles a task by the result that it had before the run was retried. Throws ValueError. */

@@ -42,6 +42,7 @@ export class Walk {
       draft.held.delete(key)
       const ref = draft.ref(key)
       const verdict = advanceTask(draft, ref) ?? this.#advanceGroup(ref)
+      draft.itemQueues.of(ref)?.visited(key, draft.get(key), (next) => this.revisit(next))
       if (verdict !== null) this.#close(ref, verdict)
     }
   }

@@ -7,7 +7,7 @@ import { pause } from '../../../std/pause.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { blobOf, type RunBlobs } from '../blobs/run-blobs.ts'
 import { depthOf } from '../core/nesting.ts'
-import type { AttemptOutcome, Effect, TaskStarted } from '../core/ports.ts'
+import type { AttemptOutcome, AttemptReport, Effect } from '../core/ports.ts'
 import type { RunSpec } from '../state/records.ts'
 import type { Liveness } from './liveness.ts'
 import { executeAttempt } from './messages.ts'
@@ -18,8 +18,8 @@ export type FollowedAttempt = {
   readonly spec: RunSpec
   readonly effect: Extract<Effect, { kind: 'attempt' }>
   readonly stopped: Pick<Signal, 'aborted'>
-  /** Called twice if the node is given up on and then answers after all. A started task precedes the outcome. */
-  readonly report: (outcome: AttemptOutcome | TaskStarted) => void
+  /** Called twice if the node is given up on and then answers after all. Other reports precede the outcome. */
+  readonly report: (outcome: AttemptReport) => void
 }
 
 /** An attempt counts as lost when its node has been unreachable for this long. */
@@ -87,13 +87,15 @@ export class Attempts {
       const request = { run, task, id, generation, index: state.appliedIndex, call, wantsTask }
       const sentAt = clock.monotonic()
       const outcome = await rpc.request(node, executeAttempt, request, { timeoutMs: requestTimeoutMs }).then(
-        async (answer) => (answer.kind === 'task' ? answer : this.#withResult(run, node, answer)),
+        async (answer) =>
+          answer.kind === 'task' || answer.kind === 'pace' ? answer : this.#withResult(run, node, answer),
         (error: OperatingError) => (call !== null && undeliveredCodes.has(error.code) ? notSent(error) : null),
       )
       if (outcome?.kind === 'task') {
         wantsTask = undefined
         report(outcome)
-      } else if (outcome !== null) return outcome
+      } else if (outcome?.kind === 'pace') report(outcome)
+      else if (outcome !== null) return outcome
       await pause(Math.max(0, sentAt + Math.min(1000, 100 * tries) - clock.monotonic()), { clock })
     }
     return null

@@ -1,5 +1,5 @@
-/** What the executor learns about a call before its outcome: the tool's progress, and the MCP task that it started. */
-import type { AttemptOutcome, TaskStarted } from '../core/ports.ts'
+/** What the executor learns about a call before its outcome: the tool's progress, its MCP task, and a faster pace. */
+import type { AttemptOutcome, AttemptReport, Pace, PaceRaised, TaskStarted } from '../core/ports.ts'
 import { limits } from '../limits.ts'
 import type { ToolTask, WorkflowTables } from '../state/records.ts'
 import type { ToolProgress } from './messages.ts'
@@ -13,8 +13,9 @@ export class CallReports implements CallObserver {
   readonly #tables: WorkflowTables
   readonly #key: string
   #started: TaskStarted | undefined
-  #answer: Promise<AttemptOutcome | TaskStarted> | undefined
+  #answer: Promise<AttemptReport> | undefined
   #onStarted: ((started: TaskStarted) => void) | undefined
+  #onPaceRaised: ((raised: PaceRaised) => void) | undefined
 
   /** `key` is `RUN/TASK`. */
   constructor(tables: WorkflowTables, key: string) {
@@ -38,8 +39,20 @@ export class CallReports implements CallObserver {
     return task?.toolTask?.id === id && task.finishedAt === undefined
   }
 
+  paceRaised(pace: Pace): void {
+    this.#onPaceRaised?.({ kind: 'pace', pace })
+  }
+
+  /** Only the request that brings the call gets this early answer. */
+  paceOr(answer: Promise<AttemptReport>): Promise<AttemptReport> {
+    return new Promise((resolve) => {
+      this.#onPaceRaised = resolve
+      void answer.then(resolve)
+    })
+  }
+
   /** Resolves with whichever comes first. */
-  taskOr(outcome: Promise<AttemptOutcome>): Promise<AttemptOutcome | TaskStarted> {
+  taskOr(outcome: Promise<AttemptOutcome>): Promise<AttemptReport> {
     if (this.#started !== undefined) return Promise.resolve(this.#started)
     return (this.#answer ??= new Promise((resolve) => {
       this.#onStarted = resolve

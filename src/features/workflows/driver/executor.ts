@@ -3,20 +3,21 @@
  * past the attempt. A new owner can therefore collect it. Asking about an attempt that has not arrived bars it for
  * good.
  */
-import type { Outcome } from '../../../mcp/calls/call.ts'
+import { levelOf } from '../../../model/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { describeError, type OperatingError } from '../../../model/operating-error.ts'
 import { ChurningMap } from '../../../std/churning-map.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import { pollTag, type RunBlobs } from '../blobs/run-blobs.ts'
-import type { AttemptOutcome, TaskStarted } from '../core/ports.ts'
+import type { AttemptOutcome, AttemptReport } from '../core/ports.ts'
 import { Workspaces } from '../files/workspaces.ts'
 import { CallReports } from './call-reports.ts'
-import { ItemPacer } from './item-pacer.ts'
+import { ItemPacer, unpaced, type Slot } from './item-pacer.ts'
 import type { AttemptRequest, ProgressAnswer, ProgressRequest } from './messages.ts'
 import { takeModelTurn } from './model-turns.ts'
 import type { Reservation, RuntimeOptions, ToolCall } from './options.ts'
-import { failure, lost, notSent, toAttemptOutcome } from './outcomes.ts'
+import { callEndOf, failure, lost, notSent, timingOf, toAttemptOutcome } from './outcomes.ts'
+import { RecentWaits } from './recent-waits.ts'
 import { StateLease } from './state-lease.ts'
 
 type Execution = {
@@ -29,6 +30,12 @@ type Execution = {
   holdsDrainUntil: number | null
 }
 
+type Sending = AttemptRequest &
+  Pick<Execution, 'cancelled' | 'reports'> & { readonly call: ToolCall; readonly argumentsText: string }
+
+/** Within this time, a run's owner has usually heard of a server's wait, and keeps to it by itself. */
+const ownerHearsMs = 1000
+
 /** How long a drain waits for an outcome to be committed. */
 const collectMs = 5000
 
@@ -38,6 +45,7 @@ export class Executor {
   readonly #blobs: RunBlobs
   readonly #lease: StateLease
   readonly #pacer: ItemPacer
+  readonly #waits: RecentWaits
   /** By `RUN/TASK`. A node whose state lags may hold several attempts of a task. */
   readonly #executions = new ChurningMap<string, Execution[]>()
   readonly #reservations = new Map<string, Reservation>()
@@ -48,6 +56,7 @@ export class Executor {
     this.workspaces = new Workspaces(options)
     this.#lease = new StateLease(options)
     this.#pacer = new ItemPacer(options.clock)
+    this.#waits = new RecentWaits(options.clock)
   }
 
   get size(): number {
@@ -55,7 +64,7 @@ export class Executor {
   }
 
   /** Never rejects: the owner takes some errors of a request as proof that nothing ran. */
-  handle(request: AttemptRequest, { from }: { from: NodeId }): AttemptOutcome | Promise<AttemptOutcome | TaskStarted> {
+  handle(request: AttemptRequest, { from }: { from: NodeId }): AttemptOutcome | Promise<AttemptReport> {
     const { self, traffic, clock } = this.#options
     const { id, index, call } = request
     if (request.generation !== self.generation)
@@ -74,7 +83,8 @@ export class Executor {
     this.#executions.set(key, [...executions, execution])
     traffic.begin()
     void outcome.then(() => (execution.holdsDrainUntil &&= clock.monotonic() + collectMs))
-    return answerOf(execution, request)
+    const answer = answerOf(execution, request)
+    return call?.pace === undefined ? answer : reports.paceOr(answer)
   }
 
   progress({ run, attempts }: ProgressRequest): ProgressAnswer {
@@ -87,6 +97,7 @@ export class Executor {
   /** Forgets and cancels the attempts that these tasks have left behind. */
   tasksChanged(keys: Iterable<string>): void {
     for (const key of keys) {
+      if (this.#executions.size > 0) this.#noteWait(key)
       const current: Execution[] = []
       for (const execution of this.#executions.get(key) ?? []) {
         if (this.#isSuperseded(key, execution)) this.#end(execution)
@@ -108,6 +119,7 @@ export class Executor {
   }
 
   tick(): void {
+    this.#waits.sweep()
     const now = this.#options.clock.monotonic()
     for (const executions of this.#executions.values())
       for (const execution of executions)
@@ -129,13 +141,14 @@ export class Executor {
   }
 
   async #execute(
-    { run, task, id, index }: AttemptRequest,
+    request: AttemptRequest,
     call: ToolCall,
     owner: NodeId,
     cancelled: LightSignal,
     reports: CallReports,
   ): Promise<AttemptOutcome> {
-    const { tools, clock, self, isDraining, refusesSteps = isDraining } = this.#options
+    const { run, task, index } = request
+    const { tools, self, isDraining, refusesSteps = isDraining } = this.#options
     if (refusesSteps(self.node)) return notSent({ code: 'draining', message: `node ${self.node} is draining` })
     const text = await this.#blobs.text(run, call.arguments, owner).catch((error: OperatingError) => notSent(error))
     if (typeof text !== 'string') return text
@@ -147,32 +160,8 @@ export class Executor {
         if (cancelled.aborted || this.#reservations.has(key)) reservation.release()
         else this.#reservations.set(key, reservation)
       }
-      const tag = call.isPolled ? pollTag(task, id) : undefined
-      const send = async (argumentsText: string): Promise<AttemptOutcome> => {
-        const target = call.isPaced ? tools.pacedTarget(call) : null
-        const slot = target && (await this.#pacer.acquire(target))
-        let outcome: Outcome | undefined
-        let startedAt: number
-        try {
-          if (slot !== null && this.#takesNoItems(run, task, index)) return this.#withdrawn()
-          // Nothing may wait between this check and the call.
-          if (!this.#lease.isFresh && !(await this.#renewLease())) return this.#notStarted()
-          if (cancelled.aborted || this.#isSuperseded(key, { id, index })) return this.#notStarted()
-          startedAt = clock.monotonic()
-          slot?.sent()
-          outcome = await (call.model === undefined
-            ? tools.call(call, argumentsText, cancelled, reports)
-            : takeModelTurn({ ...this.#options, blobs: this.#blobs }, { run, task, call }, cancelled))
-        } finally {
-          slot?.release(outcome?.kind === 'result' || outcome?.kind === 'error')
-        }
-        return await toAttemptOutcome(
-          outcome,
-          Math.round(clock.monotonic() - startedAt),
-          { run, tag, isSealed: call.isSealed },
-          this.#blobs,
-        )
-      }
+      const send = (argumentsText: string): Promise<AttemptOutcome> =>
+        this.#sendInTurn({ ...request, call, argumentsText, cancelled, reports })
       const { files, isPolled, context: caller } = call
       if (files === undefined) return await send(text)
       return await this.workspaces.execute(
@@ -182,6 +171,66 @@ export class Executor {
     } catch (error) {
       return { kind: 'unknown', error: failure('outcome-unknown', describeError(error)), ms: 0 }
     }
+  }
+
+  async #sendInTurn(sending: Sending): Promise<AttemptOutcome> {
+    const { run, task, index, call, reports } = sending
+    const known = call.pace
+    const target = call.isPaced ? this.#options.tools.pacedTarget(call) : null
+    if (target === null) {
+      if (known !== undefined && known.attempts < unpaced.attempts) reports.paceRaised(unpaced)
+      return this.#send(sending, null)
+    }
+    const slot = await this.#pacer.acquire(target, known)
+    try {
+      if (known !== undefined && slot.capacity() > known.attempts) reports.paceRaised(slot.pace())
+      const isWithdrawn = !slot.isGranted || this.#takesNoItems(run, task, index)
+      const outcome = isWithdrawn ? this.#withdrawn() : await this.#send(sending, slot)
+      return known === undefined ? outcome : { pace: slot.pace(), ...outcome }
+    } finally {
+      slot.release('unanswered')
+    }
+  }
+
+  async #send(sending: Sending, slot: Slot | null): Promise<AttemptOutcome> {
+    const { run, task, id, call, argumentsText, cancelled, reports } = sending
+    const { tools, clock, state } = this.#options
+    // Nothing may wait between this check and the call.
+    if (!this.#lease.isFresh && !(await this.#renewLease())) return this.#notStarted()
+    if (cancelled.aborted || this.#isSuperseded(`${run}/${task}`, sending)) return this.#notStarted()
+    const leftMs = this.#waits.isEmpty ? 0 : this.#waits.leftMs(run, this.#serverOf(call), sending.index)
+    if (leftMs > 0) return { ...this.#withdrawn(), withheldMs: Math.min(leftMs, ownerHearsMs) }
+    const startedAt = clock.monotonic()
+    slot?.sent()
+    const outcome = await (call.model === undefined
+      ? tools.call(call, argumentsText, cancelled, reports)
+      : takeModelTurn({ ...this.#options, blobs: this.#blobs }, { run, task, call }, cancelled))
+    const ms = Math.round(clock.monotonic() - startedAt)
+    const timing = state.featureLevel >= levelOf.serverWaits ? timingOf(outcome) : null
+    const waitMs = timing?.requestedWaitMs
+    if (waitMs !== undefined) this.#waits.add(run, this.#serverOf(call), waitMs || ownerHearsMs)
+    slot?.release(callEndOf(outcome))
+    const tag = call.isPolled ? pollTag(task, id) : undefined
+    const end = await toAttemptOutcome(outcome, ms, { run, tag, isSealed: call.isSealed }, this.#blobs)
+    if (timing === null) return end
+    return { ...end, ...timing, ...(end.kind === 'not-sent' && waitMs !== undefined && { cause: 'busy' as const }) }
+  }
+
+  #serverOf({ tool, model }: ToolCall): string | undefined {
+    return model === undefined ? this.#options.tools.serverOf(tool) : undefined
+  }
+
+  /** A server may have asked for a wait on another node. */
+  #noteWait(key: string): void {
+    const { state, clock } = this.#options
+    const task = state.tables.tasks.get(key)
+    if (task?.serverWaitUntil !== undefined && task.attempt === undefined)
+      this.#waits.add(
+        key.slice(0, key.indexOf('/')),
+        task.server,
+        task.serverWaitUntil - clock.now(),
+        state.appliedIndex,
+      )
   }
 
   /** Whether the run has been paused or stopped, or this node has begun to drain, while an item waited for its turn. */
@@ -228,9 +277,6 @@ export class Executor {
   }
 }
 
-function answerOf(
-  { outcome, reports }: Execution,
-  { wantsTask }: AttemptRequest,
-): Promise<AttemptOutcome | TaskStarted> {
+function answerOf({ outcome, reports }: Execution, { wantsTask }: AttemptRequest): Promise<AttemptReport> {
   return wantsTask ? reports.taskOr(outcome) : outcome
 }

@@ -6,11 +6,17 @@
  * - The server answers pings while it works on a call. It then works in parallel, and the lane stops pacing.
  * - Calls finish quickly. The window then holds as many calls as the server finishes within `backlogMs`.
  *
- * A tool that blocks its server therefore has a short backlog, behind which other callers get their turn.
+ * A tool that blocks its server therefore has a short backlog, behind which other callers get their turn. A server that
+ * asks to wait gets the smallest window again, which then only doubles, and no more pings.
+ *
+ * Each outcome tells the run's owner the lane's `Pace`, so that it commits few more attempts than the window holds
+ * (core/item-queues.ts). The next attempts bring the pace back, because a lane ends whenever it runs empty.
  */
 import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
 import { LightSignal, type Signal } from '../../../std/signal.ts'
+import { spareAttempts } from '../core/item-queues.ts'
+import type { Pace } from '../core/ports.ts'
 
 export type PacedTarget = {
   /** Calls with the same key share a lane. */
@@ -18,19 +24,33 @@ export type PacedTarget = {
   readonly timeoutMs: number
   /** The window that the lane starts with, and never falls below. */
   readonly windowMin: number
-  /** Resolves with whether the server has answered. Null: it cannot be pinged. */
-  readonly ping: ((cancelled: Signal) => Promise<boolean>) | null
+  /** Further calls would wait in the node's admission queue. */
+  readonly callsMax: number
+  /** Null: the server cannot be pinged. */
+  readonly ping: ((cancelled: Signal) => Promise<CallEnd>) | null
 }
 
+export type CallEnd = 'answered' | 'unanswered' | 'put-off'
+
 export type Slot = {
+  /** False: the call is far from its turn, and goes back to the run's owner. */
+  readonly isGranted: boolean
+  /** How many calls the server could work on now. */
+  capacity(): number
+  pace(): Pace
   /** The call leaves now. */
   sent(): void
-  release(isAnswered: boolean): void
+  /** Only the first release counts. */
+  release(end: CallEnd): void
 }
+
+/** Finite, because a pace is sent as JSON. */
+export const unpaced: Pace = { window: 1_000_000, attempts: 1_000_000 }
 
 const backlogMs = 2000
 /** One quick call says little about the next ones, so it multiplies the window by no more than this. */
 const growthMax = 8
+const throttledGrowthMax = 2
 /** Lets a call reach its handler before a ping, and lets a result arrive that was written together with the pong. */
 const settleMs = 25
 /** A process that has just started may answer one ping before it begins its first call. */
@@ -45,10 +65,11 @@ export class ItemPacer {
   }
 
   /** Resolves when it is the call's turn. The caller must release the slot. */
-  acquire(target: PacedTarget): Promise<Slot> {
-    const lane = this.#lanes.get(target.key) ?? new Lane(target, this.#clock, () => this.#lanes.delete(target.key))
+  acquire(target: PacedTarget, known: Pace | undefined): Promise<Slot> {
+    const lane =
+      this.#lanes.get(target.key) ?? new Lane(target, known, this.#clock, () => this.#lanes.delete(target.key))
     this.#lanes.set(target.key, lane)
-    return lane.acquire()
+    return lane.acquire(known)
   }
 }
 
@@ -60,47 +81,67 @@ class Lane {
   readonly #clock: Clock
   readonly #onEmpty: () => void
   readonly #emptied = new LightSignal()
-  readonly #waiting: ((slot: Slot) => void)[] = []
+  readonly #waiting: { readonly known: Pace | undefined; readonly resolve: (slot: Slot) => void }[] = []
   /** Oldest first. */
   readonly #inFlight = new Set<SentCall>()
   #granted = 0
   #window: number
+  /** The calls that the server would finish within `backlogMs`, judged by the latest one. */
+  #backlog: number
+  #throttledAt: number | null
   #isProbing = false
   /** When the first ping since the last pong was sent. */
   #unansweredSince = Infinity
 
-  constructor(target: PacedTarget, clock: Clock, onEmpty: () => void) {
+  constructor(target: PacedTarget, known: Pace | undefined, clock: Clock, onEmpty: () => void) {
     this.#target = target
     this.#clock = clock
     this.#onEmpty = onEmpty
-    this.#window = target.windowMin
+    this.#window = Math.max(target.windowMin, known?.window ?? 0)
+    this.#backlog = (known?.attempts ?? 0) - spareAttempts
+    this.#throttledAt = known?.isThrottled ? -Infinity : null
   }
 
-  acquire(): Promise<Slot> {
+  acquire(known: Pace | undefined): Promise<Slot> {
     return new Promise((resolve) => {
-      this.#waiting.push(resolve)
+      this.#waiting.push({ known, resolve })
       this.#grant()
       if (!this.#isProbing) void this.#probe()
     })
   }
 
   #grant(): void {
-    for (const resolve of this.#waiting.splice(0, this.#window - this.#granted)) {
+    for (const { resolve } of this.#waiting.splice(0, this.#window - this.#granted)) {
       this.#granted += 1
-      resolve(this.#newSlot())
+      resolve(this.#newSlot(true))
     }
   }
 
-  #newSlot(): Slot {
+  get #capacity(): number {
+    return Math.min(this.#window, this.#target.callsMax)
+  }
+
+  get #pace(): Pace {
+    const isThrottled = this.#throttledAt !== null || undefined
+    const attempts = Math.max(this.#capacity, isThrottled ? 0 : this.#backlog) + spareAttempts
+    return { window: this.#window, attempts, isThrottled }
+  }
+
+  #newSlot(isGranted: boolean): Slot {
     let call: SentCall | undefined
+    let isHeld = isGranted
     return {
+      isGranted,
+      capacity: () => this.#capacity,
+      pace: () => this.#pace,
       sent: () => {
         call = { sentAt: this.#clock.monotonic(), depth: this.#inFlight.size + 1 }
         this.#inFlight.add(call)
       },
-      release: (isAnswered) => {
-        if (call !== undefined) this.#inFlight.delete(call)
-        if (call !== undefined && isAnswered) this.#window = this.#windowAfter(call)
+      release: (end) => {
+        if (!isHeld) return
+        isHeld = false
+        if (call !== undefined) this.#ended(call, end)
         this.#granted -= 1
         this.#grant()
         if (this.#granted > 0) return
@@ -110,14 +151,46 @@ class Lane {
     }
   }
 
+  #ended(call: SentCall, end: CallEnd): void {
+    const now = this.#clock.monotonic()
+    this.#inFlight.delete(call)
+    if (end === 'put-off') this.#throttle()
+    else if (end === 'answered' && call.sentAt >= (this.#throttledAt ?? -Infinity)) {
+      this.#window = Math.min(unpaced.window, this.#windowAfter(call))
+      this.#backlog = Math.floor((call.depth * backlogMs) / Math.max(1, now - call.sentAt))
+    }
+    this.#handBackSurplus()
+  }
+
+  #throttle(): void {
+    this.#throttledAt = this.#clock.monotonic()
+    this.#window = this.#target.windowMin
+    this.#unansweredSince = Infinity
+  }
+
+  get #needsProbe(): boolean {
+    return this.#waiting.length > 0 && this.#throttledAt === null
+  }
+
+  /** Calls have become slower, so attempts that were committed at an earlier pace are now far from their turn. */
+  #handBackSurplus(): void {
+    const keptMax = 2 * this.#pace.attempts
+    for (const waiter of this.#waiting.splice(keptMax)) {
+      if ((waiter.known?.attempts ?? 0) > keptMax) waiter.resolve(this.#newSlot(false))
+      else this.#waiting.push(waiter)
+    }
+  }
+
   #windowAfter({ sentAt, depth }: SentCall): number {
     const { timeoutMs, windowMin } = this.#target
     // Such a server cannot show that it works on slow calls in parallel, so it gets the benefit of the doubt.
     const ignoresPings = sentAt > this.#unansweredSince + backlogMs && depth === 1
-    if (ignoresPings || this.#window === Infinity) return Infinity
+    if (ignoresPings || this.#window === unpaced.window) return unpaced.window
     const durationMs = Math.max(1, this.#clock.monotonic() - sentAt)
-    const allowedMs = Math.min(backlogMs, timeoutMs / 2)
-    const fitting = Math.floor(depth * Math.min(growthMax, allowedMs / durationMs))
+    // Without pings, only a wider window can show that the server works on slow calls in parallel.
+    const allowedMs = Math.min(this.#throttledAt === null ? backlogMs : Infinity, timeoutMs / 2)
+    const growth = this.#throttledAt === null ? growthMax : throttledGrowthMax
+    const fitting = Math.floor(depth * Math.min(growth, allowedMs / durationMs))
     if (durationMs <= allowedMs) return Math.max(this.#window, fitting)
     return Math.max(windowMin, Math.min(this.#window, fitting))
   }
@@ -127,17 +200,19 @@ class Lane {
     if (ping === null) return
     const timing = { clock: this.#clock, signal: this.#emptied }
     this.#isProbing = true
-    for (let pongs = 0; this.#waiting.length > 0;) {
+    for (let pongs = 0; this.#needsProbe;) {
       const [oldest] = this.#inFlight
       await pause(settleMs, timing)
       if (oldest === undefined || !this.#inFlight.has(oldest)) continue
       this.#unansweredSince = Math.min(this.#unansweredSince, this.#clock.monotonic())
-      const isAnswered = await ping(this.#emptied)
+      const end = await ping(this.#emptied)
+      if (end === 'put-off') this.#throttle()
+      const isAnswered = end === 'answered'
       if (isAnswered) this.#unansweredSince = Infinity
       await pause(settleMs, timing)
       pongs = isAnswered && this.#inFlight.has(oldest) ? pongs + 1 : 0
-      if (pongs < pongsNeeded) continue
-      this.#window = Infinity
+      if (pongs < pongsNeeded || this.#throttledAt !== null) continue
+      this.#window = unpaced.window
       this.#grant()
     }
     this.#isProbing = false

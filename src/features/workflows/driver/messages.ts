@@ -1,7 +1,7 @@
 /** The requests that the workflow runtimes of two nodes exchange. */
 import type { RequestContext } from '../../../model/principal.ts'
 import type { Rpc, RpcHandler, RpcMethod } from '../../../net/peers/rpc.ts'
-import type { AttemptOutcome, StepCall, TaskStarted } from '../core/ports.ts'
+import type { AttemptReport, StepCall } from '../core/ports.ts'
 
 export type AttemptRequest = {
   readonly run: string
@@ -16,7 +16,7 @@ export type AttemptRequest = {
   readonly wantsTask?: true | undefined
 }
 
-export const executeAttempt: RpcMethod<AttemptRequest, AttemptOutcome | TaskStarted> = { name: 'workflows.attempt' }
+export const executeAttempt: RpcMethod<AttemptRequest, AttemptReport> = { name: 'workflows.attempt' }
 
 export type ToolProgress = { readonly progress?: number; readonly total?: number; readonly message?: string }
 export type ProgressRequest = {
@@ -29,7 +29,7 @@ export const readProgress: RpcMethod<ProgressRequest, ProgressAnswer> = { name: 
 
 type Handlers = {
   readonly executor: {
-    handle: RpcHandler<AttemptRequest, AttemptOutcome | TaskStarted>
+    handle: RpcHandler<AttemptRequest, AttemptReport>
     progress(request: ProgressRequest): ProgressAnswer
   }
 }

@@ -100,6 +100,7 @@ export type Tools = Pick<EnginePorts, 'isIdempotent'> & {
   has(tool: string): boolean
   /** By the server's entry or its own annotation, as the caller's listing has it. */
   isReadOnly(tool: string, caller: RequestContext): boolean
+  serverOf(tool: string): string | undefined
   requires(tool: string): readonly string[]
   latencyOf(tool: string): number | null
   /** Lets this node's load balancing and breakers see an attempt on another node. Null: it was abandoned. */

@@ -3,12 +3,14 @@ import { isLossNotice } from '../../../mcp/calls/verdict.ts'
 import type { Outcome } from '../../../mcp/calls/call.ts'
 import { parseObject } from '../../../mcp/protocol/json-rpc.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
+import { asksToWait, errorStatusOf } from '../../../model/requested-wait.ts'
 import { jsonScalarAt } from '../../../std/json-text.ts'
 import { toPayload, type RunBlobs } from '../blobs/run-blobs.ts'
-import type { AttemptOutcome, NotSent } from '../core/ports.ts'
+import type { AttemptOutcome, NotSent, Timing } from '../core/ports.ts'
 import { textOf } from '../core/values.ts'
 import { limits } from '../limits.ts'
 import { blobKey, sizeOf, type Failure } from '../state/records.ts'
+import type { CallEnd } from './item-pacer.ts'
 
 const permanentCodes = new Set([
   'bad-request',
@@ -31,6 +33,24 @@ export function notSent({ code, message }: Pick<OperatingError, 'code' | 'messag
 }
 
 export const lost = (message: string): AttemptOutcome => ({ kind: 'lost', error: failure('outcome-unknown', message) })
+
+/** What the server or the model has said about trying again. The node's own limits are not meant. */
+export function timingOf(outcome: Outcome): Timing | null {
+  if (outcome.kind !== 'not-sent' && outcome.kind !== 'rejected' && outcome.kind !== 'unknown') return null
+  const { code, retryAfterMs = 0 } = outcome.error
+  if (code === 'generation-failed') return retryAfterMs > 0 ? { requestedWaitMs: retryAfterMs } : null
+  const response = errorStatusOf(outcome.error)
+  if (response === null) return null
+  return {
+    ...(outcome.kind !== 'unknown' && { isRefused: true }),
+    ...(asksToWait(response) && { requestedWaitMs: retryAfterMs }),
+  }
+}
+
+export function callEndOf(outcome: Outcome): CallEnd {
+  if (outcome.kind === 'result' || outcome.kind === 'error') return 'answered'
+  return timingOf(outcome)?.requestedWaitMs === undefined ? 'unanswered' : 'put-off'
+}
 
 /** A large result goes to this node's disk, from where the owner fetches it. */
 export async function toAttemptOutcome(

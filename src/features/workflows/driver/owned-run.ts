@@ -11,7 +11,7 @@ import type { RunBlobs } from '../blobs/run-blobs.ts'
 import { isRunInDoubt } from '../core/compensation.ts'
 import { RunEngine, type Turn } from '../core/engine.ts'
 import { checkNesting, depthOf } from '../core/nesting.ts'
-import type { AttemptOutcome, ChildOutcome, Effect, EnginePorts, RunEvent, TaskStarted } from '../core/ports.ts'
+import type { AttemptReport, ChildOutcome, Effect, EnginePorts, RunEvent } from '../core/ports.ts'
 import { hasSecretInputs } from '../definition/secret-inputs.ts'
 import { signalTarget } from '../definition/signal-target.ts'
 import { isPrivate } from '../service/private-values.ts'
@@ -240,6 +240,7 @@ export class OwnedRun {
       route: (action, preferred, mayStay) => options.tools.route(action, preferred, mayStay && isAtHome, affinity),
       awaitsApproval: (task) => options.awaitsApproval?.(spec.id, task) === true,
       marksPrivate: (server) => options.state.featureLevel >= levelOf.privateTasks && !options.answersAlike(server),
+      queuesItems: () => options.state.featureLevel >= levelOf.itemQueues,
       isIdempotent: (tool) => options.tools.isIdempotent(tool),
       quotaExceeded: (record) => this.#overQuota(record),
       prepareChild: (workflow, inputs) => this.#prepareChild(workflow, inputs),
@@ -343,7 +344,7 @@ export class OwnedRun {
     const { attempts, options } = this.#services
     const { task } = effect
     if (effect.kind === 'attempt') {
-      const report = (outcome: AttemptOutcome | TaskStarted): void =>
+      const report = (outcome: AttemptReport): void =>
         this.#push({ kind: 'attempt', task, id: effect.attempt.id, outcome })
       void attempts.follow({ spec: this.#spec, effect, stopped: this.#stopped, report })
     } else if (effect.kind === 'child') {

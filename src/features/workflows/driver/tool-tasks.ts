@@ -11,6 +11,7 @@ import { LightSignal, type Signal } from '../../../std/signal.ts'
 import { limits } from '../limits.ts'
 import type { ToolTask } from '../state/records.ts'
 import type { CallObserver } from './options.ts'
+import { timingOf } from './outcomes.ts'
 
 export type TaskPorts = {
   readonly request: (method: string, timeoutMs: number, signal: Signal) => Promise<Outcome>
@@ -77,11 +78,13 @@ export async function followTask(task: ToolTask, timeoutMs: number | null, ports
     const problem = problemOf(answer)
     const isForgotten = answer.kind === 'error' && isAboutUnknownTask(answer.error)
     if (isForgotten) return unknown(`the server no longer knows the tool's task ${task.id}: ${problem}`)
+    const requestedMs = timingOf(answer)?.requestedWaitMs ?? 0
+    if (requestedMs > 0) answeredAt = clock.monotonic() + requestedMs
     if (problem !== null && clock.monotonic() - answeredAt > silenceMaxMs) {
       await cancel()
       return unknown(`cannot follow the tool's task ${task.id}: ${problem}`)
     }
-    await pause(Math.min(intervalMs, leftMs()), { clock, signal: cancelled })
+    await pause(Math.min(Math.max(intervalMs, requestedMs), leftMs()), { clock, signal: cancelled })
   }
   if (cancelled.aborted && observer.isFollowedElsewhere(task)) return { kind: 'cancelled' }
   await cancel()

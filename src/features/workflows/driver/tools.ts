@@ -19,7 +19,7 @@ import { limits } from '../limits.ts'
 import type { ToolTask } from '../state/records.ts'
 import type { PacedTarget } from './item-pacer.ts'
 import type { CallObserver, Reservation, RuntimeOptions, ToolCall, Tools } from './options.ts'
-import { notSent } from './outcomes.ts'
+import { callEndOf, notSent } from './outcomes.ts'
 import { requiredTools, type RegisteredServers } from './required-tools.ts'
 import { progressOf } from './tool-progress.ts'
 import { createdTask, followTask, needsTasksExtension, type TaskPorts } from './tool-tasks.ts'
@@ -81,7 +81,8 @@ export function makeTools(options: ToolsOptions): Tools {
   }
 
   function pacedTarget({ tool, timeoutMs, context, model }: ToolCall): PacedTarget | null {
-    if (model !== undefined) return { key: 'model', timeoutMs: Infinity, windowMin: modelRequestsMin, ping: null }
+    if (model !== undefined)
+      return { key: 'model', timeoutMs: Infinity, windowMin: modelRequestsMin, callsMax: Infinity, ping: null }
     const server = find(tool)?.server
     if (server === undefined || server === builtinServerName) return null
     const limitMs = timeoutMs ?? toolPolicy(tool)?.timeoutMs ?? calls.router.of(server).policy.timeoutMs
@@ -90,14 +91,15 @@ export function makeTools(options: ToolsOptions): Tools {
       key: `${tool} ${callerKeys.process(context)} ${context.workflow?.hasOwnSession ? context.workflow.run : ''}`,
       timeoutMs: limitMs,
       windowMin: 1,
+      callsMax: calls.router.of(server).policy.concurrencyMax,
       async ping(cancelled) {
         const listener = { onEvent: () => undefined, hasCaller: true }
-        const { kind } = await options.upstreams.call(
+        const outcome = await options.upstreams.call(
           { ...ping, id: nextCallId(), probesProcess: true },
           listener,
           cancelled,
         )
-        return kind === 'result' || kind === 'error'
+        return callEndOf(outcome)
       },
     }
   }
@@ -176,6 +178,7 @@ export function makeTools(options: ToolsOptions): Tools {
 
   return {
     has: (tool) => find(tool) !== undefined,
+    serverOf: (tool) => find(tool)?.server,
     isIdempotent: (tool) => isRepeatable(toolPolicy(tool)),
     isReadOnly(tool, caller) {
       const entry = findTool(catalog(caller), tool)

@@ -334,6 +334,10 @@ type TaskFields = {
   isUnrepeatable: true
   blockedSince: number
   blockedBy: 'unavailable' | 'busy'
+  /** Level 8. The server itself has refused the latest call that reached it. */
+  isRefused: true
+  /** Level 8. In answer to this task, the server asked for no calls before this time. */
+  serverWaitUntil: number
   /** How often a retry of the run made this task start afresh. It is part of the idempotency key. */
   round: number
   callMs: number

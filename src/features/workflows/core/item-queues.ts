@@ -1,0 +1,91 @@
+/**
+ * Gives an attempt only to those paced items that are near their turn. When a node dies, nobody can tell which of its
+ * attempts were sent, whereas an item without one simply goes to another node.
+ *
+ * Each paced step has a number of places: the sum of what its nodes ask for in their `Pace` (driver/item-pacer.ts). The
+ * other items are `delayed`, and queue in the owner's memory. A freed place is refilled in the same commit.
+ */
+import type { NodeId } from '../../../model/ids.ts'
+import type { Task } from '../state/records.ts'
+import type { TaskRef } from './draft.ts'
+import type { Pace } from './ports.ts'
+
+/** The attempts beyond the calls that a server works on. They keep it busy during a commit. */
+export const spareAttempts = 2
+
+const firstPace: Pace = { window: 1, attempts: 1 + spareAttempts }
+
+export class ItemQueues {
+  readonly #queues = new Map<string, ItemQueue>()
+
+  /** Null: the task is no paced call. */
+  of({ step, action, isCompensation }: TaskRef): ItemQueue | null {
+    if (!step.isPaced || action.kind !== 'tool') return null
+    // That deadline counts from the start of the item, so a wait for its turn would use it up.
+    if (action.until !== null && action.timeoutMs !== null) return null
+    const name = `${step.name} ${isCompensation} ${action.tool}`
+    const queue = this.#queues.get(name) ?? new ItemQueue()
+    this.#queues.set(name, queue)
+    return queue
+  }
+}
+
+export class ItemQueue {
+  readonly #paces = new Map<NodeId, Pace>()
+  readonly #placed = new Set<string>()
+  /** Items whose call was refused or handed back. They precede the others. */
+  readonly #returned = new Set<string>()
+  readonly #waiting = new Set<string>()
+  /** The item of the current visit, if it stays where it is although it has no attempt. */
+  #staying: string | null = null
+
+  paceOn(node: NodeId): Pace {
+    const pace = this.#paces.get(node) ?? firstPace
+    this.#paces.set(node, pace)
+    return pace
+  }
+
+  setPace(node: NodeId, pace: Pace): void {
+    this.#paces.set(node, pace)
+  }
+
+  /** Returns whether the item has a place. Otherwise it joins the queue. */
+  enter(key: string, { node }: Task): boolean {
+    if (this.#returned.size + this.#waiting.size === 0 && this.#hasRoom) this.#placed.add(key)
+    if (this.#placed.has(key)) return true
+    const line = node === undefined ? this.#waiting : this.#returned
+    line.add(key)
+    this.stay(key)
+    return false
+  }
+
+  stay(key: string): void {
+    this.#staying = key
+  }
+
+  leave(key: string): void {
+    this.#placed.delete(key)
+    this.#returned.delete(key)
+    this.#waiting.delete(key)
+  }
+
+  /** Ends each visit of a task, and wakes the items that get a place. */
+  visited(key: string, { attempt }: Task, wake: (key: string) => void): void {
+    if (attempt !== undefined) this.#placed.add(key)
+    else if (this.#staying !== key) this.leave(key)
+    this.#staying = null
+    for (const line of [this.#returned, this.#waiting])
+      for (const next of line) {
+        if (!this.#hasRoom) return
+        line.delete(next)
+        this.#placed.add(next)
+        wake(next)
+      }
+  }
+
+  get #hasRoom(): boolean {
+    let places = 0
+    for (const { attempts } of this.#paces.values()) places += attempts
+    return this.#placed.size < Math.max(places, firstPace.attempts)
+  }
+}
