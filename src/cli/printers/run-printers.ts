@@ -23,6 +23,9 @@ function progressText({ progress, total, message }: NonNullable<StepView['progre
 export function stepDetail(step: StepView): string {
   const { items, attempts, polls, node, childRun, message, error, compensation, signalled } = step
   const progress = [step, ...(items ?? [])].map((task) => (task.compensation ?? task).progress).find(Boolean)
+  const delayed = items
+    ?.map((task) => task.compensation ?? task)
+    .find((task) => task.status === 'waiting' && task.error)
   const details = [
     items && `${items.filter((item) => item.finishedAt !== undefined).length}/${items.length} items`,
     node && `on ${node}`,
@@ -30,7 +33,7 @@ export function stepDetail(step: StepView): string {
     progress && progressText(progress),
     signalled && 'signal received',
     childRun && `run ${childRun}`,
-    (compensation?.error ?? error)?.message ?? message,
+    (compensation?.error ?? error ?? delayed?.error)?.message ?? message,
   ]
   return details.filter(Boolean).join(', ')
 }
