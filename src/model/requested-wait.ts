@@ -1,4 +1,5 @@
 /** Reads how long an HTTP response asks its client to wait. The wait travels on as the `retryAfterMs` of an error. */
+import { parseHttpDate } from '../std/http-date.ts'
 import { isObject } from '../std/is-object.ts'
 import type { OperatingError, OperatingErrorOptions } from './operating-error.ts'
 
@@ -15,13 +16,13 @@ export type WaitSources = {
 /** Returns whole milliseconds, or undefined if the response names no wait in a known form. `now` is wall time. */
 export function requestedWaitMs({ headers, json }: WaitSources, now: number): number | undefined {
   const header = (name: string): string => [headers[name]].flat()[0]?.trim() ?? ''
-  const until = timeOf(header('retry-after'))
+  const until = parseHttpDate(header('retry-after'))
   const waitMs =
     durationMs(header('retry-after-ms'), 1) ??
     durationMs(header('x-ms-retry-after-ms'), 1) ??
     durationMs(header('retry-after'), 1000) ??
     // The server's clock may differ from ours.
-    (until === undefined ? retryInfoMs(json) : until - (timeOf(header('date')) ?? now))
+    (until === undefined ? retryInfoMs(json) : until - (parseHttpDate(header('date')) ?? now))
   return waitMs === undefined ? undefined : Math.min(requestedWaitMaxMs, Math.max(0, Math.ceil(waitMs)))
 }
 
@@ -29,15 +30,6 @@ export function requestedWaitMs({ headers, json }: WaitSources, now: number): nu
 function durationMs(text: string, unitMs: number): number | undefined {
   const count = /^(\d+(?:\.\d*)?|\.\d+)(?:, .*)?$/.exec(text)?.[1]
   return count === undefined ? undefined : Number(count) * unitMs
-}
-
-/** Reads the three date formats of HTTP, and RFC 3339. */
-function timeOf(text: string): number | undefined {
-  const isAsctime = /^\w{3} \w{3} [ \d]\d \d\d:\d\d:\d\d \d{4}$/.test(text)
-  const hasZone = /\d\d:\d\d:\d\d(?:\.\d+)? ?(?:GMT|UTC|Z|[+-]\d\d:?\d\d)$/.test(text)
-  if (!isAsctime && !hasZone) return undefined
-  const time = Date.parse(isAsctime ? `${text} GMT` : text)
-  return Number.isNaN(time) ? undefined : time
 }
 
 /** Google's APIs put a `google.rpc.RetryInfo` among an error's details. Gemini wraps the body in an array. */
