@@ -196,6 +196,8 @@ export const levelOf = {
   serverWaits: 8,
   /** A node tells a run's owner how many attempts of paced items it wants. */
   itemQueues: 8,
+  /** The keys of `once`, and the values of `remember`. */
+  workflowMemory: 8,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -11,6 +11,7 @@ const partsOfHeap = {
   workflows: 1 / 8,
   callKeys: 1 / 12,
   runKeys: 1 / 24,
+  onceKeys: 1 / 24,
   sessions: 1 / 12,
   kv: 3 / 8,
 } as const

@@ -25,6 +25,7 @@ import { allTriggers } from '../features/workflows/state/triggers.ts'
 export type TrustChecks = ChangeAuthority & {
   readonly operations: Stage<Invoke>
   readonly guardCalls: Stage<Receive>
+  load(): Promise<Trust>
   authorizeClaim(server: string, request: RequestContext): Promise<void>
 }
 
@@ -44,6 +45,7 @@ type TrustParts = Parts<
 const checkedOperations: ReadonlyMap<string, TrustSubject> = new Map([
   ['workflow.apply', 'workflow'],
   ['workflow.delete', 'workflow'],
+  ['workflow.forget', 'workflow'],
   ['group.apply', 'group'],
   ['group.delete', 'group'],
   ['server.approve', 'pins'],
@@ -67,6 +69,7 @@ export function wireTrust(parts: TrustParts): TrustChecks {
     return error === null ? next(...received) : { kind: 'rejected', error }
   }
   return {
+    load,
     authorize: async (change, request) => (await load()).servers.authorize(change, request),
     mayReplaceCode: async (change, request) => (await load()).servers.mayReplaceCode(change, request),
     authorizeAbort: async (name, request) => (await load()).servers.authorizeAbort(name, request),

@@ -19,6 +19,8 @@ import { runBoundsOf } from './run-bounds.ts'
 import { exposeWorkflows } from './workflow-tools.ts'
 import { RunSpans } from '../features/observability/tracing/run-spans.ts'
 import { wireInspector } from './workflow-inspector.ts'
+import type { Trust } from '../features/security/trust/trust.ts'
+import { workflowApply } from '../features/workflows/operations.ts'
 
 export type WorkflowEngine = {
   readonly services: WorkflowServices
@@ -51,6 +53,7 @@ export function startWorkflowEngine(
     | 'settings'
   >,
   given: Pick<RuntimeOptions, 'state' | 'committed' | 'askModel'>,
+  trust: Trust,
 ): WorkflowEngine {
   const { node, generation, config, cluster, consensus, peers, servers, calls, nextCallId } = parts
   const { draining, drainingMembers, traffic, isLeader, clock, log } = parts
@@ -84,10 +87,10 @@ export function startWorkflowEngine(
     declared: parts.policies.declared,
     catalog: () => parts.catalog.current(),
     hasUncollected: (tool) => parts.policies.approvals.hasUncollected(tool),
-    async validate(workflow, inputs, { timeoutMs }) {
+    async validate(workflow, inputs, { request, timeoutMs }) {
       const { pacer, definitions } = services.runtime
       await given.state.barrier(timeoutMs)
-      await pacer.run(() => definitions.prepareRun(workflow, inputs))
+      await pacer.run(() => definitions.prepareRun(workflow, inputs, request))
     },
     start: (...start) => services.runs.start(...start),
     validateOneOff: ({ definition, inputs }, { request }) =>
@@ -125,6 +128,10 @@ export function startWorkflowEngine(
       spans.committed(spec, update)
     },
     awaitsApproval: (run, task) => parts.policies.approvals.isStepPending(run, task),
+    mayEdit: (workflow, caller) =>
+      parts.access.allows(caller, 'admin') ||
+      (parts.access.mayInvoke(caller, workflowApply) && trust.refusalOfWorkflow(workflow, caller) === null),
+    mayOperate: (caller) => parts.access.allows(caller, 'operate'),
     bounds: runBoundsOf(parts),
     endSession: ({ id, context }) => servers.bindings.processes.end(runOwnerKey(context, id)),
     answersAlike: (server, since = Infinity) => answersAlike((name) => policiesSince(name, since), server),

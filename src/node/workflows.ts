@@ -41,6 +41,7 @@ export function wireWorkflows(
     | 'model'
     | 'reloader'
     | 'settings'
+    | 'trust'
   >,
 ): () => Promise<WorkflowServices> {
   const { cluster, operations, peers, metrics, events, stops, clock, log } = parts
@@ -50,12 +51,14 @@ export function wireWorkflows(
   let loading: Promise<WorkflowEngine> | undefined
   let stopEngine: (() => void) | undefined
   const loadEngine = (): Promise<WorkflowEngine> =>
-    (loading ??= import('./workflow-engine.ts').then(({ startWorkflowEngine }) => {
-      if (stops.isRunning) throw new OperatingError('stopped', 'this node is stopping', { retry: 'elsewhere' })
-      const engine = startWorkflowEngine(parts, { state, committed, askModel })
-      stopEngine = engine.stop
-      return engine
-    }))
+    (loading ??= Promise.all([import('./workflow-engine.ts'), parts.trust.load()]).then(
+      ([{ startWorkflowEngine }, trust]) => {
+        if (stops.isRunning) throw new OperatingError('stopped', 'this node is stopping', { retry: 'elsewhere' })
+        const engine = startWorkflowEngine(parts, { state, committed, askModel }, trust)
+        stopEngine = engine.stop
+        return engine
+      },
+    ))
   const load = async (): Promise<WorkflowServices> => (await loadEngine()).services
   function loadIfUsed(): void {
     if (loading !== undefined || state.tables.definitions.size === 0) return

@@ -11,6 +11,7 @@ import { lostSecretWarning } from '../../features/workflows/webhooks/secrets.ts'
 import { workflowServerName } from '../../model/builtin-server.ts'
 import type { Declaration } from './declarations.ts'
 import type { Move } from './steps.ts'
+import { isOrphanWarning } from '../../features/workflows/memory/core/orphans.ts'
 
 type Run = { readonly moves: readonly Move[]; readonly roles: readonly string[] }
 
@@ -21,8 +22,10 @@ export function lastingWarnings(workflow: Declaration, ofCluster: readonly strin
     return workflowWarnings(parseWorkflow(text, { document }), undefined, document)
   }
   const namesNewRole = (warning: string): boolean => roles.some((role) => warning.includes(undefinedRoleText(role)))
-  // The forecast reports the end of a secret.
-  return ofCluster.filter((warning) => warning !== lostSecretWarning(name) && !namesNewRole(warning))
+  // The forecast reports the end of a secret, and orphaned memory.
+  return ofCluster.filter(
+    (warning) => warning !== lostSecretWarning(name) && !isOrphanWarning(name, warning) && !namesNewRole(warning),
+  )
 }
 
 function callsChangedObject(workflow: Declaration, moves: readonly Move[]): boolean {

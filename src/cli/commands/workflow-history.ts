@@ -5,7 +5,7 @@ import { wholeNumberOption, type NodeOptions } from '../command.ts'
 import type { Invocation, Verb } from '../node-command.ts'
 import { printRows, timeText } from '../printers/printers.ts'
 import { harmless, say, warn } from '../printers/terminal.ts'
-import { confirmEndOfSecret, consentOption, type Consent } from './workflow-consent.ts'
+import { confirmLosses, consentOption, type Consent } from './workflow-consent.ts'
 
 export function addHistoryVerbs(verb: Verb): void {
   verb('history <name> [version]', 'list the last ten versions of a workflow, or print one', history)
@@ -37,8 +37,7 @@ async function rollback(
   wanted?: string,
 ): Promise<void> {
   const input = { name, version: versionOf(wanted) }
-  if (!dryRun && !yes)
-    await confirmEndOfSecret(terminal, name, client.call(workflowRollback, { ...input, dryRun: true }))
+  if (!dryRun && !yes) await confirmLosses(terminal, name, client.call(workflowRollback, { ...input, dryRun: true }))
   const applied = await client.call(workflowRollback, { ...input, dryRun })
   const { restored, version, warnings, schedule } = applied
   for (const warning of warnings) warn(terminal, warning)

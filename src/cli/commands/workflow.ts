@@ -23,11 +23,12 @@ import { readInputs, storedInputSchema, typedInputs, type GivenInputs } from './
 import { printPlan, toMermaid } from '../printers/workflow-plan.ts'
 import { rotateAdvice } from '../../features/workflows/webhooks/secrets.ts'
 import { addWebhook } from './workflow-webhook.ts'
-import { storedOnlyKeys } from '../../features/workflows/planning/core/restrictions.ts'
+import { storedOnlyKeysIn } from '../../features/workflows/planning/core/restrictions.ts'
 import type { CheckInvocation } from './workflow-check.ts'
-import { confirmEndOfSecret, consentOption, type Consent } from './workflow-consent.ts'
+import { confirmLosses, consentOption, type Consent } from './workflow-consent.ts'
 import { addHistoryVerbs } from './workflow-history.ts'
 import type { TestInvocation } from './workflow-test.ts'
+import { addMemoryVerb } from './workflow-memory.ts'
 
 type PlanOptions = NodeOptions & { readonly mermaid?: boolean }
 type RunOptions = StartingOptions & Consent & { readonly once?: boolean }
@@ -62,6 +63,7 @@ export function addWorkflow(program: Command, context: CommandContext): void {
     .option('--once', 'run the file without storing it, and ignore its triggers')
     .option(...consentOption)
   addHistoryVerbs(verb)
+  addMemoryVerb(verb)
   for (const [check, description] of [
     ['lint', 'check the workflows in files or folders; needs no node'],
     ['validate', "check the workflows in files or folders against the cluster's tools, and store nothing"],
@@ -132,10 +134,9 @@ async function apply(
   { text, workflow }: WorkflowFile,
   { yes }: Consent,
 ): Promise<WorkflowView> {
-  const { name, webhook } = workflow.definition
+  const { name } = workflow.definition
   const input = { name, definition: text }
-  if (webhook !== undefined && !yes)
-    await confirmEndOfSecret(terminal, name, client.call(operations.workflowValidate, input))
+  if (!yes) await confirmLosses(terminal, name, client.call(operations.workflowValidate, input))
   const applied = await client.call(operations.workflowApply, input)
   for (const warning of applied.warnings) warn(terminal, warning)
   const upcoming = applied.schedule?.upcoming ?? []
@@ -215,9 +216,11 @@ async function startOnce(
   const { text, workflow, findWarnings } = await readWorkflowFile(terminal, file)
   const inputs = await typedInputs(given, async () => workflow.definition.inputs)
   // The node refuses these keys, because an agent that sends a schedule does not mean a single run.
-  const ignored: string[] = storedOnlyKeys.filter((key) => (workflow.definition[key] ?? false) !== false)
+  const ignored = storedOnlyKeysIn(workflow.definition)
   const rest = Object.fromEntries(Object.entries(workflow.definition).filter(([key]) => !ignored.includes(key)))
   if (ignored.length > 0) say(terminal, `--once ignores what only a stored workflow has: ${ignored.join(', ')}`)
+  if (workflow.memory !== null)
+    say(terminal, "--once neither reads nor changes the workflow's memory, so every key is new")
   const started = await client.call(
     runExecute,
     { definition: ignored.length === 0 ? text : rest, inputs },

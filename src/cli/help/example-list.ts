@@ -128,6 +128,7 @@ workflow test report.test.yaml
 workflow test --record RUN_ID report.yaml > report.test.yaml
 workflow history report
 workflow rollback report 3
+workflow memory news --forget --step post --key 4711
 workflow schema
 run list --workflow report --status failed
 run show RUN_ID

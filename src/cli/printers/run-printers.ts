@@ -26,8 +26,11 @@ export function stepDetail(step: StepView): string {
   const delayed = items
     ?.map((task) => task.compensation ?? task)
     .find((task) => task.status === 'waiting' && task.error)
+  const known = items?.filter((item) => item.known).length
   const details = [
     items && `${items.filter((item) => item.finishedAt !== undefined).length}/${items.length} items`,
+    known && `${known} skipped by once`,
+    step.known && 'skipped by once',
     node && `on ${node}`,
     polls === undefined ? items === undefined && attempts > 1 && `attempt ${attempts}` : `poll ${polls}`,
     progress && progressText(progress),
@@ -76,6 +79,7 @@ export function printRun(terminal: Terminal, run: RunView): void {
     ['started', timeText(run.createdAt)],
     ['duration', elapsedText(run.createdAt, run.finishedAt)],
     run.error === undefined ? ['outputs', stringifyExact(run.outputs ?? null)] : ['error', errorText(run)],
+    ...memoryPairs(run),
   ])
   terminal.stdout.write('\n')
   printRows(terminal, Object.values(run.steps), [
@@ -85,6 +89,14 @@ export function printRun(terminal: Terminal, run: RunView): void {
     { title: 'DURATION', text: (row) => elapsedText(row.startedAt, row.finishedAt) },
     { title: 'DETAIL', text: stepDetail, max: 100 },
   ])
+}
+
+function memoryPairs({ memory }: RunView): [string, string][] {
+  if (memory === undefined) return []
+  return [
+    ['recalled', stringifyExact(memory.before ?? null)],
+    ['remembered', memory.notice ?? (memory.stored ? stringifyExact(memory.after ?? null) : '-')],
+  ]
 }
 
 export function printReport(terminal: Terminal, report: ReportView): void {

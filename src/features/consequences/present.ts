@@ -11,6 +11,7 @@ import { workflowState } from '../workflows/state/module.ts'
 import type { Situation, Stored } from './core/situation.ts'
 import { whyUnreachable } from './core/stored.ts'
 import type { ConsequencePorts } from './ports.ts'
+import { storedMemoryOf } from '../workflows/memory/core/orphans.ts'
 
 /** Monitors poll the status, so what is costly to derive is kept with the immutable record that it comes from. */
 export class PresentState {
@@ -47,6 +48,7 @@ export class PresentState {
             { ...usesOf(each), isExposed: each.expose, hasResultTool: each.waitMs !== undefined },
           ]),
       ),
+      memories: new Map(workflows.keys().map((name) => [name, storedMemoryOf(module(workflowState).tables, name)])),
       schedules: new Map(
         schedules.entries().flatMap(([name, { isPaused, context }]) => (isPaused ? [] : [[name, context] as const])),
       ),

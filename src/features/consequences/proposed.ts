@@ -22,6 +22,8 @@ import type { PolicyFacts, ServerFacts, Situation } from './core/situation.ts'
 import type { ConsequencePorts } from './ports.ts'
 import { namesInGroup } from './present.ts'
 import { webhookAfterApply } from '../workflows/state/triggers.ts'
+import type { Definition } from '../workflows/definition/schema.ts'
+import { memoryUseOf } from '../workflows/memory/core/orphans.ts'
 
 export async function proposedSituation(
   ports: ConsequencePorts,
@@ -99,11 +101,20 @@ function factsOf(
 const call = z.looseObject({ tool: z.string().optional(), workflow: z.string().optional() })
 const model = z.looseObject({ tools: z.array(z.string()).optional() })
 const steps: z.ZodType = z.lazy(() =>
-  z.record(z.string(), call.extend({ compensate: call.optional(), model: model.optional(), steps: steps.optional() })),
+  z.record(
+    z.string(),
+    call.extend({
+      once: z.union([z.string(), z.object({ key: z.string() })]).optional(),
+      compensate: call.optional(),
+      model: model.optional(),
+      steps: steps.optional(),
+    }),
+  ),
 )
 const workflowShape = z.object({
   steps,
   finally: steps.optional(),
+  remember: z.record(z.string(), z.unknown()).optional(),
   expose: z.unknown().optional(),
   webhook: z.unknown().optional(),
   schedule: z.union([z.string(), z.object({ paused: z.boolean().optional() })]).optional(),
@@ -113,13 +124,15 @@ function proposedWorkflows(
   before: Situation,
   proposal: Proposal,
   { request }: OperationContext,
-): Pick<Situation, 'workflows' | 'schedules' | 'webhooks'> {
+): Pick<Situation, 'workflows' | 'schedules' | 'webhooks' | 'memories'> {
   const [workflows, schedules] = [new Map(before.workflows), new Map(before.schedules)]
   const webhooks = new Map(before.webhooks)
+  const memories = new Map(before.memories)
   for (const [name, written] of Object.entries(proposal.workflows ?? {})) {
     workflows.delete(name)
     schedules.delete(name)
     webhooks.delete(name)
+    memories.delete(name)
     if (written === null) continue
     const definition = parseInput(workflowShape, written)
     if (definition instanceof OperatingError) throw definition
@@ -129,11 +142,12 @@ function proposedWorkflows(
       isExposed: Boolean(expose),
       hasResultTool: typeof expose === 'object',
     })
+    memories.set(name, memoryUseOf(definition as Definition))
     const isPaused = typeof schedule === 'object' && schedule.paused === true
     if (schedule !== undefined && !isPaused) schedules.set(name, request)
     if (webhook !== undefined) webhooks.set(name, webhookAfterApply(before.webhooks.get(name), request))
   }
-  return { workflows, schedules, webhooks }
+  return { workflows, schedules, webhooks, memories }
 }
 
 function proposedRules(

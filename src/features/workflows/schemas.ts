@@ -102,6 +102,7 @@ const task = z.object({
     .object({ progress: z.number().optional(), total: z.number().optional(), message: z.string().optional() })
     .optional()
     .describe('What a running tool has last reported.'),
+  known: z.boolean().optional().describe('`once` has skipped it, because another run or item has its key.'),
   signalled: z.boolean().optional().describe('A signal has arrived early, and waits for the step to start.'),
   files: z
     .array(z.object({ name: z.string(), bytes: z.int(), sha256: z.string(), id: z.string() }))
@@ -156,6 +157,15 @@ export const run = runSummary.extend({
   inputs: z.unknown().optional(),
   steps: z.record(z.string(), step),
   outputs: z.unknown().optional(),
+  memory: z
+    .object({
+      before: z.unknown().optional(),
+      after: z.unknown().optional(),
+      stored: z.boolean(),
+      notice: z.string().optional().describe('Why a run that succeeded has stored nothing.'),
+    })
+    .optional()
+    .describe('The values of `remember`.'),
   leftUndone: z
     .array(undone)
     .optional()

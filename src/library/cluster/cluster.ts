@@ -87,6 +87,8 @@ export function clusterOver(backend: Backend): Cluster {
       delete: byName('workflowDelete'),
       history: byName('workflowHistory'),
       rollback: byName('workflowRollback'),
+      memory: byName('workflowMemory'),
+      forget: byName('workflowForget'),
     },
     runs: {
       list: method('runList'),

@@ -7,6 +7,7 @@ export { clusterStatus } from '../../features/observability/status/operations.ts
 export * from '../../features/servers/management/operations.ts'
 export { serverHistory } from '../../features/servers/rollout/operations.ts'
 export * from '../../features/workflows/operations.ts'
+export { workflowForget, workflowMemory } from '../../features/workflows/memory/operations.ts'
 export { workflowHistory, workflowRollback } from '../../features/workflows/authoring/operations.ts'
 export { waitForRun } from './wait-for-run.ts'
 export { stateOver } from './state.ts'

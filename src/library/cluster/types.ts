@@ -13,6 +13,7 @@ import type * as workflows from '../../features/workflows/operations.ts'
 import type { definitionSchema } from '../../features/workflows/definition/schema.ts'
 import type { ServerEntry } from '../config.ts'
 import type { JsonObject, ToolResult } from '../content.ts'
+import type { workflowForget, workflowMemory } from '../../features/workflows/memory/operations.ts'
 
 /** Failures reject with a `QuorateError`. */
 export type Cluster = {
@@ -63,6 +64,8 @@ export type Cluster = {
     readonly delete: KeyedMethod<typeof workflows.workflowDelete>
     readonly history: KeyedMethod<typeof workflowHistory>
     readonly rollback: KeyedMethod<typeof workflowRollback>
+    readonly memory: KeyedMethod<typeof workflowMemory>
+    readonly forget: KeyedMethod<typeof workflowForget>
   }
   readonly runs: {
     readonly list: Method<typeof workflows.runList>

@@ -1,4 +1,3 @@
-import { readFileSync } from 'node:fs'
 import { describe, expect, it } from 'vitest'
 import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
 
@@ -163,15 +162,4 @@ it('needs feature level 7 for every new key, variable and function', async () =>
     'level 7',
   )
   expect((await cluster.run({ steps: { a: { value: '${{ "a".replace("a", "b") }}' } } })).status).toBe('succeeded')
-})
-
-it('remembers the time of the last run as the guide shows', async () => {
-  const guide = readFileSync(new URL('../../../docs/workflows/data.md', import.meta.url), 'utf8')
-  const definition = /```yaml\n(name: changes[^`]*)/.exec(guide)[1].replace('tracker__list', 's__t')
-  const cluster = await startWorkflows({ config: { mcp: { builtinTools: 'all' } } })
-  await cluster.call('workflow.apply', { name: 'changes', definition })
-  const run = () => cluster.call('workflow.run', { name: 'changes', wait: true })
-  const [first, second] = [await run(), await run()]
-  expect([first.error, second.error]).toEqual([undefined, undefined])
-  expect(cluster.effects.map(({ args }) => Date.parse(args.since))).toEqual([0, Math.round(first.createdAt)])
 })

@@ -2,7 +2,7 @@
 import type { VNode } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import { Card, Code, Facts, Page } from '../../components/layout.tsx'
-import { Badge, Empty, Loaded } from '../../components/status.tsx'
+import { Badge, Empty, Loaded, Notice } from '../../components/status.tsx'
 import { formatDuration, formatTime } from '../../core/format.ts'
 import { mostRelevant, tasksOf } from '../../core/tasks.ts'
 import { onRunEvents } from '../../client/cluster.ts'
@@ -50,6 +50,11 @@ function RunBody({ run }: { run: Run }): VNode {
     <>
       <Failures run={run} tasks={tasks} />
       <LeftUndone run={run} />
+      {run.memory?.notice && (
+        <Notice tone="warn">
+          <strong>Memory:</strong> {run.memory.notice}.
+        </Notice>
+      )}
       <Decisions run={run} tasks={tasks} />
       <ToolProgress tasks={tasks} />
       <div class="card padded">
@@ -64,6 +69,7 @@ function RunBody({ run }: { run: Run }): VNode {
             Started: formatTime(createdAt),
             Duration: formatDuration(finishedAt - createdAt),
             'Started by': run.startedBy,
+            'Skipped by once': tasks.filter(({ known }) => known).length || undefined,
             'Owner node': run.owner,
             Trace: run.traceId && <code>{run.traceId}</code>,
             Parent: run.parent && <a href={link('runs', run.parent)}>Parent run</a>,
@@ -101,10 +107,12 @@ function RunValues({ run: { id, finishedAt } }: { run: Run }): VNode {
     >
       {isOpen && (
         <Loaded query={query}>
-          {({ inputs, outputs = null }) => (
+          {({ inputs, outputs = null, memory }) => (
             <div class="stack padded">
               <Code label="Inputs" value={inputs} />
               {outputs === null ? <Empty title="No outputs" /> : <Code label="Outputs" value={outputs} />}
+              {memory && <Code label="Memory at the start" value={memory.before} />}
+              {memory?.stored && <Code label="Remembered" value={memory.after} />}
             </div>
           )}
         </Loaded>

@@ -32,6 +32,7 @@ export function StepDetail({ run, task }: { run: Run; task: RunTask }): VNode {
                 step.kind
               ),
               Item: task.label,
+              Skipped: task.known && 'Another run or item has its key',
               Node: task.node,
               Attempts: task.attempts || undefined,
               Polls: task.polls,

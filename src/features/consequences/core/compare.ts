@@ -1,4 +1,5 @@
 /** Asks the same questions of two situations. The difference is what the change between them strands. */
+import { orphanWarnings } from '../../workflows/memory/core/orphans.ts'
 import type { Consequence } from '../operations.ts'
 import { brokenRules, brokenWork } from './references.ts'
 import type { Fault, Situation, Stored } from './situation.ts'
@@ -31,6 +32,7 @@ export function compareSituations(
         text: kind === 'role' ? text : `after this change, ${text}`,
       })),
       ...policiesOnOldIds(before, after),
+      ...orphanedMemories(before, after),
     ],
     broken: work.filter((fault) => !isNew(fault)).map(({ kind, name, text }) => ({ kind, name, text })),
   }
@@ -52,4 +54,14 @@ function policiesOnOldIds(before: Situation, after: Situation): Consequence[] {
       name,
       text: `policy ${name} stops matching the users that it knows by id, because ids now come from the claim ${next} instead of ${old}; update its condition`,
     }))
+}
+
+function orphanedMemories(before: Situation, after: Situation): Consequence[] {
+  return [...(before.memories ?? [])].flatMap(([name, stored]) =>
+    orphanWarnings(name, stored, after.memories?.get(name)).map((text): Consequence => ({
+      kind: 'workflow',
+      name,
+      text,
+    })),
+  )
 }

@@ -5,6 +5,7 @@ import type { Policy } from '../../security/access/core/policy.ts'
 import type { Uses } from '../../security/trust/core/reach.ts'
 import type { Consequence } from '../operations.ts'
 import type { WebhookState } from '../../workflows/state/records.ts'
+import type { MemoryUse } from '../../workflows/memory/core/orphans.ts'
 
 export type Situation = {
   readonly access: Policy
@@ -12,6 +13,8 @@ export type Situation = {
   readonly catalog: Catalog
   readonly servers: ReadonlyMap<string, ServerFacts>
   readonly workflows: ReadonlyMap<string, Uses & { readonly isExposed: boolean; readonly hasResultTool?: boolean }>
+  /** The workflows that have a memory, and what their definitions use of it. */
+  readonly memories?: ReadonlyMap<string, MemoryUse | undefined>
   /** Whom the schedules run as. Paused ones are left out. */
   readonly schedules: ReadonlyMap<string, RequestContext>
   readonly webhooks: ReadonlyMap<string, Omit<WebhookState, 'verify'>>

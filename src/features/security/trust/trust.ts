@@ -75,7 +75,10 @@ export class Trust {
     else if (kind === 'group') {
       const text = input?.['definition'] as string | undefined
       await authorizeGroup(this.#ports, this.exposure, { name, text, request: context.request })
-    } else this.#authorizeWorkflow(name, context.request)
+    } else {
+      const refusal = this.refusalOfWorkflow(name, context.request)
+      if (refusal !== null) throw refusal
+    }
   }
 
   /**
@@ -90,11 +93,12 @@ export class Trust {
     return new OperatingError('denied', message)
   }
 
-  #authorizeWorkflow(name: string, request: RequestContext): void {
+  /** Why a caller who is no admin may not change the workflow, or null. */
+  refusalOfWorkflow(name: string, request: RequestContext): OperatingError | null {
     const { access, ongoingWork, usesOf } = this.#ports
     const policy = this.#guards.ofWorkflow(name)
     if (policy !== undefined)
-      throw new OperatingError(
+      return new OperatingError(
         'denied',
         `workflow "${name}" sees the calls that policy "${policy}" checks; only an admin can change it`,
       )
@@ -104,10 +108,11 @@ export class Trust {
       if (uses === undefined || isHarmless.has(uses) || callerKeys.run(context) === callerKeys.run(request)) continue
       if (!reachOf(uses, usesOf).workflows.has(name)) isHarmless.add(uses)
       else if (!access.covers(own, access.grantsOf(context)))
-        throw new OperatingError(
+        return new OperatingError(
           'denied',
           `${subject} starts workflow "${name}" as ${nameOf(context)}, whose rights exceed yours; only that principal or an admin can change it meanwhile`,
         )
     }
+    return null
   }
 }

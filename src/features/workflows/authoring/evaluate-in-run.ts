@@ -75,11 +75,11 @@ function compileAt({ spec, workflow, tasks }: RunSnapshot, key: string, source: 
     const mayNeedStep = key === '' && /unknown (?:step|variable)/.test(message) && !message.includes('did you mean')
     throw new OperatingError('bad-request', `${message}${mayNeedStep ? '; to see what one step sees, add --step' : ''}`)
   }
-  const compile = templateCompiler(new Set(visible), refuse, new Map())
+  const compile = templateCompiler(new Set(visible), refuse, new Map(), workflow.definition.remember)
   return compile(source, [], [...variables])
 }
 
-function readingPorts(run: MaskedRun, now: number): EnginePorts {
+export function readingPorts(run: MaskedRun, now: number): EnginePorts {
   const refuse = (): never => {
     throw new ValueError('only the run itself can do this, not "run eval"')
   }
@@ -89,6 +89,15 @@ function readingPorts(run: MaskedRun, now: number): EnginePorts {
     output: (result) => run.output(result),
     cached: (_, build) => build(run),
     takeWork: () => 0,
+    memory: {
+      recall: ({ text }) => run.read(text),
+      keyId: refuse,
+      key: refuse,
+      refusalOfKey: refuse,
+      hasWrites: refuse,
+      tasksOfChild: refuse,
+      remembered: refuse,
+    },
     store: refuse,
     route: refuse,
     isIdempotent: refuse,

@@ -9,6 +9,7 @@ import type { WorkflowServices } from '../service/index.ts'
 import type { WorkflowState } from '../state/module.ts'
 import { runEval, runRecord, workflowHistory, workflowRollback } from './operations.ts'
 import { lostWebhookWarning } from '../webhooks/secrets.ts'
+import { workflowForget, workflowMemory } from '../memory/operations.ts'
 
 export function handleAuthoring(
   operations: OperationRegistry,
@@ -65,6 +66,16 @@ export function handleAuthoring(
       context,
     )
     return { ...applied, warnings: [...applied.warnings, ...ofWebhook, ...scheduleWarnings], restored: version }
+  })
+
+  operations.register(workflowMemory, async ({ name, consistency }, context) => {
+    const { runtime } = await servicesFor(context, [runShow], { isStale: consistency === 'stale' })
+    return (await import('../memory/service.ts')).showMemory(runtime, name, context.request)
+  })
+
+  operations.register(workflowForget, async (input, context) => {
+    const { runtime } = await servicesFor(context, [workflowApply])
+    return (await import('../memory/service.ts')).forget(runtime, input, context)
   })
 
   operations.register(runEval, async (input, context) => {

@@ -43,6 +43,7 @@ export async function readMaskedRun(
     })
   await pacer.run(() => {
     values.set(run.progress.outputs, hide(read(run.progress.outputs)))
+    values.set(run.recalled?.text, hide(read(run.recalled?.text)))
     values.set(spec.inputs, hide(splitSecrets(workflow.definition, read(spec.inputs)).shown))
   })
   const { error } = run.progress

@@ -19,6 +19,7 @@ import { actionOf, addressOf } from '../testing/addresses.ts'
 import type { GivenResult, WrittenTest } from '../testing/format.ts'
 import { toolResultOf } from '../testing/outcomes.ts'
 import { readMaskedRun, rethrowAsBadRequest, type MaskedRun } from './masked-run.ts'
+import { recordedMemory } from './record-memory.ts'
 
 /** In a run that succeeded, shorter durations would only clutter the test. */
 const notableMs = 1000
@@ -78,6 +79,7 @@ async function testOf({ runtime }: WorkflowServices, masked: MaskedRun): Promise
     scheduledAt: spec.scheduledAt === undefined ? undefined : new Date(spec.scheduledAt).toISOString(),
     cancelAfterMs: stop === 'cancelled' ? cancellationMs(masked) : undefined,
     inputs: masked.read(spec.inputs),
+    ...(await runtime.pacer.run(() => recordedMemory(masked))),
     results: Object.fromEntries(
       Array.from(results, ([key, list]) => [key, list.length === 1 ? (list[0] ?? {}) : list]),
     ),

@@ -9,6 +9,7 @@ import { parseTaskKey, stepNameOf } from '../state/task-key.ts'
 import { ItemQueues } from './item-queues.ts'
 import type { Effect, EnginePorts } from './ports.ts'
 import { ServerWaits } from './server-waits.ts'
+import type { KeyChange, OnceKey } from '../memory/state/tables.ts'
 
 /** A task's place in the definition. */
 export type TaskRef<Kind extends Action = Action> = {
@@ -53,6 +54,10 @@ export class Draft {
   readonly abandoned = new Set<string>()
   readonly itemQueues = new ItemQueues()
   readonly serverWaits: ServerWaits
+  /** Tasks that have claimed a key in this turn. The next turn finds the verdict in the state. */
+  readonly claiming = new Set<string>()
+  /** The keys of a one-off run, which no other run sees. */
+  readonly unsharedKeys = new Map<string, OnceKey>()
   readonly counts = {
     running: 0,
     delayed: 0,
@@ -65,6 +70,7 @@ export class Draft {
   changed = new Map<string, Task>()
   effects: Effect[] = []
   children: ChildAction[] = []
+  keys: KeyChange[] = []
   /** The approximate size of the update in characters, plus the cost of the turn's expressions. */
   weight = 0
 
@@ -88,6 +94,7 @@ export class Draft {
     this.changed = new Map()
     this.effects = []
     this.children = []
+    this.keys = []
     this.weight = 200
   }
 
@@ -162,6 +169,12 @@ export class Draft {
     this.weight += JSON.stringify(action).length
   }
 
+  changeKey(change: KeyChange): void {
+    this.keys.push(change)
+    // A claim has the id in its task too.
+    this.weight += 100 + 2 * change.id.length
+  }
+
   finish(ref: TaskRef, status: 'succeeded' | 'failed' | 'skipped' | 'cancelled', changes?: Partial<Task>): void {
     this.watched.delete(ref.key)
     this.update(ref, {
@@ -211,7 +224,9 @@ export class Draft {
     this.watched.add(effect.task)
   }
 
-  #count({ action, isCompensation }: TaskRef, { status, items, hasParts }: Task, change: 1 | -1): void {
+  #count({ key, action, isCompensation }: TaskRef, { status, items, hasParts, onceKey }: Task, change: 1 | -1): void {
+    if (onceKey !== undefined && this.spec.memory === undefined)
+      this.unsharedKeys.set(onceKey, { run: this.spec.id, task: key, keepMs: 0 })
     if (hasParts) return
     const { counts } = this
     if (items !== undefined) counts.items += isCompensation ? 0 : items * change

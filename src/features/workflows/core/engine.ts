@@ -4,6 +4,8 @@
  */
 import { ValueError } from '../../../expressions/budget.ts'
 import { limits } from '../limits.ts'
+import { freeableKeys } from '../memory/core/once.ts'
+import { evaluateRemembered } from '../memory/core/remember.ts'
 import { awaitsAdmission } from '../state/concurrency.ts'
 import type { Control, Progress, Run, RunStatus, RunUpdate, Signal, Task } from '../state/records.ts'
 import { recordChildOutcome } from './child-task.ts'
@@ -18,6 +20,7 @@ export type Turn = { readonly update: RunUpdate | null; readonly weight: number;
 
 /** The timer of the run's own `timeoutMs`. No step can have this name. */
 const runTimer = ''
+const freedKeysPerTurn = 500
 
 const parentFailed = { code: 'parent-failed', message: 'the parent run failed' }
 const parentTimedOut = { code: 'timeout', message: 'the parent run timed out' }
@@ -36,6 +39,8 @@ export class RunEngine {
   readonly #events: RunEvent[] = []
   #walk: Walk
   #knownStop: Progress['stop']
+  /** The keys that are still to be freed, once all tasks have ended. */
+  #keysToFree: string[] | undefined
 
   constructor(setup: RunSetup) {
     this.#draft = new Draft(setup)
@@ -49,13 +54,20 @@ export class RunEngine {
   /** Whether a turn could do anything, given the committed record. */
   hasWork(run: Run): boolean {
     const gotSlot = run.hasSlot && !this.#draft.run.hasSlot
-    return this.#events.length > 0 || this.#walk.hasWork || run.controls.length > 0 || gotSlot
+    return this.#events.length > 0 || this.#canGoOn || run.controls.length > 0 || gotSlot
+  }
+
+  get #canGoOn(): boolean {
+    const isFreeing = this.#keysToFree !== undefined && !this.#draft.isPaused
+    return this.#walk.hasWork || this.#draft.claiming.size > 0 || isFreeing
   }
 
   /** The update of the previous turn must have been committed. */
   turn(now: number, run: Run): Turn {
     const draft = this.#draft
     draft.beginTurn(now, run)
+    for (const key of draft.claiming) this.#walk.revisit(key)
+    draft.claiming.clear()
     const controlsHandled = this.#consume(run.controls, (control) => this.#control(control))
     this.#events.splice(
       0,
@@ -70,11 +82,11 @@ export class RunEngine {
     const isWorking = status === 'running' || status === 'compensating' || draft.counts.running > 0
     const wantsSlot = status === 'queued' || (run.hasSlot && isWorking)
     const isChanged =
-      draft.changed.size + controlsHandled > 0 ||
+      draft.changed.size + draft.keys.length + controlsHandled > 0 ||
       draft.progress !== run.progress ||
       status !== run.progress.status ||
       (run.hasSlot && !wantsSlot)
-    const { phase, isPaused, stop, error, outputs } = draft.progress
+    const { phase, isPaused, stop, error, outputs, remembered } = draft.progress
     const update = {
       run: draft.spec.id,
       epoch: run.epoch,
@@ -88,12 +100,15 @@ export class RunEngine {
         stop,
         error,
         outputs,
+        remembered,
       },
       wantsSlot,
       controlsHandled,
       tasks: [...draft.changed],
       children: draft.children,
+      ...(draft.keys.length > 0 && { keys: draft.keys }),
     }
+    if (remembered !== undefined && 'text' in remembered) draft.weight += remembered.text.length
     const weight = draft.weight + weightOf(draft.progress.outputs) + weightOf(draft.progress.error?.message)
     return { update: isChanged ? update : null, weight, effects: draft.effects }
   }
@@ -122,6 +137,7 @@ export class RunEngine {
       if (walk.open.size === 0) {
         if (draft.isPaused) return
         this.#nextPhase()
+        if (this.#keysToFree !== undefined) return
       } else if (walk.hasWork && !draft.isFull) walk.advance()
       else return
     }
@@ -136,19 +152,31 @@ export class RunEngine {
     const isOutside = awaitsAdmission(draft.spec, draft.run) && draft.counts.compensated === 0
     const hasFinally = ended !== 'finally' && draft.workflow.edges.finally.size > 0 && !isOutside
     const phase = draft.isStopping ? 'rollback' : hasFinally ? 'finally' : 'done'
+    if (phase === 'done' && !this.#freeKeys()) return
+    this.#keysToFree = undefined
     draft.progress = { ...draft.progress, phase }
     if (phase !== 'done') this.#walk = new Walk(draft)
   }
 
+  /** Returns false if some must wait for the next turn. */
+  #freeKeys(): boolean {
+    this.#keysToFree ??= freeableKeys(this.#draft)
+    for (const id of this.#keysToFree.splice(0, freedKeysPerTurn)) this.#draft.changeKey({ kind: 'free', id })
+    return this.#keysToFree.length === 0
+  }
+
   #evaluateOutputs(): void {
     const draft = this.#draft
+    let field = 'outputs'
     try {
-      draft.progress = { ...draft.progress, outputs: draft.ports.store(evaluate(draft, draft.workflow.outputs, null)) }
+      const outputs = draft.ports.store(evaluate(draft, draft.workflow.outputs, null))
+      field = 'remember'
+      draft.progress = { ...draft.progress, outputs, remembered: evaluateRemembered(draft) }
     } catch (error) {
       if (!(error instanceof ValueError)) throw error
       draft.stop('failed', {
         code: failureOf(error).code,
-        message: `outputs: ${error.message}`.slice(0, limits.errorLength),
+        message: `${field}: ${error.message}`.slice(0, limits.errorLength),
       })
     }
   }
@@ -159,7 +187,7 @@ export class RunEngine {
     if (isPaused) return 'paused'
     if (progress.phase === 'rollback') return 'compensating'
     if (held.size > 0) return 'queued'
-    return counts.running + counts.delayed > 0 || this.#walk.hasWork ? 'running' : 'waiting'
+    return counts.running + counts.delayed > 0 || this.#canGoOn ? 'running' : 'waiting'
   }
 
   #checkTimeout(): void {

@@ -75,6 +75,7 @@ function variable(draft: Draft, name: string, ref: TaskRef | null): unknown {
       progress.phase === 'steps' ? 'running' : progress.phase === 'rollback' ? 'compensating' : draft.outcome
     return { id, workflow, createdAt, scheduledAt, status, error: progress.error ?? null }
   }
+  if (name === 'memory' && draft.workflow.remember !== null) return memoryVariable(draft)
   if (ref === null) return null
   if (name === 'output' || name === 'result' || name === 'text')
     return valueOf(name, draft, ref.step, taskKey(ref.path, ref.item))
@@ -84,9 +85,25 @@ function variable(draft: Draft, name: string, ref: TaskRef | null): unknown {
     const { step, path, item } = draft.ref(key)
     if (item === null || step.forEach === null) continue
     if (name === 'index') return BigInt(item)
-    if (name === 'item' || name === step.itemName) return (draft.read(draft.get(path).input ?? '[]') as unknown[])[item]
+    if (name === 'item' || name === step.itemName) return listOf(draft, path)[item]
   }
   return null
+}
+
+/** Every item reads the list, so it is parsed once. `read` does that only for a blob. */
+function listOf(draft: Draft, step: string): unknown[] {
+  const { input = '[]' } = draft.get(step)
+  if (typeof input !== 'string') return draft.read(input) as unknown[]
+  return draft.ports.cached(`${step} list`, (values) => values.read(input)) as unknown[]
+}
+
+/** Each name of `remember` is null until a run has stored it. */
+function memoryVariable(draft: Draft): unknown {
+  const { recalled } = draft.run
+  const stored = new Map(Object.entries((recalled && draft.ports.memory.recall(recalled)) ?? {}))
+  draft.weight += (recalled?.text.length ?? 0) / 64
+  const names = Object.keys(draft.workflow.definition.remember ?? {})
+  return Object.fromEntries(names.map((name) => [name, stored.get(name) ?? null]))
 }
 
 function itemsVariable(draft: Draft, step: string): unknown[] {

@@ -16,6 +16,7 @@ import type {
   Task,
   ToolTask,
 } from '../state/records.ts'
+import type { Memory, OnceKey, RememberedValues } from '../memory/state/tables.ts'
 
 /** Both throw ValueError for a value that is over the budget. */
 export type StoredValues = {
@@ -26,6 +27,7 @@ export type StoredValues = {
 
 export type EnginePorts = StoredValues & {
   readonly host: Host
+  readonly memory: MemoryPorts
   /** Whether the cluster has reached the feature's level. */
   supports?(feature: keyof typeof levelOf): boolean
   /** The driver makes a blob durable before it commits an update that refers to it. Throws ValueError. */
@@ -53,6 +55,19 @@ export type EnginePorts = StoredValues & {
   reopenChild(child: string, kind: 'retry' | 'rollback'): RunRequest
   /** Whether a finished child has effects that a rollback of its parent must undo. */
   needsRollback(child: string): boolean
+}
+
+export type MemoryPorts = {
+  keyId(step: string, text: string): string
+  key(id: string): OnceKey | undefined
+  /** Why the workflow may store no further key, or null. */
+  refusalOfKey(): string | null
+  /** Whether the task, or its child run, has made a write that may still be in place. */
+  hasWrites(tasks: ReadonlyMap<string, Task>, task: string): boolean
+  tasksOfChild(run: string): Map<string, Task>
+  /** The map of the values. Throws ValueError. */
+  recall(memory: Memory): unknown
+  remembered(values: Readonly<Record<string, unknown>>): RememberedValues
 }
 
 /** A request to the model has no server. */

@@ -65,7 +65,7 @@ function resetTasks({ progress, tasks, before }: RetrySetup, plan: PlannedRetry)
 }
 
 /** The writes of one task, or of its child run, that may still be in place. */
-function writesOf(run: PastRun, key: string, ports: WritePorts): RepeatedWrite[] {
+export function writesOf(run: PastRun, key: string, ports: WritePorts): RepeatedWrite[] {
   const step = run.before.steps.get(stepNameOf(key))
   const effect = effectOf(run.tasks, key)
   // The compensation of a model step, or of a child run, stands for all of its calls.

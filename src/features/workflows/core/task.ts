@@ -6,6 +6,7 @@ import { durationHint, durationOfText } from '../definition/duration.ts'
 import type { Action } from '../definition/step.ts'
 import { evaluateFileRequest, evaluateLocatedArguments, hasOtherInputs } from '../files/core/request.ts'
 import { limits, quota } from '../limits.ts'
+import { holdsKey } from '../memory/core/once.ts'
 import { isGroup, type Failure, type FileRequest, type Payload, type Task } from '../state/records.ts'
 import { partKey, taskKey, type PartName } from '../state/task-key.ts'
 import { ExactNumber, stringifyExact } from '../../../std/exact-json.ts'
@@ -24,8 +25,9 @@ export function advanceTask(draft: Draft, ref: TaskRef): Verdict | null {
   if (draft.get(key).status === 'pending') {
     if (draft.isStopping) return 'cancelled'
     if (ref.isCompensation && !needsCompensation(draft, ref, ref.item)) return 'succeeded'
-    if (draft.hold(key)) return null
+    if (draft.claiming.has(key) || draft.hold(key)) return null
     failOnBadValue(draft, ref, () => (ref.isCompensation ? startCompensation(draft, ref) : start(draft, ref)))
+    if (draft.claiming.has(key)) return null
   }
   if (verdictOf(draft, key) === null && !isGroup(draft.get(key))) advanceAction(draft, ref)
   return verdictOf(draft, key)
@@ -85,9 +87,11 @@ function startCompensation(draft: Draft, ref: TaskRef): void {
 function start(draft: Draft, ref: TaskRef): void {
   const { step, item } = ref
   const condition = item === null ? step.when : step.whenItem
-  const isUnderWay = keepsInput(draft.get(ref.key), ref.action)
+  const task = draft.get(ref.key)
+  const isUnderWay = task.onceKey !== undefined || keepsInput(task, ref.action)
   if (condition !== null && !isUnderWay && !evaluateCondition(draft, condition, ref))
     return draft.finish(ref, 'skipped')
+  if (step.once?.isPerItem === (item !== null) && !holdsKey(draft, ref, step.once)) return
   if (step.forEach === null || item !== null) return startAction(draft, ref)
 
   const list = evaluate(draft, step.forEach, ref)

@@ -8,14 +8,15 @@ import { limits } from '../limits.ts'
 import { lineageOf, pathIn, type PartName } from '../state/task-key.ts'
 import { noteNeed, variableLevels, type LevelNeeds, type Variable } from './level-needs.ts'
 import { DefinitionError, suggest, type Path, type Report } from './problems.ts'
-import type { StepDefinition } from './schema.ts'
+import type { Definition, StepDefinition } from './schema.ts'
 import { checkItemName, checkOptions } from './step-options.ts'
-import type { Action, Common, InputAction, ModelAction, PagesAction, Step, ToolAction } from './step.ts'
+import type { Action, Common, InputAction, ModelAction, Once, PagesAction, Step, ToolAction } from './step.ts'
 import { compileTemplate, type Template } from './template.ts'
 
 export type StepContext = {
   readonly needs: LevelNeeds
   readonly isFinally: boolean
+  readonly remember: Definition['remember']
   /** The local names of the steps in scope. A block adds its own while it is compiled. */
   readonly visible: Set<string>
   readonly report: Report
@@ -26,6 +27,8 @@ export type StepContext = {
   /** The block around the step, if any. `itemVariables` are those of all blocks around it. */
   readonly outer?: Pick<Step, 'name' | 'isPaced' | 'isTolerated'> & { readonly itemVariables: readonly string[] }
 }
+
+const defaultKeepMs = 30 * 24 * 3_600_000
 
 /** The fields that see the result of the step's own call. */
 const afterResult: readonly unknown[] = ['compensate', 'until', 'retry', 'failWhen', 'pages']
@@ -41,7 +44,8 @@ export function compileStep(
   const reportHere: Report = (path, message) => report([...base, ...path], message)
   checkOptions(source, isFinally, reportHere)
   const outerVariables = outer?.itemVariables ?? []
-  if (source.as !== undefined) checkItemName(source.as, outerVariables, reportHere)
+  if (source.as !== undefined)
+    checkItemName(source.as, context.remember ? [...outerVariables, 'memory'] : outerVariables, reportHere)
   const ownVariables = source.forEach === undefined ? [] : ['item', 'index', source.as ?? []].flat()
   const itemVariables = [...new Set([...outerVariables, ...ownVariables])]
   const inherited = {
@@ -59,7 +63,7 @@ export function compileStep(
     else reportHere(['dependsOn'], unknownStep(other, visible))
   }
 
-  const compile = templateCompiler(visible, reportHere, context.needs)
+  const compile = templateCompiler(visible, reportHere, context.needs, context.remember)
   function template(value: unknown, path: Path): Template {
     const hasResult = afterResult.includes(path[0])
     const extra: Variable[] = hasResult ? ['output', 'result', 'text'] : []
@@ -130,6 +134,7 @@ export function compileStep(
       compensate: null,
       when: null,
       whenItem: null,
+      once: null,
       forEach: null,
       concurrencyMax: 1,
       isPaced: inherited.isPaced,
@@ -213,8 +218,16 @@ export function compileStep(
     return { kind: 'workflow', workflow, ...common(source, template(source[key] ?? {}, [key])) }
   }
 
+  const readsItem = ({ variables }: Template): boolean => ownVariables.some((variable) => variables.has(variable))
+
+  function compileOnce(written: NonNullable<StepDefinition['once']>): Once {
+    const once: Exclude<typeof written, string> = typeof written === 'string' ? { key: written } : written
+    const key = template(once.key, ['once'])
+    return { key, keepMs: once.keepMs ?? defaultKeepMs, isPerItem: readsItem(key) }
+  }
+
   const when = source.when === undefined ? null : template(source.when, ['when'])
-  const isPerItem = when !== null && ownVariables.some((variable) => when.variables.has(variable))
+  const isPerItem = when !== null && readsItem(when)
   const step = {
     ...inherited,
     isFinally,
@@ -222,6 +235,7 @@ export function compileStep(
     compensate: source.compensate === undefined ? null : toolAction(source.compensate, ['compensate']),
     when: isPerItem ? null : when,
     whenItem: isPerItem ? when : null,
+    once: source.once === undefined ? null : compileOnce(source.once),
     forEach: source.forEach === undefined ? null : template(source.forEach, ['forEach']),
     concurrencyMax: source.concurrencyMax ?? 256,
     itemName: source.as ?? null,
@@ -237,8 +251,10 @@ export function templateCompiler(
   visible: ReadonlySet<string>,
   report: Report,
   needs: LevelNeeds,
+  remember: Definition['remember'],
 ): (value: unknown, path: Path, itemVariables: readonly string[], extra?: readonly Variable[]) => Template {
   const everywhere: Variable[] = ['inputs', 'steps', 'run']
+  if (remember !== undefined) everywhere.push('memory')
   return (value, path, itemVariables, extra = []) => {
     const known = [...everywhere, ...itemVariables, ...extra]
     // Only `value` takes plain text as a whole. Elsewhere a string is an expression even without the braces.
@@ -248,7 +264,10 @@ export function templateCompiler(
       stepNames: visible,
       report,
       needs,
-      check({ steps, variables }) {
+      check({ steps, variables, recalled }) {
+        for (const name of recalled)
+          if (remember !== undefined && !Object.hasOwn(remember, name))
+            throw new ValueError(`"remember" has no value "${name}"${suggest(name, new Set(Object.keys(remember)))}`)
         for (const name of [...everywhere, ...extra])
           if (variables.has(name)) noteNeed(needs, `the variable "${name}"`, variableLevels[name])
         for (const step of steps) if (!visible.has(step)) throw new ValueError(unknownStep(step, visible))

@@ -33,6 +33,9 @@ export type CompiledWorkflow = {
   readonly tools: ReadonlySet<string>
   readonly isReversible: boolean
   readonly outputs: Template
+  readonly remember: Template | null
+  /** What its runs use of the workflow's memory: only keys, or values too. */
+  readonly memory: 'keys' | 'values' | null
   readonly concurrencyKey: Template | null
   readonly checkInputs: SchemaCheck
   readonly webhook: CompiledWebhook | null
@@ -67,6 +70,7 @@ export function compileWorkflow(value: unknown): CompiledWorkflow {
       const visible = section === 'steps' ? mainNames : allNames
       const { step, dependencies } = compileStep(name, source, {
         isFinally: section === 'finally',
+        remember: definition.remember,
         visible,
         report,
         blocks,
@@ -82,7 +86,14 @@ export function compileWorkflow(value: unknown): CompiledWorkflow {
 
   if (usesSignalUrl({ needs })) orderSignals({ definition, steps, edges, blocks }, report)
 
-  const outputs = templateCompiler(mainNames, report, needs)(definition.outputs ?? {}, ['outputs'], [])
+  const compileAtEnd = templateCompiler(mainNames, report, needs, definition.remember)
+  const outputs = compileAtEnd(definition.outputs ?? {}, ['outputs'], [])
+  const remember = definition.remember === undefined ? null : compileAtEnd(definition.remember, ['remember'], [])
+  if (remember !== null && (definition.concurrency?.max !== 1 || definition.concurrency.key !== undefined))
+    report(
+      ['remember'],
+      'needs "concurrency: { max: 1 }" without a key, so that each run sees what the last one stored',
+    )
   const concurrencyKey = compileKey(definition, report, needs)
   const checkInputs = compileTriggers(definition, report)
   const webhook = compileWebhook(definition, report, needs)
@@ -103,6 +114,8 @@ export function compileWorkflow(value: unknown): CompiledWorkflow {
     tools,
     isReversible,
     outputs,
+    remember,
+    memory: remember !== null ? 'values' : all.some(({ once }) => once !== null) ? 'keys' : null,
     concurrencyKey,
     checkInputs,
     webhook,

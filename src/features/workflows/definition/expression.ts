@@ -6,6 +6,8 @@ import { stepFieldLevels, type LevelNeeds } from './level-needs.ts'
 export type Expression = CelExpression & {
   /** The steps that it reads through `steps.NAME`. `variables` leaves out `steps`. */
   readonly steps: ReadonlySet<string>
+  /** The names that it reads through `memory.NAME`. */
+  readonly recalled: ReadonlySet<string>
   /** The levels of its functions, and of the fields of steps that it reads. */
   readonly needs: LevelNeeds
 }
@@ -19,6 +21,7 @@ const fieldOfName = /(?<![.\w])(\w+)\s*(?:\.\??\s*(\w+)|\[\??\s*["'](\w+)["'])/g
 
 export function parseExpression(source: string): Expression {
   const steps = new Set<string>()
+  const recalled = new Set<string>()
   const variables = new Set<string>()
   const fields = new Set<string>()
   let readsWholeStep = false
@@ -29,6 +32,7 @@ export function parseExpression(source: string): Expression {
     if (variable === 'steps' && field === 'output' && member === undefined) textOfOutput ??= `steps.${step}.text`
     if (variable === 'step' && step !== 'dir' && step !== 'url')
       throw new ValueError('write step.dir or step.url; another step is steps.NAME')
+    if (variable === 'memory' && step !== undefined) recalled.add(step)
     if (variable !== 'steps') {
       variables.add(variable)
       return
@@ -55,5 +59,5 @@ export function parseExpression(source: string): Expression {
       throw new ValueError(`${error.message}; for the text of a tool's result, write ${textOfOutput}`)
     }
   }
-  return { ...expression, evaluate, variables, steps, needs }
+  return { ...expression, evaluate, variables, steps, recalled, needs }
 }

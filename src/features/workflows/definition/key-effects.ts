@@ -52,6 +52,8 @@ const stepKeys: Classes<StepDefinition> = {
   when: 'effect',
   forEach: 'effect',
   as: 'effect',
+  // Adding it after a failure must not repeat the finished items.
+  once: { key: 'handling', keepMs: 'handling' },
   concurrencyMax: 'handling',
   until: { condition: 'effect', intervalMs: 'handling', maxPolls: 'handling' },
   files: { in: 'effect', out: 'effect' },
@@ -70,11 +72,12 @@ export function hasSameEffect(before: StepDefinition = {}, after: StepDefinition
 }
 
 /** To raise `until.maxPolls`, an author may have to change from the short form. */
-function inLongForm({ until, dependsOn = [], inputs, ...step }: StepDefinition): StepDefinition {
+function inLongForm({ until, once, dependsOn = [], inputs, ...step }: StepDefinition): StepDefinition {
   return {
     ...step,
     arguments: inputs ?? step.arguments ?? {},
     until: typeof until === 'string' ? { condition: until } : until,
+    once: typeof once === 'string' ? { key: once } : once,
     dependsOn: [dependsOn].flat().toSorted(),
   }
 }

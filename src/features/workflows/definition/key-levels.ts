@@ -21,6 +21,7 @@ const workflowKeys: Record<keyof Definition | `${string}.${string}`, SyntaxLevel
   concurrency: 3,
   ownSession: 7,
   webhook: 7,
+  remember: 8,
   'expose.waitMs': 7,
 }
 
@@ -56,6 +57,7 @@ const stepKeys: Record<keyof StepDefinition | `${string}.${string}`, SyntaxLevel
   model: 7,
   steps: 7,
   as: 7,
+  once: 8,
   outputs: 7,
   'approval.roles': 7,
   'approval.allowSelf': 7,

@@ -32,6 +32,7 @@ export const variableLevels = {
   step: 3,
   text: 7,
   page: 7,
+  memory: 8,
 } as const satisfies Record<string, SyntaxLevel>
 
 export type Variable = keyof typeof variableLevels

@@ -97,6 +97,11 @@ const approval = z.strictObject({
   allowSelf: z.boolean().optional().describe("Whether the run's own principal may approve. Default: true."),
 })
 
+const once = z.strictObject({
+  key: expression,
+  keepMs: duration(1).optional().describe('A key expires this long after a run has last met it. Default: 30d.'),
+})
+
 const flatStep = call.partial().extend({
   description: z.string().optional(),
   approval: approval.optional(),
@@ -110,6 +115,10 @@ const flatStep = call.partial().extend({
   inputs: values.optional().describe('The inputs of the other workflow.'),
   dependsOn: z.union([z.array(z.string()), z.string()], 'expected a list of step names').optional(),
   when: z.union([z.boolean(), expression], 'expected an expression').optional(),
+  once: z
+    .union([expression, once], 'expected an expression or {key, keepMs}')
+    .optional()
+    .describe('Skips the step or the item if any run of this workflow has done it with this key.'),
   forEach: z.union([z.array(z.unknown()).max(limits.items), expression], 'expected a list or an expression').optional(),
   concurrencyMax: z.int().min(1).max(limits.items).optional().describe('Items in progress at once. Default: 256.'),
   until: z.union([expression, poll], 'expected an expression or {condition, intervalMs, maxPolls}').optional(),
@@ -163,6 +172,10 @@ export const definitionSchema = z.strictObject({
   steps: z.record(stepName, step),
   finally: z.record(stepName, step).optional().describe('Steps that run last, however the run ends.'),
   outputs: values.optional(),
+  remember: z
+    .record(z.string().regex(/^[A-Za-z]\w{0,63}$/, 'expected a name of letters, digits and "_"'), z.unknown())
+    .optional()
+    .describe('Values that a successful run stores. The next run reads them as `memory.NAME`.'),
   schedule: z.union([z.string().max(256), schedule], 'expected a cron pattern or {cron, timezone, inputs}').optional(),
   webhook: webhook.optional().describe('Starts a run for each verified POST to /v1/hooks/NAME.'),
   timeoutMs: duration(1).optional().describe('The run fails and rolls back after this time.'),

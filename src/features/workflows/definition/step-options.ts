@@ -8,6 +8,7 @@ const commonOptions = [
   'description',
   'dependsOn',
   'when',
+  'once',
   'forEach',
   'as',
   'concurrencyMax',

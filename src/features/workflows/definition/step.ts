@@ -13,6 +13,7 @@ export type Step = {
   readonly when: Template | null
   /** A `when` that reads `item` or `index`. */
   readonly whenItem: Template | null
+  readonly once: Once | null
   readonly forEach: Template | null
   readonly concurrencyMax: number
   /** It runs for many items, and the definition does not say how many at once. */
@@ -28,6 +29,9 @@ export type Step = {
   readonly reads: ReadonlySet<string>
   readonly isGenerated: boolean
 }
+
+/** Like a `when`, a key belongs to each item if it reads the item, and otherwise to the whole step. */
+export type Once = { readonly key: Template; readonly keepMs: number; readonly isPerItem: boolean }
 
 export type RetryPolicy = {
   /** Null: the step has no `retry`. */

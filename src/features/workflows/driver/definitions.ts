@@ -13,6 +13,8 @@ import { hasSecretInputs } from '../definition/secret-inputs.ts'
 import type { RunSpec, Workflow } from '../state/records.ts'
 import type { RuntimeOptions } from './options.ts'
 import { ValueCache } from './value-cache.ts'
+import type { RequestContext } from '../../../model/principal.ts'
+import { isSealedText } from '../../../state/sealer.ts'
 
 /** Counted in characters of definition text. The compiled form is some dozen times larger. */
 const cacheSize = 4 * 1024 * 1024
@@ -66,14 +68,33 @@ export class Definitions {
   }
 
   /** Validates the inputs. The caller stores them and completes the spec. */
-  prepareRun(name: string, given: unknown): PreparedRun {
-    return this.#prepare(this.current(name), given)
+  prepareRun(name: string, given: unknown, starter: RequestContext | 'trigger'): PreparedRun {
+    const runnable = this.current(name)
+    const { memory } = runnable.compiled
+    if (memory === null) return this.#prepare(runnable, given)
+    if (!this.mayStart(name, starter))
+      throw new OperatingError(
+        'denied',
+        `all runs of workflow "${name}" share its memory, so only its triggers and those who may edit it can start it`,
+      )
+    const { spec, inputs } = this.#prepare(runnable, given)
+    const { state, sealer } = this.#options
+    const recallsSealed = sealer.hasKey && isSealedText(state.tables.memories.get(name)?.text ?? '')
+    return { spec: { ...spec, memory, ...(recallsSealed && { isSealed: true }) }, inputs }
+  }
+
+  /** Whoever starts a run can change the memory, and with it what every later run does. */
+  mayStart(name: string, starter: RequestContext | 'trigger'): boolean {
+    return (
+      starter === 'trigger' || this.compiled(this.find(name)).memory === null || this.#options.mayEdit(name, starter)
+    )
   }
 
   /** `prepareRun` for a definition that is not stored. `text` is its JSON. */
   prepareOneOff(name: string, given: unknown, compiled: CompiledWorkflow, text: string): PreparedRun {
     const workflow = { name, version: 1, digest: hashOf(text) }
-    return this.#prepare({ workflow, requirements: this.requirementsOf(compiled), compiled }, given)
+    const { spec, inputs } = this.#prepare({ workflow, requirements: this.requirementsOf(compiled), compiled }, given)
+    return { spec: { ...spec, concurrency: undefined }, inputs }
   }
 
   #prepare({ workflow, requirements, compiled }: Runnable, given: unknown): PreparedRun {

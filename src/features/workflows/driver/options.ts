@@ -65,6 +65,9 @@ export type RuntimeOptions = {
   readonly contextOf?: (spec: RunSpec, task?: string) => RunSpec['context']
   /** Throws `denied` if a policy forbids a step or a trigger to start the workflow. */
   readonly admitStart?: (workflow: string, inputs: unknown, context: RunSpec['context']) => void
+  /** Whether the roles and the trust rule let the caller apply the workflow. */
+  readonly mayEdit: (workflow: string, caller: RequestContext) => boolean
+  readonly mayOperate: (caller: RequestContext) => boolean
   readonly bounds: {
     /** What has ended that a run with this context depends on, or null. */
     endOf(context: RunSpec['context']): 'person' | 'key' | 'grant' | null

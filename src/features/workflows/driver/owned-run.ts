@@ -10,10 +10,12 @@ import { atWallTime } from '../../../std/wall-timer.ts'
 import type { RunBlobs } from '../blobs/run-blobs.ts'
 import { isRunInDoubt } from '../core/compensation.ts'
 import { RunEngine, type Turn } from '../core/engine.ts'
+import type { Mask } from '../core/mask.ts'
 import { checkNesting, depthOf } from '../core/nesting.ts'
 import type { AttemptReport, ChildOutcome, Effect, EnginePorts, RunEvent } from '../core/ports.ts'
 import { hasSecretInputs } from '../definition/secret-inputs.ts'
 import { signalTarget } from '../definition/signal-target.ts'
+import { runMemory } from '../memory/run-memory.ts'
 import { isPrivate } from '../service/private-values.ts'
 import { isQuarantined } from '../state/probation.ts'
 import {
@@ -89,6 +91,9 @@ export class OwnedRun {
   /** Whether errors must not show values. It is found once per turn, at the first error. */
   #hidesValues: boolean | undefined
   #firstTurn: Turn | undefined
+  #mask: Mask | null = null
+  /** The mask also hides remembered secrets, which a run gets only when it is admitted. */
+  #maskedRevision: number | undefined | null = null
 
   constructor(spec: RunSpec, { epoch, isTakenOver }: { epoch: number; isTakenOver: boolean }, services: RunServices) {
     this.epoch = epoch
@@ -126,8 +131,12 @@ export class OwnedRun {
     this.#firstTurn = undefined
     await this.#values.fetchAll()
     if (this.#spec.isSealed) await options.sealer.prepare()
-    const mask = this.#spec.isSealed ? await masks.of(this.#spec) : null
     for (let run = this.#current(); run !== undefined; run = this.#current()) {
+      if (this.#needsMask(run)) {
+        this.#maskedRevision = run.recalled?.revision
+        this.#mask = await masks.of(this.#spec)
+        continue
+      }
       if (isQuarantined(run) || this.#engine?.hasWork(run) === false) {
         if (run.progress.status !== 'running') this.#values.release()
         await new Promise<void>((resolve) => (this.#wake = resolve))
@@ -146,7 +155,7 @@ export class OwnedRun {
         : this.#turn()
       if (turn === undefined) continue
       const { weight, effects } = turn
-      const update = turn.update && (mask?.update(turn.update) ?? turn.update)
+      const update = turn.update && (this.#mask?.update(turn.update) ?? turn.update)
       if (isOnProbation) {
         const hasFinishedStep = update?.tasks.some(([, { finishedAt }]) => finishedAt !== undefined)
         this.#probationTurns = hasFinishedStep && !this.#wasQuarantined ? 0 : this.#probationTurns - 1
@@ -211,12 +220,17 @@ export class OwnedRun {
     return this.#stopped.aborted || run?.epoch !== this.epoch || isFinished(run) ? undefined : run
   }
 
+  #needsMask({ recalled }: Run): boolean {
+    return this.#spec.isSealed === true && this.#maskedRevision !== recalled?.revision
+  }
+
   #turn(): Turn | undefined {
     const run = this.#current()
+    if (run === undefined || this.#needsMask(run)) return undefined
     const { pacer, options } = this.#services
     this.#turnTime = this.#clock.now()
     this.#hidesValues = undefined
-    return run && pacer.measure(() => (this.#engine ??= this.#load(run)).turn(options.clock.now(), run))
+    return pacer.measure(() => (this.#engine ??= this.#load(run)).turn(options.clock.now(), run))
   }
 
   #load(run: Run): RunEngine {
@@ -232,6 +246,7 @@ export class OwnedRun {
         reveal: (excerpt) => this.#reveal(excerpt),
       },
       supports: (feature) => options.state.featureLevel >= levelOf[feature],
+      memory: runMemory(this.#services, spec, () => this.#mask),
       store: (value) => this.#store(value),
       read: (payload) => this.#values.read(payload),
       output: (result) => this.#values.output(result),
@@ -290,7 +305,7 @@ export class OwnedRun {
     if (refusal !== null) throw new ValueError(refusal.message)
     try {
       checkNesting(workflow, { parent, context })
-      const { spec, inputs } = definitions.prepareRun(workflow, given)
+      const { spec, inputs } = definitions.prepareRun(workflow, given, context)
       options.admitStart?.(workflow, given, context)
       this.#checkRoomFor(spec)
       const isSealed = this.#spec.isSealed ?? (options.sealer.hasKey ? spec.isSealed : undefined)

@@ -37,7 +37,7 @@ export function prepareRetry(
 ): PreparedRetry {
   const { definitions } = services
   const isNewer = latest !== null && !isOneOff(spec) && definitions.find(spec.workflow).digest !== spec.digest
-  const prepared = isNewer ? definitions.prepareRun(spec.workflow, latest.inputs) : undefined
+  const prepared = isNewer ? definitions.prepareRun(spec.workflow, latest.inputs, spec.context) : undefined
   const setup = { ...setupOf(services, { spec, run }, prepared && definitions.compiled(prepared.spec)), keep }
   const { rerun, keptOutdated: _keptOutdated, ...steps } = planRetry(setup)
   return {
@@ -79,7 +79,7 @@ function definitionsOf({ tables, definitions }: Services, run: string, workflow:
   return [...digests].flatMap((digest) => (digest === undefined ? [] : definitions.compiled({ digest }).definition))
 }
 
-function writePorts(services: Services, { context }: RunSpec, followsLatest: boolean): WritePorts {
+export function writePorts(services: Services, { context }: RunSpec, followsLatest: boolean): WritePorts {
   const { tables, definitions, options } = services
   const find = (id: string): FoundRun | null => {
     const spec = tables.specs.get(id)

@@ -1,4 +1,4 @@
-/** Collects the secrets of a run: its own secret inputs, and those of its ancestors, which may pass them on. */
+/** Collects the secrets of a run: its secret inputs and remembered secrets, and those of its ancestors, which may pass them on. */
 import { OperatingError } from '../../../model/operating-error.ts'
 import { Mask } from '../core/mask.ts'
 import { ValueReader } from '../core/value-reader.ts'
@@ -23,6 +23,12 @@ export class RunMasks {
     for (let spec: RunSpec | undefined = run; spec; spec = spec.parent && tables.specs.get(spec.parent.run)) {
       const workflow = definitions.compiled(spec)
       if (hidesSignalUrls && usesSignalUrl(workflow)) pattern = signalTokens
+      const { text: recalled = '{}', secretNames = [] } = tables.runs.get(spec.id)?.recalled ?? {}
+      if (secretNames.length > 0) {
+        const json = await blobs.text(spec.id, recalled).catch(unlessKeyIsGone)
+        const values = new ValueReader().parse(json ?? '{}') as Record<string, unknown>
+        secrets.push(secretNames.map((name) => values[name]))
+      }
       if (!hasSecretInputs(workflow.definition)) continue
       const text = await blobs.text(spec.id, spec.inputs).catch(unlessKeyIsGone)
       if (text !== undefined) secrets.push(splitSecrets(workflow.definition, new ValueReader().parse(text)).secrets)

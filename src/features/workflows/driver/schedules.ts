@@ -99,7 +99,7 @@ export class Schedules {
     const schedule = this.#scheduleOf(name)
     if (this.#skipsOverlap(name, record)) return null
     try {
-      const { spec, inputs } = definitions.prepareRun(name, schedule.inputs ?? {})
+      const { spec, inputs } = definitions.prepareRun(name, schedule.inputs ?? {}, 'trigger')
       options.admitStart?.(name, schedule.inputs ?? {}, record.context)
       const stored = await blobs.put(spec.id, JSON.stringify(inputs), spec.isSealed)
       return {

@@ -7,6 +7,7 @@
  * for tasks from below feature level 5 the server's history must show that it has been shared since the run began.
  */
 import { workflowServerName } from '../../../model/builtin-server.ts'
+import { callerKeys } from '../../../model/caller.ts'
 import { isPersonal } from '../../../model/credential-references.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import type { Principal } from '../../../model/principal.ts'
@@ -36,6 +37,8 @@ export const withholding: ViewMask = {
 export function isPrivateFrom(ports: Ports, spec: RunSpec, reader: Principal): boolean {
   const { tables } = ports.state
   const root = rootOf(tables, spec)
+  const privateTo = tables.runs.get(spec.id)?.recalled?.privateTo
+  if (privateTo !== undefined && privateTo !== callerKeys.run({ principal: reader })) return true
   if (isRunOf(spec, reader)) return boundsOf(root).isOneOff === true && ports.bounds.hasKeyEnded(spec.context.principal)
   return isPrivate(ports, spec)
 }
@@ -46,6 +49,7 @@ export function isPrivate({ state: { tables }, answersAlike }: Omit<Ports, 'boun
   const isPrivateTask = (task: Task): boolean =>
     task.isPrivate === true || (task.server !== undefined && !answersAlike(task.server, root.createdAt))
   const hasPrivateAnswer = (id: string): boolean =>
+    tables.runs.get(id)?.recalled?.privateTo !== undefined ||
     tables.tasks.values({ prefix: `${id}/` }).some(isPrivateTask) ||
     tables.children.values({ prefix: `${id}/` }).some(hasPrivateAnswer)
   return isOneOff(root) || root.context.workflow !== undefined || hasPrivateAnswer(root.id)

@@ -125,7 +125,7 @@ export class RunService {
   ): Promise<string> {
     const { definitions, pacer } = this.#runtime
     const prepared = await pacer.run(() => {
-      if (oneOff === undefined) return definitions.prepareRun(name, given)
+      if (oneOff === undefined) return definitions.prepareRun(name, given, context.request)
       oneOff.check()
       return definitions.prepareOneOff(name, given, oneOff.compiled, oneOff.text)
     })

@@ -32,6 +32,7 @@ import { collidingWorkflow } from '../state/result-tools.ts'
 import { losesSecret, triggerKinds, triggersOf, type TriggerKind } from '../state/triggers.ts'
 import { lostSecretWarning, webhookView } from '../webhooks/secrets.ts'
 import { planHistory } from '../authoring/history.ts'
+import { memoryUseOf, orphanWarnings, storedMemoryOf } from '../memory/core/orphans.ts'
 
 /** How many of the latest runs a plan searches for observed durations. */
 const historyMax = 5000
@@ -76,7 +77,7 @@ export class WorkflowService {
     }
     this.#refuseCollision(definition)
     this.#checkRoomFor(name, text)
-    const ofWebhook = this.#webhookWarnings(definition, request)
+    const losses = this.#lossWarnings(definition, request)
     await this.#skipMissedFirings(name, timeoutMs)
     const { history, historyWarnings } = planHistory(this.#runtime.options, { ...workflow, isPaused }, request)
     const input = {
@@ -97,7 +98,7 @@ export class WorkflowService {
     if (stored === null) this.#refuseCollision(definition)
     if (stored === null)
       throw new OperatingError('conflict', `the limit of ${limits.workflows} workflows is reached; delete one`)
-    const warnings = [...(await findWarnings()), ...ofWebhook, ...historyWarnings]
+    const warnings = [...(await findWarnings()), ...losses, ...historyWarnings]
     return { ...this.#appliedView(stored, compiled), warnings }
   }
 
@@ -115,9 +116,12 @@ export class WorkflowService {
     throw new OperatingError('conflict', message, { details: { problems: [{ line: 1, path: 'expose', message }] } })
   }
 
-  #webhookWarnings({ name, webhook }: Definition, applier: RequestContext): string[] {
+  /** What the stored workflow loses if the definition replaces it. */
+  #lossWarnings(definition: Definition, applier: RequestContext): string[] {
+    const { name, webhook } = definition
     const isLost = webhook !== undefined && losesSecret(this.#runtime.tables.webhooks.get(name), applier)
-    return isLost ? [lostSecretWarning(name)] : []
+    const ofMemory = orphanWarnings(name, storedMemoryOf(this.#runtime.tables, name), memoryUseOf(definition))
+    return isLost ? [lostSecretWarning(name), ...ofMemory] : ofMemory
   }
 
   /** As after any pause, a schedule that gets a principal again does not make up for the firings in between. */
@@ -159,7 +163,7 @@ export class WorkflowService {
       const { compiled, findWarnings } = await this.#compile(name, source, caller)
       const { steps } = planOf(compiled, { latencyOf: () => null, lastRun: new Map() })
       this.#refuseCollision(compiled.definition)
-      const warnings = [...(await findWarnings()), ...this.#webhookWarnings(compiled.definition, caller)]
+      const warnings = [...(await findWarnings()), ...this.#lossWarnings(compiled.definition, caller)]
       return { valid: true, problems: [], warnings, steps }
     } catch (error) {
       const problems = error instanceof OperatingError ? error.details?.['problems'] : undefined
@@ -277,6 +281,7 @@ export class WorkflowService {
     return {
       ...visible,
       hasSessions: (tool) => isShown(tool) && inspector.hasSessions(tool),
+      isReadOnly: (tool) => isShown(tool) && tools.isReadOnly(tool, caller),
       hasModel: inspector.hasModel(),
       roles: mayRead ? inspector.roles() : undefined,
       requires: (tool) => (isShown(tool) ? tools.requires(tool).filter(isShown) : []),

@@ -2,6 +2,7 @@
  * `concurrency`: a run holds a place in its group from its first step to its end, also while it waits or is paused.
  * Only runs of a level 3 definition have a group.
  */
+import { withRecalledValues } from '../memory/state/values.ts'
 import { isFinished, type Context, type Run, type RunSpec } from './records.ts'
 
 /** Returns the run as it must be saved. A rollback never waits, but keeps further runs out. */
@@ -17,7 +18,8 @@ export function updateGroup({ tables }: Context, spec: RunSpec, run: Run, wantsS
 }
 
 /** Gives the free places of a group to its oldest queued runs, which then queue for a slot of their workflow. */
-export function admitToGroup({ tables }: Context, group: string): void {
+export function admitToGroup(context: Context, group: string): void {
+  const { tables } = context
   for (;;) {
     const [id = ''] = tables.groupQueue.values({ prefix: `${group}/`, limit: 1 })
     const [spec, run] = [tables.specs.get(id), tables.runs.get(id)]
@@ -25,7 +27,7 @@ export function admitToGroup({ tables }: Context, group: string): void {
     if ((tables.groupSizes.get(group) ?? 0) >= spec.concurrency.max) return
     tables.groupQueue.delete(`${group}/${id}`)
     countMember(tables, group, 1)
-    tables.runs.set(id, { ...run, isAdmitted: true })
+    tables.runs.set(id, withRecalledValues(context, spec, { ...run, isAdmitted: true }))
     tables.queue.set(`${spec.workflow}/${id}`, id)
   }
 }

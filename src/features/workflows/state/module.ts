@@ -3,6 +3,8 @@ import type { RequestContext } from '../../../model/principal.ts'
 import { defineModule } from '../../../state/machine/module.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { limits } from '../limits.ts'
+import { acceptKeys, changeKey, forgetKeys } from '../memory/state/keys.ts'
+import { forgetMemory } from '../memory/state/values.ts'
 import { blobsOf, isFinished, tables as tableSpecs } from './records.ts'
 import type { Context, Incarnation, NewRun, RetryPlan, RunUpdate, Workflow } from './records.ts'
 import { expireRuns } from './expire.ts'
@@ -53,6 +55,9 @@ export const workflowState = defineModule({
     terminate: terminateRun,
     expire: expireRuns,
     signal: signalRun,
+    forgetMemory,
+    forgetKeys,
+    acceptKeys,
     delete: (context: Context, ids: readonly string[]) => ids.filter((id) => deleteRun(context, id)).length,
   },
   commandLevels: {
@@ -64,6 +69,9 @@ export const workflowState = defineModule({
     expire: 3,
     signal: 3,
     startOnce: 4,
+    forgetMemory: levelOf.workflowMemory,
+    forgetKeys: levelOf.workflowMemory,
+    acceptKeys: levelOf.workflowMemory,
     pauseTriggers: levelOf.webhooks,
     setWebhookSecret: levelOf.webhooks,
     endWebhookSecret: levelOf.webhooks,
@@ -136,6 +144,7 @@ function undefine(context: Context, name: string): boolean {
   context.tables.workflows.delete(name)
   context.tables.schedules.delete(name)
   context.tables.webhooks.delete(name)
+  forgetMemory(context, name)
   countDefinitionUse(context, workflow.digest, -1)
   return true
 }
@@ -177,6 +186,7 @@ function updateRun(context: Context, update: RunUpdate): boolean {
   if (sequence !== run.sequence + 1) return sequence <= run.sequence
 
   for (const [key, task] of update.tasks) saveTask(context, id, key, task)
+  for (const change of update.keys ?? []) changeKey(context, id, change)
   for (const blob of blobsOf(update)) retainBlob(context, id, blob)
   const controls = progress.phase === 'done' ? [] : run.controls.slice(update.controlsHandled)
   saveRun(context, spec, { ...run, progress, sequence, controls, updatedAt: time }, update.wantsSlot)

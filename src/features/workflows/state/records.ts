@@ -3,6 +3,9 @@ import type { NodeId } from '../../../model/ids.ts'
 import type { Principal, RequestContext } from '../../../model/principal.ts'
 import { table, type ApplyContext, type ReadonlyTables } from '../../../state/machine/module.ts'
 import type { Requirements } from '../definition/graph.ts'
+import { knownItemsIn } from '../memory/state/known-items.ts'
+import { memoryTables, type KeyChange, type Memory, type RememberedValues } from '../memory/state/tables.ts'
+import { taskKey } from './task-key.ts'
 
 /** The records of a run are charged to it, and `RunRoom` charges each run to its principal. */
 const ofRun = { holderOf: (key: string): string => (key.includes('/') ? key.slice(0, key.indexOf('/')) : key) }
@@ -44,6 +47,7 @@ export const tables = {
   expiredRuns: table<ExpiredRun>({ expiresAt: ({ until }) => until, holderOf: (_, { holder = '' }) => holder }),
   /** Level 4. Ids of the runs that count against a quota, by `QUOTA/RUN`. */
   quotaRuns: table<string>(),
+  ...memoryTables,
 }
 
 export type Context = ApplyContext<typeof tables>
@@ -153,6 +157,8 @@ export type RunSpec = {
   readonly quota?: string | undefined
   /** Level 7. The run has its own process of each server with `isolation: session`. */
   readonly hasOwnSession?: true | undefined
+  /** Level 8. What the run uses of its workflow's memory: only keys, or values too. */
+  readonly memory?: 'keys' | 'values' | undefined
 }
 
 /** Level 4. Starts the workflow name of a run whose definition is not stored. A stored workflow's name has no colon. */
@@ -189,6 +195,8 @@ export type Progress = {
   readonly stop?: 'failed' | 'cancelled' | undefined
   readonly error?: (Failure & { readonly step?: string }) | undefined
   readonly outputs?: Payload | undefined
+  /** Level 8. What the run stores if it succeeds, or the task whose failure prevents that. */
+  readonly remembered?: RememberedValues | { readonly failed: string } | undefined
   /** Level 3. */
   readonly isTerminated?: true | undefined
 }
@@ -205,6 +213,10 @@ export type Run = {
   readonly controls: readonly Control[]
   readonly updatedAt: number
   readonly retriedAt?: number
+  /** Level 8. The remembered values, as of its first admission. */
+  readonly recalled?: Memory | undefined
+  /** Level 8. Its `remembered` values became those of the workflow. */
+  readonly hasStored?: true | undefined
   /** Level 3. It holds a place in its concurrency group. */
   readonly isAdmitted?: true | undefined
   /** Level 3. Its latest retry asked for the latest definition, so the retries of its children do too. */
@@ -358,6 +370,12 @@ type TaskFields = {
    * Level 7. `failWhen` could not be evaluated. A retry of the run judges `result` again instead of calling the tool.
    */
   isUnjudged: true
+  /** Level 8. The id of the key that it has claimed. */
+  onceKey: string
+  /** Level 8. It was skipped, because another task has its key. */
+  isKnown: true
+  /** Level 8. The items that were skipped in that way; see known-items.ts. */
+  knownItems: string
   child: string
   isChildStopped: true
 }
@@ -372,6 +390,8 @@ export type RunUpdate = {
   readonly controlsHandled: number
   readonly tasks: readonly (readonly [key: string, task: Task])[]
   readonly children: readonly ChildAction[]
+  /** Level 8. */
+  readonly keys?: readonly KeyChange[]
 }
 
 export type NewRun = { readonly spec: RunSpec; readonly owner: Incarnation | null }
@@ -391,9 +411,19 @@ export const isSameIncarnation = (left: Incarnation | null, right: Incarnation):
 export const sizeOf = (payload: Payload | undefined): number =>
   typeof payload === 'string' ? Buffer.byteLength(payload) : (payload?.bytes ?? 0)
 
+/** The tasks of a run, with those of its known items, which are not stored. */
 export function tasksOf({ tasks }: Pick<WorkflowTables, 'tasks'>, run: string): Map<string, Task> {
-  return new Map(tasks.entries({ prefix: `${run}/` }).map(([key, task]) => [key.slice(run.length + 1), task]))
+  const all = new Map<string, Task>()
+  for (const [stored, task] of tasks.entries({ prefix: `${run}/` })) {
+    const key = stored.slice(run.length + 1)
+    all.set(key, task)
+    if (task.knownItems !== undefined)
+      for (const item of knownItemsIn(task.knownItems)) all.set(taskKey(key, item), knownItem(task))
+  }
+  return all
 }
+
+export const knownItem = (step: Task): Task => ({ status: 'skipped', isKnown: true, finishedAt: step.startedAt })
 
 /** The blobs that an update refers to, apart from the inputs of new children. */
 export function blobsOf({ tasks, progress }: RunUpdate): BlobRef[] {

@@ -1,5 +1,7 @@
 /** Creates, saves and deletes runs, and keeps the slots and indexes consistent with them. */
 import { limits } from '../limits.ts'
+import { settleKeys } from '../memory/state/keys.ts'
+import { storeValues } from '../memory/state/values.ts'
 import { admitToGroup, awaitsAdmission, updateGroup } from './concurrency.ts'
 import {
   blobKey,
@@ -51,7 +53,9 @@ export function startRun(context: Context, { spec, owner }: NewRun): StartResult
 export function saveRun(context: Context, spec: RunSpec, given: Run, isReady: boolean): void {
   const { tables } = context
   const { id, workflow, concurrency } = spec
-  const run = updateGroup(context, spec, given, isReady)
+  const endsMemory = spec.memory !== undefined && isFinished(given)
+  if (endsMemory) settleKeys(context, spec)
+  const run = updateGroup(context, spec, endsMemory ? storeValues(context, spec, given) : given, isReady)
   const wantsSlot = isReady && !awaitsAdmission(spec, run)
   const releasesSlot = run.hasSlot && !wantsSlot
   tables.runs.set(id, releasesSlot ? { ...run, hasSlot: false } : run)

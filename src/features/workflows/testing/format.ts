@@ -30,6 +30,7 @@ const result = z.strictObject({
 const expectation = z.strictObject({
   status: runStatus.optional(),
   outputs: z.unknown().optional(),
+  memory: map.optional(),
   error: z
     .union(
       [z.string(), z.strictObject({ code: z.string(), step: z.string(), message: z.string() }).partial()],
@@ -48,6 +49,8 @@ const expectation = z.strictObject({
 const test = z.strictObject({
   name: z.string().min(1),
   inputs: z.unknown().optional(),
+  memory: map.optional(),
+  once: z.record(z.string(), z.array(z.unknown())).optional(),
   now: time.optional(),
   scheduledAt: time.optional(),
   runId: z

@@ -14,7 +14,10 @@ import { testFileSchema, testKeys, type GivenResult, type TestFile, type Workflo
 const problemsShownMax = 20
 
 /** The keys that a result may combine, by the kind of its step. Every result may also have `afterMs`. */
-const resultForms: Partial<Record<Action['kind'], readonly (readonly string[])[]>> = {
+const resultForms: Record<Action['kind'], readonly (readonly string[])[] | null> = {
+  block: null,
+  sleep: null,
+  value: null,
   tool: [['output', 'text', 'files'], ['result', 'files'], ['error'], ['unknown']],
   pages: [['output', 'text'], ['result'], ['error'], ['unknown']],
   model: [['output'], ['text', 'calls'], ['error'], ['unknown']],
@@ -50,7 +53,21 @@ function exactValue(node: TreeNode): unknown {
   return typeof value === 'number' && isJson(text) && !fitsDouble(text) ? new ExactNumber(text) : value
 }
 
-function* problemsOf({ results, expect }: WorkflowTest, workflow: CompiledWorkflow, base: Path): Generator<Problem> {
+function* problemsOf(
+  { results, expect, once, memory }: WorkflowTest,
+  workflow: CompiledWorkflow,
+  base: Path,
+): Generator<Problem> {
+  for (const name of Object.keys(once ?? {}))
+    if (!workflow.steps.get(name)?.once)
+      yield { path: [...base, 'once', name], message: nameProblem(workflow, name) ?? `step "${name}" has no "once"` }
+  const remembered = new Set(Object.keys(workflow.definition.remember ?? {}))
+  for (const name of Object.keys(memory ?? {}))
+    if (!remembered.has(name))
+      yield {
+        path: [...base, 'memory', name],
+        message: `"remember" has no value "${name}"${suggest(name, remembered)}`,
+      }
   for (const [name, given] of Object.entries(results ?? {})) {
     const message = callerProblem(workflow, name) ?? formProblem(workflow, name, [given].flat())
     if (message !== null) yield { path: [...base, 'results', name], message }
@@ -82,7 +99,7 @@ function nameProblem(workflow: CompiledWorkflow, name: string): string | null {
 
 function callerProblem(workflow: CompiledWorkflow, name: string): string | null {
   const kind = actionOf(workflow, name)?.kind
-  if (kind === undefined || kind in resultForms) return nameProblem(workflow, name)
+  if (kind === undefined || resultForms[kind] !== null) return nameProblem(workflow, name)
   return kind === 'block' ? `name a step of the block, as in "${name}.STEP"` : `a ${kind} step makes no call`
 }
 

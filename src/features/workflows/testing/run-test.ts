@@ -6,6 +6,7 @@ import { isObject } from '../../../std/is-object.ts'
 import { publicStatus } from '../core/values.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
 import { splitSecrets } from '../definition/secret-inputs.ts'
+import { memoryView } from '../memory/view.ts'
 import { isFinished, isGroup } from '../state/records.ts'
 import { runView, type RunSnapshot } from '../views/run.ts'
 import { differences } from './differences.ts'
@@ -50,17 +51,21 @@ function checkedInputs({ checkInputs, definition }: CompiledWorkflow, given: unk
 }
 
 function* unmetExpectations(
-  { expect }: WorkflowTest,
+  { expect, memory: recalled = {} }: WorkflowTest,
   { script, values }: TestRun,
   snapshot: RunSnapshot,
 ): Generator<string> {
-  const { status, outputs, error, calls = {}, steps = {} } = expect ?? {}
+  const { status, outputs, memory, error, calls = {}, steps = {} } = expect ?? {}
   const { progress } = snapshot.run
   if (status !== undefined || error === undefined)
     yield* differences(status ?? 'succeeded', progress.status, ['status'])
   else if (!isFinished(snapshot.run) || progress.status === 'compensation-failed')
     yield `status: expected "failed" or "compensated", got "${progress.status}"; set expect.status if that is intended`
   if (outputs !== undefined) yield* differences(outputs, values.read(progress.outputs ?? 'null'), ['outputs'])
+  if (memory !== undefined) {
+    const { stored, after } = memoryView(snapshot, (text) => values.read(text ?? 'null')) ?? {}
+    yield* differences(memory, stored ? after : recalled, ['memory'])
+  }
   if (error !== undefined) {
     const { message = '', ...fields } = typeof error === 'string' ? { message: error } : error
     if (progress.error?.message.includes(message)) yield* differences(fields, keysOf(fields, progress.error), ['error'])

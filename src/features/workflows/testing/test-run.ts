@@ -22,6 +22,7 @@ import type { GivenResult, WorkflowTest } from './format.ts'
 import { memoryValues } from './memory-values.ts'
 import { attemptOutcome, childOutcome, decisionOf } from './outcomes.ts'
 import { Script, TestAborted } from './script.ts'
+import { testMemory } from './test-memory.ts'
 
 type Commands = typeof workflowState.commands
 
@@ -64,6 +65,8 @@ export class TestRun {
       inputs: this.values.store(inputs),
       context: { principal: null },
       createdAt: now,
+      memory: workflow.memory ?? undefined,
+      concurrency: workflow.remember === null ? undefined : { group: name, max: 1 },
       isReversible: workflow.isReversible,
       finallySteps: [...workflow.edges.finally.keys()],
       ...(scheduledAt !== undefined && { scheduledAt }),
@@ -76,7 +79,7 @@ export class TestRun {
       run: this.#run,
       tasks: new Map(),
       workflow,
-      ports: this.#ports(),
+      ports: this.#ports(test),
       now,
     })
     // Half a millisecond puts it after everything else that happens at that time.
@@ -113,13 +116,14 @@ export class TestRun {
     this.#events.splice(this.#events.findLastIndex((event) => event.at <= at) + 1, 0, { at, fire })
   }
 
-  #ports(): EnginePorts {
+  #ports(test: WorkflowTest): EnginePorts {
     const signalUrl = (step: string): string => {
       signalTarget(this.#workflow, step)
       return `https://quorate.invalid/v1/signals/${this.#spec.id}/${encodeURIComponent(step)}/token`
     }
     return {
       ...this.values,
+      memory: testMemory(test, this.#tables),
       host: { now: () => this.#now, reveal: (excerpt) => excerpt, signalUrl },
       route: () => ({ kind: 'node', target: owner }),
       isIdempotent: () => false,

@@ -16,6 +16,7 @@ export function maskedRun(run: RunView, definition: Definition, mask: ViewMask):
     error: mask.failure(run.error),
     inputs: run.inputs === undefined ? undefined : mask.value(splitSecrets(definition, run.inputs).shown),
     outputs: mask.value(run.outputs),
+    memory: run.memory && { ...run.memory, before: mask.value(run.memory.before), after: mask.value(run.memory.after) },
     steps: Object.fromEntries(steps),
   }
 }

@@ -12,6 +12,7 @@ import type { ToolProgress } from '../driver/messages.ts'
 import { unlessKeyIsGone } from '../driver/run-masks.ts'
 import { fileValue } from '../files/core/values.ts'
 import { limits } from '../limits.ts'
+import { memoryView } from '../memory/view.ts'
 import type { RunSummary, RunView, StepView, TaskView } from '../schemas.ts'
 import { isQuarantined, quarantineReason } from '../state/probation.ts'
 import { isFinished, type Payload, type Run, type RunSpec, type Task } from '../state/records.ts'
@@ -132,6 +133,7 @@ export function runView(snapshot: RunSnapshot, read?: ReadValue): RunView {
       Array.from(workflow.steps, ([name, step]) => [name, stepView(snapshot, step, repeated.get(name), read)]),
     ),
     outputs: read?.(run.progress.outputs ?? 'null'),
+    memory: memoryView(snapshot, read),
     leftUndone: leftUndone(snapshot),
   }
 }
@@ -258,6 +260,7 @@ export function taskView(snapshot: RunSnapshot, step: Step, key: string, read: R
     wakeAt,
     message: message === undefined ? undefined : toText(message),
     progress: snapshot.progress?.get(key),
+    known: task.isKnown,
     signalled: task.signal === undefined ? undefined : true,
     files: task.files?.map(fileValue),
     input,

@@ -12,6 +12,7 @@ import type { Definition, StepDefinition } from '../definition/schema.ts'
 import { stepsOf, toolPathOf, usesOf, type Use } from '../definition/uses.ts'
 import { limits } from '../limits.ts'
 import { localNameOf } from '../state/task-key.ts'
+import { checkMemory } from './memory.ts'
 import { checkReferences, schemaOfExpression, type Sources } from './references.ts'
 import { checkShape, objectWith, type Schema, type ShapeContext } from './shape.ts'
 import { scheduleOf, scheduleWarning } from '../definition/schedule.ts'
@@ -27,6 +28,7 @@ export type Surroundings = {
   readonly tool: (name: string) => { readonly inputSchema?: unknown; readonly outputSchema?: unknown } | undefined
   /** Whether the tool's server has `isolation: session`. */
   readonly hasSessions?: (tool: string) => boolean
+  readonly isReadOnly?: (tool: string) => boolean
   readonly hasModel?: boolean
   /** Null while authentication is off. */
   readonly roles?: ReadonlySet<string> | null | undefined
@@ -53,7 +55,7 @@ export function workflowWarnings(workflow: CompiledWorkflow, surroundings?: Surr
 
 function* findProblems(workflow: CompiledWorkflow, surroundings?: Surroundings, written?: Written): Generator<Problem> {
   const { definition } = workflow
-  const { inputs, schedule, outputs, concurrency } = definition
+  const { inputs, schedule, outputs, remember, concurrency } = definition
   const stepNames = new Set(Array.from(workflow.steps.keys(), localNameOf))
   /** What the expressions of a step see, or without one, those of the workflow itself. */
   function sourcesAt(use?: Use): Sources {
@@ -79,7 +81,7 @@ function* findProblems(workflow: CompiledWorkflow, surroundings?: Surroundings, 
     if (use.call.model !== undefined && surroundings?.hasModel === false)
       yield { path: [...use.path, 'model'], message: 'no model is configured; set llm.baseUrl and llm.model' }
   }
-  yield* checkReferences({ outputs, concurrency }, [], sourcesAt())
+  yield* checkReferences({ outputs, remember, concurrency }, [], sourcesAt())
   if (surroundings !== undefined) yield* checkSessions(definition, surroundings)
   if (inputs !== undefined) yield* checkDefaults(inputs, ['inputs'], context)
   if (inputs !== undefined && typeof schedule === 'object')
@@ -88,6 +90,7 @@ function* findProblems(workflow: CompiledWorkflow, surroundings?: Surroundings, 
     yield* checkShape(definition.webhook.inputs, inputs, ['webhook', 'inputs'], context)
   yield* checkUnexpanded(definition)
   yield* checkExposure(definition)
+  yield* checkMemory(workflow, surroundings?.isReadOnly ?? (() => false))
   if (surroundings?.roles !== undefined) yield* checkApprovers(definition, surroundings.roles)
   const cron = scheduleOf(definition)
   const misreading = cron && scheduleWarning(cron)
@@ -123,7 +126,8 @@ function* checkSessions(definition: Definition, { hasSessions }: Surroundings): 
 function isDataPlace(path: Path): boolean {
   const [section, , field, inner] = path
   if (section === 'inputs') return path.some((key) => key === 'default' || key === 'enum' || key === 'const')
-  if (section !== 'steps' && section !== 'finally') return ['outputs', 'schedule', 'webhook'].includes(String(section))
+  if (section !== 'steps' && section !== 'finally')
+    return ['outputs', 'remember', 'schedule', 'webhook'].includes(String(section))
   if (field === 'steps') return isDataPlace(path.slice(2))
   const key = field === 'compensate' || field === 'pages' ? inner : field
   return ['arguments', 'inputs', 'forEach', 'value', 'outputs', 'next'].includes(String(key))

@@ -42,7 +42,7 @@ export async function startDelivery(
     const given = inputsOf(compiled, webhook.verify, request, options.clock.now())
     if (given === undefined) return undefined
     checkValue('inputs', given)
-    const { spec, inputs } = definitions.prepareRun(workflow, given)
+    const { spec, inputs } = definitions.prepareRun(workflow, given, 'trigger')
     options.admitStart?.(workflow, given, context.request)
     return { spec: { ...spec, isFromWebhook: true }, inputs }
   }

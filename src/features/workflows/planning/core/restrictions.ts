@@ -11,12 +11,17 @@ export type Rights = {
 }
 
 /** These outlast a run, or count other runs. */
-export const storedOnlyKeys = ['schedule', 'webhook', 'expose', 'concurrency', 'concurrencyMax'] as const
+const storedOnlyKeys = ['schedule', 'webhook', 'expose', 'concurrency', 'concurrencyMax'] as const
+
+export function storedOnlyKeysIn(definition: Definition): string[] {
+  // `remember` does not compile without `concurrency`, and a one-off run ignores both.
+  const isNeeded = (key: string): boolean => key === 'concurrency' && definition.remember !== undefined
+  return storedOnlyKeys.filter((key) => (definition[key] ?? false) !== false && !isNeeded(key))
+}
 
 export function* restrictedUses(definition: Definition, { hasQuota, mayStartWorkflows }: Rights): Generator<Problem> {
-  for (const key of storedOnlyKeys)
-    if ((definition[key] ?? false) !== false)
-      yield { path: [key], message: 'applies only to a stored workflow; remove it, or use "workflow apply"' }
+  for (const key of storedOnlyKeysIn(definition))
+    yield { path: [key], message: 'applies only to a stored workflow; remove it, or use "workflow apply"' }
   let children = 0
   for (const { path, call, blocks } of usesOf(definition)) {
     if (call.workflow !== undefined && !mayStartWorkflows)

@@ -1,0 +1,65 @@
+/** Connects the engine of one run to its workflow's memory. */
+import { hashOf } from '../../../blobs/keys.ts'
+import { ValueError } from '../../../expressions/budget.ts'
+import { callerKeys } from '../../../model/caller.ts'
+import { largerHeap } from '../../../model/stored-limits.ts'
+import { isSealedText } from '../../../state/sealer.ts'
+import { parseExact, stringifyExact } from '../../../std/exact-json.ts'
+import type { Mask } from '../core/mask.ts'
+import type { MemoryPorts } from '../core/ports.ts'
+import { writesOf } from '../core/repeated-writes.ts'
+import type { RunServices } from '../driver/owned-run.ts'
+import { writePorts } from '../driver/retries.ts'
+import { limits } from '../limits.ts'
+import { isPrivate } from '../service/private-values.ts'
+import { tasksOf, type RunSpec } from '../state/records.ts'
+import { openOrOmit } from '../views/run.ts'
+import { keyPrefix } from './state/tables.ts'
+
+/** A key with its entries in the indexes. */
+const keyBytes = 512
+
+/** 128 bits of the hash are enough, and every node holds every id. */
+export const keyId = (workflow: string, step: string, text: string): string =>
+  keyPrefix(workflow, step) + hashOf(text).slice(0, 32)
+
+export function runMemory(services: RunServices, spec: RunSpec, mask: () => Mask | null): MemoryPorts {
+  const { tables, options, blobs, definitions } = services
+  const { workflow, context } = spec
+  const forget = `"quorate workflow memory ${workflow} --forget"`
+  return {
+    keyId: (step, text) => keyId(workflow, step, text),
+    key: (id) => tables.onceKeys.get(id),
+    refusalOfKey() {
+      const { min, max } = limits.onceKeys
+      const limit = Math.max(min, Math.min(max, Math.floor(options.storedLimits('onceKeys') / keyBytes)))
+      const { records } = tables.onceKeys.usage
+      if (records.admits(workflow, 1, limit)) return null
+      const advice = `lower once.keepMs, or drop keys with ${forget}${limit < max ? `, or ${largerHeap}` : ''}`
+      return `the cluster's limit of ${limit} keys of "once" leaves no room for a workflow that has ${records.heldBy(workflow)}; ${advice}`
+    },
+    hasWrites: (tasks, task) =>
+      writesOf({ tasks, before: definitions.compiled(spec) }, task, writePorts(services, spec, false)).length > 0,
+    tasksOfChild: (id) => tasksOf(tables, id),
+    recall({ text, privateTo = callerKeys.run(context) }) {
+      if (privateTo !== callerKeys.run(context) && !options.mayOperate(context))
+        throw new ValueError(`the remembered values are private to another person; an operator can run ${forget}`)
+      if (isSealedText(text) && !spec.isSealed)
+        throw new ValueError('a run with secret inputs has stored values while this run was queued; start a new run')
+      const json = openOrOmit(blobs, text)
+      if (json === undefined) throw new ValueError(`the key of the remembered values is gone; run ${forget}`)
+      return parseExact(json)
+    },
+    remembered(values) {
+      const json = stringifyExact(values)
+      const secrets = mask()
+      const hasSecret = (name: string): boolean =>
+        stringifyExact(secrets?.separateValue(values[name])) !== stringifyExact(values[name])
+      return {
+        text: spec.isSealed ? blobs.seal(json) : json,
+        secretNames: secrets === null ? undefined : Object.keys(values).filter(hasSecret),
+        privateTo: isPrivate(options, spec) ? callerKeys.run(context) : undefined,
+      }
+    },
+  }
+}
