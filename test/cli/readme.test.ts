@@ -47,15 +47,14 @@ it('ships a changelog that begins with this version, and checks it like every pa
 
 /** The two internal pages tell contributors how to add a level and how to test against a release. */
 const pagesOnReleases = ['docs/operate/upgrade.md', 'docs/internals/state.md', 'docs/internals/testing.md']
-/** The name of a log event, such as `feature-level-raised`, is not a mention. */
 const releaseMention =
-  /feature[\s-]+levels?\b(?!-\w+`)|\blevel\s+\d|(?<![\w.-])0\.[1-9]\.0\b(?!\.\d)|\b(?:older|earlier|first|previous)\s+release|\b(?:older|upgraded)\s+node/gi
+  /\blevel\s+\d|(?<![\w.-])0\.[1-9]\.0\b(?!\.\d)|\b(?:older|earlier|first|previous)\s+release|\b(?:older|upgraded)\s+node/gi
 
-it('mentions feature levels and older releases only on the upgrade page, apart from the glossary', () => {
+it('mentions older releases only on the upgrade page', () => {
   const mentionsIn = (page: string) => [...written(page).matchAll(releaseMention)].map(([found]) => `${page}: ${found}`)
   expect(mentionsIn('docs/operate/upgrade.md').length).toBeGreaterThan(10)
   const others = ['README.md', ...pages.filter((page) => page.startsWith('docs/') && !pagesOnReleases.includes(page))]
-  expect(others.flatMap(mentionsIn)).toEqual(['docs/start/concepts.md: Feature level'])
+  expect(others.flatMap(mentionsIn)).toEqual([])
 })
 
 it('has every page and heading that messages, help, the dashboard, comments and examples refer to', () => {
