@@ -13,7 +13,7 @@ import { hasSecretInputs } from '../definition/secret-inputs.ts'
 import type { RunSpec, Workflow } from '../state/records.ts'
 import type { RuntimeOptions } from './options.ts'
 import { ValueCache } from './value-cache.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import { isGuardCall, type RequestContext } from '../../../model/principal.ts'
 import { isSealedText } from '../../../state/sealer.ts'
 
 /** Counted in characters of definition text. The compiled form is some dozen times larger. */
@@ -85,9 +85,9 @@ export class Definitions {
 
   /** Whoever starts a run can change the memory, and with it what every later run does. */
   mayStart(name: string, starter: RequestContext | 'trigger'): boolean {
-    return (
-      starter === 'trigger' || this.compiled(this.find(name)).memory === null || this.#options.mayEdit(name, starter)
-    )
+    if (starter === 'trigger' || this.compiled(this.find(name)).memory === null) return true
+    // What a guard has seen is for admins alone.
+    return !isGuardCall(starter) && this.#options.mayEdit(name, starter)
   }
 
   /** `prepareRun` for a definition that is not stored. `text` is its JSON. */
