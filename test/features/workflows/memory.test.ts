@@ -58,6 +58,11 @@ describe('once', () => {
     expect([(await poll([key])).error.message, done()]).toEqual([expect.stringContaining('the key of "once"'), []])
   })
 
+  it('refuses a null inside a text', async () => {
+    const { poll, done } = await start(poller({ once: 'issue-${{ item }}', concurrencyMax: 1 }))
+    expect([(await poll([1, null])).error.message, done()]).toEqual([expect.stringContaining('"issue-null"'), [1]])
+  })
+
   it.each([
     ['retried', ({ retry }, run) => retry(run), [1], [1]],
     ['forgotten', ({ forget }, run) => forget({ run }), [1, 1], [1]],

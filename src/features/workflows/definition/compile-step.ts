@@ -1,6 +1,7 @@
 /** Checks one step, fills in its defaults and finds the steps that it depends on. */
 import { ValueError } from '../../../expressions/budget.ts'
 import { compileSchema, type SchemaCheck } from '../../../expressions/json-schema.ts'
+import { isInterpolated, splitTemplate } from '../../../expressions/template-syntax.ts'
 import { describeError } from '../../../model/operating-error.ts'
 import { amount } from '../../../config/keys.ts'
 import { compileFiles } from '../files/core/compile.ts'
@@ -223,7 +224,13 @@ export function compileStep(
   function compileOnce(written: NonNullable<StepDefinition['once']>): Once {
     const once: Exclude<typeof written, string> = typeof written === 'string' ? { key: written } : written
     const key = template(once.key, ['once'])
-    return { key, keepMs: once.keepMs ?? defaultKeepMs, isPerItem: readsItem(key) }
+    const sources =
+      key.variables.size + key.steps.size > 0 && once.key.includes('${{') && isInterpolated(once.key)
+        ? splitTemplate(once.key)
+        : []
+    const inserted = sources.filter((_, index) => index % 2 === 1).map((each) => `\${{${each}}}`)
+    const insertions = inserted.length === 0 ? null : template(inserted, ['once'])
+    return { key, insertions, keepMs: once.keepMs ?? defaultKeepMs, isPerItem: readsItem(key) }
   }
 
   const when = source.when === undefined ? null : template(source.when, ['when'])

@@ -31,7 +31,13 @@ export type Step = {
 }
 
 /** Like a `when`, a key belongs to each item if it reads the item, and otherwise to the whole step. */
-export type Once = { readonly key: Template; readonly keepMs: number; readonly isPerItem: boolean }
+export type Once = {
+  readonly key: Template
+  /** The expressions in a key such as `issue-${{ item.id }}`, as a list. None of them may be empty. */
+  readonly insertions: Template | null
+  readonly keepMs: number
+  readonly isPerItem: boolean
+}
 
 export type RetryPolicy = {
   /** Null: the step has no `retry`. */

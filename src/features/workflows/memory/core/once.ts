@@ -39,7 +39,8 @@ const isOwnKey = (draft: Draft, task: string, key: OnceKey): boolean => key.run 
 /** Throws ValueError. */
 export function keyOf(draft: Draft, ref: TaskRef, once: Once): unknown {
   const key = evaluate(draft, once.key, ref)
-  if (typeof key !== 'boolean' && !isEmpty(key)) return key
+  const parts = once.insertions === null ? key : evaluate(draft, once.insertions, ref)
+  if (typeof key !== 'boolean' && !isEmpty(parts)) return key
   throw unexpected(draft, 'the key of "once"', 'text, a number or a list of them, with no null or empty part', key)
 }
 
