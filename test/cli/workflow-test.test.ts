@@ -33,10 +33,13 @@ function runOne(definition: string, test: string) {
 }
 
 describe('workflow test', () => {
-  it.each(['invoices', 'release-notes', 'ticket-sync'])('passes the tests of the example %s', async (name) => {
-    const result = await offline('test', inRepository(`examples/workflows/${name}.test.yaml`))
-    expect(result, result.stdout).toMatchObject({ code: 0, stderr: '3 passed, 0 failed\n' })
-  })
+  it.each(['feed-to-chat', 'invoices', 'release-notes', 'ticket-sync'])(
+    'passes the tests of the example %s',
+    async (name) => {
+      const result = await offline('test', inRepository(`examples/workflows/${name}.test.yaml`))
+      expect(result, result.stdout).toMatchObject({ code: 0, stderr: '3 passed, 0 failed\n' })
+    },
+  )
 
   it('passes the tests in the manual', async () => {
     const example = (page) =>

@@ -107,6 +107,7 @@ export const expensiveExpressions = {
   decodeText: forever('decodeText(b"a", "shift_jis")'),
   toCsv: forever('toCsv(x.rows)'),
   fromYaml: forever('fromYaml(toJson(x.loop))'),
+  fromXml: forever('fromXml("<a>" + x.percents.substring(0, 20000).replace("%%", "<b/>") + "</a>")'),
   fromPython: forever('fromPython(x.empties)'),
   'many repeats': '"a".matches(lists.range(1000).map(a, "a{1000}").join())',
   'many patterns': forever('"a".matches("(a|b){900}" + string(b))'),

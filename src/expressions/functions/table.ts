@@ -18,6 +18,7 @@ import { stringFunctions } from './strings.ts'
 import { timeFormatFunctions } from './time-format.ts'
 import { timeParseFunctions } from './time-parse.ts'
 import { timeFunctions } from './time.ts'
+import { xmlFunctions } from './xml.ts'
 import { yamlFunctions } from './yaml.ts'
 
 /**
@@ -67,6 +68,7 @@ export const overloads: readonly Overload[] = [
   ...csvFunctions,
   ...markdownFunctions,
   ...yamlFunctions,
+  ...xmlFunctions,
   ...pythonFunctions,
   ...quotingFunctions,
   ...timeFormatFunctions,

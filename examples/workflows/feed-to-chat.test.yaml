@@ -1,0 +1,23 @@
+workflow: ./feed-to-chat.yaml
+tests:
+  - name: posts only the new item
+    once: { post: ['007'] }
+    results:
+      read:
+        output:
+          body: |
+            <rss><channel><title>Blog</title>
+              <item><title>It&#8217;s out</title><link>https://blog.example.org/8</link></item>
+              <item><guid>007</guid><title>Soon</title><link>https://blog.example.org/7</link></item>
+            </channel></rss>
+      post: { output: { status: 200 } }
+    expect:
+      calls: { post: [{ body: { text: 'It’s out https://blog.example.org/8' } }] }
+  - name: posts nothing for an empty feed
+    results:
+      read: { output: { body: <rss><channel/></rss> } }
+    expect: { calls: { post: 0 } }
+  - name: fails on a feed that is cut off
+    results:
+      read: { output: { body: <rss><channel><item> } }
+    expect: { error: invalid XML }
