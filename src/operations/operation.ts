@@ -99,6 +99,10 @@ export type Operation<Input extends z.ZodType = z.ZodType, Output extends z.ZodT
   readonly status?: number
   /** Overrides `status` for one result. */
   statusOf?(output: View<Output>, input: z.output<Input>): number
+  /** Whether the HTTP response to one result has no body. */
+  isEmpty?(output: View<Output>): boolean
+  /** HEAD on its path gets 200, and invokes nothing. */
+  readonly answersHead?: true
   /** An error status that `statusOf` may give to a result. The API's description lists it. */
   readonly failingStatus?: number
   /** Sends the result, which must be a string, with this content type instead of as JSON. */

@@ -5,6 +5,8 @@ export type RawRequest = {
   readonly body: Buffer
   /** By lower-case name. */
   readonly headers: Readonly<Record<string, string>>
+  /** As it was sent, without the question mark. It may hold a secret. */
+  readonly query: string
   readonly address: string
 }
 

@@ -38,7 +38,8 @@ export function makeAdmin(options: AdminOptions): RequestListener {
     const answer = answerError(error, traceId)
     const fields = {
       method: incoming.method,
-      path: incoming.url?.slice(0, loggedPathMax).replace(/qsig_[\w-]+/, redacted),
+      // A signal's token, and the query of a webhook, are secrets.
+      path: incoming.url?.slice(0, loggedPathMax).replace(/qsig_[\w-]+|(?<=\/hooks\/[^?]*\?).+/g, redacted),
       status: answer.status,
       traceId,
       error,

@@ -45,7 +45,7 @@ export function operationRoutes(options: RouteOptions): Route[] {
     .list()
     .toSorted(mostSpecificFirst)
     .map((operation) => {
-      const { method, path, selectedBy } = operation
+      const { method, path, selectedBy, answersHead } = operation
       const reader = new InputReader(operation)
       const handle = async (exchange: Exchange): Promise<void> => {
         const { incoming, outgoing, params } = exchange
@@ -67,7 +67,7 @@ export function operationRoutes(options: RouteOptions): Route[] {
           : invoke(exchange, { operation, input }, options))
         return respond(exchange, { operation, input, output }, options)
       }
-      return { method, path, selectedBy, handle }
+      return { method, path, selectedBy, answersHead, handle }
     })
 }
 
@@ -146,7 +146,7 @@ async function respond(
     return output instanceof EventStream ? sendEvents(output.feed, target) : sendBytes(output.source, target)
   }
   const status = operation.statusOf?.(output, operation.input.parse(input)) ?? operation.status ?? 200
-  if (status === 204) return send(outgoing, { status, headers: commonHeaders })
+  if (status === 204 || operation.isEmpty?.(output) === true) return send(outgoing, { status, headers: commonHeaders })
   const { contentType } = operation
   const headers = [...commonHeaders, 'content-type', contentType ?? 'application/json']
   return send(outgoing, {

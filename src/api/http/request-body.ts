@@ -30,7 +30,8 @@ export async function readRawRequest(
 ): Promise<RawRequest> {
   const address = incoming.socket.remoteAddress ?? ''
   const headers = Object.fromEntries(Object.entries(incoming.headers).map(([name, value]) => [name, String(value)]))
-  return { body: await readBytes(incoming, bytesMax, allowance), headers, address }
+  const query = /\?(.*)/.exec(incoming.url ?? '')?.[1] ?? ''
+  return { body: await readBytes(incoming, bytesMax, allowance), headers, query, address }
 }
 
 export function parseBody(text: string): unknown {

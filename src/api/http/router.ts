@@ -24,6 +24,8 @@ export type Route = {
   readonly path: string
   /** The route serves only requests that have this query parameter. */
   readonly selectedBy?: string | undefined
+  /** HEAD gets 200 without the handler. */
+  readonly answersHead?: true | undefined
   /** Writes the response, or throws before it has begun. */
   readonly handle: (exchange: Exchange) => void | Promise<void>
 }
@@ -45,6 +47,8 @@ export class Router {
     if (method !== 'GET' && method !== 'OPTIONS') refuseUnsupportedConditions(incoming)
     const [matches] = this.#routes.match(anyMethod, path)
     for (const [route, encoded] of matches) {
+      if (route.answersHead && incoming.method === 'HEAD')
+        return send(outgoing, { status: 200, headers: commonHeaders })
       if (route.method !== method) continue
       if (route.selectedBy !== undefined && !searchParamsOf(incoming).has(route.selectedBy)) continue
       const params = Object.entries(encoded).map(([name, text]) => [name, tryDecodeURIComponent(String(text))] as const)
@@ -54,7 +58,7 @@ export class Router {
     if (routes.length === 0)
       throw new OperatingError('not-found', `unknown path ${quoted(path)}; GET /v1/openapi.json lists the routes`)
     const methods = new Set(routes.filter((route) => route.path === routes[0]?.path).map((route) => route.method))
-    const allow = [...methods, ...(methods.has('GET') ? ['HEAD'] : []), 'OPTIONS'].join(', ')
+    const allow = [...methods, ...(methods.has('GET') || routes[0]?.answersHead ? ['HEAD'] : []), 'OPTIONS'].join(', ')
     outgoing.setHeader('allow', allow)
     if (method !== 'OPTIONS') throw methodNotAllowed(allow)
     return send(outgoing, { status: 204, headers: commonHeaders })

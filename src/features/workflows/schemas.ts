@@ -2,7 +2,8 @@
 import { z } from 'zod'
 import { timestamp } from '../../operations/fields.ts'
 import type { View } from '../../operations/operation.ts'
-import { runStatuses, webhookSchemes } from './state/records.ts'
+import { runStatuses } from './state/records.ts'
+import { schemeNames } from './state/verification.ts'
 
 export const runStatus = z.enum(runStatuses)
 const stepKind = z.enum(['tool', 'approval', 'sleep', 'workflow', 'signal', 'value', 'block', 'model'])
@@ -10,7 +11,7 @@ const failure = z.object({ code: z.string(), message: z.string(), step: z.string
 
 export const webhookSummary = z.object({
   url: z.string(),
-  verify: z.enum(webhookSchemes),
+  verify: z.enum([...schemeNames, 'hmac']),
   paused: z.boolean(),
   isOrphaned: z.boolean().optional().describe('Its principal was removed. Apply the workflow again.'),
   runsAs: z.string().optional().describe('The principal of its runs. Absent without authentication.'),

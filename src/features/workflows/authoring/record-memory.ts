@@ -1,6 +1,7 @@
 /** What a recorded run has found in its workflow's memory, in the form of a test. */
 import { Draft } from '../core/draft.ts'
-import { keyOf, keyText } from '../memory/core/once.ts'
+import { keyText } from '../definition/key.ts'
+import { keyOf } from '../memory/core/once.ts'
 import type { WrittenTest } from '../testing/format.ts'
 import { readingPorts } from './evaluate-in-run.ts'
 import type { MaskedRun } from './masked-run.ts'

@@ -1,7 +1,6 @@
 /** Checks one step, fills in its defaults and finds the steps that it depends on. */
 import { ValueError } from '../../../expressions/budget.ts'
 import { compileSchema, type SchemaCheck } from '../../../expressions/json-schema.ts'
-import { isInterpolated, splitTemplate } from '../../../expressions/template-syntax.ts'
 import { describeError } from '../../../model/operating-error.ts'
 import { amount } from '../../../config/keys.ts'
 import { compileFiles } from '../files/core/compile.ts'
@@ -13,6 +12,7 @@ import type { Definition, StepDefinition } from './schema.ts'
 import { checkItemName, checkOptions } from './step-options.ts'
 import type { Action, Common, InputAction, ModelAction, Once, PagesAction, Step, ToolAction } from './step.ts'
 import { compileTemplate, type Template } from './template.ts'
+import { compileKey } from './key.ts'
 
 export type StepContext = {
   readonly needs: LevelNeeds
@@ -223,13 +223,7 @@ export function compileStep(
 
   function compileOnce(written: NonNullable<StepDefinition['once']>): Once {
     const once: Exclude<typeof written, string> = typeof written === 'string' ? { key: written } : written
-    const key = template(once.key, ['once'])
-    const sources =
-      key.variables.size + key.steps.size > 0 && once.key.includes('${{') && isInterpolated(once.key)
-        ? splitTemplate(once.key)
-        : []
-    const inserted = sources.filter((_, index) => index % 2 === 1).map((each) => `\${{${each}}}`)
-    const insertions = inserted.length === 0 ? null : template(inserted, ['once'])
+    const { key, insertions } = compileKey(once.key, (value) => template(value, ['once']))
     return { key, insertions, keepMs: once.keepMs ?? defaultKeepMs, isPerItem: readsItem(key) }
   }
 

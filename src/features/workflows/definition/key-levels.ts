@@ -21,6 +21,9 @@ const workflowKeys: Record<keyof Definition | `${string}.${string}`, SyntaxLevel
   concurrency: 3,
   ownSession: 7,
   webhook: 7,
+  'webhook.key': 8,
+  'webhook.verify.hmac': 8,
+  'webhook.verify.token': 8,
   remember: 8,
   'expose.waitMs': 7,
 }

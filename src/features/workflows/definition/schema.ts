@@ -3,7 +3,7 @@ import { z } from 'zod'
 import { limits } from '../limits.ts'
 import { duration, durationHint, durationOfText } from './duration.ts'
 import { accessNamePattern } from '../../../model/principal.ts'
-import { webhookSchemes } from '../state/records.ts'
+import { schemeNames } from '../state/verification.ts'
 
 export const workflowName = z
   .string()
@@ -151,8 +151,34 @@ const schedule = z.strictObject({
   paused: z.boolean().optional().describe('Pauses or resumes the schedule. Without it, a pause by hand stays.'),
 })
 
+const header = z.string().regex(/^[\w-]{1,128}$/, 'expected the name of a header')
+
+const bodySignature = z.strictObject({
+  header,
+  algorithm: z.enum(['sha1', 'sha256', 'sha384', 'sha512']).optional().describe('Default: sha256.'),
+  encoding: z.enum(['hex', 'base64', 'base64url']).optional().describe('Default: hex.'),
+  prefix: z.string().max(64).optional().describe('The text before the signature, such as `sha256=`.'),
+})
+
+const tokenPlace = z.union(
+  [
+    z.strictObject({ header }),
+    z.strictObject({ query: z.string().regex(/^[\w-]{1,128}$/, 'expected the name of a query parameter') }),
+    z.strictObject({ basic: z.literal(true) }),
+  ],
+  'expected {header: NAME}, {query: NAME} or {basic: true}',
+)
+
 const webhook = z.strictObject({
-  verify: z.enum(webhookSchemes).describe("GitHub's signature, that of Standard Webhooks, or a bearer token."),
+  verify: z
+    .union(
+      [z.enum(schemeNames), z.strictObject({ hmac: bodySignature }), z.strictObject({ token: tokenPlace })],
+      `expected ${schemeNames.join(', ')}, {hmac: {header, algorithm, encoding, prefix}}, or {token} with header, query or basic`,
+    )
+    .describe('The sender, another signature of the body, or where a plain secret comes.'),
+  key: expression
+    .optional()
+    .describe('Identifies an event, so that a repeat starts no run. It sees `body` and `headers`.'),
   when: z
     .union([z.boolean(), expression], 'expected an expression')
     .optional()

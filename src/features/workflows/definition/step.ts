@@ -3,6 +3,7 @@ import type { SchemaCheck } from '../../../expressions/json-schema.ts'
 import { unreachable } from '../../../std/assert.ts'
 import type { FileTemplates } from '../files/core/compile.ts'
 import type { Template } from './template.ts'
+import type { KeyTemplates } from './key.ts'
 
 export type Step = {
   /** With the names of the steps around it, as in `each.save`. */
@@ -31,13 +32,7 @@ export type Step = {
 }
 
 /** Like a `when`, a key belongs to each item if it reads the item, and otherwise to the whole step. */
-export type Once = {
-  readonly key: Template
-  /** The expressions in a key such as `issue-${{ item.id }}`, as a list. None of them may be empty. */
-  readonly insertions: Template | null
-  readonly keepMs: number
-  readonly isPerItem: boolean
-}
+export type Once = KeyTemplates & { readonly keepMs: number; readonly isPerItem: boolean }
 
 export type RetryPolicy = {
   /** Null: the step has no `retry`. */

@@ -1,22 +1,25 @@
 /** Compiles the expressions that turn the delivery of a webhook into the inputs of a run. */
 import { ValueError } from '../../../expressions/budget.ts'
 import { isInterpolated } from '../../../expressions/template-syntax.ts'
-import type { LevelNeeds } from './level-needs.ts'
+import { schemeLevels } from '../state/verification.ts'
+import { compileKey, type KeyTemplates } from './key.ts'
+import { noteNeed, type LevelNeeds } from './level-needs.ts'
 import type { Report } from './problems.ts'
 import type { Definition } from './schema.ts'
 import { compileTemplate, type Template } from './template.ts'
 
-export type CompiledWebhook = { readonly when: Template; readonly inputs: Template }
+export type CompiledWebhook = { readonly when: Template; readonly key: KeyTemplates | null; readonly inputs: Template }
 
 export function compileWebhook({ webhook }: Definition, report: Report, needs: LevelNeeds): CompiledWebhook | null {
   if (webhook === undefined) return null
-  const { when = true, inputs = 'body' } = webhook
+  const { verify, when = true, inputs = 'body' } = webhook
+  if (typeof verify === 'string') noteNeed(needs, `"verify: ${verify}"`, schemeLevels[verify])
   if (typeof when === 'string' && isInterpolated(when))
     report(['webhook', 'when'], 'text around "${{ }}" makes this a string; write the whole value as one expression')
 
-  function compile(key: string, value: unknown): Template {
+  function compile(field: string, value: unknown): Template {
     const isBare = typeof value === 'string' && !value.includes('${{')
-    return compileTemplate(isBare ? `\${{ ${value} }}` : value, ['webhook', key], {
+    return compileTemplate(isBare ? `\${{ ${value} }}` : value, ['webhook', field], {
       stepNames: new Set(),
       report,
       needs,
@@ -27,5 +30,6 @@ export function compileWebhook({ webhook }: Definition, report: Report, needs: L
       },
     })
   }
-  return { when: compile('when', when), inputs: compile('inputs', inputs) }
+  const key = webhook.key === undefined ? null : compileKey(webhook.key, (value) => compile('key', value))
+  return { when: compile('when', when), key, inputs: compile('inputs', inputs) }
 }

@@ -6,6 +6,7 @@ import type { Requirements } from '../definition/graph.ts'
 import { knownItemsIn } from '../memory/state/known-items.ts'
 import { memoryTables, type KeyChange, type Memory, type RememberedValues } from '../memory/state/tables.ts'
 import { taskKey } from './task-key.ts'
+import type { Verification } from './verification.ts'
 
 /** The records of a run are charged to it, and `RunRoom` charges each run to its principal. */
 const ofRun = { holderOf: (key: string): string => (key.includes('/') ? key.slice(0, key.indexOf('/')) : key) }
@@ -84,11 +85,8 @@ export type ScheduleState = {
   readonly lastRun: string | null
 }
 
-export const webhookSchemes = ['github', 'standard', 'token'] as const
-export type WebhookScheme = (typeof webhookSchemes)[number]
-
 export type WebhookState = {
-  readonly verify: WebhookScheme
+  readonly verify: Verification
   readonly isPaused: boolean
   readonly context: RequestContext
   readonly secret: WebhookSecret | 'unset' | 'ended'

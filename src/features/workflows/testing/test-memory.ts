@@ -1,7 +1,7 @@
 /** The memory of a workflow, as a test gives it. */
 import { stringifyExact } from '../../../std/exact-json.ts'
 import type { MemoryPorts } from '../core/ports.ts'
-import { keyText } from '../memory/core/once.ts'
+import { keyText } from '../definition/key.ts'
 import type { WorkflowTables } from '../state/records.ts'
 import type { WorkflowTest } from './format.ts'
 

@@ -18,6 +18,7 @@ import { checkShape, objectWith, type Schema, type ShapeContext } from './shape.
 import { scheduleOf, scheduleWarning } from '../definition/schedule.ts'
 import { checkUnexpanded } from './unexpanded.ts'
 import { checkApprovers, checkExposure } from './waits.ts'
+import { checkWebhookKey } from './webhook-key.ts'
 
 /** What the cluster offers, as far as the caller may see it. */
 export type Surroundings = {
@@ -90,6 +91,7 @@ function* findProblems(workflow: CompiledWorkflow, surroundings?: Surroundings, 
     yield* checkShape(definition.webhook.inputs, inputs, ['webhook', 'inputs'], context)
   yield* checkUnexpanded(definition)
   yield* checkExposure(definition)
+  yield* checkWebhookKey(definition)
   yield* checkMemory(workflow, surroundings?.isReadOnly ?? (() => false))
   if (surroundings?.roles !== undefined) yield* checkApprovers(definition, surroundings.roles)
   const cron = scheduleOf(definition)

@@ -58,7 +58,7 @@ export function handleWebhooks(operations: OperationRegistry, ports: WebhookPort
   })
 
   operations.register(webhookRotate, async ({ name, secret: given }, { request, timeoutMs }) => {
-    const { problemOfSecret, secretFrom } = await import('./schemes.ts')
+    const { problemOfSecret, schemeOf, secretFrom } = await import('./schemes.ts')
     await state.barrier(timeoutMs)
     const { context, verify } = find(name)
     const subject = `the webhook of workflow "${name}" runs as ${nameOf(context) ?? 'an anonymous caller'}`
@@ -66,6 +66,11 @@ export function handleWebhooks(operations: OperationRegistry, ports: WebhookPort
       throw new OperatingError('conflict', `${subject}, who has been removed; apply the workflow again first`)
     if (!isSamePrincipal(context, request) && !ports.isAdmin(request))
       throw new OperatingError('denied', `${subject}; only that principal or an admin may set its secret`)
+    if (given === undefined && schemeOf(verify).ownsSecret)
+      throw new OperatingError(
+        'bad-request',
+        `this sender chooses the secret; copy it from there into "quorate workflow webhook ${name} --rotate --stdin"`,
+      )
     const secret = given ?? secretFrom(ports.random.bytes(33))
     const problem = problemOfSecret(verify, secret)
     if (problem !== null) throw new OperatingError('bad-request', problem)

@@ -20,15 +20,35 @@ const delivery = z.object({
 })
 export type DeliveryView = View<typeof delivery>
 
+/** `accepted`: 202, or 204 without a run. `ok`: 200. `empty`: 200 without a body, unless there is a challenge. */
+export type AnswerForm = 'accepted' | 'ok' | 'empty'
+
+/** A symbol, so that it is no part of the answer's JSON. */
+export const answerForm = Symbol('the form of the answer')
+
+const answer = z.object({
+  id: z.string().optional(),
+  repeated: z.boolean().optional(),
+  challenge: z.string().optional().describe("The answer to Slack's test of the URL."),
+})
+
+/** It has no id if the delivery was ignored. */
+export type DeliveryAnswer = View<typeof answer> & { readonly [answerForm]?: AnswerForm }
+
+export function statusOfAnswer({ id, [answerForm]: form }: DeliveryAnswer): number {
+  if (form !== 'accepted') return 200
+  return id === undefined ? 204 : 202
+}
+
 export const webhookReceive = defineOperation({
   name: 'webhook.receive',
   summary: "Start a run through a workflow's webhook",
   description:
-    "The body is JSON or a form, and the webhook's secret replaces a key. It answers 202 with the run's id, also to a repeat, and 204 if `when` is false. A wrong signature and an unknown name both get 401.",
+    "The body is JSON or a form, and the webhook's secret replaces a key. It answers 202 with the run's id, also to a repeat, and 204 if `when` is false. Schemes other than `github`, `standard` and `token` get 200 instead. A wrong signature and an unknown name both get 401.",
   method: 'POST',
   path: '/v1/hooks/{name}',
   input: z.strictObject({ name: z.string(), request: rawRequest }),
-  output: z.object({ id: z.string().optional(), repeated: z.boolean().optional() }),
+  output: answer,
   permission: 'public',
   mutates: true,
   audit: { fields: (_, output) => ({ run: (output as { id?: string } | undefined)?.id }) },
@@ -37,11 +57,10 @@ export const webhookReceive = defineOperation({
   idempotencyKey: true,
   ignoresQuery: true,
   status: 202,
-  statusOf: ({ id }) => (id === undefined ? 204 : 202),
+  statusOf: statusOfAnswer,
+  isEmpty: ({ challenge, [answerForm]: form }: DeliveryAnswer) => form === 'empty' && challenge === undefined,
+  answersHead: true,
 })
-
-/** Empty if the delivery was ignored. */
-export type DeliveryAnswer = View<typeof webhookReceive.output>
 
 export const webhookShow = defineOperation({
   name: 'workflow.webhook',

@@ -1,30 +1,59 @@
-/** Turns a verified request into the inputs of a run. */
+/** Turns a verified request into the key and the inputs of a run. */
 import { isUtf8 } from 'node:buffer'
 import { CostBudget, costMax, ValueError } from '../../../expressions/budget.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RawRequest } from '../../../operations/raw-request.ts'
+import { isObject } from '../../../std/is-object.ts'
 import { isJson } from '../../../std/json-syntax.ts'
 import { ValueReader } from '../core/value-reader.ts'
+import { evaluateKey, keyExpectation, keyText } from '../definition/key.ts'
+import type { Template } from '../definition/template.ts'
 import type { CompiledWebhook } from '../definition/webhook.ts'
-import type { WebhookScheme } from '../state/records.ts'
+import type { Scheme } from './schemes.ts'
 
 /** It also covers what a proxy in front of the node adds, which the workflow's author has no right to. */
 const credentialHeader = /authorization|cookie|signature|token|secret|password|credential|api-?key|jwt|assertion|oidc/
 const formFieldsMax = 10_000
 
+type Fields = Iterable<[name: string, value: unknown]>
+
+export type Payload = { readonly scheme: Scheme; readonly request: RawRequest; readonly parts: Fields | undefined }
+
+/** A delivery that `when` wants. Its inputs are evaluated only if it is no repeat. */
+export type WantedEvent = { readonly key: string | undefined; readonly inputs: () => unknown }
+
+export async function payloadOf(scheme: Scheme, request: RawRequest): Promise<Payload> {
+  const { body, headers } = request
+  const type = headers['content-type'] ?? ''
+  const isMultipart = /^multipart\/form-data\b/i.test(type) && !/^\s*(?:[{[]|$)/.test(body.toString('utf8', 0, 256))
+  if (!isMultipart) return { scheme, request, parts: undefined }
+  const { multipartFields } = await import('./multipart.ts')
+  const parts = await multipartFields(type, body, formFieldsMax).catch((error: unknown) => refuse('the body', error))
+  return { scheme, request, parts }
+}
+
 /** Undefined if `when` is false. */
-export function inputsOf(webhook: CompiledWebhook, scheme: WebhookScheme, request: RawRequest, now: number): unknown {
-  const headers = Object.fromEntries(Object.entries(request.headers).filter(([name]) => !credentialHeader.test(name)))
-  const variables = { headers, body: reading('the body', () => bodyOf(scheme, request)) }
-  const evaluate = (key: keyof CompiledWebhook): unknown =>
-    reading(`webhook.${key}`, () => webhook[key].render(variables, new CostBudget(costMax, { now: () => now })))
-  const isWanted = evaluate('when')
+export function eventOf(webhook: CompiledWebhook, payload: Payload, now: number): WantedEvent | undefined {
+  const { scheme, request } = payload
+  const shown = Object.entries(request.headers).filter(
+    ([name, value]) => !credentialHeader.test(name) && scheme.isSecretHeader?.(name, value) !== true,
+  )
+  const body = reading('the body', () => bodyOf(payload))
+  if (scheme.secretField !== undefined && isObject(body)) Reflect.deleteProperty(body, scheme.secretField)
+  const variables = { headers: Object.fromEntries(shown), body }
+  const evaluate = (field: string, template: Template): unknown =>
+    reading(`webhook.${field}`, () => template.render(variables, new CostBudget(costMax, { now: () => now })))
+  const isWanted = evaluate('when', webhook.when)
   if (typeof isWanted !== 'boolean') throw new OperatingError('bad-request', 'webhook.when must be true or false')
-  return isWanted ? evaluate('inputs') : undefined
+  if (!isWanted) return undefined
+  const key = webhook.key === null ? undefined : evaluateKey(webhook.key, (template) => evaluate('key', template))
+  if (key?.isValid === false) throw new OperatingError('bad-request', `webhook.key must be ${keyExpectation}`)
+  return { key: key && keyText(key.value), inputs: () => evaluate('inputs', webhook.inputs) }
 }
 
 /** JSON counts under any content type: no scheme signs that header, and `curl -d` calls everything a form. */
-function bodyOf(scheme: WebhookScheme, { body, headers }: RawRequest): unknown {
+function bodyOf({ scheme, request: { body, headers }, parts }: Payload): unknown {
+  if (parts !== undefined) return formOf(parts)
   if (!isUtf8(body)) throw new ValueError('it is not valid UTF-8')
   const text = body.toString().replace(/^\uFEFF/, '')
   if (text.trim() === '') return {}
@@ -32,19 +61,23 @@ function bodyOf(scheme: WebhookScheme, { body, headers }: RawRequest): unknown {
   const type = headers['content-type'] ?? ''
   if (/json/i.test(type) || /^\s*[{[]/.test(text)) throw new ValueError('it is not valid JSON')
   if (!/^application\/x-www-form-urlencoded\b/i.test(type))
-    throw new OperatingError('unsupported-media-type', 'send JSON, or a form as application/x-www-form-urlencoded')
-  const form = formOf(text)
-  // GitHub's form is the same JSON in one field.
+    throw new OperatingError(
+      'unsupported-media-type',
+      'send JSON, or a form as application/x-www-form-urlencoded or multipart/form-data',
+    )
+  if (text.split('&', formFieldsMax + 1).length > formFieldsMax)
+    throw new ValueError(`the form exceeds the limit of ${formFieldsMax} fields`)
+  const form = formOf(new URLSearchParams(text))
   const { payload } = form
-  return scheme === 'github' && typeof payload === 'string' && isJson(payload) ? new ValueReader().parse(payload) : form
+  return scheme.hasPayloadField && typeof payload === 'string' && isJson(payload)
+    ? new ValueReader().parse(payload)
+    : form
 }
 
 /** A field that is repeated becomes a list. */
-function formOf(text: string): Record<string, unknown> {
-  if (text.split('&', formFieldsMax + 1).length > formFieldsMax)
-    throw new ValueError(`the form exceeds the limit of ${formFieldsMax} fields`)
-  const fields = new Map<string, string[]>()
-  for (const [name, value] of new URLSearchParams(text)) {
+function formOf(given: Fields): Record<string, unknown> {
+  const fields = new Map<string, unknown[]>()
+  for (const [name, value] of given) {
     if (!fields.has(name)) fields.set(name, [])
     fields.get(name)?.push(value)
   }
@@ -55,6 +88,10 @@ function reading(what: string, work: () => unknown): unknown {
   try {
     return work()
   } catch (error) {
-    throw error instanceof ValueError ? new OperatingError('bad-request', `${what}: ${error.message}`) : error
+    return refuse(what, error)
   }
+}
+
+function refuse(what: string, error: unknown): never {
+  throw error instanceof ValueError ? new OperatingError('bad-request', `${what}: ${error.message}`) : error
 }

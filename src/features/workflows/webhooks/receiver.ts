@@ -24,9 +24,9 @@ import type { Signal } from '../../../std/signal.ts'
 import type { RuntimeOptions } from '../driver/options.ts'
 import type { WorkflowServices } from '../service/index.ts'
 import type { WebhookState } from '../state/records.ts'
-import type { DeliveryAnswer } from './operations.ts'
+import { answerForm, statusOfAnswer, type DeliveryAnswer } from './operations.ts'
 import type { DeliveryOutcome, RecentDeliveries } from './recent-deliveries.ts'
-import { verifiers } from './schemes.ts'
+import { isCertificateCheck, schemeOf } from './schemes.ts'
 import { hasSecretEnded, openSecret, rotateAdvice } from './secrets.ts'
 import type { VerifiedDelivery } from './start.ts'
 
@@ -59,6 +59,8 @@ export class WebhookReceiver {
     const { name, request } = invocation.input as { name: string; request: RawRequest }
     const { address } = request
     let delivery = await this.#verify(name, request)
+    // Any name gets this answer, so it reveals none.
+    if ('refusal' in delivery && isCertificateCheck(request)) return { [answerForm]: 'empty' }
     // A node that is stopping answers a verified delivery first.
     const holdsDrain = !('refusal' in delivery)
     if (holdsDrain) traffic.begin()
@@ -72,7 +74,8 @@ export class WebhookReceiver {
         // The run is no part of the trace in which its workflow was applied.
         const { traceparent: _parent, tracestate: _state, ...applier } = delivery.webhook.context
         try {
-          const answer = (await next(withContext(invocation, { request: { ...applier, address } }))) as DeliveryAnswer
+          const started = (await next(withContext(invocation, { request: { ...applier, address } }))) as DeliveryAnswer
+          const answer = { ...started, [answerForm]: schemeOf(delivery.webhook.verify).answer }
           recent.add(name, { address, id: delivery.id, ...outcomeOfAnswer(delivery, answer) })
           return answer
         } catch (error) {
@@ -99,7 +102,7 @@ export class WebhookReceiver {
         'denied',
         `the webhook runs as ${nameOf(context.request) ?? 'an anonymous caller'}, who has no rights any more; apply the workflow again`,
       )
-    if (isPing(delivery)) return {}
+    if (delivery.test !== undefined) return { challenge: delivery.test.challenge }
     const { startDelivery } = await import('./start.ts')
     return startDelivery(await loadServices(), delivery, context)
   }
@@ -110,7 +113,9 @@ export class WebhookReceiver {
     const secret = webhook === undefined ? null : openSecret(this.#ports, workflow, webhook)
     if (webhook === undefined || secret === null)
       return { webhook, refusal: `the webhook has no secret; ${rotateAdvice(workflow)}` }
-    return { workflow, webhook, request, ...(await verifiers[webhook.verify](request, secret, clock.now())) }
+    const scheme = schemeOf(webhook.verify)
+    const refusal = await scheme.check(request, secret, clock.now())
+    return refusal === null ? { workflow, webhook, request, ...(await scheme.identify(request)) } : { webhook, refusal }
   }
 
   /** A leak or a removal ends a secret before its record changes. */
@@ -135,14 +140,10 @@ const unauthenticated = new OperatingError(
   'there is no such webhook, or the request lacks its signature or token; "quorate workflow webhook NAME" shows the reason',
 )
 
-/** GitHub tests a new webhook with an event that has none of the fields of the others. */
-function isPing({ webhook, request }: VerifiedDelivery): boolean {
-  return webhook.verify === 'github' && request.headers['x-github-event'] === 'ping'
-}
-
-function outcomeOfAnswer(delivery: VerifiedDelivery, { id, repeated }: DeliveryAnswer): DeliveryOutcome {
-  if (id !== undefined) return { outcome: repeated ? 'repeated' : 'started', status: 202, run: id }
-  return { outcome: 'ignored', status: 204, reason: isPing(delivery) ? "it is GitHub's ping" : 'webhook.when is false' }
+function outcomeOfAnswer({ test }: VerifiedDelivery, answer: DeliveryAnswer): DeliveryOutcome {
+  const status = statusOfAnswer(answer)
+  if (answer.id !== undefined) return { outcome: answer.repeated ? 'repeated' : 'started', status, run: answer.id }
+  return { outcome: 'ignored', status, reason: test?.reason ?? 'webhook.when is false' }
 }
 
 function outcomeOfError(error: unknown): DeliveryOutcome {

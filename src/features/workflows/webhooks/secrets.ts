@@ -7,6 +7,7 @@ import type { View } from '../../../operations/operation.ts'
 import type { RuntimeOptions } from '../driver/options.ts'
 import type { webhookSummary } from '../schemas.ts'
 import type { WebhookState } from '../state/records.ts'
+import { nameOfVerification } from '../state/verification.ts'
 
 type SecretPorts = Pick<RuntimeOptions, 'sealer' | 'bounds'>
 
@@ -62,7 +63,7 @@ export function webhookView(
   const hasSecret = typeof secret === 'object' && openSecret(ports, workflow, webhook) !== null
   return {
     url: `${ports.publicUrl()}/v1/hooks/${workflow}`,
-    verify,
+    verify: nameOfVerification(verify),
     paused: isPaused || isOrphaned,
     isOrphaned: isOrphaned || undefined,
     runsAs: nameOf(context) ?? undefined,

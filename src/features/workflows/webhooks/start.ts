@@ -1,5 +1,4 @@
 /** Starts the run of a verified delivery. */
-import { hashOf } from '../../../blobs/keys.ts'
 import { holderOf } from '../../../model/caller.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
@@ -10,11 +9,14 @@ import type { WorkflowServices } from '../service/index.ts'
 import { checkValue } from '../service/runs.ts'
 import type { WebhookState } from '../state/records.ts'
 import type { DeliveryAnswer } from './operations.ts'
-import { inputsOf } from './payload.ts'
-import type { Proof } from './schemes.ts'
+import { eventOf, payloadOf } from './payload.ts'
+import { deliveryKey, schemeOf, type Proof } from './schemes.ts'
+import type { CompiledWebhook } from '../definition/webhook.ts'
 
 /** `webhook` is the record against which the request was verified. */
-export type VerifiedDelivery = Proof & {
+export type VerifiedDelivery = Omit<Proof, 'identity'> & {
+  /** `webhook.key` replaces that of the scheme, once it has been evaluated. */
+  identity: Proof['identity']
   readonly workflow: string
   readonly webhook: WebhookState
   readonly request: RawRequest
@@ -23,31 +25,46 @@ export type VerifiedDelivery = Proof & {
 /** It reads this node's state, so the caller passes the read barrier first. */
 export async function startDelivery(
   { runtime, runs }: WorkflowServices,
-  { workflow, webhook, request, identity }: VerifiedDelivery,
+  delivery: VerifiedDelivery,
   context: OperationContext,
 ): Promise<DeliveryAnswer> {
   const { tables, definitions, pacer, options } = runtime
-  // The keys of other starts are hashes of three parts, so no caller can take this one.
-  const key = identity === null ? undefined : hashOf(JSON.stringify([workflow, identity]))
-  const earlier = key && (tables.runKeys.get(key) ?? tables.expiredRuns.get(key)?.id)
-  if (earlier !== undefined) return { id: earlier, repeated: true }
+  const { workflow, webhook, request } = delivery
+  // The principal and the definition are read together. Otherwise, one author's steps could get another's rights.
+  function compiled(): CompiledWebhook {
+    if (tables.webhooks.get(workflow) !== webhook) throw changedMeanwhile()
+    const { webhook: expressions } = definitions.compiled(definitions.find(workflow))
+    assert(expressions !== null, 'a webhook is stored with its definition')
+    return expressions
+  }
+  function asRepeat(): DeliveryAnswer | undefined {
+    const known = deliveryKey(workflow, delivery.identity)
+    const id = known && (tables.runKeys.get(known) ?? tables.expiredRuns.get(known)?.id)
+    return id === undefined ? undefined : { id, repeated: true }
+  }
+
+  const earlier = (await pacer.run(compiled)).key === null ? asRepeat() : undefined
+  if (earlier !== undefined) return earlier
   if (webhook.isPaused)
     throw new OperatingError('conflict', `the webhook is paused; start it with "quorate workflow resume ${workflow}"`)
 
-  // The principal and the definition are read together. Otherwise, one author's steps could get another's rights.
-  function prepare(): PreparedRun | undefined {
-    if (tables.webhooks.get(workflow) !== webhook) throw changedMeanwhile()
-    const compiled = definitions.compiled(definitions.find(workflow)).webhook
-    assert(compiled !== null, 'a webhook is stored with its definition')
-    const given = inputsOf(compiled, webhook.verify, request, options.clock.now())
-    if (given === undefined) return undefined
+  const payload = await payloadOf(schemeOf(webhook.verify), request)
+  function prepare(): PreparedRun | DeliveryAnswer {
+    const event = eventOf(compiled(), payload, options.clock.now())
+    if (event === undefined) return {}
+    // No header can have a line break, so this equals no identity of a scheme.
+    if (event.key !== undefined) delivery.identity = `key\n${event.key}`
+    const repeat = asRepeat()
+    if (repeat !== undefined) return repeat
+    const given = event.inputs()
     checkValue('inputs', given)
     const { spec, inputs } = definitions.prepareRun(workflow, given, 'trigger')
     options.admitStart?.(workflow, given, context.request)
     return { spec: { ...spec, isFromWebhook: true }, inputs }
   }
   const prepared = await pacer.run(prepare)
-  if (prepared === undefined) return {}
+  if (!('spec' in prepared)) return prepared
+  const key = deliveryKey(workflow, delivery.identity)
 
   // The inputs of a repeat may differ, because they can read the time and unsigned headers.
   const idempotency = key === undefined ? undefined : { key, inputsHash: '', holder: holderOf(context.request) }

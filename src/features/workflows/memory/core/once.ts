@@ -1,11 +1,9 @@
 /** The engine's part of `once`. state/tables.ts has the design. */
-import { canonicalize } from 'json-canonicalize'
 import { ValueError } from '../../../../expressions/budget.ts'
-import { printExact } from '../../../../std/exact-json.ts'
-import { isObject } from '../../../../std/is-object.ts'
 import type { Draft, TaskRef } from '../../core/draft.ts'
 import { effectOf } from '../../core/effect.ts'
 import { evaluate, unexpected } from '../../core/evaluate.ts'
+import { evaluateKey, keyExpectation, keyText } from '../../definition/key.ts'
 import type { Once } from '../../definition/step.ts'
 import { knownItem, type Task } from '../../state/records.ts'
 import { lineageOf, parseTaskKey } from '../../state/task-key.ts'
@@ -38,21 +36,10 @@ const isOwnKey = (draft: Draft, task: string, key: OnceKey): boolean => key.run 
 
 /** Throws ValueError. */
 export function keyOf(draft: Draft, ref: TaskRef, once: Once): unknown {
-  const key = evaluate(draft, once.key, ref)
-  const parts = once.insertions === null ? key : evaluate(draft, once.insertions, ref)
-  if (typeof key !== 'boolean' && !isEmpty(parts)) return key
-  throw unexpected(draft, 'the key of "once"', 'text, a number or a list of them, with no null or empty part', key)
+  const { value, isValid } = evaluateKey(once, (template) => evaluate(draft, template, ref))
+  if (!isValid) throw unexpected(draft, 'the key of "once"', keyExpectation, value)
+  return value
 }
-
-/** All items that lack their id would otherwise count as one. */
-function isEmpty(key: unknown): boolean {
-  if (typeof key === 'string') return key.trim() === ''
-  const parts = Array.isArray(key) || isObject(key) ? Object.values(key) : null
-  return key === null || parts?.length === 0 || parts?.some(isEmpty) === true
-}
-
-/** The number 7 and the text "7" are one key, as they are on a command line. */
-export const keyText = (key: unknown): string => (typeof key === 'string' ? key : printExact(() => canonicalize(key)))
 
 function skip(draft: Draft, ref: TaskRef): void {
   if (ref.item === null || draft.tasks.has(ref.key))

@@ -1,0 +1,122 @@
+import { createHmac } from 'node:crypto'
+import { expect, it } from 'vitest'
+import { note, withTeam } from './team.ts'
+
+const secret = 'a+secret/of-this-test'
+const form = { 'content-type': 'application/x-www-form-urlencoded' }
+const mac = (text, encoding = 'hex') => createHmac('sha256', secret).update(text).digest(encoding)
+
+function withWebhook(webhook, scenario) {
+  const config = { audit: { arguments: true } }
+  return withTeam({ config }, async ({ cluster, must, reach, runs }) => {
+    const { warnings } = await must('ana', 'PUT /workflows/w', { webhook, steps: { a: note('hello') } })
+    await must('ana', 'POST /workflows/w/webhook-secret', { secret })
+    await scenario({
+      cluster,
+      warnings,
+      seconds: String(Math.floor(cluster.time.wall / 1000)),
+      post: (body, headers = {}, query = '') => cluster.send(null, `POST /hooks/w${query}`, body, { headers }),
+      inputs: async () =>
+        Promise.all((await runs()).toReversed().map(async ({ id }) => (await reach(id, 'succeeded')).inputs)),
+    })
+  })
+}
+
+it("answers Slack's tests of the URL, commands, buttons and repeated events", () =>
+  withWebhook({ verify: 'slack' }, async ({ cluster, post, seconds, inputs }) => {
+    async function signed(body, headers = {}) {
+      const signature = {
+        'x-slack-request-timestamp': seconds,
+        'x-slack-signature': `v0=${mac(`v0:${seconds}:${body}`)}`,
+      }
+      const { status, text } = await post(body, { ...headers, ...signature })
+      return `${status} ${text.trim()}`
+    }
+    const test = '{"type":"url_verification","challenge":"abc"}'
+    expect([await signed(test), (await post(test)).status]).toEqual(['200 {"challenge":"abc"}', 401])
+    expect((await post('ssl_check=1&token=x', form)).status).toBe(200)
+    for (const name of ['w', 'unknown']) expect((await cluster.send(null, `HEAD /hooks/${name}`)).status).toBe(200)
+    for (const body of ['token=old&text=a+b', 'payload=%7B%22n%22%3A1%7D'])
+      expect(await signed(body, form)).toBe('200 ')
+    for (const body of ['{"event_id":"E1"}', '{"event_id":"E1","again":1}']) expect(await signed(body)).toBe('200 ')
+    expect(await inputs()).toEqual([{ text: 'a b' }, { n: 1 }, { event_id: 'E1' }])
+  }))
+
+it("knows a repeat of Stripe's event by its id", () =>
+  withWebhook({ verify: 'stripe' }, async ({ post, seconds, inputs }) => {
+    for (const body of ['{"id":"a","pending_webhooks":2}', '{"id":"a","pending_webhooks":1}', '{"id":"b"}'])
+      expect((await post(body, { 'stripe-signature': `t=${seconds},v1=${mac(`${seconds}.${body}`)}` })).status).toBe(
+        200,
+      )
+    expect((await inputs()).map(({ id }) => id)).toEqual(['a', 'b'])
+  }))
+
+it("tells Shopify's topics apart, and hides the signature", () =>
+  withWebhook({ verify: 'shopify', inputs: 'headers' }, async ({ post, inputs }) => {
+    const headers = { 'x-shopify-hmac-sha256': mac('{}', 'base64'), 'x-shopify-event-id': '1' }
+    for (const topic of ['create', 'paid', 'paid']) await post('{}', { ...headers, 'x-shopify-topic': topic })
+    expect((await inputs()).map((each) => each['x-shopify-topic'])).toEqual(['create', 'paid'])
+    expect(JSON.stringify(await inputs())).not.toContain('hmac')
+  }))
+
+it.each([
+  ['gitlab', (token) => [{ 'x-gitlab-token': token }]],
+  [{ token: { header: 'X-Auth' } }, (token) => [{ 'x-auth': token }]],
+  [{ token: { basic: true } }, (token) => [{ authorization: `Basic ${btoa(`anyone:${token}`)}` }]],
+  [{ token: { query: 'k' } }, (token) => [{ 'x-original-uri': `/w?k=${token}` }, `?a=1&k=${token}`]],
+  [{ token: { query: 'code' } }, (token) => [{}, `?code=${encodeURIComponent(token)}`]],
+])('takes the token of %j, and shows it nowhere', (verify, sending) =>
+  withWebhook({ verify, inputs: 'headers' }, async ({ cluster, post, inputs }) => {
+    const statuses = []
+    for (const given of [sending(secret), sending('another'), []]) statuses.push((await post('{}', ...given)).status)
+    expect(statuses).toEqual([200, 401, 401])
+    const shown = [await inputs(), await cluster.admin('GET /audit?action=webhook.receive'), cluster.lines]
+    expect(JSON.stringify(shown)).not.toMatch(/of-this-test|Basic /)
+  }),
+)
+
+it('lets webhook.key find the repeats of a sender without ids', () =>
+  withWebhook(
+    { verify: 'token', when: 'has(body.id)', key: 'order-${{ body.id }}' },
+    async ({ post, inputs, warnings }) => {
+      const statuses = []
+      for (const body of [{ id: 1 }, { id: 1, again: true }, { id: 2 }, { id: null }, { id: '' }, {}])
+        statuses.push((await post(body, { authorization: `Bearer ${secret}` })).status)
+      expect([warnings, statuses, await inputs()]).toEqual([[], [202, 202, 202, 400, 400, 204], [{ id: 1 }, { id: 2 }]])
+    },
+  ))
+
+it('lets webhook.key tell equal bodies apart, with a warning', () =>
+  withWebhook({ verify: 'github', key: 'headers["x-github-delivery"]' }, async ({ post, inputs, warnings }) => {
+    for (const id of 'abb') await post('{}', { 'x-hub-signature-256': `sha256=${mac('{}')}`, 'x-github-delivery': id })
+    expect(await inputs()).toHaveLength(2)
+    expect(warnings).toEqual([expect.stringContaining('does not cover the header x-github-delivery')])
+  }))
+
+it('reads a multipart form, and refuses one that is cut off', async () => {
+  const fields = new FormData()
+  for (const tag of ['ü', 'b']) fields.append('tag', tag)
+  fields.append('größe', '007')
+  fields.append('scan', new Blob([Buffer.from([0xff, 0])], { type: 'image/png' }), 'a.png')
+  const encoded = new Response(fields)
+  const headers = { authorization: `Bearer ${secret}`, 'content-type': encoded.headers.get('content-type') }
+  const body = Buffer.from(await encoded.arrayBuffer())
+  await withWebhook({ verify: 'token' }, async ({ post, inputs }) => {
+    expect((await post(body, headers)).status).toBe(202)
+    for (let length = 5; length < body.length - 6; length += 13)
+      expect((await post(body.subarray(0, length), headers)).status).toBe(400)
+    expect(await inputs()).toEqual([
+      { tag: ['ü', 'b'], größe: '007', scan: { filename: 'a.png', contentType: 'image/png', base64: '/wA=' } },
+    ])
+  })
+})
+
+it('refuses the new schemes below feature level 8', () =>
+  withTeam({ config: { cluster: { featureLevelMax: 7 } } }, async ({ send }) => {
+    for (const webhook of [
+      { verify: 'jira' },
+      { verify: { token: { basic: true } } },
+      { verify: 'token', key: 'body.id' },
+    ])
+      expect((await send('ana', 'PUT /workflows/w', { webhook, steps: { a: note('a') } })).text).toContain('level 8')
+  }))
