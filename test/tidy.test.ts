@@ -30,7 +30,7 @@ const table: Record<string, Folder> = {
   model: { imports: ['std'], pure: true },
   'std/log': { imports: ['std', 'model'], packages: ['pino'] },
   config: { imports: [...base, 'expressions'] },
-  expressions: { imports: base, packages: ['@marcbachmann/cel-js', 're2js', 'ajv', 'yaml'] },
+  expressions: { imports: base, packages: ['@marcbachmann/cel-js', 're2js', '@rgrove/parse-xml', 'ajv', 'yaml'] },
   'net/wire': { imports: base, packages: ['msgpackr', 'zod'] },
   'net/identity': { imports: base },
   'net/transport': { imports: [...base, 'net/wire', 'net/identity'], packages: ['ws'] },
