@@ -1,7 +1,7 @@
 /**
  * Writes test/fixtures/releases/COMMIT/ with the build of the last release: a data directory, a backup, what the API
- * reported about them, and the CLI's saved logins. Run it once per release, after adding the release's new kinds of
- * state. It overwrites nothing.
+ * reported about them, the CLI's saved logins and a recorded workflow test. Run it once per release, after adding the
+ * release's new kinds of state. It overwrites nothing.
  */
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
@@ -14,6 +14,7 @@ import { writeLevel3 } from '../test/fixtures/releases/level-3.ts'
 import { writeLevel4 } from '../test/fixtures/releases/level-4.ts'
 import { writeLevel5, writePeople } from '../test/fixtures/releases/level-5.ts'
 import { writeLevel6 } from '../test/fixtures/releases/level-6.ts'
+import { batch, writeLevel7 } from '../test/fixtures/releases/level-7.ts'
 import { waitFor } from '../test/wait.ts'
 import { inlineServer } from './lib/inline-server.ts'
 import { startLocalCluster } from './lib/local-cluster.ts'
@@ -51,7 +52,10 @@ try {
   const node = cluster.node('n1')
   const api = frozenApi(node)
   const quorateWith = (variables: object, args: string[]): Buffer =>
-    execFileSync(process.execPath, [cli, ...args], { env: { ...frozenCliEnv, QUORATE_URL: node.url, ...variables } })
+    execFileSync(process.execPath, [cli, ...args], {
+      cwd: target,
+      env: { ...frozenCliEnv, QUORATE_URL: node.url, ...variables },
+    })
   const quorate = (...args: string[]): Buffer => quorateWith({}, args)
   const upload = (name: string, files: object, key = frozenCliEnv.QUORATE_API_KEY): void => {
     const folder = path.join(cluster.dir, name)
@@ -87,6 +91,12 @@ try {
     writeFileSync(file, JSON.stringify(content))
     quorate('apply', file)
   })
+  const level7 = await writeLevel7(node)
+  await writeFile(path.join(target, 'batch.json'), JSON.stringify(batch))
+  await writeFile(
+    path.join(target, 'batch.test.yaml'),
+    quorate('workflow', 'test', '--record', level7.succeededRun, 'batch.json'),
+  )
   // The snapshot holds the state up to here, and the log holds the rest.
   for (let n = 0; n < 100; n += 1) await api(`PUT /kv/key/${n}`, { n, text: 'größe 😀' })
   await waitFor('a snapshot', async () => (await readFile(node.logFile, 'utf8')).includes('snapshot-saved'))
@@ -147,6 +157,7 @@ try {
     level4,
     level5,
     level6,
+    level7,
   }
   await writeFile(
     path.join(target, 'data-directory.json.gz'),

@@ -15,9 +15,10 @@ export const releases = [
   { commit: 'b2ae39c3', version: '0.4.0', featureLevel: 4 },
   { commit: 'ed7c510d', version: '0.5.0', featureLevel: 5 },
   { commit: 'c677034e', version: '0.6.0', featureLevel: 6 },
+  { commit: '1685b487', version: '0.7.0', featureLevel: 7 },
 ] as const
 
-export const [firstRelease, secondRelease, thirdRelease, , , lastRelease] = releases
+export const [firstRelease, secondRelease, thirdRelease, , , , lastRelease] = releases
 
 /**
  * Builds a release from git with its own lock file, and keeps the result in node_modules/.cache, or in

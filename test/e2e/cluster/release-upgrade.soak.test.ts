@@ -12,6 +12,7 @@ import type { LocalCluster, LocalNode } from '../../../scripts/lib/local-cluster
 import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { releasedBuild, releases } from '../../../scripts/lib/released-build.ts'
 import { checkInterval } from '../../../src/state/machine/checks.ts'
+import { batch, deliver, review, runWhen } from '../../fixtures/releases/level-7.ts'
 import { waitFor } from '../../wait.ts'
 import { getJson, request } from '../http-json.ts'
 import { connectClient, fixture } from '../mcp-client.ts'
@@ -152,6 +153,21 @@ async function useLevel6(node: LocalNode, cli: string) {
   }
 }
 
+/** Starts a run with a block through a webhook. Returns a function that finishes the run through any node. */
+async function startLevel7(node: LocalNode) {
+  const bodyAt = (at: LocalNode) => async (route: string, body?: object) => (await api(at, route, body)).body
+  const names = [randomUUID(), randomUUID()]
+  const { steps, outputs } = structuredClone(batch)
+  steps.each.steps.add.tool = 'echo__echo'
+  steps.each.outputs = 'steps.add.output.arguments.text'
+  await api(node, 'PUT /workflows/hooked', { webhook: { verify: 'token', inputs: { names } }, steps, outputs })
+  const { secret } = await bodyAt(node)('POST /workflows/hooked/webhook-secret', {})
+  const { id } = await deliver(node, secret, names[0])
+  for (const each of cluster.nodes) expect(await deliver(each, secret, names[0])).toEqual({ id, repeated: true })
+  await runWhen(bodyAt(node), id, 'waiting')
+  return async (at: LocalNode) => expect((await review(bodyAt(at), id, 'approve')).outputs).toEqual({ added: names })
+}
+
 describe.each(releases)('a cluster of $version', (release) => {
   beforeAll(async () => {
     uploads = []
@@ -201,12 +217,17 @@ describe.each(releases)('a cluster of $version', (release) => {
       try {
         await progress()
         if (release.featureLevel >= 2) await prepareLevel2(n2)
+        const finishEarlierRun = release.featureLevel >= 7 ? await startLevel7(n2) : undefined
         await replace(n1, builtCli)
         // Both builds apply commands of level 2 that either has proposed.
         if (release.featureLevel >= 2) for (const node of [n1, n2]) await useLevel2(node)
         if (release.featureLevel >= 4) await useLevel4(n2, releasedCli).then(() => useLevel4(n1, builtCli))
         if (release.featureLevel >= 5) for (const node of [n2, n1]) await useLevel5(node)
         if (release.featureLevel >= 6) await useLevel6(n2, builtCli).then(() => useLevel6(n1, releasedCli))
+        if (release.featureLevel >= 7) {
+          await startLevel7(n1).then((finish) => finish(n2))
+          await startLevel7(n2).then((finish) => finish(n1))
+        }
         expect(await statusAt(n1)).toMatchObject({ featureLevel: release.featureLevel, nextSteps: ['upgrade n2, n3'] })
         await expect(quorate(n1, 'upgrade', 'finalize')).rejects.toThrow('upgrade n2, n3')
         // Both builds pass a digest check, and the new one writes snapshots that the release then has to read.
@@ -232,6 +253,7 @@ describe.each(releases)('a cluster of $version', (release) => {
         if (release.featureLevel >= 4) await useLevel4(n3, builtCli)
         if (release.featureLevel >= 5) await useLevel5(n3)
         if (release.featureLevel >= 6) await useLevel6(n3, builtCli).then(() => useLevel6(n3, releasedCli))
+        await finishEarlierRun?.(n3)
         await progress()
       } finally {
         calls.isRunning = false

@@ -13,6 +13,7 @@ import { frozenApi, frozenConfig, startWebhook } from '../../fixtures/releases/f
 import { call, notes, payment, served } from '../../fixtures/releases/level-3.ts'
 import { askGroup, entry, ownServer } from '../../fixtures/releases/level-5.ts'
 import { storedModel } from '../../fixtures/releases/level-6.ts'
+import { deliver, review, runWhen } from '../../fixtures/releases/level-7.ts'
 import { parseLink } from '../../../src/model/cluster-link.ts'
 import { releases } from '../../../scripts/lib/released-build.ts'
 import { SavedLogins } from '../../../src/cli/saved-logins.ts'
@@ -169,6 +170,27 @@ async function expectLevel6(node, { keys, stored, claims, usage }, { isRestored 
     expect(await api(`GET /people/${id}`)).toMatchObject({ status: 'removed', removedBy: 'key:admin' })
 }
 
+async function expectLevel7(node, { heir, secret, deliveredRun, history, failed, unfinishedRun }, { isRestored }) {
+  const api = frozenApi(node)
+  expect(await api('POST /servers/attic/restore', {})).toMatchObject({ isComplete: true })
+  expect(await served(frozenApi(node, heir), 'attic__read')).toBe('heirloom ')
+
+  expect(await api('GET /workflows/hooked/history')).toMatchObject(history)
+  expect(await api('GET /workflows/hooked')).toMatchObject({ schedule: { paused: true } })
+  if (isRestored) await api('POST /workflows/hooked/resume', {})
+  expect(await deliver(node, secret, 'frozen')).toEqual({ id: deliveredRun, repeated: true })
+  await api('POST /workflows/hooked/rollback', {})
+  const { id } = await deliver(node, secret, 'new')
+  expect((await runWhen(api, id, 'succeeded')).outputs).toEqual({ edition: 'first' })
+
+  expect(await api(`GET /runs/${failed.id}`)).toMatchObject(failed)
+  await api(`POST /runs/${failed.id}/retry`, {})
+  expect((await review(api, failed.id, 'approve')).outputs).toEqual({ added: ['c', 'd'] })
+  if (isRestored) await api(`POST /runs/${unfinishedRun}/resume`, {})
+  expect((await review(api, unfinishedRun, 'approve')).outputs).toEqual({ added: ['e', 'f', 'g'] })
+  expect(await served(api, 'journal__read')).toBe('start a b c d e f g ')
+}
+
 describe.each(releases.slice(1))('data of $version', ({ commit, featureLevel }) => {
   /** Starts a node on the release's data, a minute after it was written, so that nothing has expired. */
   async function open(prepare?) {
@@ -222,6 +244,7 @@ describe.each(releases.slice(1))('data of $version', ({ commit, featureLevel }) 
     if (featureLevel >= 4) await expectLevel4(node, frozen.level4, { isRestored, hasGrace: featureLevel >= 5 })
     if (featureLevel >= 5) await expectLevel5(node, { ...frozen.level5, viewer: frozen.key }, { isRestored })
     if (featureLevel >= 6) await expectLevel6(node, frozen.level6, { isRestored })
+    if (featureLevel >= 7) await expectLevel7(node, frozen.level7, { isRestored })
   }
 
   it('opens as a data directory, with its answers, audit log, history, alerts and rotated secret', async () => {
@@ -250,6 +273,14 @@ describe.each(releases.slice(1))('data of $version', ({ commit, featureLevel }) 
     await opened.api(`POST /runs/${opened.frozen.waitingRun}/resume`, {})
     await expectState(opened, { isRestored: true })
   })
+})
+
+it.each(releases.slice(6))('passes the workflow test that $version has recorded', ({ commit }) => {
+  const file = path.join(path.dirname(releasedBackup(commit)), 'batch.test.yaml')
+  const { status, stdout, stderr } = spawnSync(process.execPath, [builtCli, 'workflow', 'test', file], {
+    encoding: 'utf8',
+  })
+  expect(status, stdout + stderr).toBe(0)
 })
 
 it.each(releases.slice(2))('reads the sign-in file of $version', ({ commit }) => {
